@@ -60,7 +60,7 @@ pub struct Sequence(());
 
 impl Sequence {
     /// Generates the next name in the sequence at `path`. Returns a builder: set any options, then await it.
-    pub fn next(path: impl Into<String>) -> UniqueSequenceNameBuilder {
+    pub fn next(path: impl Into<String>) -> NextSequenceNumberBuilder {
         Sequence::at(path).next()
     }
 
@@ -89,8 +89,8 @@ impl SequenceHandle {
     on_client!(client);
 
     /// Generates the next name. Returns a builder: set any options, then await it.
-    pub fn next(&self) -> UniqueSequenceNameBuilder {
-        UniqueSequenceNameBuilder { client: self.client.clone(), path: self.path.clone(), prefix: String::new() }
+    pub fn next(&self) -> NextSequenceNumberBuilder {
+        NextSequenceNumberBuilder { client: self.client.clone(), path: self.path.clone(), prefix: String::new() }
     }
 }
 
@@ -135,13 +135,13 @@ impl fmt::Display for UniqueSequenceName {
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "no name is generated until this is awaited"]
-pub struct UniqueSequenceNameBuilder {
+pub struct NextSequenceNumberBuilder {
     client: Option<Client>,
     path: String,
     prefix: String,
 }
 
-impl UniqueSequenceNameBuilder {
+impl NextSequenceNumberBuilder {
     on_client!(client);
 
     /// Sets the text that precedes the number. Empty by default.
@@ -180,7 +180,7 @@ impl UniqueSequenceNameBuilder {
     }
 }
 
-impl IntoFuture for UniqueSequenceNameBuilder {
+impl IntoFuture for NextSequenceNumberBuilder {
     type Output = Result<UniqueSequenceName, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 

@@ -41,9 +41,9 @@ enum ExpectedAcquireOutcome {
 }
 
 /// A type-erased acquisition future. The sweep drops any guard that it returns.
-type AcquireFuture = Pin<Box<dyn Future<Output = Result<Option<BoxedGuard>, Error>> + Send>>;
+type AcquireFuture = Pin<Box<dyn Future<Output = Result<Option<BoxedRecipeGuard>, Error>> + Send>>;
 
-type BoxedGuard = Box<dyn Any + Send>;
+type BoxedRecipeGuard = Box<dyn Any + Send>;
 
 /// Time without a wakeup after which a waiting acquisition is considered blocked on the holder, which never releases.
 /// On a slow machine this can end a sweep early but cannot fail it.
@@ -90,7 +90,7 @@ async fn scenario_04_waiting_acquire_is_cancel_safe() -> TestResult {
 async fn waiting_write_lock_is_cancel_safe() -> TestResult {
     let write = |client: &Client, path: &str| -> AcquireFuture {
         let write = RwLock::write(path).on(client);
-        Box::pin(async move { Ok(Some(Box::new(write.await?) as BoxedGuard)) })
+        Box::pin(async move { Ok(Some(Box::new(write.await?) as BoxedRecipeGuard)) })
     };
     sweep(write, ExpectedAcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
@@ -99,7 +99,7 @@ async fn waiting_write_lock_is_cancel_safe() -> TestResult {
 async fn downgrade_is_cancel_safe() -> TestResult {
     let downgrade = |client: &Client, path: &str| -> AcquireFuture {
         let write = RwLock::write(path).on(client);
-        Box::pin(async move { Ok(Some(Box::new(write.await?.downgrade().await?) as BoxedGuard)) })
+        Box::pin(async move { Ok(Some(Box::new(write.await?.downgrade().await?) as BoxedRecipeGuard)) })
     };
     sweep(downgrade, ExpectedAcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
 }
@@ -108,7 +108,9 @@ async fn downgrade_is_cancel_safe() -> TestResult {
 async fn try_upgrade_is_cancel_safe() -> TestResult {
     let upgrade = |client: &Client, path: &str| -> AcquireFuture {
         let read = RwLock::read(path).on(client);
-        Box::pin(async move { Ok(read.await?.try_upgrade().await?.ok().map(|guard| Box::new(guard) as BoxedGuard)) })
+        Box::pin(
+            async move { Ok(read.await?.try_upgrade().await?.ok().map(|guard| Box::new(guard) as BoxedRecipeGuard)) },
+        )
     };
     sweep(upgrade, ExpectedAcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
 }
@@ -117,7 +119,7 @@ async fn try_upgrade_is_cancel_safe() -> TestResult {
 async fn try_acquire_of_a_held_lock_is_cancel_safe() -> TestResult {
     let try_acquire = |client: &Client, path: &str| -> AcquireFuture {
         let lock = Lock::at(path).on(client);
-        Box::pin(async move { Ok(lock.try_acquire().await?.map(|guard| Box::new(guard) as BoxedGuard)) })
+        Box::pin(async move { Ok(lock.try_acquire().await?.map(|guard| Box::new(guard) as BoxedRecipeGuard)) })
     };
     sweep(try_acquire, ExpectedAcquireOutcome::Refused, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
@@ -145,18 +147,18 @@ async fn waiting_semaphore_acquire_is_cancel_safe() -> TestResult {
 
 fn acquire_lock(client: &Client, path: &str) -> AcquireFuture {
     let acquire = Lock::acquire(path).on(client);
-    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as BoxedGuard)) })
+    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as BoxedRecipeGuard)) })
 }
 
 fn acquire_permits(client: &Client, path: &str) -> AcquireFuture {
     let acquire = Semaphore::at(path, SemaphoreLimit::Fixed(2)).on(client).acquire_many(2);
-    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as BoxedGuard)) })
+    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as BoxedRecipeGuard)) })
 }
 
 fn acquire_exclusive(client: &Client, path: &str) -> AcquireFuture {
     // Put the znode under `path`, where `contender_znodes` also finds the contenders of a `Lock`.
     let acquire = ExclusiveLock::at(format!("{path}/exclusive")).on(client).acquire();
-    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as BoxedGuard)) })
+    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as BoxedRecipeGuard)) })
 }
 
 /// Runs one cancellation sweep per connection failure. The sweeps mostly wait, so they run concurrently, each against

@@ -1,5 +1,5 @@
-//! Tests the campaign delays of `CampaignJitter` over many elections: candidates that start together win in proportion
-//! to their weights.
+//! Tests the campaign delays of `ElectionJoinJitter` over many elections: candidates that start together win in
+//! proportion to their weights.
 //!
 //! The tests advance the clock manually, so they do not depend on the speed of the machine.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
@@ -10,7 +10,7 @@ use crate::support::{PausedClockGuard, TestResult, TestService, soon};
 use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 use menagerie_recipes::Election;
-use menagerie_recipes::election::CampaignJitter;
+use menagerie_recipes::election::ElectionJoinJitter;
 use tokio::task::JoinSet;
 
 const ELECTIONS: usize = 200;
@@ -18,7 +18,7 @@ const UNIT: Duration = Duration::from_secs(1);
 
 /// Runs `ELECTIONS` elections between two candidates that start together, and returns the number that the first
 /// candidate wins. `longest` is the maximum campaign delay. No candidate enqueues until the clock advances.
-async fn count_first_candidate_wins(jitters: [CampaignJitter; 2], longest: Duration) -> TestResult<usize> {
+async fn count_first_candidate_wins(jitters: [ElectionJoinJitter; 2], longest: Duration) -> TestResult<usize> {
     let service = TestService::server().await?;
     let client = service.client().await?;
     service.create_znode(&service.path("elections")).await?;
@@ -76,7 +76,7 @@ async fn counts(service: &TestService, client: &Client) -> TestResult<(usize, us
 /// implementation falls outside the accepted range less than once in ten million runs.
 #[tokio::test]
 async fn candidates_win_in_proportion_to_their_weights() -> TestResult {
-    let weight = |weight| CampaignJitter::Weight { weight, unit: UNIT };
+    let weight = |weight| ElectionJoinJitter::Weight { weight, unit: UNIT };
     let wins = count_first_candidate_wins([weight(3), weight(1)], 10 * UNIT).await?;
     assert!((115..=183).contains(&wins), "won {wins} of {ELECTIONS} at weight 3:1; expected about 150");
     Ok(())
@@ -84,7 +84,7 @@ async fn candidates_win_in_proportion_to_their_weights() -> TestResult {
 
 #[tokio::test]
 async fn random_delays_split_elections_evenly() -> TestResult {
-    let wins = count_first_candidate_wins([CampaignJitter::Random(UNIT); 2], UNIT).await?;
+    let wins = count_first_candidate_wins([ElectionJoinJitter::Random(UNIT); 2], UNIT).await?;
     assert!((60..=140).contains(&wins), "won {wins} of {ELECTIONS}; expected about 100");
     Ok(())
 }

@@ -31,7 +31,7 @@ fn join_immediately(client: &Client, path: &str, id: &str, count: usize) -> Part
 type PartitionItemFencingTokens = BTreeMap<String, FencingToken>;
 
 /// A partition member whose work holds each item until it is recalled.
-struct PartitionTestMember {
+struct PartitionerTestMember {
     /// The items that the work currently holds.
     holding: Arc<Mutex<PartitionItemFencingTokens>>,
     /// Every item that the work has held, in order.
@@ -50,7 +50,7 @@ impl Drop for HeldPartitionItemGuard {
     }
 }
 
-impl PartitionTestMember {
+impl PartitionerTestMember {
     fn start(mut shares: PartitionShareStream) -> Self {
         let (holding, history) = (Arc::<Mutex<PartitionItemFencingTokens>>::default(), Arc::<Mutex<Vec<_>>>::default());
         let (assignment, (stop, stopped)) = (shares.assignment(), oneshot::channel());
@@ -76,7 +76,7 @@ impl PartitionTestMember {
             }
             shares.leave().await
         });
-        PartitionTestMember { holding, history, assignment, stop, task }
+        PartitionerTestMember { holding, history, assignment, stop, task }
     }
 
     fn holding(&self) -> PartitionItemFencingTokens {
@@ -91,7 +91,7 @@ impl PartitionTestMember {
 
 /// Waits until each of the `count` items is held by exactly one of the workers.
 async fn wait_until_stable(
-    workers: &[&PartitionTestMember],
+    workers: &[&PartitionerTestMember],
     count: usize,
 ) -> TestResult<Vec<PartitionItemFencingTokens>> {
     let held = async || Ok(workers.iter().map(|worker| worker.holding()).collect::<Vec<_>>());
@@ -105,7 +105,7 @@ async fn wait_until_stable(
 
 /// Waits until each worker holds the number of items given in `parts`, and then calls [`wait_until_stable`].
 async fn wait_for_distribution(
-    workers: &[&PartitionTestMember],
+    workers: &[&PartitionerTestMember],
     parts: &[usize],
 ) -> TestResult<Vec<PartitionItemFencingTokens>> {
     let held = async || Ok(workers.iter().map(|worker| worker.holding()).collect::<Vec<_>>());
@@ -124,7 +124,7 @@ async fn items_are_distributed_evenly_with_one_holder_each() -> TestResult {
     let path = service.path("shards");
     let mut workers = Vec::new();
     for id in ["a", "b", "c"] {
-        workers.push(PartitionTestMember::start(join_immediately(&service.client().await?, &path, id, 12).await?));
+        workers.push(PartitionerTestMember::start(join_immediately(&service.client().await?, &path, id, 12).await?));
     }
     let all: Vec<_> = workers.iter().collect();
     let held = wait_for_distribution(&all, &[4, 4, 4]).await?;
@@ -154,10 +154,10 @@ async fn membership_change_moves_few_items() -> TestResult {
     const COUNT: usize = 24;
     let (service, client) = start_with_client().await?;
     let path = service.path("shards");
-    let a = PartitionTestMember::start(join_immediately(&client, &path, "a", COUNT).await?);
-    let b = PartitionTestMember::start(join_immediately(&client, &path, "b", COUNT).await?);
+    let a = PartitionerTestMember::start(join_immediately(&client, &path, "a", COUNT).await?);
+    let b = PartitionerTestMember::start(join_immediately(&client, &path, "b", COUNT).await?);
     let before = wait_for_distribution(&[&a, &b], &[12, 12]).await?;
-    let c = PartitionTestMember::start(join_immediately(&client, &path, "c", COUNT).await?);
+    let c = PartitionerTestMember::start(join_immediately(&client, &path, "c", COUNT).await?);
     let with_c = wait_for_distribution(&[&a, &b, &c], &[8, 8, 8]).await?;
     c.leave().await?;
     let after = wait_for_distribution(&[&a, &b], &[12, 12]).await?;
@@ -233,9 +233,9 @@ async fn changes_within_the_rebalance_delay_cause_one_rebalance() -> TestResult 
 async fn items_fail_over_on_expiry_and_return_when_the_member_rejoins() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("shards");
-    let a = PartitionTestMember::start(join_immediately(&client, &path, "a", 9).await?);
-    let b = PartitionTestMember::start(join_immediately(&service.client().await?, &path, "b", 9).await?);
-    let c = PartitionTestMember::start(join_immediately(&service.client().await?, &path, "c", 9).await?);
+    let a = PartitionerTestMember::start(join_immediately(&client, &path, "a", 9).await?);
+    let b = PartitionerTestMember::start(join_immediately(&service.client().await?, &path, "b", 9).await?);
+    let c = PartitionerTestMember::start(join_immediately(&service.client().await?, &path, "c", 9).await?);
     let before = wait_for_distribution(&[&a, &b, &c], &[3, 3, 3]).await?;
 
     proxy.partition().await;
@@ -256,7 +256,7 @@ async fn items_fail_over_on_expiry_and_return_when_the_member_rejoins() -> TestR
 async fn reconnected_member_keeps_its_tokens() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("shards");
-    let a = PartitionTestMember::start(join_immediately(&client, &path, "a", 3).await?);
+    let a = PartitionerTestMember::start(join_immediately(&client, &path, "a", 3).await?);
     let before = wait_for_distribution(&[&a], &[3]).await?.remove(0);
     for _ in 0..3 {
         proxy.partition().await;
@@ -279,7 +279,7 @@ async fn slow_release_delays_only_its_own_item() -> TestResult {
         let share = next(&mut slow).await?;
         held_shares.insert(share.item().to_owned(), share);
     }
-    let other = PartitionTestMember::start(join_immediately(&client, &path, "other", 4).await?);
+    let other = PartitionerTestMember::start(join_immediately(&client, &path, "other", 4).await?);
     let mut assignment = slow.assignment();
     let own = soon("both members are seen", assignment.wait_for(|assignment| assignment.members.len() == 2))
         .await??
@@ -318,7 +318,7 @@ async fn share_is_revoked_after_the_release_deadline() -> TestResult {
     slow.set_items(["another"])?;
     assert_eq!(soon("the share is revoked", share.lost()).await?, GuardLossReason::Revoked);
     assert!(share.is_recalled() && !share.is_valid());
-    let other = PartitionTestMember::start(join_immediately(&client, &path, "other", 1).await?);
+    let other = PartitionerTestMember::start(join_immediately(&client, &path, "other", 1).await?);
     slow.leave().await?;
     wait_for_distribution(&[&other], &[1]).await?;
     let late = share.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
@@ -341,7 +341,7 @@ async fn undelivered_share_is_released_immediately_on_recall() -> TestResult {
         Ok(queues)
     };
     eventually("all items are held", held, |queues| *queues == [1; 4]).await?;
-    let other = PartitionTestMember::start(join_immediately(&client, &path, "other", 4).await?);
+    let other = PartitionerTestMember::start(join_immediately(&client, &path, "other", 4).await?);
     eventually("the other member holds two items", async || Ok(other.holding()), |held| held.len() == 2).await?;
     drop(idle);
     wait_for_distribution(&[&other], &[4]).await?;
@@ -385,7 +385,7 @@ async fn assignment_follows_weights_and_item_changes() -> TestResult {
         shares.set_items(items(4))?;
     }
     expect([1, 3, 0]).await?;
-    let (small, big) = (PartitionTestMember::start(small), PartitionTestMember::start(big));
+    let (small, big) = (PartitionerTestMember::start(small), PartitionerTestMember::start(big));
     wait_for_distribution(&[&small, &big], &[1, 3]).await?;
     Ok(())
 }

@@ -15,7 +15,10 @@ use menagerie_recipes::{
 use tokio::runtime::Runtime;
 
 /// Acquires a guard from each of seven recipes with `client`, and returns them with their labels.
-async fn hold_all(client: &Client, service: &TestService) -> TestResult<Vec<(&'static str, Box<dyn AnyGuard>)>> {
+async fn hold_all(
+    client: &Client,
+    service: &TestService,
+) -> TestResult<Vec<(&'static str, Box<dyn AnyHeldResourceGuard>)>> {
     let queue = Queue::<u32>::at(service.path("queue")).on(client);
     queue.put(&1).await?;
     Ok(vec![
@@ -30,11 +33,11 @@ async fn hold_all(client: &Client, service: &TestService) -> TestResult<Vec<(&'s
 }
 
 /// Any guard that dereferences to `HeldResource`.
-trait AnyGuard: Send {
+trait AnyHeldResourceGuard: Send {
     fn held(&self) -> &menagerie_recipes::HeldResource;
 }
 
-impl<G: std::ops::Deref<Target = menagerie_recipes::HeldResource> + Send> AnyGuard for G {
+impl<G: std::ops::Deref<Target = menagerie_recipes::HeldResource> + Send> AnyHeldResourceGuard for G {
     fn held(&self) -> &menagerie_recipes::HeldResource {
         self
     }

@@ -8,7 +8,7 @@ use menagerie_core::storage::{self, Disk, RealDisk, SalvagedState, StorageRecove
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::MemberVotingRole;
 
-use crate::owner::{self, DirectoryOwner};
+use crate::owner::{self, DirectoryUserAndGroup};
 
 /// The arguments of `menagerie accept-loss`.
 #[derive(Debug, clap::Args)]
@@ -56,7 +56,7 @@ fn accept(config: &ServerConfig, may_be_empty: bool) -> Result<String, String> {
     if config.is_distributed() && own.is_none_or(|own| own.role != MemberVotingRole::Participant) {
         return Err("this member does not vote; it gets a snapshot as soon as the voters have a leader".to_owned());
     }
-    owner::switch_to(DirectoryOwner::of(&config.data_dir)).map_err(|error| error.to_string())?;
+    owner::switch_to(DirectoryUserAndGroup::of(&config.data_dir)).map_err(|error| error.to_string())?;
     let dir = version_dir(&config.data_dir);
     let no_loss = || {
         format!(

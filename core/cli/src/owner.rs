@@ -10,7 +10,7 @@ use std::process::Command;
 
 /// The user and group that own a directory. The user is never root.
 #[derive(Debug)]
-pub(crate) struct DirectoryOwner {
+pub(crate) struct DirectoryUserAndGroup {
     pub(crate) uid: u32,
     gid: u32,
     dir: PathBuf,
@@ -25,13 +25,17 @@ pub(crate) struct SwitchUserError {
     source: io::Error,
 }
 
-impl DirectoryOwner {
+impl DirectoryUserAndGroup {
     /// Returns the owner of `dir`, or of its nearest existing ancestor if `dir` does not exist. Returns `None` if the
     /// owner is root or cannot be determined.
     pub(crate) fn of(dir: &Path) -> Option<Self> {
         let absolute = std::path::absolute(dir).ok()?;
         let (dir, metadata) = absolute.ancestors().find_map(|dir| Some((dir, dir.metadata().ok()?)))?;
-        (metadata.uid() != 0).then(|| DirectoryOwner { uid: metadata.uid(), gid: metadata.gid(), dir: dir.to_owned() })
+        (metadata.uid() != 0).then(|| DirectoryUserAndGroup {
+            uid: metadata.uid(),
+            gid: metadata.gid(),
+            dir: dir.to_owned(),
+        })
     }
 
     /// Runs `check` on a new thread that has the owner's user and groups, and waits for it. Returns `None` if this
@@ -62,7 +66,7 @@ impl DirectoryOwner {
 /// Permanently switches the calling thread to `owner`, with that user's groups, if there is an owner and the thread
 /// runs as root. Other running threads are not affected, so the caller must write the files on this thread. The switch
 /// fails on systems other than Linux.
-pub(crate) fn switch_to(owner: Option<DirectoryOwner>) -> Result<(), SwitchUserError> {
+pub(crate) fn switch_to(owner: Option<DirectoryUserAndGroup>) -> Result<(), SwitchUserError> {
     let Some(owner) = owner.filter(|_| rustix::process::geteuid().is_root()) else { return Ok(()) };
     match set_thread_user(owner.uid, owner.gid, &owner.groups()) {
         Ok(()) => {

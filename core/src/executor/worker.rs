@@ -76,7 +76,7 @@ enum ExecutorWatchdogState {
 
 /// The purpose for which a thread is started. A new watchdog must not run a task first, because that task may block.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum PoolThreadRole {
+enum ExecutorThreadRole {
     Worker,
     Watchdog,
 }
@@ -109,8 +109,8 @@ impl ExecutorThreadPool {
             max_threads: max_client_threads + RESERVED_THREADS,
         });
         let mut state = pool.lock();
-        let started = pool.add_thread(&mut state, PoolThreadRole::Worker);
-        let started = started.and_then(|()| pool.add_thread(&mut state, PoolThreadRole::Watchdog));
+        let started = pool.add_thread(&mut state, ExecutorThreadRole::Worker);
+        let started = started.and_then(|()| pool.add_thread(&mut state, ExecutorThreadRole::Watchdog));
         drop(state);
         started.inspect_err(|_| pool.stop())?;
         Ok(pool)
@@ -167,7 +167,7 @@ impl ExecutorThreadPool {
         }
     }
 
-    fn add_thread(self: &Arc<Self>, state: &mut ExecutorThreadPoolState, role: PoolThreadRole) -> io::Result<()> {
+    fn add_thread(self: &Arc<Self>, state: &mut ExecutorThreadPoolState, role: ExecutorThreadRole) -> io::Result<()> {
         let pool = Arc::clone(self);
         state.threads.push(std::thread::Builder::new().name("menagerie-io".to_owned()).spawn(move || pool.work(role))?);
         state.awake += 1;
@@ -176,7 +176,7 @@ impl ExecutorThreadPool {
 
     /// Starts a thread, unless `max_threads` is reached or a recent attempt failed. A failure is only logged, because
     /// the executor can continue with its existing threads.
-    fn try_add_thread(self: &Arc<Self>, state: &mut ExecutorThreadPoolState, role: PoolThreadRole) {
+    fn try_add_thread(self: &Arc<Self>, state: &mut ExecutorThreadPoolState, role: ExecutorThreadRole) {
         if state.threads.len() < self.max_threads
             && Instant::now() >= state.next_spawn
             && let Err(error) = self.add_thread(state, role)
@@ -186,9 +186,9 @@ impl ExecutorThreadPool {
         }
     }
 
-    fn work(self: &Arc<Self>, role: PoolThreadRole) {
+    fn work(self: &Arc<Self>, role: ExecutorThreadRole) {
         let mut state = self.lock();
-        if role == PoolThreadRole::Watchdog {
+        if role == ExecutorThreadRole::Watchdog {
             state = self.sleep(state);
         }
         let mut now = Instant::now();
@@ -254,7 +254,7 @@ impl ExecutorThreadPool {
                 (state.wakeups, state.awake) = (state.wakeups + 1, state.awake + 1);
                 self.sleeper_wanted.notify_one();
             } else {
-                self.try_add_thread(state, PoolThreadRole::Worker);
+                self.try_add_thread(state, ExecutorThreadRole::Worker);
             }
         }
     }
@@ -299,7 +299,7 @@ impl ExecutorThreadPool {
         if state.sleeping > state.wakeups {
             self.sleeper_wanted.notify_one();
         } else if !state.is_stopped {
-            self.try_add_thread(&mut state, PoolThreadRole::Watchdog);
+            self.try_add_thread(&mut state, ExecutorThreadRole::Watchdog);
         }
         state
     }

@@ -269,7 +269,7 @@ impl std::ops::AddAssign for TrafficRates {
 /// The details of a client. A field is `None` if it is unknown, or hidden as [`ReportRedactionPolicy`] says.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ReportedClientIdentity {
+pub struct ActivityReportClientInfo {
     /// The session id in hexadecimal, with `0x`.
     pub session: Option<String>,
     /// The client's address, as `ip:port`.
@@ -283,7 +283,7 @@ pub struct ReportedClientIdentity {
 #[serde(default)]
 pub struct SessionTrafficReport {
     /// The session's client.
-    pub client: ReportedClientIdentity,
+    pub client: ActivityReportClientInfo,
     /// The session's requests, and the watch events that it received.
     pub rates: TrafficRates,
     /// The session's most frequent operation, such as `getData`, or [`WATCH_EVENT_OP`].
@@ -297,7 +297,7 @@ pub struct SessionTrafficReport {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct IdentityTrafficReport {
-    /// The identity, as in [`ReportedClientIdentity::identity`]. `None` if it is hidden.
+    /// The identity, as in [`ActivityReportClientInfo::identity`]. `None` if it is hidden.
     pub identity: Option<String>,
     /// The requests of the identity's sessions, and the watch events that they received.
     pub rates: TrafficRates,
@@ -348,7 +348,7 @@ pub struct PathActivity {
     pub op: String,
     /// The path's main writer, ranked by its writes plus the watch events that they cause. `None` if no write was
     /// sampled. If the writer is connected to another member, only its session id is set.
-    pub writer: Option<ReportedClientIdentity>,
+    pub writer: Option<ActivityReportClientInfo>,
 }
 
 /// A request that took at least [`MemberReport::slow_threshold_ms`].
@@ -358,7 +358,7 @@ pub struct SlowRequest {
     /// The time of the reply, in milliseconds since the Unix epoch.
     pub time_ms: i64,
     /// The client that sent the request.
-    pub client: ReportedClientIdentity,
+    pub client: ActivityReportClientInfo,
     /// The operation, such as `setData`.
     pub op: String,
     /// The request's path, or its nearest ancestor that the caller may read. `None` if the request has no path.
@@ -395,7 +395,7 @@ pub struct ContendedLock {
     pub path: String,
     /// The holder, or the oldest one if readers share the lock. Its address and identity are set only in the report of
     /// the member that it is connected to.
-    pub holder: ReportedClientIdentity,
+    pub holder: ActivityReportClientInfo,
     /// How long the member has seen this holder with waiters behind it, in milliseconds.
     pub held_ms: u64,
     /// The number of waiters.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::activity::{
-    ContendedLock, MemberReport, ReportedClientIdentity, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP,
+    ActivityReportClientInfo, ContendedLock, MemberReport, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP,
 };
 use super::split::CONFLICT_ADVICE;
 use super::text::duration;
@@ -139,7 +139,7 @@ pub struct DiagnosticFinding {
     /// The znode involved.
     pub path: Option<String>,
     /// The client at fault: the reader, the writer or the lock holder.
-    pub client: Option<ReportedClientIdentity>,
+    pub client: Option<ActivityReportClientInfo>,
 }
 
 impl DiagnosticFinding {
@@ -336,7 +336,7 @@ struct EnsemblePathTraffic<'a> {
     rates: TrafficRates,
     /// The part of the request rate that is for the znode itself, and not for its subtree.
     own_requests_per_s: f64,
-    writer: Option<&'a ReportedClientIdentity>,
+    writer: Option<&'a ActivityReportClientInfo>,
 }
 
 type PathTrafficMap<'a> = BTreeMap<&'a str, EnsemblePathTraffic<'a>>;
@@ -435,7 +435,7 @@ fn stuck_locks(reports: &[&MemberReport]) -> Vec<DiagnosticFinding> {
 }
 
 /// Returns `client` with the address and identity that its own member reported, or unchanged if no report has them.
-fn complete(client: &ReportedClientIdentity, reports: &[&MemberReport]) -> ReportedClientIdentity {
+fn complete(client: &ActivityReportClientInfo, reports: &[&MemberReport]) -> ActivityReportClientInfo {
     let writers = reports.iter().flat_map(|report| &report.short.paths).filter_map(|entry| entry.writer.as_ref());
     let clients = reports.iter().flat_map(|report| &report.short.clients).map(|activity| &activity.client);
     let mut same = writers.chain(clients).filter(|other| other.session.is_some() && other.session == client.session);
@@ -443,7 +443,7 @@ fn complete(client: &ReportedClientIdentity, reports: &[&MemberReport]) -> Repor
 }
 
 /// Formats a client as `session 0x1 (10.0.0.7:4242, digest:app)`, without the hidden parts.
-fn describe(client: &ReportedClientIdentity) -> String {
+fn describe(client: &ActivityReportClientInfo) -> String {
     let login = client.identity.as_deref().filter(|identity| client.address.is_none() || !identity.starts_with("ip:"));
     let details = client.address.as_deref().into_iter().chain(login).collect::<Vec<_>>().join(", ");
     match (&client.session, details.is_empty()) {
@@ -457,7 +457,7 @@ fn describe(client: &ReportedClientIdentity) -> String {
 /// Returns a sentence with the command that limits the client's rate, if its identity is known.
 ///
 /// Operators paste the command into a shell, so an identity with unusual characters is replaced by a placeholder.
-fn limit(client: Option<&ReportedClientIdentity>) -> String {
+fn limit(client: Option<&ActivityReportClientInfo>) -> String {
     let Some(identity) = client.and_then(|client| client.identity.as_deref()) else { return String::new() };
     let is_plain = identity.chars().all(|c| c.is_ascii_alphanumeric() || ":._-@/=,".contains(c));
     format!(" Until then: `setlimit {} RATE`.", if is_plain { identity } else { "IDENTITY" })
@@ -500,16 +500,16 @@ mod tests {
         LatencyStats { count, p50_ms: ms, p99_ms: ms, max_ms: ms }
     }
 
-    fn client(number: u32) -> ReportedClientIdentity {
-        ReportedClientIdentity {
+    fn client(number: u32) -> ActivityReportClientInfo {
+        ActivityReportClientInfo {
             session: Some(format!("0x{number:x}")),
             address: Some(format!("10.0.0.{number}:4242")),
             identity: Some("digest:app".to_owned()),
         }
     }
 
-    fn session_only(number: u32) -> ReportedClientIdentity {
-        ReportedClientIdentity { session: client(number).session, ..ReportedClientIdentity::default() }
+    fn session_only(number: u32) -> ActivityReportClientInfo {
+        ActivityReportClientInfo { session: client(number).session, ..ActivityReportClientInfo::default() }
     }
 
     /// Adds the traffic of one client to `report`, as reads, writes and watch events per second.
@@ -578,7 +578,7 @@ mod tests {
 
     #[test]
     fn suggested_command_omits_an_identity_with_shell_syntax() {
-        let client = ReportedClientIdentity { identity: Some("digest:$(id)".to_owned()), ..client(1) };
+        let client = ActivityReportClientInfo { identity: Some("digest:$(id)".to_owned()), ..client(1) };
         assert!(limit(Some(&client)).contains(" IDENTITY "));
     }
 

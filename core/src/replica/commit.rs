@@ -27,12 +27,12 @@ use crate::wire::txn::{SessionPassword, Txn, TxnHeader, TxnRecord};
 use crate::wire::{ErrorCode, OpCode, WatchEventType, Zxid};
 use crate::zab;
 
-/// The maximum number of elements that each of the [`CommitBuffers`] keeps allocated between batches.
+/// The maximum number of elements that each of the [`CommitScratchBuffers`] keeps allocated between batches.
 const MAX_IDLE_CAPACITY: usize = 256;
 
 /// Buffers that every batch of commits reuses, to avoid two allocations. They are empty between batches.
 #[derive(Debug, Default)]
-pub(super) struct CommitBuffers {
+pub(super) struct CommitScratchBuffers {
     batch: Vec<PendingTxn>,
     changes: Vec<TreeChange>,
 }
@@ -71,7 +71,7 @@ impl Replica {
         self.leading.close_queue.applied(last);
         batch.shrink_to(MAX_IDLE_CAPACITY);
         changes.shrink_to(MAX_IDLE_CAPACITY);
-        self.commit_buffers = CommitBuffers { batch, changes };
+        self.commit_buffers = CommitScratchBuffers { batch, changes };
     }
 
     /// If `record` is the failed result of a recursive delete by a client of this member, adds the size of the subtrees

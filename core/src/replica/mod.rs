@@ -249,7 +249,7 @@ pub struct Replica {
     backlog: ZabOutputBacklog,
     /// Whether the backlog is paused so that the caller can take a snapshot of the current state for a learner.
     snapshot_pending: bool,
-    commit_buffers: commit::CommitBuffers,
+    commit_buffers: commit::CommitScratchBuffers,
     replies: ReplyBatch,
     /// When to remove more watches of closed connections, in monotonic milliseconds. `u64::MAX` if none are left.
     watch_sweep_ms: u64,
@@ -331,7 +331,7 @@ impl Replica {
             pending_reload: None,
             backlog: ZabOutputBacklog::default(),
             snapshot_pending: false,
-            commit_buffers: commit::CommitBuffers::default(),
+            commit_buffers: commit::CommitScratchBuffers::default(),
             replies: ReplyBatch::default(),
             watch_sweep_ms: u64::MAX,
             outputs: VecDeque::new(),

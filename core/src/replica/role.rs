@@ -11,7 +11,7 @@ use super::leader::{ContainerAndTtlReaper, RevalidationReply};
 use super::learner::{PendingRequestOnLearner, PendingRevalidations, SessionTouchTimer};
 use super::local_sessions::RecentlyClosedSessions;
 use super::reply::{DeferredReply, accept_response, close_reply, error_reply};
-use super::session_protection::UnguessablePasswordMode;
+use super::session_protection::SessionPasswordMode;
 use super::sessions::SessionCloseQueue;
 use super::validate::QuotaWarningLimiter;
 use super::{
@@ -163,7 +163,7 @@ pub(super) struct ReplicaLeaderState {
     pub(super) close_queue: SessionCloseQueue,
     pub(super) closed_sessions: RecentlyClosedSessions,
     pub(super) reaper: ContainerAndTtlReaper,
-    pub(super) protection: UnguessablePasswordMode,
+    pub(super) protection: SessionPasswordMode,
 }
 
 impl ReplicaLeaderState {
@@ -183,7 +183,7 @@ impl ReplicaLeaderState {
             close_queue: SessionCloseQueue::default(),
             closed_sessions: RecentlyClosedSessions::default(),
             reaper: ContainerAndTtlReaper::new(now, config),
-            protection: UnguessablePasswordMode::Off { has_warned: false },
+            protection: SessionPasswordMode::Off { has_warned: false },
         }
     }
 }

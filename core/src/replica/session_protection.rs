@@ -21,7 +21,7 @@ use crate::wire::txn::{SessionPassword, Txn};
 
 /// The kind of password that a leader gives to new sessions.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum UnguessablePasswordMode {
+pub(super) enum SessionPasswordMode {
     /// ZooKeeper's passwords. `has_warned` is set once the first such session has been logged.
     Off { has_warned: bool },
     /// Unguessable passwords.
@@ -37,10 +37,10 @@ pub(super) enum UnguessablePasswordMode {
     Draining { sessions: BTreeSet<i64>, until_ms: u64 },
 }
 
-impl UnguessablePasswordMode {
+impl SessionPasswordMode {
     /// Records that the client of `session` needs no new password, because it has one or because the session has ended.
     pub(super) fn mark_drained(&mut self, session: i64) {
-        if let UnguessablePasswordMode::Draining { sessions, .. } = self {
+        if let SessionPasswordMode::Draining { sessions, .. } = self {
             sessions.remove(&session);
         }
     }
@@ -52,8 +52,8 @@ impl Replica {
     pub(super) fn inherit_session_protection(&mut self) {
         let is_protecting = self.shared.tree().session_passwords().is_protecting();
         if self.is_leader() {
-            let off = UnguessablePasswordMode::Off { has_warned: false };
-            self.set_session_protection(if is_protecting { UnguessablePasswordMode::On } else { off });
+            let off = SessionPasswordMode::Off { has_warned: false };
+            self.set_session_protection(if is_protecting { SessionPasswordMode::On } else { off });
             self.update_session_protection();
         } else if is_protecting && !self.peer.leader_protects_sessions() {
             self.send_to_leader(RELEASE_MARKER_SESSION, 0, OpCode::CloseSession, Bytes::new(), None);
@@ -68,35 +68,35 @@ impl Replica {
         }
         let can_protect = self.config.session_secret.is_some() && !self.peer.has_unprotecting_learner();
         match &self.leading.protection {
-            UnguessablePasswordMode::Off { .. } if can_protect && self.peer.all_members_protect_sessions() => {
+            SessionPasswordMode::Off { .. } if can_protect && self.peer.all_members_protect_sessions() => {
                 tracing::debug!("new sessions get unguessable passwords");
-                self.set_session_protection(UnguessablePasswordMode::On);
+                self.set_session_protection(SessionPasswordMode::On);
                 // Other members normally learn of the change from a `createSession` transaction. Local sessions have
                 // none, so commit a marker transaction.
                 if self.config.local_sessions_enabled {
                     self.propose_close(self.now, PROTECT_MARKER_SESSION, 0, TxnOrigin::Internal);
                 }
             }
-            UnguessablePasswordMode::On if !can_protect => {
+            SessionPasswordMode::On if !can_protect => {
                 tracing::warn!(
                     "returning to guessable session passwords, because a member runs ZooKeeper or has \
                      session.zookeeperPasswords=true; clients will reconnect"
                 );
-                self.set_session_protection(UnguessablePasswordMode::ReleaseProposed);
+                self.set_session_protection(SessionPasswordMode::ReleaseProposed);
                 self.propose_close(self.now, RELEASE_MARKER_SESSION, 0, TxnOrigin::Internal);
             }
-            UnguessablePasswordMode::Draining { sessions, until_ms }
+            SessionPasswordMode::Draining { sessions, until_ms }
                 if sessions.is_empty() || *until_ms <= self.now.monotonic_ms =>
             {
                 tracing::info!("all clients have ZooKeeper's session passwords");
-                self.set_session_protection(UnguessablePasswordMode::Off { has_warned: true });
+                self.set_session_protection(SessionPasswordMode::Off { has_warned: true });
             }
             _ => {}
         }
     }
 
-    fn set_session_protection(&mut self, protection: UnguessablePasswordMode) {
-        self.peer.delay_unprotecting_learners(!matches!(protection, UnguessablePasswordMode::Off { .. }));
+    fn set_session_protection(&mut self, protection: SessionPasswordMode) {
+        self.peer.delay_unprotecting_learners(!matches!(protection, SessionPasswordMode::Off { .. }));
         self.leading.protection = protection;
     }
 
@@ -112,7 +112,7 @@ impl Replica {
     pub(super) fn protect_local_session(&mut self, session: i64) {
         self.update_session_protection();
         let is_protecting = if self.is_leader() {
-            self.leading.protection == UnguessablePasswordMode::On
+            self.leading.protection == SessionPasswordMode::On
         } else {
             self.shared.tree().session_passwords().is_protecting()
         };
@@ -125,7 +125,7 @@ impl Replica {
     /// the member that opens the session, only while this leader gives out unguessable passwords.
     pub(super) fn create_session_txn(&mut self, timeout_ms: i32, offered: Option<SessionPassword>) -> Txn {
         self.update_session_protection();
-        if let UnguessablePasswordMode::Off { has_warned } = &mut self.leading.protection
+        if let SessionPasswordMode::Off { has_warned } = &mut self.leading.protection
             && !std::mem::replace(has_warned, true)
             && self.config.session_secret.is_some()
         {
@@ -134,7 +134,7 @@ impl Replica {
                  has session.zookeeperPasswords=true"
             );
         }
-        let password = offered.filter(|_| self.leading.protection == UnguessablePasswordMode::On);
+        let password = offered.filter(|_| self.leading.protection == SessionPasswordMode::On);
         // A timeout equal to the marker would make the next leader close the session.
         Txn::CreateSession { timeout_ms: timeout_ms.max(CLOSING_MARKER_TIMEOUT_MS + 1), password }
     }
@@ -151,9 +151,9 @@ impl Replica {
                 self.outputs.push_back(ReplicaOutput::Close { conn });
             }
         }
-        if self.leading.protection == UnguessablePasswordMode::ReleaseProposed {
+        if self.leading.protection == SessionPasswordMode::ReleaseProposed {
             let until_ms = self.now.monotonic_ms + u64::try_from(self.config.max_session_timeout_ms).unwrap_or(0);
-            self.leading.protection = UnguessablePasswordMode::Draining { sessions, until_ms };
+            self.leading.protection = SessionPasswordMode::Draining { sessions, until_ms };
         }
     }
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 use bytes::Bytes;
 
 use super::ConnId;
-use super::extension_state::ReplicaExtensionsState;
+use super::extension_state::ProtocolExtensionsState;
 use super::fairness::SessionFairnessTracker;
 use crate::state::auth::AclVerdictCache;
 use crate::state::session::SessionPasswordTable;
@@ -70,7 +70,7 @@ pub struct SharedReplicaState {
     blocked_readers: Mutex<BTreeSet<ConnId>>,
     sink: Box<dyn ReplyAndWatchEventSink>,
     counters: ReplicaCounters,
-    extensions: ReplicaExtensionsState,
+    extensions: ProtocolExtensionsState,
     load: SessionFairnessTracker,
     /// The monotonic time, in milliseconds, from which the tree may be more than `syncLimit` behind.
     fresh_until_ms: AtomicU64,
@@ -169,7 +169,7 @@ impl SharedReplicaState {
             blocked_readers: Mutex::default(),
             sink,
             counters: ReplicaCounters::default(),
-            extensions: ReplicaExtensionsState::default(),
+            extensions: ProtocolExtensionsState::default(),
             load: SessionFairnessTracker::default(),
             committed: AtomicI64::new(0),
             tree_status: Mutex::new(TreeIntegrityStatus::Exact),
@@ -319,7 +319,7 @@ impl SharedReplicaState {
         self.tree.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn extensions(&self) -> &ReplicaExtensionsState {
+    pub(super) fn extensions(&self) -> &ProtocolExtensionsState {
         &self.extensions
     }
 

@@ -26,12 +26,12 @@ use super::disk::missing::MissingDataFileCheck;
 use super::disk::queue::DiskTaskSender;
 use super::disk::reclaim::DiskSpaceReclaimer;
 use super::disk::recover::{RecoveredServerState, directories, recover, recover_options};
-use super::disk::scrubber::{DiskScrubber, ScrubberContext};
+use super::disk::scrubber::{DiskScrubber, DiskScrubberContext};
 use super::disk::snapshotter::Snapshotter;
 use super::disk::space::DiskSpaceMonitor;
 use super::disk::writer::DiskWriter;
 use super::driver::event_loop::EventLoop;
-use super::driver::group_commit::GroupCommitPolicy;
+use super::driver::group_commit::AdaptiveGroupCommitState;
 use super::driver::held_proposals::GroupCommitProposalBuffer;
 use super::driver::loop_task;
 use super::driver::peers::{DiskReceivedSnapshotStore, LocalReconfigResources, ZabNetworkDriver};
@@ -346,7 +346,7 @@ fn assemble(
         meter: ZabMetricsRecorder::new(clock.monotonic_ms()),
         resigned: None,
         tasks: Vec::new(),
-        group_commit: config.adaptive_commit_delay.then(|| GroupCommitPolicy::new(Instant::now())),
+        group_commit: config.adaptive_commit_delay.then(|| AdaptiveGroupCommitState::new(Instant::now())),
         held: GroupCommitProposalBuffer::default(),
         new_proposals: 0,
         release_ms: u64::MAX,
@@ -441,7 +441,7 @@ fn open_replica(
 /// Starts the scrub thread of `server`, unless scrubbing is off. It runs until the sender of `stop` is dropped.
 fn with_scrubber(mut server: Server, stop: mpsc::Receiver<()>) -> Result<Server, ServerError> {
     let context = &server.context;
-    let links = ScrubberContext {
+    let links = DiskScrubberContext {
         shared: Arc::clone(&context.shared),
         snapshotter: Arc::clone(&context.snapshotter),
         metrics: Arc::clone(&context.metrics),

@@ -30,7 +30,7 @@ pub(super) fn find_next_record(
     last: Zxid,
     max_entry: usize,
 ) -> Result<NextValidRecordSearchResult, Error> {
-    let mut window = RecordScanWindow {
+    let mut window = LogRecordScanBuffer {
         input: disk.read_from(path, from).map_err(Error::io("open", path))?,
         bytes: Vec::new(),
         start: from,
@@ -65,7 +65,7 @@ pub(super) fn find_next_record(
     }
 }
 
-struct RecordScanWindow {
+struct LogRecordScanBuffer {
     input: Box<dyn Read + Send>,
     bytes: Vec<u8>,
     /// File offset of the first byte in `bytes`.
@@ -75,7 +75,7 @@ struct RecordScanWindow {
     max_record_bytes: usize,
 }
 
-impl RecordScanWindow {
+impl LogRecordScanBuffer {
     /// Fills the window with twice the maximum record size. Stops early after reading only zeros, because a hole
     /// usually follows.
     fn fill(&mut self) -> io::Result<()> {

@@ -229,9 +229,9 @@ mod tests {
     const NEEDED: [&str; 4] = ["snapshot.100000002", "log.100000001", "log.100000004", "log.200000001"];
 
     /// Counts the verified bytes, and ends the scrub at a limit.
-    struct ByteLimitedScrubPacer(u64);
+    struct StopAfterBytesScrubPacer(u64);
 
-    impl ScrubPacer for ByteLimitedScrubPacer {
+    impl ScrubPacer for StopAfterBytesScrubPacer {
         fn before_file(&mut self, _: &Path) {}
 
         fn after_read(&mut self, bytes: u64) -> bool {
@@ -275,7 +275,7 @@ mod tests {
     }
 
     fn scrub(files: &ScrubDirectories) -> Option<Box<FileDamage>> {
-        files.scrub(&DURABLE, &mut ByteLimitedScrubPacer(u64::MAX)).err()
+        files.scrub(&DURABLE, &mut StopAfterBytesScrubPacer(u64::MAX)).err()
     }
 
     #[test]
@@ -314,8 +314,8 @@ mod tests {
         let ((disk, files), path) = (fixture(), Path::new("/d/log.200000001"));
         let bytes = disk.contents(path).unwrap();
         disk.insert_file(path, &bytes[..bytes.len() - 5]);
-        assert!(files.scrub(&[DURABLE[0], Zxid::new(2, 2)], &mut ByteLimitedScrubPacer(u64::MAX)).is_ok());
-        assert!(files.scrub(&DURABLE, &mut ByteLimitedScrubPacer(1)).is_ok());
+        assert!(files.scrub(&[DURABLE[0], Zxid::new(2, 2)], &mut StopAfterBytesScrubPacer(u64::MAX)).is_ok());
+        assert!(files.scrub(&DURABLE, &mut StopAfterBytesScrubPacer(1)).is_ok());
         assert!(scrub(&files).is_some());
     }
 
@@ -325,7 +325,7 @@ mod tests {
         disk.insert_file(Path::new("/d/log.100000004"), b"not a transaction log");
         let damage = scrub(&files).unwrap();
         write_snapshot(&disk, DURABLE[1]);
-        let fresh = files.scrub_replacement(None, &mut ByteLimitedScrubPacer(u64::MAX)).unwrap().unwrap();
+        let fresh = files.scrub_replacement(None, &mut StopAfterBytesScrubPacer(u64::MAX)).unwrap().unwrap();
         assert_eq!(files.retire(&damage, DURABLE[1], &fresh, "damaged").unwrap(), [Path::new("/d/damaged")]);
         assert_eq!(disk.list(Path::new("/d/damaged")).unwrap().len(), NEEDED.len());
         assert!(scrub(&files).is_none());
@@ -344,7 +344,7 @@ mod tests {
             disk.insert_file(Path::new("/d/log.200000001"), b"not a transaction log");
             let damage = scrub(&files).unwrap();
             write_snapshot(&disk, DURABLE[1]);
-            let fresh = files.scrub_replacement(None, &mut ByteLimitedScrubPacer(u64::MAX)).unwrap().unwrap();
+            let fresh = files.scrub_replacement(None, &mut StopAfterBytesScrubPacer(u64::MAX)).unwrap().unwrap();
             files.retire(&damage, DURABLE[1], &fresh, "damaged").unwrap();
             let recovered = recover(&files.disk, &files.snap_dir, &files.log_dir, &StorageRecoveryOptions::default());
             assert_eq!(recovered.unwrap().last_zxid, DURABLE[1], "{name}");

@@ -65,7 +65,7 @@ pub enum LocalHistoryIntegrity {
 
 /// The result of [`start`].
 #[derive(Debug)]
-pub struct StorageStartupOutput {
+pub struct RecoveredStorage {
     /// The recovered state. It is empty if the history is lost, so that no client can read a damaged tree.
     pub data: RecoveredData,
     /// Whether the member may serve, lead and vote.
@@ -87,7 +87,7 @@ pub fn start(
     snap_dir: &Path,
     log_dir: &Path,
     options: &StorageStartOptions,
-) -> Result<StorageStartupOutput, Error> {
+) -> Result<RecoveredStorage, Error> {
     recovery::prepare(disk.as_ref(), snap_dir, log_dir)?;
     for name in [RESTORE_DIR, STAGING_DIR, SALVAGE_DIR] {
         // These files only waste space, so an error must not prevent the start.
@@ -246,11 +246,7 @@ impl StorageStartupContext<'_> {
         Ok(())
     }
 
-    fn open_intact(
-        &self,
-        mut data: RecoveredData,
-        history: LocalHistoryIntegrity,
-    ) -> Result<StorageStartupOutput, Error> {
+    fn open_intact(&self, mut data: RecoveredData, history: LocalHistoryIntegrity) -> Result<RecoveredStorage, Error> {
         recovery::remove_empty_logs_beyond_end(self.disk, self.log_dir, &self.options.store.recover, &mut data)?;
         let disk = self.disk.as_ref();
         damage::clear(disk, self.snap_dir)?;
@@ -275,10 +271,10 @@ impl StorageStartupContext<'_> {
             Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::StorageFull => {}
             replaced => replaced?,
         }
-        Ok(StorageStartupOutput { data, history, store: self.store().with_watermarks(writer, None) })
+        Ok(RecoveredStorage { data, history, store: self.store().with_watermarks(writer, None) })
     }
 
-    fn open_lost(&self, reason: String) -> Result<StorageStartupOutput, Error> {
+    fn open_lost(&self, reason: String) -> Result<RecoveredStorage, Error> {
         let marks = self.watermarks()?;
         let (accepted, current) = self.known_epochs(&marks)?;
         let writer = ZxidWatermarkFileWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
@@ -289,7 +285,7 @@ impl StorageStartupContext<'_> {
             report: RecoveryReport::default(),
         };
         let store = self.store().with_watermarks(writer, Some(accepted));
-        Ok(StorageStartupOutput { data, history: LocalHistoryIntegrity::Lost { accepted, current, reason }, store })
+        Ok(RecoveredStorage { data, history: LocalHistoryIntegrity::Lost { accepted, current, reason }, store })
     }
 
     /// Returns the best available values for the accepted and the current epoch of a damaged member.

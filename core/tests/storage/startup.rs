@@ -10,7 +10,7 @@ use std::sync::Arc;
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::{
     self, Disk, Error, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, MemDisk,
-    StorageRecoveryOptions, StorageStartOptions, StorageStartupOutput, TxnLog, TxnLogOptions, snapshot,
+    RecoveredStorage, StorageRecoveryOptions, StorageStartOptions, TxnLog, TxnLogOptions, snapshot,
 };
 use menagerie_core::wire::Zxid;
 
@@ -28,11 +28,11 @@ fn options() -> StorageStartOptions {
     StorageStartOptions { is_member: true, autocreate: true, is_declared_new: false, store }
 }
 
-fn start_with(mem: &MemDisk, options: &StorageStartOptions) -> Result<StorageStartupOutput, Error> {
+fn start_with(mem: &MemDisk, options: &StorageStartOptions) -> Result<RecoveredStorage, Error> {
     storage::start(&shared(mem), Path::new(SNAP), Path::new(LOG), options)
 }
 
-fn start(mem: &MemDisk) -> StorageStartupOutput {
+fn start(mem: &MemDisk) -> RecoveredStorage {
     start_with(mem, &options()).unwrap()
 }
 
@@ -318,7 +318,7 @@ fn accepted_loss_keeps_the_transactions_before_the_gap_at_every_crash_point() {
 }
 
 /// Detects and accepts a loss, and returns the result of the next start.
-fn start_after_accepted_loss(mem: &MemDisk) -> StorageStartupOutput {
+fn start_after_accepted_loss(mem: &MemDisk) -> RecoveredStorage {
     assert!(is_lost(mem));
     storage::accept_loss(mem, Path::new(SNAP)).unwrap().unwrap();
     start(mem)

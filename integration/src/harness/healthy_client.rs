@@ -17,7 +17,7 @@ const ZNODE_COUNT: u64 = 50;
 
 /// A well-behaved client that runs on a background thread.
 #[derive(Debug)]
-pub struct HealthyClient {
+pub struct WellBehavedBackgroundClient {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<TestResult<HealthyClientReport>>,
 }
@@ -42,7 +42,7 @@ pub struct HealthyClientReport {
     pub expected: BTreeMap<String, String>,
 }
 
-impl HealthyClient {
+impl WellBehavedBackgroundClient {
     /// Connects to `hosts` and writes under `/NAME` until stopped. The server's `maxSessionTimeout` must allow
     /// [`LONG_SESSION`].
     pub fn start(hosts: String, name: &str) -> Self {
@@ -62,7 +62,7 @@ impl HealthyClient {
                 &stopped,
             ))
         });
-        HealthyClient { stop, thread }
+        WellBehavedBackgroundClient { stop, thread }
     }
 
     /// Returns true if the client has stopped because of an error.

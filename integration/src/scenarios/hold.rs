@@ -67,7 +67,7 @@ pub async fn record_hold<T>(
     guard: &dyn RecordableGuard,
     work: impl Future<Output = T>,
 ) -> Option<T> {
-    let mut hold = RecordReleaseOnDrop { journal, resource, guard, id: journal.id(), last_valid: None };
+    let mut hold = ReleaseRecordingGuard { journal, resource, guard, id: journal.id(), last_valid: None };
     let (id, (token, client)) = (hold.id, guard.owner());
     if let Some(until) = hold.refresh().or(journal.is_simulated().then_some(0)) {
         journal.record(resource, RecipeHistoryEvent::Held { id, token, share, until });
@@ -92,7 +92,7 @@ pub async fn record_hold<T>(
 }
 
 /// A guard that records the end of a hold in the history when it is dropped.
-struct RecordReleaseOnDrop<'a> {
+struct ReleaseRecordingGuard<'a> {
     journal: &'a RecipeHistoryRecorder,
     resource: &'a str,
     guard: &'a dyn RecordableGuard,
@@ -101,7 +101,7 @@ struct RecordReleaseOnDrop<'a> {
     last_valid: Option<i64>,
 }
 
-impl RecordReleaseOnDrop<'_> {
+impl ReleaseRecordingGuard<'_> {
     /// Returns the current deadline of the hold in nanoseconds, and updates `last_valid`. Returns `None` if the guard
     /// is not valid. In the simulation the deadline is `i64::MAX`.
     fn refresh(&mut self) -> Option<i64> {
@@ -112,7 +112,7 @@ impl RecordReleaseOnDrop<'_> {
     }
 }
 
-impl Drop for RecordReleaseOnDrop<'_> {
+impl Drop for ReleaseRecordingGuard<'_> {
     fn drop(&mut self) {
         let Some(last_valid) = self.last_valid else { return };
         let at = match self.guard.loss().loss() {

@@ -15,11 +15,11 @@ use super::disk::{EncodedTxn, SimDisk};
 use super::nemesis::{self, SimFault};
 use super::network::SimMemberIndex;
 use super::options::SimOptions;
-use super::oracle::ConsensusOracle;
+use super::oracle::ZabInvariantChecker;
 use super::reconfig;
 use super::violation::{SimViolation, violated};
 use super::world::{
-    SYNC_LIMIT, SimEvent, SimLinkMessage, SimMember, SimSystemModel, SimWorld, SimWorldCallbacks, TICK_MS,
+    SYNC_LIMIT, SimEvent, SimLinkMessage, SimMember, SimWorld, SimWorldCallbacks, SimulatedSystem, TICK_MS,
 };
 
 /// Number of transactions that a member keeps in memory for learners. It is small, so that snapshots are common.
@@ -101,17 +101,17 @@ pub struct SimZabVolatileState {
     disk_stalled_ms: Option<u64>,
 }
 
-impl SimSystemModel for ConsensusSimState {
+impl SimulatedSystem for ConsensusSimState {
     type Bug = ConsensusBug;
     type Event = ConsensusSimEvent;
     type Process = SimZabVolatileState;
     type Machine = ();
-    type Oracle = ConsensusOracle;
+    type Oracle = ZabInvariantChecker;
     type Report = ConsensusSimReport;
     const TRACE_LINES: usize = 4000;
 
-    fn new(servers: EnsembleConfig, ensemble: &EnsembleConfig) -> (Self, ConsensusOracle) {
-        (ConsensusSimState { proposals: 0, servers }, ConsensusOracle::new(QuorumVerifier::of(ensemble)))
+    fn new(servers: EnsembleConfig, ensemble: &EnsembleConfig) -> (Self, ZabInvariantChecker) {
+        (ConsensusSimState { proposals: 0, servers }, ZabInvariantChecker::new(QuorumVerifier::of(ensemble)))
     }
 
     fn new_machine(_: i64, config: &mut ZabConfig, options: &ConsensusSimOptions) -> (SimDisk, ()) {

@@ -24,7 +24,7 @@ struct SimQuorumLink {
 
 /// The way in which a connection to a blocked quorum port fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DialFailure {
+pub enum SimConnectFailureMode {
     /// The connection is refused at once.
     Refused,
     /// The attempt gets no response.
@@ -33,10 +33,10 @@ pub enum DialFailure {
     Ignored,
 }
 
-impl DialFailure {
+impl SimConnectFailureMode {
     /// Picks one of the three variants at random.
     pub fn draw(rng: &mut fastrand::Rng) -> Self {
-        [DialFailure::Refused, DialFailure::Dropped, DialFailure::Ignored][rng.usize(..3)]
+        [SimConnectFailureMode::Refused, SimConnectFailureMode::Dropped, SimConnectFailureMode::Ignored][rng.usize(..3)]
     }
 }
 
@@ -48,7 +48,7 @@ pub struct SimNetwork {
     cut: BTreeSet<(SimMemberIndex, SimMemberIndex)>,
     blocked_votes: BTreeSet<(SimMemberIndex, SimMemberIndex)>,
     /// The pairs of learner and leader that cannot connect.
-    blocked_dials: BTreeMap<(SimMemberIndex, SimMemberIndex), DialFailure>,
+    blocked_dials: BTreeMap<(SimMemberIndex, SimMemberIndex), SimConnectFailureMode>,
     /// The members behind a slow link, each with the time that one message to it takes, in milliseconds.
     slow: BTreeMap<SimMemberIndex, u64>,
 }
@@ -120,7 +120,7 @@ impl SimNetwork {
     }
 
     /// Returns how a connection from `from` to the quorum port of `to` fails, if that port is blocked.
-    pub fn dial_failure(&self, from: SimMemberIndex, to: SimMemberIndex) -> Option<DialFailure> {
+    pub fn dial_failure(&self, from: SimMemberIndex, to: SimMemberIndex) -> Option<SimConnectFailureMode> {
         self.blocked_dials.get(&(from, to)).copied()
     }
 
@@ -135,7 +135,7 @@ impl SimNetwork {
     }
 
     /// Blocks the existing and new connections from `from` to the quorum port of `to`.
-    pub fn block_quorum_port(&mut self, from: SimMemberIndex, to: SimMemberIndex, failure: DialFailure) {
+    pub fn block_quorum_port(&mut self, from: SimMemberIndex, to: SimMemberIndex, failure: SimConnectFailureMode) {
         self.blocked_dials.insert((from, to), failure);
     }
 

@@ -9,11 +9,11 @@ use super::disk::EncodedTxn;
 use super::network::SimMemberIndex;
 use super::reconfig;
 use super::violation::{CommitChecker, SimViolation, violated};
-use super::world::{SimMember, SimSystemModel};
+use super::world::{SimMember, SimulatedSystem};
 
 /// The checker of the consensus simulation.
 #[derive(Debug)]
-pub struct ConsensusOracle {
+pub struct ZabInvariantChecker {
     /// The committed transactions and the leader of each epoch.
     pub commits: CommitChecker,
     proposed: BTreeMap<Zxid, bytes::Bytes>,
@@ -22,11 +22,11 @@ pub struct ConsensusOracle {
     ignored_configs: usize,
 }
 
-impl ConsensusOracle {
+impl ZabInvariantChecker {
     /// Creates an oracle for an ensemble with the initial `quorum`.
     pub fn new(quorum: QuorumVerifier) -> Self {
         let (proposed, epoch_acks) = Default::default();
-        ConsensusOracle { commits: CommitChecker::new(quorum), proposed, epoch_acks, ignored_configs: 0 }
+        ZabInvariantChecker { commits: CommitChecker::new(quorum), proposed, epoch_acks, ignored_configs: 0 }
     }
 
     /// Returns the number of epochs that began without a quorum of the configuration proposed in the leader's log.
@@ -61,7 +61,7 @@ impl ConsensusOracle {
 
     /// Checks the acknowledgements with which a leader starts `epoch`. The leader may ignore the newest proposed
     /// configuration in its log only if that proposal never reached the disks of both quorums.
-    pub fn check_epoch_quorum<M: SimSystemModel>(
+    pub fn check_epoch_quorum<M: SimulatedSystem>(
         &mut self,
         at_ms: u64,
         members: &[SimMember<M>],
@@ -108,7 +108,7 @@ impl ConsensusOracle {
     }
 
     /// Checks the transaction that member `at` applied at `index`. The first member to apply a transaction commits it.
-    pub fn on_apply<M: SimSystemModel>(
+    pub fn on_apply<M: SimulatedSystem>(
         &mut self,
         at_ms: u64,
         members: &[SimMember<M>],

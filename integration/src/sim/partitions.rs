@@ -8,7 +8,7 @@ use super::command::RunnableSimulation;
 use super::consensus::{ConsensusSimOptions, ConsensusSimState};
 use super::consensus_bugs::ConsensusBug;
 use super::nemesis::SimFault;
-use super::network::{DialFailure, SimMemberIndex};
+use super::network::{SimConnectFailureMode, SimMemberIndex};
 use super::violation::{SimViolation, violated};
 use super::world::{SimWorld, SimWorldCallbacks};
 use menagerie_core::zab::{ZabConfig, ZabInput};
@@ -132,7 +132,7 @@ impl SimWorld<ConsensusSimState> {
                 self.network.block_votes(from, to);
             }
             if !graph.quorum.contains(&(from, to)) {
-                self.network.block_quorum_port(from, to, DialFailure::draw(&mut self.rng));
+                self.network.block_quorum_port(from, to, SimConnectFailureMode::draw(&mut self.rng));
             }
         }
         match onset {

@@ -5,7 +5,7 @@ use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::{EnsembleConfig, MemberVotingRole};
 
 use super::disk::EncodedTxn;
-use super::world::{SimMember, SimSystemModel};
+use super::world::{SimMember, SimulatedSystem};
 
 const RECONFIG_PREFIX: &[u8] = b"members ";
 /// Minimum number of voters in a generated configuration.
@@ -34,7 +34,7 @@ pub fn config_of(zxid: Zxid, payload: &Bytes) -> Option<EnsembleConfig> {
 }
 
 /// Returns the newest reconfiguration on a member's disk and its ensemble, unless the member has already activated it.
-pub fn pending_config<M: SimSystemModel>(member: &SimMember<M>) -> Option<(EncodedTxn, EnsembleConfig)> {
+pub fn pending_config<M: SimulatedSystem>(member: &SimMember<M>) -> Option<(EncodedTxn, EnsembleConfig)> {
     let newest =
         member.disk.durable_txns().into_iter().rev().find_map(|txn| config_of(txn.0, &txn.1).map(|next| (txn, next)));
     newest.filter(|(_, next)| next.version > member.config.ensemble.version)

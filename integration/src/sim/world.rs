@@ -1,6 +1,6 @@
 //! The event loop that all simulations share: virtual time, peer links, disks, crashes and fault injection.
 //!
-//! A simulation adds its own state through [`SimSystemModel`] and its own behaviour through [`SimWorldCallbacks`].
+//! A simulation adds its own state through [`SimulatedSystem`] and its own behaviour through [`SimWorldCallbacks`].
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -13,7 +13,7 @@ use menagerie_core::zab::{DiskWriteSeq, LinkId, ZabConfig, ZabInput, ZabOutput};
 use super::disk::{EncodedTxn, SimDisk};
 use super::event_queue::SimEventQueue;
 use super::nemesis::SimFault;
-use super::network::{DialFailure, SimMemberIndex, SimNetwork};
+use super::network::{SimConnectFailureMode, SimMemberIndex, SimNetwork};
 use super::options::SimOptions;
 use super::violation::SimViolation;
 
@@ -23,7 +23,7 @@ pub const TICK_MS: u64 = 100;
 pub const SYNC_LIMIT: u64 = 5;
 
 /// The state that is specific to one kind of simulation.
-pub trait SimSystemModel: Sized {
+pub trait SimulatedSystem: Sized {
     /// The bugs that can be planted.
     type Bug: Copy + PartialEq;
     /// The events that only this kind of simulation has.
@@ -52,7 +52,7 @@ pub trait SimSystemModel: Sized {
 }
 
 /// The behaviour that is specific to one kind of simulation, implemented by its [`SimWorld`].
-pub trait SimWorldCallbacks<M: SimSystemModel> {
+pub trait SimWorldCallbacks<M: SimulatedSystem> {
     /// Schedules the first events of the workload.
     fn start_workload(&mut self);
 
@@ -148,7 +148,7 @@ pub enum SimEvent<E> {
 }
 
 /// One simulated server.
-pub struct SimMember<M: SimSystemModel> {
+pub struct SimMember<M: SimulatedSystem> {
     /// The server id.
     pub id: i64,
     /// The Zab configuration, with the membership that the member last activated.
@@ -171,7 +171,7 @@ pub struct SimMember<M: SimSystemModel> {
     paused: Option<VecDeque<SimEvent<M::Event>>>,
 }
 
-impl<M: SimSystemModel> SimMember<M> {
+impl<M: SimulatedSystem> SimMember<M> {
     fn new(id: i64, ensemble: EnsembleConfig, options: &SimOptions<M::Bug>) -> Self {
         let mut config = ZabConfig {
             tick_ms: TICK_MS,
@@ -205,7 +205,7 @@ impl<M: SimSystemModel> SimMember<M> {
 }
 
 /// The complete state of one simulation run.
-pub struct SimWorld<M: SimSystemModel> {
+pub struct SimWorld<M: SimulatedSystem> {
     /// The parameters of the run.
     pub options: SimOptions<M::Bug>,
     /// The seeded RNG that chooses the faults, the latencies and the workload.
@@ -233,7 +233,7 @@ pub struct SimWorld<M: SimSystemModel> {
     trace: VecDeque<String>,
 }
 
-impl<M: SimSystemModel> SimWorld<M>
+impl<M: SimulatedSystem> SimWorld<M>
 where
     Self: SimWorldCallbacks<M>,
 {
@@ -544,9 +544,9 @@ where
         let leader = self.members[to].id;
         let is_reachable = match self.network.dial_failure(from, to) {
             None => self.network.reaches(from, to) && self.network.reaches(to, from),
-            Some(DialFailure::Refused) => false,
-            Some(DialFailure::Dropped) => return Ok(()),
-            Some(DialFailure::Ignored) => {
+            Some(SimConnectFailureMode::Refused) => false,
+            Some(SimConnectFailureMode::Dropped) => return Ok(()),
+            Some(SimConnectFailureMode::Ignored) => {
                 let link = self.network.open_link(from, to);
                 self.network.close(link, to);
                 return self.zab_input(from, ZabInput::Connected { link, leader });
@@ -582,7 +582,7 @@ where
             SimFault::DeposeLeader => self.depose_leader()?,
             SimFault::Split(boundary) => self.network.partition(count, |at| at < boundary),
             SimFault::BlockOtherQuorumPorts(open) => {
-                let failure = DialFailure::draw(&mut self.rng);
+                let failure = SimConnectFailureMode::draw(&mut self.rng);
                 for to in (0..count).filter(|to| *to != open) {
                     (0..count).for_each(|from| self.network.block_quorum_port(from, to, failure));
                 }

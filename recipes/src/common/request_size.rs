@@ -22,7 +22,7 @@ const PROBE_LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serializes the probes of a session. An oversized probe would otherwise make a concurrent smaller one fail too.
 #[derive(Default)]
-struct RequestSizeProbeLock(Mutex<()>);
+struct RequestSizeProbeMutex(Mutex<()>);
 
 /// Fails with [`Error::Indeterminate`] if the write that failed with `error` seems too large to be retried.
 pub(crate) async fn check_retry(client: &Client, error: &client::Error) -> Result<(), Error> {
@@ -48,7 +48,7 @@ pub(crate) async fn probe(client: &Client, error: &client::Error) -> Result<(), 
 ///
 /// Each probe follows a small multi that was answered, and one answer to a probe proves that the size is accepted.
 pub(crate) async fn exceeds_server_limit(client: &Client, add_ops: impl Fn(MultiBuilder) -> MultiBuilder) -> bool {
-    let lock = client.extension(RequestSizeProbeLock::default);
+    let lock = client.extension(RequestSizeProbeMutex::default);
     let Ok(_guard) = tokio::time::timeout(PROBE_LOCK_TIMEOUT, lock.0.lock()).await else { return false };
     // The two checks contradict each other, so the server applies nothing.
     let rejected = || client.multi().check("/", Version::Is(0)).check("/", Version::Is(1));

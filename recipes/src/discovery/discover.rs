@@ -46,10 +46,10 @@ use crate::watch::mirror::CacheEvent;
 /// ```
 #[must_use = "streams do nothing unless polled"]
 pub struct ServiceDiscover<S> {
-    changes: BoxStream<'static, ServiceChangeResult<S>>,
+    changes: BoxStream<'static, TowerDiscoverChangeResult<S>>,
 }
 
-type ServiceChangeResult<S> = Result<Change<Arc<str>, S>, Error>;
+type TowerDiscoverChangeResult<S> = Result<Change<Arc<str>, S>, Error>;
 
 impl<T: Send + Sync + 'static> ServiceResolver<T> {
     /// Converts the resolver into a [`tower::discover::Discover`], which starts with the current instances.
@@ -66,7 +66,7 @@ impl<T: Send + Sync + 'static> ServiceResolver<T> {
         let events = mirror.events();
         let mut inserted = BTreeSet::<Arc<str>>::new();
         let changes = events.flat_map(move |event| {
-            let mut changes: Vec<ServiceChangeResult<S>> = Vec::new();
+            let mut changes: Vec<TowerDiscoverChangeResult<S>> = Vec::new();
             let (old, new) = match event {
                 Ok(CacheEvent::Added(new)) => (None, Some(new)),
                 Ok(CacheEvent::Updated { old, new }) => (Some(old), Some(new)),

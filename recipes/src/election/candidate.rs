@@ -5,7 +5,7 @@ use menagerie_core::client::Client;
 use tracing::field::Empty;
 use tracing::{Span, debug_span};
 
-use super::CampaignJitter;
+use super::ElectionJoinJitter;
 use crate::common::error::Error;
 use crate::guard::held::GuardLifetimeOptions;
 use crate::reliable_write::parents::MissingParentPolicy;
@@ -53,7 +53,7 @@ pub(super) struct CandidateOptions {
     pub(super) profile: ElectionNamingScheme,
     pub(super) parents: MissingParentPolicy,
     pub(super) hold_options: GuardLifetimeOptions,
-    pub(super) jitter: Option<CampaignJitter>,
+    pub(super) jitter: Option<ElectionJoinJitter>,
     pub(super) resume: bool,
 }
 
@@ -136,7 +136,7 @@ macro_rules! candidate_options {
         }
 
         /// Adds a random delay each time before the candidate joins the queue. There is no delay by default.
-        pub fn jitter(mut self, jitter: super::CampaignJitter) -> Self {
+        pub fn jitter(mut self, jitter: super::ElectionJoinJitter) -> Self {
             self.candidate.jitter = Some(jitter);
             self
         }

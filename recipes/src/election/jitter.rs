@@ -10,16 +10,16 @@ use crate::common::random;
 ///
 /// ```
 /// use std::time::Duration;
-/// use menagerie_recipes::{Election, election::CampaignJitter};
+/// use menagerie_recipes::{Election, election::ElectionJoinJitter};
 /// # menagerie_recipes::testing::doc_example(async |_| {
-/// let jitter = CampaignJitter::Random(Duration::from_millis(50));
+/// let jitter = ElectionJoinJitter::Random(Duration::from_millis(50));
 /// let leadership = Election::campaign("/shards/17", "host-7").jitter(jitter).await?;
 /// # drop(leadership);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum CampaignJitter {
+pub enum ElectionJoinJitter {
     /// A uniformly distributed delay.
     Random(
         /// The maximum delay.
@@ -38,7 +38,7 @@ pub enum CampaignJitter {
     },
 }
 
-impl CampaignJitter {
+impl ElectionJoinJitter {
     pub(super) fn delay(self) -> Duration {
         self.delay_at(uniform())
     }
@@ -46,8 +46,8 @@ impl CampaignJitter {
     /// Maps a uniform sample in (0, 1] to a delay.
     fn delay_at(self, uniform: f64) -> Duration {
         let (base, factor) = match self {
-            CampaignJitter::Random(max) => (max, uniform),
-            CampaignJitter::Weight { weight, unit } => {
+            ElectionJoinJitter::Random(max) => (max, uniform),
+            ElectionJoinJitter::Weight { weight, unit } => {
                 (unit / weight.max(1), (-uniform.ln()).clamp(0.0, MAX_DELAY_IN_MEANS))
             }
         };
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn random_delay_stays_within_its_maximum() {
-        let jitter = CampaignJitter::Random(UNIT);
+        let jitter = ElectionJoinJitter::Random(UNIT);
         assert!((0..1000).all(|_| jitter.delay() <= UNIT));
         assert_eq!(jitter.delay_at(1.0), UNIT);
     }
@@ -81,8 +81,8 @@ mod tests {
     /// Regression test: a delay that exceeded `Duration::MAX` made the campaign panic.
     #[test]
     fn huge_delay_saturates() {
-        assert_eq!(CampaignJitter::Random(Duration::MAX).delay_at(1.0), Duration::MAX);
-        assert_eq!(CampaignJitter::Weight { weight: 1, unit: Duration::MAX }.delay_at(0.1), Duration::MAX);
+        assert_eq!(ElectionJoinJitter::Random(Duration::MAX).delay_at(1.0), Duration::MAX);
+        assert_eq!(ElectionJoinJitter::Weight { weight: 1, unit: Duration::MAX }.delay_at(0.1), Duration::MAX);
     }
 
     #[test]
@@ -90,8 +90,10 @@ mod tests {
         // Compare the two delays on a grid of quantiles, so that the test is deterministic.
         const STEPS: u32 = 500;
         let quantile = |step: u32| (f64::from(step) + 0.5) / f64::from(STEPS);
-        let (light, heavy) =
-            (CampaignJitter::Weight { weight: 1, unit: UNIT }, CampaignJitter::Weight { weight: 3, unit: UNIT });
+        let (light, heavy) = (
+            ElectionJoinJitter::Weight { weight: 1, unit: UNIT },
+            ElectionJoinJitter::Weight { weight: 3, unit: UNIT },
+        );
         let pairs = (0..STEPS).flat_map(|first| (0..STEPS).map(move |second| (quantile(first), quantile(second))));
         let heavy_first = pairs.filter(|(first, second)| heavy.delay_at(*first) < light.delay_at(*second)).count();
         let share = heavy_first as f64 / f64::from(STEPS * STEPS);

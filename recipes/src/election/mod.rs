@@ -44,7 +44,7 @@ mod run;
 pub use campaign::CampaignBuilder;
 pub use candidate::ElectionNamingScheme;
 pub use handle::{Election, ElectionHandle};
-pub use jitter::CampaignJitter;
+pub use jitter::ElectionJoinJitter;
 pub use leadership::{ElectionWinnerContext, LeadershipGuard};
 pub use observe::{LeaderInfo, LeaderWatcher};
 pub use run::{CandidateRole, ElectionRunBuilder};

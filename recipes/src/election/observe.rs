@@ -163,10 +163,10 @@ impl WatchedStateReader for CurrentLeaderReader {
 
 /// The leader and the watches that cover it, or `None` if the election changed between two reads and must be read
 /// again.
-type LeaderReadResult = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
+type LeaderInfoAndWatches = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
 
 impl CurrentLeaderReader {
-    async fn try_read(&mut self) -> Result<LeaderReadResult, Error> {
+    async fn try_read(&mut self) -> Result<LeaderInfoAndWatches, Error> {
         let (proclamation, proclamation_watch) =
             match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
                 Ok((proclamation, _, watch)) => (proclamation, watch),
@@ -201,14 +201,14 @@ impl CurrentLeaderReader {
         }
     }
 
-    async fn watch_missing_directory(&self) -> Result<LeaderReadResult, Error> {
+    async fn watch_missing_directory(&self) -> Result<LeaderInfoAndWatches, Error> {
         let (stat, watch) = until_answered(|| self.client.exists_and_watch(&self.path)).await?;
         Ok(stat.is_none().then(|| (vec![watch], None)))
     }
 
     /// Watches the child list. This is needed only while there is no leader; otherwise a new candidate cannot change
     /// the result.
-    async fn watch_for_candidates(&self, proclamation: OneshotWatch) -> Result<LeaderReadResult, Error> {
+    async fn watch_for_candidates(&self, proclamation: OneshotWatch) -> Result<LeaderInfoAndWatches, Error> {
         match until_answered(|| self.client.get_children_and_watch(&self.path)).await {
             Ok((names, _, watch)) => {
                 let is_empty = contenders(&self.naming, &self.path, names)?.is_empty();

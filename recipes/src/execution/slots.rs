@@ -65,7 +65,7 @@ impl TaskHandlerPermit {
         handler: impl FnOnce() -> Result<T, HandlerError> + Send + 'static,
     ) -> Result<T, HandlerError> {
         let (slot, span) = (Arc::new(self), Span::current());
-        let mut guard = AbandonHandlerSlotOnDrop(Some(Arc::clone(&slot)));
+        let mut guard = MarkHandlerAbandonedOnDrop(Some(Arc::clone(&slot)));
         let joined = tokio::task::spawn_blocking(move || {
             // This closure owns `slot`, so the slot stays occupied until `handler` returns.
             if slot.is_abandoned.load(Ordering::Relaxed) {
@@ -90,9 +90,9 @@ impl Drop for TaskHandlerPermit {
     }
 }
 
-struct AbandonHandlerSlotOnDrop(Option<Arc<TaskHandlerPermit>>);
+struct MarkHandlerAbandonedOnDrop(Option<Arc<TaskHandlerPermit>>);
 
-impl Drop for AbandonHandlerSlotOnDrop {
+impl Drop for MarkHandlerAbandonedOnDrop {
     fn drop(&mut self) {
         if let Some(slot) = &self.0 {
             warn!("blocking handler cannot be stopped; its slot stays occupied until it returns");

@@ -118,13 +118,13 @@ pub(crate) struct CreatedZnodeId {
 }
 
 /// A pending `getData` request that sets a watch on an owned znode.
-pub(crate) type OwnedZnodeGetDataCall = Call<(Bytes, Stat, OneshotWatch)>;
+pub(crate) type GetDataWithWatchCall = Call<(Bytes, Stat, OneshotWatch)>;
 
 /// Resolves when `node` is deleted, the session ends, or the server refuses to let the client watch the znode.
 pub(crate) async fn node_loss(
     client: WeakClient,
     node: CreatedZnodeId,
-    read_call: OwnedZnodeGetDataCall,
+    read_call: GetDataWithWatchCall,
 ) -> GuardLossReason {
     let read = read_call.await;
     node_loss_after_read(client, node, read).await
@@ -134,7 +134,7 @@ pub(crate) async fn node_loss(
 async fn node_loss_after_read(
     client: WeakClient,
     node: CreatedZnodeId,
-    mut read: <OwnedZnodeGetDataCall as Future>::Output,
+    mut read: <GetDataWithWatchCall as Future>::Output,
 ) -> GuardLossReason {
     loop {
         match read {

@@ -13,12 +13,12 @@ static SUBMIT_SPANS: Mutex<BTreeMap<u64, Span>> = Mutex::new(BTreeMap::new());
 
 /// Keeps a `task.submit` span open, so that a worker in the same process can link to it.
 #[derive(Debug)]
-pub(super) struct TaskSubmitSpan {
+pub(super) struct TaskSubmitTracingSpan {
     pub(super) link: u64,
     span: Span,
 }
 
-impl TaskSubmitSpan {
+impl TaskSubmitTracingSpan {
     /// Opens a span under the current one. Returns `None` if no subscriber is interested in it.
     pub(super) fn open(kind: &str) -> Option<Arc<Self>> {
         let span = info_span!("task.submit", kind, link = field::Empty, task = field::Empty);
@@ -28,7 +28,7 @@ impl TaskSubmitSpan {
         let link = random::below(u64::MAX);
         span.record("link", link);
         submit_spans().insert(link, span.clone());
-        Some(Arc::new(TaskSubmitSpan { link, span }))
+        Some(Arc::new(TaskSubmitTracingSpan { link, span }))
     }
 
     pub(super) fn record_task(&self, task: &str) {
@@ -36,7 +36,7 @@ impl TaskSubmitSpan {
     }
 }
 
-impl Drop for TaskSubmitSpan {
+impl Drop for TaskSubmitTracingSpan {
     fn drop(&mut self) {
         submit_spans().remove(&self.link);
     }

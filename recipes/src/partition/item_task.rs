@@ -35,7 +35,7 @@ pub(super) struct PartitionMemberOptions {
 }
 
 /// The channel that delivers shares to the application.
-pub(super) type PartitionShareOfferSender = mpsc::Sender<Result<UndeliveredPartitionItem, Error>>;
+pub(super) type AcquiredPartitionItemSender = mpsc::Sender<Result<UndeliveredPartitionItem, Error>>;
 
 /// The task that manages one item while it is assigned to this member.
 pub(super) struct PartitionItemLockTask {
@@ -43,7 +43,7 @@ pub(super) struct PartitionItemLockTask {
     pub(super) item: String,
     pub(super) options: Arc<PartitionMemberOptions>,
     pub(super) recall: PartitionShareRecallSignal,
-    pub(super) offers: PartitionShareOfferSender,
+    pub(super) offers: AcquiredPartitionItemSender,
 }
 
 /// A lock that the application has handed back, with the reply channel if it called `release`.

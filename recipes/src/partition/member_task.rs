@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
 use super::assignment::{MemberPartitionAssignment, assign_items};
-use super::item_task::{PartitionItemLockTask, PartitionMemberOptions, PartitionShareOfferSender};
+use super::item_task::{AcquiredPartitionItemSender, PartitionItemLockTask, PartitionMemberOptions};
 use super::membership::{PartitionGroupMembers, PartitionMembershipStream};
 use super::share::PartitionShareRecallSignal;
 use crate::common::error::{Error, GuardLossReason};
@@ -41,7 +41,7 @@ pub(super) struct PartitionMemberTask {
 /// The running `PartitionItemLockTask`s of one member.
 pub(super) struct PartitionItemSupervisor {
     /// The channel that delivers shares to the application.
-    pub(super) offers: PartitionShareOfferSender,
+    pub(super) offers: AcquiredPartitionItemSender,
     /// The items currently assigned to this member.
     assigned_items: BTreeSet<String>,
     running: FuturesUnordered<PartitionItemLockTaskFuture>,
@@ -50,7 +50,7 @@ pub(super) struct PartitionItemSupervisor {
 }
 
 impl PartitionItemSupervisor {
-    pub(super) fn new(offers: PartitionShareOfferSender) -> Self {
+    pub(super) fn new(offers: AcquiredPartitionItemSender) -> Self {
         PartitionItemSupervisor {
             offers,
             assigned_items: BTreeSet::new(),

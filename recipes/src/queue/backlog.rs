@@ -15,13 +15,13 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::config::QueueConfig;
-use super::hidden_locks::UnwatchableItemLocks;
+use super::hidden_locks::UnwatchableQueueItemLocks;
 use super::item_index::QueueItemIndex;
 use super::item_name::QueueItemSortKey;
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::weak_value_map::WeakValueMap;
-use crate::watch::child_tracker::{ChildChange, ChildTracker};
+use crate::watch::child_tracker::{ChildChange, ChildZnodeTracker};
 
 /// Under contention, a consumer picks at random from this many of the first free items, so that consumers do not all
 /// compete for the same one.
@@ -41,9 +41,9 @@ type QueueBacklogCacheRegistry = WeakValueMap<QueueBacklogCacheKey, QueueBacklog
 /// Keeps the backlog of a queue handle and its clones alive between a successful take and the next one. A take that
 /// finds nothing or is cancelled does not retain it, so it leaves no watch behind.
 #[derive(Debug, Clone, Default)]
-pub(super) struct QueueBacklogKeepAlive(Arc<Mutex<Option<Arc<QueueBacklogCache>>>>);
+pub(super) struct RetainedQueueBacklogCache(Arc<Mutex<Option<Arc<QueueBacklogCache>>>>);
 
-impl QueueBacklogKeepAlive {
+impl RetainedQueueBacklogCache {
     /// Returns the backlog for a new take, reusing the session's current one for the same paths.
     pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<QueueBacklogCache> {
         let _retained = self.slot().take();
@@ -112,10 +112,10 @@ struct QueueBacklogState {
 
 #[derive(Debug)]
 struct CachedQueueView {
-    items: ChildTracker,
-    locks: ChildTracker,
+    items: ChildZnodeTracker,
+    locks: ChildZnodeTracker,
     index: QueueItemIndex,
-    hidden: UnwatchableItemLocks,
+    hidden: UnwatchableQueueItemLocks,
 }
 
 /// The result of searching the backlog for a free item.
@@ -321,12 +321,12 @@ fn pick_random<'a>(
 
 impl CachedQueueView {
     fn new(config: &QueueConfig) -> Self {
-        let (items, locks) = (ChildTracker::new(config.items()), ChildTracker::new(config.locks()));
+        let (items, locks) = (ChildZnodeTracker::new(config.items()), ChildZnodeTracker::new(config.locks()));
         CachedQueueView {
             items,
             locks,
             index: QueueItemIndex::new(config.layout),
-            hidden: UnwatchableItemLocks::default(),
+            hidden: UnwatchableQueueItemLocks::default(),
         }
     }
 

@@ -47,7 +47,7 @@ enum ItemClaimOutcome {
 }
 
 /// An attempt to claim an item that appears to be free, with the data and `Stat` that were last read.
-pub(super) struct QueueItemClaimer<'a> {
+pub(super) struct QueueItemClaimAttempt<'a> {
     pub(super) client: &'a Client,
     pub(super) config: &'a QueueConfig,
     pub(super) name: &'a str,
@@ -57,7 +57,7 @@ pub(super) struct QueueItemClaimer<'a> {
     pub(super) is_prefetch: bool,
 }
 
-impl QueueItemClaimer<'_> {
+impl QueueItemClaimAttempt<'_> {
     /// Claims the item. Returns `None` if it is locked, or has changed since it was read. Dropping the future leaves
     /// the item free.
     pub(super) async fn acquire(self) -> Result<Option<ClaimedQueueItem>, Error> {

@@ -20,7 +20,7 @@ use crate::reliable_write::sequential::OverflowedSequenceParent;
 use crate::session::binding::across_sessions;
 use crate::session::combiner::{self, CallCombinerReceiver};
 use crate::session::timeout::RecipeWaitTimeout;
-use crate::watch::child_tracker::ChildTracker;
+use crate::watch::child_tracker::ChildZnodeTracker;
 
 /// How long a put waits for space before it checks again. Servers send no event for an item that this client may not
 /// read.
@@ -196,7 +196,7 @@ async fn wait_for_space(
     limit: usize,
 ) -> Result<(Bytes, i32), Error> {
     let directory = config.items();
-    let mut names = ChildTracker::new(directory.clone());
+    let mut names = ChildZnodeTracker::new(directory.clone());
     loop {
         if config.fail_when_full {
             // Sync before failing: the connected server may not have applied recent removals yet.

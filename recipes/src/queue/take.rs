@@ -12,8 +12,8 @@ use tokio::sync::futures::Notified;
 use tokio::time::Instant;
 use tracing::{Instrument, debug_span, warn};
 
-use super::backlog::{FreeQueueItemSearchResult, LocalItemReservation, QueueBacklogCache, QueueBacklogKeepAlive};
-use super::claim::QueueItemClaimer;
+use super::backlog::{FreeQueueItemSearchResult, LocalItemReservation, QueueBacklogCache, RetainedQueueBacklogCache};
+use super::claim::QueueItemClaimAttempt;
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
 use super::delivery::QueueDelivery;
@@ -33,7 +33,7 @@ const MAX_WAIT: Duration = Duration::from_mins(1);
 pub(super) struct QueueItemTaker<T> {
     pub(super) config: Arc<QueueConfig>,
     pub(super) codec: DynCodec<T>,
-    pub(super) shared_backlog: QueueBacklogKeepAlive,
+    pub(super) shared_backlog: RetainedQueueBacklogCache,
 }
 
 /// The outcome of trying to take one item.
@@ -187,7 +187,7 @@ impl<T> QueueItemTaker<T> {
             }
         };
         let Some(claimed) =
-            (QueueItemClaimer { client, config, name, data: data.clone(), stat, is_prefetch }).acquire().await?
+            (QueueItemClaimAttempt { client, config, name, data: data.clone(), stat, is_prefetch }).acquire().await?
         else {
             reserved.record_lost_race();
             return Ok(QueueTakeOutcome::Missed);

@@ -21,7 +21,7 @@ use crate::common::number::SequenceNumber;
 use crate::common::retry::{await_or_retry, until_answered};
 use crate::common::server_clock::created_at;
 use crate::reliable_write::parents::{self, MissingParentPolicy};
-use crate::watch::child_tracker::{ChildChange, ChildTracker};
+use crate::watch::child_tracker::{ChildChange, ChildZnodeTracker};
 
 /// The maximum number of message reads that are pipelined ahead of the subscriber.
 const READ_AHEAD: usize = 32;
@@ -109,7 +109,7 @@ pub(super) struct TopicReader<T> {
     messages: String,
     codec: DynCodec<T>,
     position: TopicPosition,
-    names: ChildTracker,
+    names: ChildZnodeTracker,
     /// The known messages that have not been requested yet.
     listed: BTreeMap<SequenceNumber, String>,
     /// The lowest sequence number that has not been requested.
@@ -131,7 +131,7 @@ impl<T: Send + 'static> TopicReader<T> {
     ) -> Result<Self, Error> {
         let mut reader = TopicReader {
             client,
-            names: ChildTracker::new(messages.clone()),
+            names: ChildZnodeTracker::new(messages.clone()),
             messages,
             codec,
             position: TopicPosition::default(),

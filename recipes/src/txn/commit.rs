@@ -8,7 +8,7 @@ use tracing::debug;
 
 use super::plan::{self, OptimisticCommitOps};
 use super::transaction::{OptimisticTxnBufferedWrite, ReadSetEntry, ReadWriteSet};
-use super::witness::CommitWitness;
+use super::witness::CommitWitnessZnodeGuard;
 use crate::common::error::Error;
 use crate::common::pipeline::pipelined;
 use crate::common::random;
@@ -83,7 +83,7 @@ impl OptimisticTxnCommitter<'_> {
 
     async fn apply(&self, plan: &OptimisticCommitOps) -> Result<OptimisticCommitOutcome, Error> {
         loop {
-            let witness = CommitWitness::acquire(self.client, self.witnesses).await?;
+            let witness = CommitWitnessZnodeGuard::acquire(self.client, self.witnesses).await?;
             if let Some(outcome) = self.apply_with_witness(witness, plan).await? {
                 return Ok(outcome);
             }
@@ -94,7 +94,7 @@ impl OptimisticTxnCommitter<'_> {
     /// Applies `plan` under `witness`. Returns `None`, with nothing applied, if another client changed the witness.
     async fn apply_with_witness(
         &self,
-        witness: CommitWitness,
+        witness: CommitWitnessZnodeGuard,
         plan: &OptimisticCommitOps,
     ) -> Result<Option<OptimisticCommitOutcome>, Error> {
         let guid = random::guid().to_string();
@@ -141,7 +141,7 @@ impl OptimisticTxnCommitter<'_> {
     }
 }
 
-fn committed(witness: CommitWitness) -> OptimisticCommitOutcome {
+fn committed(witness: CommitWitnessZnodeGuard) -> OptimisticCommitOutcome {
     witness.recycle();
     OptimisticCommitOutcome::Committed
 }

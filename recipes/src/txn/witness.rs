@@ -17,16 +17,16 @@ use crate::reliable_write::parents::{self, MissingParentPolicy};
 
 /// A witness znode, used by one commit at a time.
 ///
-/// Dropping it deletes the znode. [`CommitWitness::recycle`] keeps the znode for the next commit.
+/// Dropping it deletes the znode. [`CommitWitnessZnodeGuard::recycle`] keeps the znode for the next commit.
 #[derive(Debug)]
-pub(super) struct CommitWitness {
-    node: CommitWitnessNode,
+pub(super) struct CommitWitnessZnodeGuard {
+    node: CommitWitnessZnode,
     pool: Arc<CommitWitnessZnodePool>,
     key: CommitWitnessPoolKey,
 }
 
 #[derive(Debug)]
-struct CommitWitnessNode {
+struct CommitWitnessZnode {
     path: String,
     version: i32,
     cleanup: ZnodeCleanupGuard,
@@ -38,11 +38,11 @@ type CommitWitnessPoolKey = (String, String);
 
 /// The unused witnesses of one session.
 #[derive(Debug, Default)]
-struct CommitWitnessZnodePool(Mutex<IdleCommitWitnessPools>);
+struct CommitWitnessZnodePool(Mutex<IdleCommitWitnessZnodes>);
 
-type IdleCommitWitnessPools = BTreeMap<CommitWitnessPoolKey, Vec<CommitWitnessNode>>;
+type IdleCommitWitnessZnodes = BTreeMap<CommitWitnessPoolKey, Vec<CommitWitnessZnode>>;
 
-impl CommitWitness {
+impl CommitWitnessZnodeGuard {
     /// Takes an unused witness from the session's pool, or creates one.
     pub(super) async fn acquire(client: &Client, directory: &str) -> Result<Self, Error> {
         let pool = client.extension(CommitWitnessZnodePool::default);
@@ -52,7 +52,7 @@ impl CommitWitness {
             Some(pooled) => pooled,
             None => create(client, directory).await?,
         };
-        Ok(CommitWitness { node, pool, key })
+        Ok(CommitWitnessZnodeGuard { node, pool, key })
     }
 
     pub(super) fn path(&self) -> &str {
@@ -82,7 +82,7 @@ impl CommitWitness {
 
     /// Returns the witness to the pool when no multi has changed it.
     pub(super) fn recycle_unused(self) {
-        let CommitWitness { node, pool, key } = self;
+        let CommitWitnessZnodeGuard { node, pool, key } = self;
         pool.lock().entry(key).or_default().push(node);
     }
 
@@ -93,7 +93,7 @@ impl CommitWitness {
     }
 }
 
-async fn create(client: &Client, directory: &str) -> Result<CommitWitnessNode, Error> {
+async fn create(client: &Client, directory: &str) -> Result<CommitWitnessZnode, Error> {
     let path = path::join(directory, &random::guid().to_string());
     until_writable(client).await;
     let cleanup = ZnodeCleanupGuard::arm(client, ZnodeCleanupTarget::Unique(path.clone()));
@@ -107,11 +107,11 @@ async fn create(client: &Client, directory: &str) -> Result<CommitWitnessNode, E
             }
         }
     }
-    Ok(CommitWitnessNode { path, version: 0, cleanup })
+    Ok(CommitWitnessZnode { path, version: 0, cleanup })
 }
 
 impl CommitWitnessZnodePool {
-    fn lock(&self) -> MutexGuard<'_, IdleCommitWitnessPools> {
+    fn lock(&self) -> MutexGuard<'_, IdleCommitWitnessZnodes> {
         // Poisoning is ignored: no code panics while holding this lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

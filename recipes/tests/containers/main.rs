@@ -9,16 +9,19 @@ use menagerie_recipes::Counter;
 use menagerie_recipes::testing::container::testcontainers::ImageExt;
 use menagerie_recipes::testing::container::testcontainers::core::client::docker_client_instance;
 use menagerie_recipes::testing::container::testcontainers::runners::AsyncRunner;
-use menagerie_recipes::testing::container::{DockerEnsemble, DockerEnsembleBuilder, IMAGE_VARIABLE, MenagerieImage};
+use menagerie_recipes::testing::container::{
+    DockerEnsemble, DockerEnsembleBuilder, IMAGE_VARIABLE, MenagerieDockerImage,
+};
 use menagerie_recipes::testing::{Result, TestService, eventually, soon};
 use workload::RecipeInvariantWorkload;
 
 #[tokio::test]
 async fn server_keeps_its_data_across_a_clean_restart() -> Result {
     let Some(image) = image() else { return Ok(()) };
-    let server = MenagerieImage::default().with_label("menagerie.test", image).with_cap_drop("ALL").start().await?;
+    let server =
+        MenagerieDockerImage::default().with_label("menagerie.test", image).with_cap_drop("ALL").start().await?;
     for expected in 1..=2 {
-        let port = server.get_host_port_ipv4(MenagerieImage::CLIENT_PORT).await?;
+        let port = server.get_host_port_ipv4(MenagerieDockerImage::CLIENT_PORT).await?;
         let client = TestService::external(format!("127.0.0.1:{port}")).client().await?;
         assert_eq!(Counter::at("/starts").on(&client).add(1).await?.post, expected);
         client.close().await?;
@@ -105,10 +108,11 @@ async fn recipes_survive_a_rolling_restart() -> Result {
 /// one from the same image.
 #[tokio::test]
 async fn recipes_survive_a_rolling_upgrade() -> Result {
-    let old = std::env::var("MENAGERIE_TEST_OLD_IMAGE").map(|image| MenagerieImage::new(&image)).unwrap_or_default();
+    let old =
+        std::env::var("MENAGERIE_TEST_OLD_IMAGE").map(|image| MenagerieDockerImage::new(&image)).unwrap_or_default();
     under_load(DockerEnsemble::builder(3).image(old), async |ensemble, workload| {
         for id in ensemble.ids() {
-            ensemble.replace(id, &MenagerieImage::default()).await?;
+            ensemble.replace(id, &MenagerieDockerImage::default()).await?;
             ensemble.ready().await?;
             workload.wait_for_progress().await?;
         }

@@ -10,7 +10,7 @@ use menagerie_core::storage::{self, Backup, Disk, RealDisk};
 use super::error::BackupCommandError;
 use super::upload::OnlineRestoreOptions;
 use super::{RestoreSessionAndEpochOptions, describe};
-use crate::owner::{self, DirectoryOwner};
+use crate::owner::{self, DirectoryUserAndGroup};
 
 /// A member that does not accept a connection within this time is considered stopped.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -52,7 +52,9 @@ pub(super) fn run(
     backup.start_new_history(storage::BackupRestoreOptions { without_ephemerals, epochs_ahead })?;
 
     // Switch users only after the backup file has been read, because the directory's owner may have no access to it.
-    owner::switch_to(DirectoryOwner::of(&config.data_dir).or_else(|| DirectoryOwner::of(&config.data_log_dir)))?;
+    owner::switch_to(
+        DirectoryUserAndGroup::of(&config.data_dir).or_else(|| DirectoryUserAndGroup::of(&config.data_log_dir)),
+    )?;
     let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
     for dir in [&snap_dir, &log_dir] {
         RealDisk.create_dir_all(dir).map_err(BackupCommandError::file(dir))?;

@@ -35,7 +35,7 @@ pub(super) struct BenchWindowStats {
 
 /// Opens and closes the measurement window. Dropping it makes the connections stop waiting for their outstanding
 /// requests.
-pub(super) struct MeasurementController {
+pub(super) struct BenchMeasurementWindowControl {
     is_over: watch::Sender<bool>,
     /// Set if there is no warm-up, so that the window was open from the start.
     start: Option<MeasurementStart>,
@@ -50,11 +50,14 @@ struct MeasurementStart {
 impl MeasurementWindow {
     /// Creates a window and its controller. Without a warm-up, the window is open at once, so that the first replies
     /// count too.
-    pub(super) fn new(options: &BenchOptions, server: Option<&MonitoredProcesses>) -> (Self, MeasurementController) {
+    pub(super) fn new(
+        options: &BenchOptions,
+        server: Option<&MonitoredProcesses>,
+    ) -> (Self, BenchMeasurementWindowControl) {
         let (sender, is_over) = watch::channel(false);
         let window = Self { is_open: Arc::default(), is_over };
         let start = (options.warmup == 0).then(|| window.open(options, server));
-        (window, MeasurementController { is_over: sender, start })
+        (window, BenchMeasurementWindowControl { is_over: sender, start })
     }
 
     /// Returns whether replies currently count towards the results.
@@ -82,7 +85,7 @@ impl MeasurementWindow {
     }
 }
 
-impl MeasurementController {
+impl BenchMeasurementWindowControl {
     /// Ends the measurement without abandoning the outstanding requests.
     #[cfg(test)]
     pub(super) fn end(&self) {

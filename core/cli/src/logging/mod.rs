@@ -50,7 +50,7 @@ pub enum AuditFileError {
     Occupied(String),
 }
 
-type BoxedLayer = Box<dyn Layer<Registry> + Send + Sync>;
+type BoxedTracingLayer = Box<dyn Layer<Registry> + Send + Sync>;
 
 /// Installs the global subscriber.
 ///
@@ -67,12 +67,13 @@ pub fn set_up(format: LogFormat, default_filter: &str, audit: Option<&AuditConfi
         Ok(audit) => (audit, Ok(())),
         Err(error) => (None, Err(error)),
     };
-    let layers: Vec<BoxedLayer> = [Some(stderr_layer(format, default_filter)), audit].into_iter().flatten().collect();
+    let layers: Vec<BoxedTracingLayer> =
+        [Some(stderr_layer(format, default_filter)), audit].into_iter().flatten().collect();
     tracing_subscriber::registry().with(layers).init();
     failed
 }
 
-fn stderr_layer(format: LogFormat, default_filter: &str) -> BoxedLayer {
+fn stderr_layer(format: LogFormat, default_filter: &str) -> BoxedTracingLayer {
     let filter = EnvFilter::try_from_env("MENAGERIE_LOG").unwrap_or_else(|_| EnvFilter::new(default_filter));
     let filter = filter.and(filter_fn(|metadata| metadata.target() != AuditConfig::TARGET));
     let layer = fmt::layer().with_writer(|| StderrWriter);
@@ -87,7 +88,7 @@ fn stderr_layer(format: LogFormat, default_filter: &str) -> BoxedLayer {
     }
 }
 
-fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedLayer, AuditFileError> {
+fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedTracingLayer, AuditFileError> {
     let Some(file) = &audit.file else {
         // The audit log shares standard error with the regular log, so it must be JSON if the regular log is.
         let format = if log == LogFormat::Json { AuditFormat::Json } else { audit.format };
@@ -119,7 +120,7 @@ fn is_occupied(file: &Path, name: &str) -> bool {
     }
 }
 
-fn audit_layer<W: for<'a> MakeWriter<'a> + Send + Sync + 'static>(format: AuditFormat, writer: W) -> BoxedLayer {
+fn audit_layer<W: for<'a> MakeWriter<'a> + Send + Sync + 'static>(format: AuditFormat, writer: W) -> BoxedTracingLayer {
     let only = Targets::new().with_target(AuditConfig::TARGET, LevelFilter::INFO);
     let layer = fmt::layer().with_writer(writer).with_ansi(false);
     match format {

@@ -17,7 +17,7 @@ use rustix::fs::Access;
 
 use super::server_info::{FourLetterQueryResult, query_server};
 use super::survey::{DataDirAccessAndSpace, EnsembleSurvey, LocalMemberConfigAndDisk, SurveyedMember, is_wildcard_for};
-use crate::owner::DirectoryOwner;
+use crate::owner::DirectoryUserAndGroup;
 
 /// The configuration files and addresses to survey, from the command line.
 #[derive(Clone, Debug)]
@@ -192,7 +192,9 @@ fn read_file(file: &Path) -> Result<(i64, LocalMemberConfigAndDisk), String> {
     let found = inspect_member(&file)?;
     let id = found.config.server_id.unwrap_or(0);
     // Root repeats the checks as the owner of the data, which is the user of the new server.
-    let Some(owner) = DirectoryOwner::of(&found.config.data_dir.join("version-2")) else { return Ok((id, found)) };
+    let Some(owner) = DirectoryUserAndGroup::of(&found.config.data_dir.join("version-2")) else {
+        return Ok((id, found));
+    };
     let Some(checked) = owner.run_check(|| inspect_member(&file)) else { return Ok((id, found)) };
     let name_user = |error: &str| format!("{error}, as user {}, the owner of the data directory", owner.uid);
     let mut found = checked.map_err(|error| name_user(&error))?;

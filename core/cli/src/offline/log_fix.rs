@@ -12,7 +12,7 @@ use menagerie_core::storage::{
 
 use super::options::FixChecksumsOptions;
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, source, txn_text};
-use crate::owner::{self, DirectoryOwner};
+use crate::owner::{self, DirectoryUserAndGroup};
 
 /// The copy is flushed and fsynced after this many bytes.
 const BATCH_BYTES: u64 = 4 << 20;
@@ -32,7 +32,7 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &FixChecksumsOptio
         Ok(reader)
     });
     let reading = reading.map_err(|source| Error::Io { action: "read", path: options.file.clone(), source })?;
-    owner::switch_to(DirectoryOwner::of(dir))?;
+    owner::switch_to(DirectoryUserAndGroup::of(dir))?;
     disk.create_dir_all(dir).map_err(|source| Error::Io { action: "create", path: dir.clone(), source })?;
     check_no_logs(dir)?;
     tool.start_progress(&options.file);

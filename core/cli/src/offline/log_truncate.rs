@@ -15,10 +15,10 @@ use menagerie_core::storage::{
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::DIGEST_VERSION;
 
-use super::chunks::NonZeroChunkReader;
+use super::chunks::ZeroSkippingChunkReader;
 use super::options::LogTruncateOptions;
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, open_files, source};
-use crate::owner::{self, DirectoryOwner};
+use crate::owner::{self, DirectoryUserAndGroup};
 
 const ZEROS: [u8; 4096] = [0; 4096];
 const SAME_SERVER_HINT: &str = "DIR and --snapshots must be the dataLogDir and the dataDir of the same server";
@@ -74,8 +74,8 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
         tool.out.flush()?;
         // The backup files are the only new files, so switch to the data directory's owner only if there is a backup
         // and that user also owns its location.
-        let backup_owner = backup.as_deref().and_then(DirectoryOwner::of).map(|owner| owner.uid);
-        owner::switch_to(DirectoryOwner::of(&log_dir).filter(|owner| Some(owner.uid) == backup_owner))?;
+        let backup_owner = backup.as_deref().and_then(DirectoryUserAndGroup::of).map(|owner| owner.uid);
+        owner::switch_to(DirectoryUserAndGroup::of(&log_dir).filter(|owner| Some(owner.uid) == backup_owner))?;
         execute(&plan, &snap_dir, backup.as_deref())?;
         writeln!(tool.out, "the last transaction is now {}", options.to)?;
     }
@@ -252,8 +252,8 @@ fn truncation_offset(
 
 /// Returns whether the file has any non-zero bytes at or after offset `end`.
 fn has_data_after(tool: &OfflineToolContext<'_>, path: &Path, end: u64) -> Result<bool, Error> {
-    let next =
-        NonZeroChunkReader::open_at(tool.disk.as_ref(), path, end).and_then(|mut chunks| Ok(chunks.next()?.is_some()));
+    let next = ZeroSkippingChunkReader::open_at(tool.disk.as_ref(), path, end)
+        .and_then(|mut chunks| Ok(chunks.next()?.is_some()));
     next.map_err(io("read", path))
 }
 
@@ -335,7 +335,7 @@ fn move_file(from: &Path, to: &Path) -> Result<(), Error> {
 /// Copies a file. Chunks of zeros at its end are not written; the copy is extended to the original length instead.
 fn copy(from: &Path, to: &Path) -> Result<(), Error> {
     let length = RealDisk.len(from).map_err(io("read", from))?;
-    let mut chunks = NonZeroChunkReader::open_at(&RealDisk, from, 0).map_err(io("open", from))?;
+    let mut chunks = ZeroSkippingChunkReader::open_at(&RealDisk, from, 0).map_err(io("open", from))?;
     let mut output: Box<dyn WritableFile> = RealDisk.create(to).map_err(io("create", to))?;
     let mut written = 0;
     while let Some((offset, chunk)) = chunks.next().map_err(io("read", from))? {

@@ -29,7 +29,7 @@ pub(super) enum ShellCommand {
     GetAllChildrenNumber { path: String },
     Tree { path: String, depth: Option<usize>, stat: bool },
     Find { path: String, filter: FindFilter, stat: bool },
-    Diff(DiffArgs),
+    Diff(ShellDiffArgs),
     Recipes { path: String },
     Export(ExportArgs),
     Import(ImportArgs),
@@ -56,7 +56,7 @@ pub(super) enum ShellCommand {
 
 /// Arguments of `diff`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct DiffArgs {
+pub(super) struct ShellDiffArgs {
     pub(super) left: String,
     pub(super) right: String,
     /// Connect string of the ensemble that holds `right`, if it is not the shell's own.

@@ -23,9 +23,9 @@ const MIN_TABLE_HEIGHT: usize = 7;
 const MAX_NOTES: usize = 2;
 
 /// A graph's title, its value in one member's history, and the function that combines the members' values.
-type LoadGraphSpec = (&'static str, fn(&LoadHistoryPoint) -> f64, fn(f64, f64) -> f64);
+type ServerLoadChartSpec = (&'static str, fn(&LoadHistoryPoint) -> f64, fn(f64, f64) -> f64);
 
-const GRAPHS: [LoadGraphSpec; 4] = [
+const GRAPHS: [ServerLoadChartSpec; 4] = [
     ("requests/s", |point| point.reads_per_s + point.writes_per_s, |a, b| a + b),
     ("events/s", |point| point.watch_events_per_s, |a, b| a + b),
     ("write p99 ms", |point| point.write_p99_ms, f64::max),
@@ -226,7 +226,9 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use menagerie_core::inspect::activity::{PathActivity, ReportedClientIdentity, SessionTrafficReport, TrafficRates};
+    use menagerie_core::inspect::activity::{
+        ActivityReportClientInfo, PathActivity, SessionTrafficReport, TrafficRates,
+    };
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
 
@@ -239,7 +241,7 @@ mod tests {
         let serving = [(1, "follower", 900.0, 0.0), (2, "leader", 10.0, 40.0)].map(|(id, role, requests, events)| {
             let rates =
                 TrafficRates { requests_per_s: requests, watch_events_per_s: events, ..TrafficRates::default() };
-            let client = ReportedClientIdentity {
+            let client = ActivityReportClientInfo {
                 session: Some(format!("0x{id}00000000000001")),
                 address: Some(format!("10.0.0.{id}:4242")),
                 identity: Some("digest:app".to_owned()),

@@ -141,9 +141,9 @@ mod tests {
     use crate::wire::OpCode;
 
     #[derive(Debug, Default, Clone)]
-    struct CancellableTestResponder(Rc<Cell<bool>>);
+    struct CancellableFakeCallResponder(Rc<Cell<bool>>);
 
-    impl CallResponder for CancellableTestResponder {
+    impl CallResponder for CancellableFakeCallResponder {
         fn is_abandoned(&self) -> bool {
             self.0.get()
         }
@@ -153,14 +153,14 @@ mod tests {
 
     fn request(
         special: Option<SessionControlRequestKind>,
-    ) -> (UnsentRequest<CancellableTestResponder, ()>, CancellableTestResponder) {
-        let flag = CancellableTestResponder::default();
+    ) -> (UnsentRequest<CancellableFakeCallResponder, ()>, CancellableFakeCallResponder) {
+        let flag = CancellableFakeCallResponder::default();
         let mut request = UnsentRequest::new(OpCode::Sync, false, special, &EmptyRecord);
         request.responder = Some(flag.clone());
         (request, flag)
     }
 
-    fn write_all(pending: &mut ClientRequestQueue<CancellableTestResponder, ()>) -> Vec<i32> {
+    fn write_all(pending: &mut ClientRequestQueue<CancellableFakeCallResponder, ()>) -> Vec<i32> {
         let mut out = BytesMut::new();
         while let Some(request) = pending.next(&mut Vec::new()) {
             pending.write(request, ClientSessionElapsedTime::ZERO, &mut out);

@@ -33,7 +33,7 @@ const RECURSIVE: usize = 3;
 #[derive(Debug)]
 struct PathWatchesOfKind<W> {
     /// Sorted by serial. A removed watch leaves a tombstone, so that a removal does not shift the other entries.
-    watches: Vec<WatchEntry<W>>,
+    watches: Vec<ClientWatchTableEntry<W>>,
     /// The number of tombstones. They are at most half of `watches`, so a non-empty list has a live watch.
     tombstones: usize,
     pending: u32,
@@ -41,7 +41,7 @@ struct PathWatchesOfKind<W> {
 }
 
 #[derive(Debug)]
-struct WatchEntry<W> {
+struct ClientWatchTableEntry<W> {
     serial: u64,
     /// Whether the watch was set by `exists` on a missing znode.
     missing: bool,
@@ -108,7 +108,8 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
                 // Serials arrive almost in order, so this inserts at or near the end.
                 let index = slot.watches.partition_point(|watch| watch.serial < id.serial);
                 let missing = outcome == WatchRegistrationOutcome::SetOnMissing;
-                slot.watches.insert(index, WatchEntry { serial: id.serial, missing, watcher: Some(watcher) });
+                slot.watches
+                    .insert(index, ClientWatchTableEntry { serial: id.serial, missing, watcher: Some(watcher) });
                 self.recursive += usize::from(id.kind == WatchKind::PersistentRecursive);
             }
         }

@@ -10,7 +10,7 @@ use crate::properties;
 
 /// The outcome of applying a property that has a valid value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TlsPropertyOutcome {
+pub(crate) enum SetTlsPropertyOutcome {
     /// The property was applied, or it requests behaviour that is already in effect.
     Applied,
     /// The property has no effect. Holds an explanation for the operator.
@@ -36,7 +36,7 @@ const DETECTION_TIMEOUT_IGNORED: &str =
 ///
 /// # Errors
 /// A description of the allowed values, if `value` is invalid.
-pub(crate) fn set(config: &mut TlsConfig, name: &str, value: &str) -> Result<TlsPropertyOutcome, String> {
+pub(crate) fn set(config: &mut TlsConfig, name: &str, value: &str) -> Result<SetTlsPropertyOutcome, String> {
     if let Some(name) = name.strip_prefix("keyStore.") {
         return set_store(&mut config.key_store, name, value);
     }
@@ -64,19 +64,19 @@ pub(crate) fn set(config: &mut TlsConfig, name: &str, value: &str) -> Result<Tls
         "context.supplier.class" if !value.is_empty() => return Err(NO_SUPPLIER.to_owned()),
         "authProvider" if !matches!(value, "" | "x509") => return Err(ONLY_X509_PROVIDER.to_owned()),
         "crl" | "ocsp" | "context.supplier.class" | "authProvider" | "enabledProtocols" => {}
-        "allowReverseDnsLookup" => return boolean(value).map(|_| TlsPropertyOutcome::Ignored(REVERSE_DNS_IGNORED)),
-        "handshakeDetectionTimeoutMillis" => return Ok(TlsPropertyOutcome::Ignored(DETECTION_TIMEOUT_IGNORED)),
-        "sslProvider" => return Ok(TlsPropertyOutcome::Ignored(SSL_PROVIDER_IGNORED)),
-        _ => return Ok(TlsPropertyOutcome::Unknown),
+        "allowReverseDnsLookup" => return boolean(value).map(|_| SetTlsPropertyOutcome::Ignored(REVERSE_DNS_IGNORED)),
+        "handshakeDetectionTimeoutMillis" => return Ok(SetTlsPropertyOutcome::Ignored(DETECTION_TIMEOUT_IGNORED)),
+        "sslProvider" => return Ok(SetTlsPropertyOutcome::Ignored(SSL_PROVIDER_IGNORED)),
+        _ => return Ok(SetTlsPropertyOutcome::Unknown),
     }
-    Ok(TlsPropertyOutcome::Applied)
+    Ok(SetTlsPropertyOutcome::Applied)
 }
 
 fn set_store(
     store: &mut Option<CertificateStoreConfig>,
     name: &str,
     value: &str,
-) -> Result<TlsPropertyOutcome, String> {
+) -> Result<SetTlsPropertyOutcome, String> {
     let store = store.get_or_insert_default();
     match name {
         "location" if value.to_ascii_lowercase().ends_with(".bcfks") => {
@@ -89,9 +89,9 @@ fn set_store(
         // The type is only validated; the format is detected from the file's contents.
         "type" if ["", "PEM", "PKCS12", "JKS"].iter().any(|known| known.eq_ignore_ascii_case(value)) => {}
         "type" => return Err(NO_BCFKS.to_owned()),
-        _ => return Ok(TlsPropertyOutcome::Unknown),
+        _ => return Ok(SetTlsPropertyOutcome::Unknown),
     }
-    Ok(TlsPropertyOutcome::Applied)
+    Ok(SetTlsPropertyOutcome::Applied)
 }
 
 /// Parses a list of TLS versions. Obsolete versions are dropped, provided that a supported one remains.
@@ -171,11 +171,11 @@ impl TlsConfig {
                 )
             })?;
             match outcome {
-                TlsPropertyOutcome::Applied => {}
-                TlsPropertyOutcome::Ignored(reason) => {
+                SetTlsPropertyOutcome::Applied => {}
+                SetTlsPropertyOutcome::Ignored(reason) => {
                     tracing::info!(file = %file.display(), key = %property.key, reason, "ignoring TLS property");
                 }
-                TlsPropertyOutcome::Unknown => {
+                SetTlsPropertyOutcome::Unknown => {
                     tracing::warn!(file = %file.display(), key = %property.key, "ignoring unknown TLS property");
                 }
             }
@@ -192,7 +192,7 @@ mod tests {
     fn read(pairs: &[(&str, &str)]) -> TlsConfig {
         let mut config = TlsConfig::default();
         for (name, value) in pairs {
-            assert_eq!(set(&mut config, name, value), Ok(TlsPropertyOutcome::Applied), "{name}={value}");
+            assert_eq!(set(&mut config, name, value), Ok(SetTlsPropertyOutcome::Applied), "{name}={value}");
         }
         config
     }
@@ -283,7 +283,7 @@ mod tests {
             let refused = set(&mut TlsConfig::default(), name, value).unwrap_err();
             assert!(refused.contains(expected), "{name}={value}: {refused}");
         }
-        assert_eq!(set(&mut TlsConfig::default(), "keystore.location", "/k"), Ok(TlsPropertyOutcome::Unknown));
+        assert_eq!(set(&mut TlsConfig::default(), "keystore.location", "/k"), Ok(SetTlsPropertyOutcome::Unknown));
     }
 
     /// Regression test: a comment after `zookeeper.client.secure=true` silently turned TLS off.

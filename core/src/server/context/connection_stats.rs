@@ -45,7 +45,7 @@ impl Default for ConnectionStats {
 
 /// A completed request, as recorded in the connection statistics.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct CompletedRequestStats {
+pub(crate) struct CompletedRequestSample {
     /// An operation name from [`op_abbreviation`], or [`OP_NONE`].
     pub(crate) op: &'static str,
     pub(crate) xid: i32,
@@ -61,7 +61,7 @@ pub(crate) const OP_NONE: &str = "NA";
 pub(crate) const OP_SESSION: &str = "SESS";
 
 impl ConnectionStats {
-    pub(crate) fn record_reply(&mut self, request: CompletedRequestStats) {
+    pub(crate) fn record_reply(&mut self, request: CompletedRequestSample) {
         // Pings and other special requests have negative xids. Keep the last regular xid.
         if request.xid >= 0 {
             self.last_cxid = request.xid;
@@ -128,7 +128,7 @@ mod tests {
     fn latencies_and_the_last_request_are_kept() {
         let mut stats = ConnectionStats::default();
         assert_eq!((stats.min_latency_ms(), stats.average_latency_ms()), (0, 0));
-        let answered = |op, xid, since_ms| CompletedRequestStats { op, xid, zxid: Zxid(7), since_ms, now_ms: 20 };
+        let answered = |op, xid, since_ms| CompletedRequestSample { op, xid, zxid: Zxid(7), since_ms, now_ms: 20 };
         stats.record_reply(answered("GETD", 5, 10));
         stats.record_reply(answered("PING", -2, 17));
         assert_eq!((stats.last_op, stats.last_cxid, stats.last_zxid), ("PING", 5, Zxid(7)));

@@ -11,8 +11,8 @@ use crate::server::config::directories::{disk, version_dir};
 use crate::server::{ServerConfig, ServerError};
 use crate::state::tree::DataTree;
 use crate::storage::{
-    self, DirLock, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, StorageRecoveryOptions,
-    StorageStartOptions, StorageStartupOutput, TxnLogOptions,
+    self, DirLock, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, RecoveredStorage,
+    StorageRecoveryOptions, StorageStartOptions, TxnLogOptions,
 };
 use crate::zab::{self, Epochs, InMemoryTxnLogTail, LogEntry};
 
@@ -67,7 +67,7 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
     check_writable(&log_dir)?;
     storage::finish_restore(disk().as_ref(), &snapshot_dir, &log_dir)?;
     let options = start_options(config, member.is_some())?;
-    let StorageStartupOutput { data: recovered, history, store } =
+    let RecoveredStorage { data: recovered, history, store } =
         storage::start(&disk(), &snapshot_dir, &log_dir, &options)?;
     let loss = if let LocalHistoryIntegrity::Lost { reason, .. } = &history { Some(reason.clone()) } else { None };
     if let Some(reason) = &loss {

@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MIN_SLEEP: Duration = Duration::from_millis(10);
 
 /// The parts of the server that the scrub thread uses.
-pub(crate) struct ScrubberContext {
+pub(crate) struct DiskScrubberContext {
     pub(crate) shared: Arc<SharedReplicaState>,
     pub(crate) snapshotter: Arc<Snapshotter>,
     pub(crate) metrics: Arc<ServerMetrics>,
@@ -46,7 +46,7 @@ pub(crate) struct ScrubberContext {
 
 /// The state of the scrub thread.
 pub(crate) struct DiskScrubber {
-    server: ScrubberContext,
+    server: DiskScrubberContext,
     files: ScrubDirectories,
     space: FreeDiskSpaceProbe,
     /// The compression of new snapshots, which determines the suffix of their file names.
@@ -70,7 +70,7 @@ enum ScrubRepairError {
 
 impl DiskScrubber {
     /// Creates the scrubber. Returns `None` if scrubbing is off.
-    pub(crate) fn new(config: &ServerConfig, server: ScrubberContext) -> Option<Self> {
+    pub(crate) fn new(config: &ServerConfig, server: DiskScrubberContext) -> Option<Self> {
         let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
         let files = ScrubDirectories { disk: disk(), snap_dir, log_dir, max_entry_bytes: config.max_entry_bytes() };
         let bytes_per_second = f64::from(config.scrub_rate_kb.max(1)) * 1024.0;

@@ -9,7 +9,7 @@ use std::time::Instant;
 use tokio::sync::{oneshot, watch};
 
 use super::event_queues::EventLoopInputQueues;
-use super::group_commit::{GroupCommitPolicy, UncommittedProposalCounts};
+use super::group_commit::{AdaptiveGroupCommitState, UncommittedProposalCounts};
 use super::held_proposals::GroupCommitProposalBuffer;
 use super::peers::ZabNetworkDriver;
 use crate::replica::{ConnId, Replica, ReplicaClientRequest, ReplicaInput, ReplicaOutput, SharedReplicaState};
@@ -45,7 +45,7 @@ pub(crate) struct EventLoop {
     /// Disk tasks to submit at the end of the current iteration, or when the held proposals are released.
     pub(crate) tasks: Vec<DiskTask>,
     /// `None` if proposals are never delayed.
-    pub(crate) group_commit: Option<GroupCommitPolicy>,
+    pub(crate) group_commit: Option<AdaptiveGroupCommitState>,
     pub(crate) held: GroupCommitProposalBuffer,
     /// The number of proposals that this member has made in the current iteration.
     pub(crate) new_proposals: usize,
@@ -287,7 +287,7 @@ impl EventLoop {
                 self.metrics.proposal_sizes.add_one(payload.len() as u64);
             }
             self.new_proposals += 1;
-            if self.group_commit.as_ref().is_some_and(GroupCommitPolicy::is_delaying) {
+            if self.group_commit.as_ref().is_some_and(AdaptiveGroupCommitState::is_delaying) {
                 self.held.add(zxid);
             }
         }

@@ -25,7 +25,7 @@ use crate::server::ServerContext;
 use crate::server::capacity::descriptors::FileDescriptorBudget;
 use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
 use crate::server::context::client_tls::{AcceptedConnection, ClientPortTlsMode};
-use crate::server::context::connection_stats::{CompletedRequestStats, OP_SESSION};
+use crate::server::context::connection_stats::{CompletedRequestSample, OP_SESSION};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::context::socket::AcceptedClientSocket;
 use crate::server::context::throttle::ConnectRequestKind;
@@ -444,7 +444,7 @@ impl PreSessionConnection<'_> {
         {
             let mut stats = handle.stats();
             stats.sent += 1;
-            stats.record_reply(CompletedRequestStats { op: OP_SESSION, xid: 0, zxid, since_ms, now_ms });
+            stats.record_reply(CompletedRequestSample { op: OP_SESSION, xid: 0, zxid, since_ms, now_ms });
         }
         self.stream.write_all(&frame::encode(response)).await.map_err(|_| ConnectionCloseInitiator::Client)?;
         if response.timeout_ms > 0 { Ok(response.session_id) } else { Err(ConnectionCloseInitiator::Server) }

@@ -11,15 +11,15 @@ use tokio_util::sync::CancellationToken;
 use super::locks::ContendedLockSampler;
 use super::namespaces;
 use crate::inspect::activity::{
-    LatencyBreakdown, LatencyStats, LearnerLag, LoadHistoryPoint, MemberRatesAndLatencies, MemberReport,
-    ReportedClientIdentity, SlowRequest,
+    ActivityReportClientInfo, LatencyBreakdown, LatencyStats, LearnerLag, LoadHistoryPoint, MemberRatesAndLatencies,
+    MemberReport, SlowRequest,
 };
 use crate::replica::MonotonicAndWallTime;
 use crate::server::telemetry::heavy_hitters::{
     HeavyHitterSketchWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded,
 };
 use crate::server::telemetry::metrics::{
-    OpCodeMetricGroup, SampledClientIdentity, SampledMessageClass, SlowRequestSample, nth_sample,
+    OpCodeMetricGroup, SampledClientIdentity, SlowRequestSample, TrafficSamplingCategory, nth_sample,
 };
 use crate::server::{ServerContext, ServerId};
 
@@ -34,7 +34,7 @@ const WRITER_SEARCH_INTERVAL_MS: u64 = 3_000;
 /// disk thread ends. That counts as an unrecoverable error, unless a restart is planned.
 pub(crate) async fn run(context: Arc<ServerContext>, failed: CancellationToken) {
     let mut aggregator = ServerActivityAggregator::default();
-    aggregator.readings.push_back(ActivityCounterValues::take(&context, context.clock.monotonic_ms()));
+    aggregator.readings.push_back(CumulativeMetricsSample::take(&context, context.clock.monotonic_ms()));
     loop {
         tokio::select! {
             biased;
@@ -51,14 +51,14 @@ pub(crate) async fn run(context: Arc<ServerContext>, failed: CancellationToken) 
 struct ServerActivityAggregator {
     updates: usize,
     /// The last `SHORT_WINDOW_SECONDS + 1` readings of the counters, one per second, oldest first.
-    readings: VecDeque<ActivityCounterValues>,
+    readings: VecDeque<CumulativeMetricsSample>,
     windows: HeavyHitterSketchWindows,
     slow_requests: VecDeque<SlowRequest>,
     history: VecDeque<LoadHistoryPoint>,
     locks: ContendedLockSampler,
     /// The client details of the sessions that write hot paths, from the last search of the connections. The next
     /// search may run at the monotonic time `next_search_ms`.
-    writers: BTreeMap<i64, ReportedClientIdentity>,
+    writers: BTreeMap<i64, ActivityReportClientInfo>,
     next_search_ms: u64,
 }
 
@@ -69,7 +69,7 @@ impl ServerActivityAggregator {
         let elapsed_ms = now.monotonic_ms - self.readings.back().map_or(0, |last| last.at_ms);
         push_bounded(
             &mut self.readings,
-            ActivityCounterValues::take(context, now.monotonic_ms),
+            CumulativeMetricsSample::take(context, now.monotonic_ms),
             SHORT_WINDOW_SECONDS + 1,
         );
         let (Some(first), Some(last)) = (self.readings.front(), self.readings.back()) else { return };
@@ -86,9 +86,9 @@ impl ServerActivityAggregator {
         let mut wanted = BTreeSet::new();
         let [short, long] = self.windows.report(|session| {
             wanted.insert(session);
-            let unknown = || ReportedClientIdentity {
+            let unknown = || ActivityReportClientInfo {
                 session: Some(format!("{session:#x}")),
-                ..ReportedClientIdentity::default()
+                ..ActivityReportClientInfo::default()
             };
             self.writers.get(&session).cloned().unwrap_or_else(unknown)
         });
@@ -117,9 +117,9 @@ impl ServerActivityAggregator {
             .map(|session| {
                 (
                     *session,
-                    ReportedClientIdentity {
+                    ActivityReportClientInfo {
                         session: Some(format!("{session:#x}")),
-                        ..ReportedClientIdentity::default()
+                        ..ActivityReportClientInfo::default()
                     },
                 )
             })
@@ -134,7 +134,7 @@ impl ServerActivityAggregator {
 }
 
 /// The cumulative counters and histogram buckets at one time.
-struct ActivityCounterValues {
+struct CumulativeMetricsSample {
     at_ms: u64,
     /// Reads, writes, watch events, bytes received, bytes sent and slow requests.
     counts: [u64; 6],
@@ -144,17 +144,17 @@ struct ActivityCounterValues {
     learners: BTreeMap<ServerId, (LearnerLag, Vec<u64>)>,
 }
 
-impl ActivityCounterValues {
+impl CumulativeMetricsSample {
     fn take(context: &ServerContext, at_ms: u64) -> Self {
         let (metrics, tracker) = (&context.metrics, &context.metrics.activity);
         let reads = if tracker.is_enabled() {
-            let reads = OpCodeMetricGroup::ALL.iter().filter(|op| op.class() == Some(SampledMessageClass::Read));
+            let reads = OpCodeMetricGroup::ALL.iter().filter(|op| op.class() == Some(TrafficSamplingCategory::Read));
             reads.map(|op| tracker.count(*op)).sum()
         } else {
             metrics.read_latency.read().count
         };
         let learners = tracker.timeline.learners(at_ms).into_iter();
-        ActivityCounterValues {
+        CumulativeMetricsSample {
             at_ms,
             counts: [
                 reads,
@@ -171,7 +171,7 @@ impl ActivityCounterValues {
         }
     }
 
-    fn load_since(&self, earlier: &ActivityCounterValues) -> MemberRatesAndLatencies {
+    fn load_since(&self, earlier: &CumulativeMetricsSample) -> MemberRatesAndLatencies {
         // `srst` can lower a counter.
         let rate =
             |at: usize| per_second(self.counts[at].saturating_sub(earlier.counts[at]), self.at_ms - earlier.at_ms);
@@ -188,7 +188,7 @@ impl ActivityCounterValues {
         }
     }
 
-    fn learners_since(&self, earlier: &ActivityCounterValues) -> Vec<LearnerLag> {
+    fn learners_since(&self, earlier: &CumulativeMetricsSample) -> Vec<LearnerLag> {
         let describe = |(lag, buckets): &(LearnerLag, Vec<u64>)| {
             let before = earlier.learners.get(&lag.id).map_or(&[][..], |(_, buckets)| buckets.as_slice());
             LearnerLag { ack_latency: latency_since(buckets, before, 1.0), ..*lag }
@@ -234,7 +234,7 @@ fn log_slow_request(context: &ServerContext, now: MonotonicAndWallTime, slow: Sl
     let total_ms = replied_ms - received_ms;
     let split = match (request.op, request.op.class()) {
         (OpCodeMetricGroup::Sync, _) => None,
-        (_, Some(SampledMessageClass::Write)) => {
+        (_, Some(TrafficSamplingCategory::Write)) => {
             context.metrics.activity.timeline.split(zxid, received_ms, replied_ms, !context.config.is_distributed())
         }
         _ => Some(LatencyBreakdown { queue_ms: total_ms, ..LatencyBreakdown::default() }),

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use crate::inspect::activity::{ContendedLock, ReportedClientIdentity, STUCK_LOCK_MS};
+use crate::inspect::activity::{ActivityReportClientInfo, ContendedLock, STUCK_LOCK_MS};
 use crate::inspect::recipes::{LockMode, kazoo_semaphore_path};
 use crate::server::ServerContext;
 use crate::server::telemetry::metrics::SampledClientIdentity;
@@ -33,7 +33,7 @@ pub(super) struct ContendedLockSampler {
     cursor: u32,
     /// The cached client details of the reported holders, by session. They expire at the monotonic time
     /// `clients_expire_ms`.
-    clients: BTreeMap<i64, ReportedClientIdentity>,
+    clients: BTreeMap<i64, ActivityReportClientInfo>,
     clients_expire_ms: u64,
 }
 
@@ -98,9 +98,9 @@ impl ContendedLockSampler {
             let (_, lock) = tree.wait_queues(key).next().filter(|(found, _)| *found == key)?;
             let front = queue_front(tree, key, &mut budget).filter(|front| front.czxid == czxid)?;
             let path = Some(lock.path()).filter(|path| has_ephemeral_holder(tree, path, lock))?;
-            let holder = ReportedClientIdentity {
+            let holder = ActivityReportClientInfo {
                 session: Some(format!("{:#x}", front.session)),
-                ..ReportedClientIdentity::default()
+                ..ActivityReportClientInfo::default()
             };
             let waiters = (lock.child_count() - front.holders) as u64;
             Some((front.session, ContendedLock { path, holder, held_ms: now_ms - since_ms, waiters }))

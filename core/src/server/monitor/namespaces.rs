@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::server::ServerContext;
 use crate::server::config::exposure;
 use crate::server::telemetry::metrics::{
-    MAX_NAMESPACES, OTHER_NAMESPACES, SampledClientMessage, is_plain_namespace, namespace_of,
+    MAX_NAMESPACES, OTHER_NAMESPACES, SampledRequestOrWatchEvent, is_plain_namespace, namespace_of,
 };
 use crate::state::auth;
 use crate::state::tree::DataTree;
@@ -23,7 +23,7 @@ pub(crate) const QUOTA_GAUGES: [&str; 4] = [
 const MAX_QUOTAS: usize = 1_000;
 
 /// Adds one second's samples to the namespace metrics.
-pub(super) fn record(context: &ServerContext, samples: &[SampledClientMessage], now_ms: u64) {
+pub(super) fn record(context: &ServerContext, samples: &[SampledRequestOrWatchEvent], now_ms: u64) {
     let table = &context.metrics.activity.namespaces;
     // The tree is locked for each lookup, so that a write waits for one lookup at most.
     let are_public = are_names_public(context, &context.shared.tree());

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use crate::inspect::activity::{
-    DiskStatus, LearnerLag, MemberClientAddresses, MemberReport, PathActivity, ReportRedactionPolicy,
-    ReportedClientIdentity, TrafficRankings,
+    ActivityReportClientInfo, DiskStatus, LearnerLag, MemberClientAddresses, MemberReport, PathActivity,
+    ReportRedactionPolicy, TrafficRankings,
 };
 use crate::server::{ServerContext, ZabRole};
 use crate::state::auth;
@@ -144,7 +144,7 @@ impl<'a> DiagnosticsViewerPermissions<'a> {
         hitters.paths = paths;
     }
 
-    fn restrict_client(&self, client: &mut ReportedClientIdentity) {
+    fn restrict_client(&self, client: &mut ActivityReportClientInfo) {
         client.session.take_if(|session| !self.may_see_session(session));
         client.address.take_if(|_| !self.visibility.addresses);
         client.identity.take_if(|identity| !self.may_see_identity(identity));

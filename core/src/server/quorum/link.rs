@@ -68,7 +68,7 @@ struct QuorumPacketBatch {
 
 /// Which side opened a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum QuorumLinkInitiator {
+enum QuorumLinkDirection {
     /// Opened by a learner, or by a peer that claims to be one.
     Accepted,
     /// Opened by this member, to its leader.
@@ -84,7 +84,7 @@ pub(super) async fn run(
     input: BytesMut,
     slot: Option<ConnectionSlot>,
 ) -> io::Result<()> {
-    let direction = if slot.is_some() { QuorumLinkInitiator::Accepted } else { QuorumLinkInitiator::Dialled };
+    let direction = if slot.is_some() { QuorumLinkDirection::Accepted } else { QuorumLinkDirection::Dialled };
     let unidentified = slot.map(|slot| (InboundPeerIdentity::of(&stream), slot));
     let (read, mut write) = security::split(stream);
     let max_queued_bytes = u32::try_from(shared.settings.max_packet_bytes).unwrap_or(u32::MAX >> 3).min(u32::MAX >> 3);
@@ -113,7 +113,7 @@ async fn write_all(
     shared: &QuorumTransportState,
     link: &QuorumLink,
     write: &mut PeerWriter,
-    direction: QuorumLinkInitiator,
+    direction: QuorumLinkDirection,
 ) -> io::Result<()> {
     while let Some(item) = link.queue.next().await {
         match item {
@@ -134,12 +134,12 @@ async fn write_packets(
     link: LinkId,
     packets: &[u8],
     write: &mut PeerWriter,
-    direction: QuorumLinkInitiator,
+    direction: QuorumLinkDirection,
 ) -> io::Result<()> {
     let mut last_report = Instant::now();
     for chunk in packets.chunks(WRITE_CHUNK_BYTES) {
         write.write_all(chunk).await?;
-        if direction == QuorumLinkInitiator::Accepted && last_report.elapsed() >= LIVENESS_INTERVAL {
+        if direction == QuorumLinkDirection::Accepted && last_report.elapsed() >= LIVENESS_INTERVAL {
             last_report = Instant::now();
             (shared.inputs)(ZabInput::LinkActivity { link }.into());
         }
@@ -193,13 +193,13 @@ struct QuorumLinkReader<'a> {
 }
 
 impl QuorumLinkReader<'_> {
-    async fn run(&mut self, direction: QuorumLinkInitiator) -> io::Result<()> {
+    async fn run(&mut self, direction: QuorumLinkDirection) -> io::Result<()> {
         // The connecting side identifies itself immediately. The Zab state machine enforces all later timeouts.
         let first = tokio::time::timeout(self.shared.settings.init_timeout, self.packets()).await;
         let mut batch = first.map_err(|_| io::Error::other("no packet received within initLimit"))??;
         while let Some(QuorumPacketBatch { packets, length, snapshot }) = batch {
             if snapshot.is_some()
-                && direction == QuorumLinkInitiator::Accepted
+                && direction == QuorumLinkDirection::Accepted
                 && !self.link.has_requested_history.load(Ordering::Acquire)
             {
                 return Err(io::Error::other("a learner sent a snapshot"));

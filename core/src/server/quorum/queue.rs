@@ -143,9 +143,9 @@ mod tests {
     use super::*;
     use crate::wire::Zxid;
 
-    struct EmptySnapshot;
+    struct NoopSnapshotSource;
 
-    impl LearnerSnapshotSource for EmptySnapshot {
+    impl LearnerSnapshotSource for NoopSnapshotSource {
         fn write_to(self: Box<Self>, _out: &mut dyn Write) -> io::Result<()> {
             Ok(())
         }
@@ -160,7 +160,7 @@ mod tests {
         let queue = LinkSendQueue::default();
         let length = commit(1).to_bytes().len();
         (1..=3).for_each(|counter| queue.push(&commit(counter)));
-        queue.push_snapshot(Box::new(EmptySnapshot));
+        queue.push_snapshot(Box::new(NoopSnapshotSource));
         queue.push(&commit(4));
         queue.push_flush_marker();
         assert!(!queue.is_empty());

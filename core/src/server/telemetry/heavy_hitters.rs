@@ -11,10 +11,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::metrics::{
-    ActivitySampleBuffer, BoundedZnodePath, OpCodeMetricGroup, SampledClientMessage, SampledMessageClass,
+    ActivitySampleBuffer, LengthLimitedZnodePath, OpCodeMetricGroup, SampledRequestOrWatchEvent,
+    TrafficSamplingCategory,
 };
 use crate::inspect::activity::{
-    IdentityTrafficReport, PathActivity, ReportedClientIdentity, SessionTrafficReport, TrafficRankings, TrafficRates,
+    ActivityReportClientInfo, IdentityTrafficReport, PathActivity, SessionTrafficReport, TrafficRankings, TrafficRates,
 };
 use crate::wire::path;
 
@@ -60,7 +61,7 @@ impl HeavyHitterSketchWindows {
 
     /// Returns the heavy hitters of the last five seconds and of the last five minutes. `find_writer` supplies the
     /// client details of a path's main writer if that session is not among the sketch's clients.
-    pub(crate) fn report(&self, mut find_writer: impl FnMut(i64) -> ReportedClientIdentity) -> [TrafficRankings; 2] {
+    pub(crate) fn report(&self, mut find_writer: impl FnMut(i64) -> ActivityReportClientInfo) -> [TrafficRankings; 2] {
         [HeavyHitterSketch::sum(&self.seconds), HeavyHitterSketch::sum([&self.closed, &self.open])]
             .map(|sketch| sketch.report(&mut find_writer))
     }
@@ -95,7 +96,7 @@ struct HeavyHitterEntry {
     /// For a path, the sessions that wrote it.
     writers: Vec<(i64, u64)>,
     /// For a client, its latest details.
-    client: Option<Arc<ReportedClientIdentity>>,
+    client: Option<Arc<ActivityReportClientInfo>>,
     /// For a path, whether descendants were added to it.
     is_subtree: bool,
 }
@@ -117,10 +118,10 @@ impl HeavyHitterSketch {
         sketch
     }
 
-    fn add_message(&mut self, sample: &SampledClientMessage) {
-        let SampledClientMessage { ref client, op, ref path, bytes, weight } = *sample;
+    fn add_message(&mut self, sample: &SampledRequestOrWatchEvent) {
+        let SampledRequestOrWatchEvent { ref client, op, ref path, bytes, weight } = *sample;
         let (is_write, is_event) =
-            (op.class() == Some(SampledMessageClass::Write), op == OpCodeMetricGroup::WatchEvent);
+            (op.class() == Some(TrafficSamplingCategory::Write), op == OpCodeMetricGroup::WatchEvent);
         let measures =
             [u64::from(!is_event), u64::from(is_write), bytes, u64::from(is_event)].map(|each| each * weight);
         add(&mut self.total, measures);
@@ -138,7 +139,7 @@ impl HeavyHitterSketch {
         entry.client.get_or_insert_with(|| Arc::new(client.details()));
     }
 
-    fn path_entry(&mut self, tracked: &BoundedZnodePath) -> (Arc<str>, &mut HeavyHitterEntry) {
+    fn path_entry(&mut self, tracked: &LengthLimitedZnodePath) -> (Arc<str>, &mut HeavyHitterEntry) {
         let path: Arc<str> = Arc::from(&*tracked.path);
         let entry = self.paths.entry(Arc::clone(&path)).or_default();
         entry.is_subtree |= tracked.is_shortened;
@@ -194,8 +195,8 @@ impl HeavyHitterSketch {
         }
     }
 
-    fn report(self, find_writer: &mut impl FnMut(i64) -> ReportedClientIdentity) -> TrafficRankings {
-        let known: BTreeMap<i64, Arc<ReportedClientIdentity>> =
+    fn report(self, find_writer: &mut impl FnMut(i64) -> ActivityReportClientInfo) -> TrafficRankings {
+        let known: BTreeMap<i64, Arc<ActivityReportClientInfo>> =
             self.clients.iter().filter_map(|(session, entry)| Some((*session, entry.client.clone()?))).collect();
         let HeavyHitterSketch { duration_ms, total, clients, identities, paths } = self.pruned(REPORTED_ENTRIES);
         let rates = |measures: HeavyHitterTrafficCounts| {
@@ -364,9 +365,9 @@ mod tests {
         }
 
         fn report(&self) -> [TrafficRankings; 2] {
-            self.windows.report(|session| ReportedClientIdentity {
+            self.windows.report(|session| ActivityReportClientInfo {
                 session: Some(session.to_string()),
-                ..ReportedClientIdentity::default()
+                ..ActivityReportClientInfo::default()
             })
         }
 

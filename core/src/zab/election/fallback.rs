@@ -69,7 +69,7 @@ pub(in crate::zab) enum FailedLeaderStartupProgress {
 
 /// An exception to the order in which members take turns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum FallbackElectionPriority {
+enum ElectionFallbackRankOverride {
     #[default]
     Normal,
     /// This member loses to every plain vote, until a round has passed without a claim.
@@ -97,7 +97,7 @@ pub(super) struct FailedElectionTracker {
     turn_since_ms: Option<u64>,
     /// The last round in which this member was the best candidate and did not become leader.
     failed_round: i64,
-    priority: FallbackElectionPriority,
+    priority: ElectionFallbackRankOverride,
     /// How often this member has retried as the winner of a fallback election, after its learners' sync was
     /// interrupted. Reset when it gives up and lets another candidate try.
     sync_retries: u32,
@@ -113,7 +113,7 @@ impl FailedElectionTracker {
     }
 
     pub(super) fn reset(&mut self) {
-        (self.failed_turns, self.failed_round, self.priority) = (0, 0, FallbackElectionPriority::Normal);
+        (self.failed_turns, self.failed_round, self.priority) = (0, 0, ElectionFallbackRankOverride::Normal);
         (self.stall, self.turn_since_ms, self.sync_retries) = (None, None, 0);
     }
 
@@ -199,8 +199,8 @@ impl FailedElectionTracker {
     }
 
     fn stop_yielding_after(&mut self, vote: &ElectionVote) {
-        if self.priority == FallbackElectionPriority::Yielding && !vote.is_claim() {
-            self.priority = FallbackElectionPriority::Normal;
+        if self.priority == ElectionFallbackRankOverride::Yielding && !vote.is_claim() {
+            self.priority = ElectionFallbackRankOverride::Normal;
         }
     }
 
@@ -208,12 +208,12 @@ impl FailedElectionTracker {
     pub(super) fn on_own_failure(&mut self, vote: &ElectionVote) {
         (self.failed_round, self.sync_retries) = (vote.round, 0);
         self.priority =
-            if vote.is_claim() { FallbackElectionPriority::Yielding } else { FallbackElectionPriority::Normal };
+            if vote.is_claim() { ElectionFallbackRankOverride::Yielding } else { ElectionFallbackRankOverride::Normal };
     }
 
     /// Makes this member lose the next round to any other candidate.
     pub(super) fn yield_turn(&mut self) {
-        self.priority = FallbackElectionPriority::Yielding;
+        self.priority = ElectionFallbackRankOverride::Yielding;
     }
 
     /// Makes this member outrank all other claims in the next round, if the `progress` that it made as the winner with
@@ -229,7 +229,7 @@ impl FailedElectionTracker {
             }
             FailedLeaderStartupProgress::EpochAccepted => return false,
         }
-        (self.priority, self.turn_since_ms) = (FallbackElectionPriority::Resuming, None);
+        (self.priority, self.turn_since_ms) = (ElectionFallbackRankOverride::Resuming, None);
         true
     }
 
@@ -238,15 +238,15 @@ impl FailedElectionTracker {
     pub(super) fn rank(&self, now_ms: u64) -> i64 {
         let failed_round = self.failed_round.clamp(0, TOP_RANK - 1);
         let steps = match (self.priority, self.ongoing_stall(now_ms)) {
-            (FallbackElectionPriority::Resuming, _) => TOP_RANK + 1,
+            (ElectionFallbackRankOverride::Resuming, _) => TOP_RANK + 1,
             // Rank below every ordinary vote. If all members yield, the one whose claim failed longest ago wins.
-            (FallbackElectionPriority::Yielding, _) => -1 - failed_round,
-            (FallbackElectionPriority::Normal, Some(stall)) if now_ms >= stall.claims_from_ms => {
+            (ElectionFallbackRankOverride::Yielding, _) => -1 - failed_round,
+            (ElectionFallbackRankOverride::Normal, Some(stall)) if now_ms >= stall.claims_from_ms => {
                 TOP_RANK - failed_round
             }
             // A member that sees no quorum cannot win, so it must not take a round from the members that yield.
-            (FallbackElectionPriority::Normal, None) if self.was_fallback_round => -1 - TOP_RANK,
-            (FallbackElectionPriority::Normal, _) => 0,
+            (ElectionFallbackRankOverride::Normal, None) if self.was_fallback_round => -1 - TOP_RANK,
+            (ElectionFallbackRankOverride::Normal, _) => 0,
         };
         steps * RANK_STEP
     }

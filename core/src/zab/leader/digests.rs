@@ -14,7 +14,7 @@ use crate::zab::{LinkId, ServerId, ZabOutput};
 
 /// The leader's state for comparing tree digests: the round in progress, and when the next one starts.
 #[derive(Debug, Default)]
-pub(super) struct DigestRoundScheduler {
+pub(super) struct TreeDigestCheckScheduler {
     current: Option<DigestComparisonRound>,
     next_at_ms: u64,
     /// Whether the next round starts as soon as the current one is decided.

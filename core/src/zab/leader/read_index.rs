@@ -50,7 +50,7 @@ impl ReadIndexQueue {
 }
 
 #[derive(Debug)]
-struct SentPing {
+struct SentReadIndexPing {
     /// The number of the newest `sync` or probe when the PING was sent. The reply confirms all requests up to it.
     read_number: u64,
     /// The last commit that was sent before the PING.
@@ -61,7 +61,7 @@ struct SentPing {
 #[derive(Debug, Default)]
 pub(super) struct LearnerPingTracker {
     /// The PINGs sent after UPTODATE, oldest first.
-    unanswered: VecDeque<SentPing>,
+    unanswered: VecDeque<SentReadIndexPing>,
     /// Whether the learner has acknowledged UPTODATE. From then on, each PING reply is matched with the oldest entry of
     /// `unanswered`.
     ///
@@ -102,7 +102,8 @@ impl Leader {
     pub(super) fn send_ping(&mut self, core: &mut ZabPeerCore, link: LinkId) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         if learner.stage == LearnerHandlerStage::Active {
-            let ping = SentPing { read_number: self.reads.last_number, last_commit: learner.feed.last_commit_sent };
+            let ping =
+                SentReadIndexPing { read_number: self.reads.last_number, last_commit: learner.feed.last_commit_sent };
             learner.pings.unanswered.push_back(ping);
         }
         core.send(link, ZabPacket::Ping { zxid: self.broadcast.last_proposed(), touches: None });

@@ -33,7 +33,7 @@ const WARM_UP: Duration = Duration::from_millis(500);
 
 /// A part of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum FairnessScenario {
+pub enum ClientFairnessBenchScenario {
     /// A polite writer on the leader, beside one greedy client at a time
     Greedy,
     /// Many clients list a large directory on a leader that has half a core
@@ -47,7 +47,7 @@ pub enum FairnessScenario {
 pub struct FairnessBenchOptions {
     /// The scenarios to run; all by default
     #[arg(value_name = "SCENARIO")]
-    scenarios: Vec<FairnessScenario>,
+    scenarios: Vec<ClientFairnessBenchScenario>,
     /// Run only this greedy client; may be repeated
     #[arg(long)]
     load: Vec<GreedyClientKind>,
@@ -98,9 +98,9 @@ pub fn run(options: &FairnessBenchOptions, servers: &[(&str, ServerSoftware)]) -
         for _ in 0..options.rounds {
             for (fixture, rounds) in &mut fixtures {
                 rounds.push(match scenario {
-                    FairnessScenario::Greedy => fixture.greedy_round(options)?,
-                    FairnessScenario::Herd => fixture.herd_round(options)?,
-                    FairnessScenario::Distant => fixture.distant_round()?,
+                    ClientFairnessBenchScenario::Greedy => fixture.greedy_round(options)?,
+                    ClientFairnessBenchScenario::Herd => fixture.herd_round(options)?,
+                    ClientFairnessBenchScenario::Distant => fixture.distant_round()?,
                 });
             }
         }
@@ -154,12 +154,12 @@ struct NoisyNeighborBenchEnsemble {
 impl NoisyNeighborBenchEnsemble {
     fn start(
         software: &ServerSoftware,
-        scenario: FairnessScenario,
+        scenario: ClientFairnessBenchScenario,
         options: &FairnessBenchOptions,
     ) -> TestResult<Self> {
         let builder = ProcessEnsembleBuilder::three(software)?.default_ticks();
         let mut ensemble = builder.set("maxSessionTimeout", &SESSION_TIMEOUT_MS.to_string()).start()?;
-        let is_distant = scenario == FairnessScenario::Distant;
+        let is_distant = scenario == ClientFairnessBenchScenario::Distant;
         clients::create_znodes(ensemble.member(1).spec().client, if is_distant { 0 } else { options.children })?;
         let distant = is_distant.then(|| add_distance(&mut ensemble, ROUND_TRIP)).transpose()?;
         Ok(NoisyNeighborBenchEnsemble { ensemble, distant })

@@ -80,9 +80,9 @@ fn build_zookeeper_client() -> TestResult<PathBuf> {
     Ok(built.ok_or("`cargo build` produced no executable")?.path)
 }
 
-struct NativeLockBenchClient(Client);
+struct MenagerieLockBenchClient(Client);
 
-impl LockBenchClient for NativeLockBenchClient {
+impl LockBenchClient for MenagerieLockBenchClient {
     type Held = LockGuard;
 
     async fn acquire(&self, path: &str) -> TestResult<LockGuard> {
@@ -103,7 +103,7 @@ impl LockBenchClient for NativeLockBenchClient {
 pub(crate) async fn contend(hosts: &str, contenders: usize) -> TestResult {
     let mut sessions = Vec::new();
     for _ in 0..contenders {
-        sessions.push(NativeLockBenchClient(
+        sessions.push(MenagerieLockBenchClient(
             Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?,
         ));
     }

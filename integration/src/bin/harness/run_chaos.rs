@@ -60,7 +60,7 @@ pub(crate) struct LockRunnerChaosArgs {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum LockRunnerChaosFault {
+enum LockCommandChaosFault {
     KillRunner,
     PauseRunner,
     KillServer,
@@ -68,12 +68,12 @@ enum LockRunnerChaosFault {
     PartitionServer,
 }
 
-const FAULTS: [LockRunnerChaosFault; 5] = [
-    LockRunnerChaosFault::KillRunner,
-    LockRunnerChaosFault::PauseRunner,
-    LockRunnerChaosFault::KillServer,
-    LockRunnerChaosFault::PauseServer,
-    LockRunnerChaosFault::PartitionServer,
+const FAULTS: [LockCommandChaosFault; 5] = [
+    LockCommandChaosFault::KillRunner,
+    LockCommandChaosFault::PauseRunner,
+    LockCommandChaosFault::KillServer,
+    LockCommandChaosFault::PauseServer,
+    LockCommandChaosFault::PartitionServer,
 ];
 
 pub(crate) fn run(args: &LockRunnerChaosArgs) -> TestResult {
@@ -166,19 +166,19 @@ fn inject_faults(ensemble: &mut ProcessEnsemble, home: &Path, duration: Duration
         let id = i64::from(member);
         match fault {
             // On a slow machine, the runner may already have given up.
-            LockRunnerChaosFault::KillRunner => drop(process::signal(runner, "KILL")),
-            LockRunnerChaosFault::PauseRunner => paused.extend(process::signal(runner, "STOP").ok().map(|()| runner)),
-            LockRunnerChaosFault::KillServer => ensemble.member_mut(id).kill9()?,
-            LockRunnerChaosFault::PauseServer => ensemble.member(id).pause()?,
-            LockRunnerChaosFault::PartitionServer => network::isolate(member, MEMBERS)?,
+            LockCommandChaosFault::KillRunner => drop(process::signal(runner, "KILL")),
+            LockCommandChaosFault::PauseRunner => paused.extend(process::signal(runner, "STOP").ok().map(|()| runner)),
+            LockCommandChaosFault::KillServer => ensemble.member_mut(id).kill9()?,
+            LockCommandChaosFault::PauseServer => ensemble.member(id).pause()?,
+            LockCommandChaosFault::PartitionServer => network::isolate(member, MEMBERS)?,
         }
         thread::sleep(FAULT_DURATION);
         match fault {
-            LockRunnerChaosFault::KillRunner => {}
-            LockRunnerChaosFault::PauseRunner => drop(process::signal(runner, "CONT")),
-            LockRunnerChaosFault::KillServer => ensemble.member_mut(id).start()?,
-            LockRunnerChaosFault::PauseServer => ensemble.member(id).resume()?,
-            LockRunnerChaosFault::PartitionServer => network::heal()?,
+            LockCommandChaosFault::KillRunner => {}
+            LockCommandChaosFault::PauseRunner => drop(process::signal(runner, "CONT")),
+            LockCommandChaosFault::KillServer => ensemble.member_mut(id).start()?,
+            LockCommandChaosFault::PauseServer => ensemble.member(id).resume()?,
+            LockCommandChaosFault::PartitionServer => network::heal()?,
         }
         fs::remove_file(home.join("holder"))?;
         ensemble.wait_until_all_serve()?;

@@ -13,7 +13,7 @@ use std::{fmt, thread};
 use menagerie_core::client::Client;
 
 use crate::TestResult;
-use crate::harness::healthy_client::{HealthyClient, HealthyClientReport, HealthyClientSessionReuse};
+use crate::harness::healthy_client::{HealthyClientReport, HealthyClientSessionReuse, WellBehavedBackgroundClient};
 use crate::harness::server::ServerProcess;
 use crate::harness::software::ServerSoftware;
 use crate::harness::tls_server::TlsTestServer;
@@ -67,7 +67,7 @@ impl HostileInputTest {
     pub fn run(self, software: ServerSoftware) -> TestResult<HostileInputReport> {
         let mut server = ServerProcess::start_with(software, &SETTINGS)?;
         let clients = (0..CLIENTS)
-            .map(|number| HealthyClient::start(server.connect_string(), &format!("healthy-{number}")))
+            .map(|number| WellBehavedBackgroundClient::start(server.connect_string(), &format!("healthy-{number}")))
             .collect();
         let port = server.port();
         self.run_peers(&mut server, clients, |number, stop| {
@@ -86,7 +86,9 @@ impl HostileInputTest {
         let builder = Client::builder().hosts(tls_server.hosts()).tls(tls_server.client_config("healthy")?);
         let clients =
             [("steady", HealthyClientSessionReuse::Single), ("newcomer", HealthyClientSessionReuse::PerWrite)];
-        let clients = clients.map(|(name, sessions)| HealthyClient::start_with(builder.clone(), name, sessions)).into();
+        let clients = clients
+            .map(|(name, sessions)| WellBehavedBackgroundClient::start_with(builder.clone(), name, sessions))
+            .into();
         let target = handshakes::TlsAttackTarget::new(&tls_server)?;
         self.run_peers(&mut tls_server.server, clients, |number, stop| {
             target.misbehave(number as u8, self.seed_of(number), stop)
@@ -102,7 +104,7 @@ impl HostileInputTest {
     fn run_peers(
         self,
         server: &mut ServerProcess,
-        clients: Vec<HealthyClient>,
+        clients: Vec<WellBehavedBackgroundClient>,
         peer: impl Fn(u64, &AtomicBool) -> TestResult<(u64, u64)> + Sync,
     ) -> TestResult<HostileInputReport> {
         let (began, stop, peer) = (Instant::now(), &AtomicBool::new(false), &peer);
@@ -117,7 +119,10 @@ impl HostileInputTest {
             }
             samples
         });
-        let reports = clients.into_iter().map(HealthyClient::stop).collect::<TestResult<Vec<HealthyClientReport>>>()?;
+        let reports = clients
+            .into_iter()
+            .map(WellBehavedBackgroundClient::stop)
+            .collect::<TestResult<Vec<HealthyClientReport>>>()?;
         let memory_kib = samples?;
         let log = server.log();
         if let Some(line) = log.lines().find(|line| line.contains("panicked")) {
@@ -149,7 +154,11 @@ impl fmt::Display for HostileInputReport {
 }
 
 /// Samples the server's memory until `duration` has passed, the memory limit is exceeded, or a healthy client fails.
-fn sample_memory(server: &ServerProcess, clients: &[HealthyClient], duration: Duration) -> TestResult<Vec<u64>> {
+fn sample_memory(
+    server: &ServerProcess,
+    clients: &[WellBehavedBackgroundClient],
+    duration: Duration,
+) -> TestResult<Vec<u64>> {
     let pid = server.pid().ok_or("the server is not running")?;
     let mut memory_kib = Vec::new();
     for _ in 0..MEMORY_SAMPLES {
@@ -160,8 +169,8 @@ fn sample_memory(server: &ServerProcess, clients: &[HealthyClient], duration: Du
             let mntr = four_letter::send(server.port(), "mntr")?;
             return Err(format!("the server exceeded the memory limit with {kib} KiB:\n{mntr}").into());
         }
-        if clients.iter().any(HealthyClient::has_failed) {
-            // `HealthyClient::stop` returns the client's error.
+        if clients.iter().any(WellBehavedBackgroundClient::has_failed) {
+            // `WellBehavedBackgroundClient::stop` returns the client's error.
             break;
         }
     }

@@ -17,7 +17,7 @@ use menagerie_recipes::Error;
 use menagerie_recipes::master_worker::{TaskClient, TaskHandle, TaskResults, TaskStatus};
 use tokio::time::{interval, sleep};
 
-use super::check::{ChaosTaskBehavior, ChaosTaskInput, MAX_ATTEMPTS, SingleTaskChaosHistory, TaskChaosJournalSummary};
+use super::check::{ChaosTaskBehavior, ChaosTaskInput, MAX_ATTEMPTS, TaskChaosJournalSummary, TaskStartsAndOutcomes};
 use super::journal::{ChaosTaskOutcome, TaskChaosJournal, TaskChaosJournalEntry};
 use crate::TestResult;
 
@@ -128,7 +128,7 @@ impl TaskChaosClient {
         self.collect(&tasks, results, false).await
     }
 
-    async fn run_one(&self, task: ChaosTaskInput, log: SingleTaskChaosHistory) -> TestResult {
+    async fn run_one(&self, task: ChaosTaskInput, log: TaskStartsAndOutcomes) -> TestResult {
         let handle = match log.name {
             Some(name) => self.tasks.attach::<ChaosTaskInput>(name).await?,
             None => self.submit(task).await?,

@@ -59,9 +59,9 @@ pub(super) struct TaskChaosJournal {
 }
 
 /// The guard of [`TaskChaosJournal::lock_kills`].
-pub(super) struct KillSuppressionGuard<'a>(&'a File);
+pub(super) struct ChaosKillSuppressionGuard<'a>(&'a File);
 
-impl Drop for KillSuppressionGuard<'_> {
+impl Drop for ChaosKillSuppressionGuard<'_> {
     fn drop(&mut self) {
         // Unlocking an open file does not fail.
         let _ = self.0.unlock();
@@ -82,8 +82,8 @@ impl TaskChaosJournal {
     }
 
     /// Takes the lock that the parent holds while it kills the client. Dropping the guard releases it.
-    pub(super) fn lock_kills(&self) -> io::Result<KillSuppressionGuard<'_>> {
-        self.writer.lock().map(|()| KillSuppressionGuard(&self.writer))
+    pub(super) fn lock_kills(&self) -> io::Result<ChaosKillSuppressionGuard<'_>> {
+        self.writer.lock().map(|()| ChaosKillSuppressionGuard(&self.writer))
     }
 
     /// Returns the entries that any process has recorded since the last call. Skips torn lines.

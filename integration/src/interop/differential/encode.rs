@@ -7,7 +7,8 @@ use menagerie_core::wire::{Acl, Zxid, frame};
 
 use super::schema;
 use super::step::{
-    ConnectPasswordChoice, DifferentialRequestArg, ScriptConnectParams, ScriptOp, ScriptRequest, ScriptZxid,
+    ConnectPasswordChoice, DifferentialRequestArg, DifferentialScriptOp, DifferentialScriptRequest,
+    ScriptConnectParams, ScriptZxid,
 };
 
 /// The values that resolve a script's symbolic zxids on one server.
@@ -30,7 +31,7 @@ impl SymbolicZxidContext {
 }
 
 /// Encodes a request with the given xid.
-pub fn request(request: &ScriptRequest, xid: i32, zxids: SymbolicZxidContext) -> BytesMut {
+pub fn request(request: &DifferentialScriptRequest, xid: i32, zxids: SymbolicZxidContext) -> BytesMut {
     let mut body = BytesMut::new();
     body.put_int(xid);
     body.put_int(opcode(&request.op));
@@ -42,7 +43,7 @@ pub fn request(request: &ScriptRequest, xid: i32, zxids: SymbolicZxidContext) ->
 }
 
 /// Returns the opcode of an operation.
-pub fn opcode(op: &ScriptOp) -> i32 {
+pub fn opcode(op: &DifferentialScriptOp) -> i32 {
     match op.args.first() {
         Some(DifferentialRequestArg::Int(opcode)) if op.spec.name == schema::RAW_OP => *opcode,
         _ => op.spec.code,
@@ -76,7 +77,7 @@ pub fn connect(connect: &ScriptConnectParams, session: i64, own_password: &[u8],
 }
 
 /// Encodes the arguments of an operation, except for the opcode of a raw one.
-fn arguments(out: &mut BytesMut, op: &ScriptOp, zxids: SymbolicZxidContext) {
+fn arguments(out: &mut BytesMut, op: &DifferentialScriptOp, zxids: SymbolicZxidContext) {
     let first = usize::from(op.spec.name == schema::RAW_OP);
     op.args.iter().skip(first).for_each(|arg| argument(out, arg, zxids));
 }

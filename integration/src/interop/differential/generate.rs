@@ -12,8 +12,8 @@ use fastrand::Rng;
 use menagerie_core::wire::{Acl, Perms};
 
 use super::step::{
-    ConnectPasswordChoice, DifferentialRequestArg, DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams,
-    ScriptOp, ScriptRequest, ScriptZxid,
+    ConnectPasswordChoice, DifferentialRequestArg, DifferentialScriptOp, DifferentialScriptRequest,
+    DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams, ScriptZxid,
 };
 
 const CLIENTS: [&str; 4] = ["a", "b", "c", "d"];
@@ -82,7 +82,7 @@ pub fn episode(seed: u64, root: &str, count: usize) -> Vec<DifferentialScriptSte
         let path = text(&format!("{root}{path}"));
         steps.push(DifferentialScriptStep::request(
             "a",
-            ScriptOp::new(
+            DifferentialScriptOp::new(
                 "create",
                 vec![path, DifferentialRequestArg::Data(None), open(), DifferentialRequestArg::Int(0)],
             ),
@@ -167,9 +167,11 @@ impl DifferentialStepGenerator {
                 }),
                 FuzzClientConnectionState::Connected,
             ),
-            3 | 4 => (request_of(ScriptOp::new("closeSession", Vec::new())), FuzzClientConnectionState::New),
+            3 | 4 => {
+                (request_of(DifferentialScriptOp::new("closeSession", Vec::new())), FuzzClientConnectionState::New)
+            }
             5 => (
-                request_of(ScriptOp::new(
+                request_of(DifferentialScriptOp::new(
                     "op",
                     vec![DifferentialRequestArg::Int(77), DifferentialRequestArg::Raw(Vec::new())],
                 )),
@@ -193,9 +195,9 @@ impl DifferentialStepGenerator {
     fn request(&mut self, client: usize) -> DifferentialScriptStep {
         let op = match self.rng.u8(..100) {
             0..30 => self.create(false),
-            30..36 => ScriptOp::new("delete", vec![self.path(), self.version()]),
-            36..46 => ScriptOp::new("setData", vec![self.path(), self.data(), self.version()]),
-            46..50 => ScriptOp::new("setACL", vec![self.non_root_path(), self.acl(false), self.version()]),
+            30..36 => DifferentialScriptOp::new("delete", vec![self.path(), self.version()]),
+            36..46 => DifferentialScriptOp::new("setData", vec![self.path(), self.data(), self.version()]),
+            46..50 => DifferentialScriptOp::new("setACL", vec![self.non_root_path(), self.acl(false), self.version()]),
             50..60 => self.multi(),
             60..74 => self.read(client),
             74..90 => self.watch(client),
@@ -206,11 +208,11 @@ impl DifferentialStepGenerator {
         let cut = if !op.args.is_empty() && self.rng.u8(..60) == 0 { self.rng.usize(1..5) } else { 0 };
         DifferentialScriptStep::new(
             CLIENTS[client],
-            DifferentialStepAction::Request(ScriptRequest { op, xid: None, cut }),
+            DifferentialStepAction::Request(DifferentialScriptRequest { op, xid: None, cut }),
         )
     }
 
-    fn create(&mut self, in_multi: bool) -> ScriptOp {
+    fn create(&mut self, in_multi: bool) -> DifferentialScriptOp {
         let path = if in_multi { self.episode_path() } else { self.path() };
         let is_sequential = self.rng.u8(..4) == 0;
         let path = match path {
@@ -231,77 +233,85 @@ impl DifferentialStepGenerator {
             _ => flags,
         };
         if name != "createTTL" {
-            return ScriptOp::new(name, vec![path, data, acl, DifferentialRequestArg::Int(flags)]);
+            return DifferentialScriptOp::new(name, vec![path, data, acl, DifferentialRequestArg::Int(flags)]);
         }
         let flags = if is_sequential { 6 } else { self.pick(&[5, 5, 5, 0, 1]) };
         // Two TTLs that outlast the run, and zero.
         let ttl_ms = self.pick(&[1_000_000_000, 1 << 39, 0]);
-        ScriptOp::new(
+        DifferentialScriptOp::new(
             name,
             vec![path, data, acl, DifferentialRequestArg::Int(flags), DifferentialRequestArg::Long(ttl_ms)],
         )
     }
 
-    fn multi(&mut self) -> ScriptOp {
+    fn multi(&mut self) -> DifferentialScriptOp {
         let ops = (0..self.rng.usize(0..6)).map(|_| match self.rng.u8(..20) {
             0..8 => self.create(true),
-            8..12 => ScriptOp::new("delete", vec![self.episode_path(), self.version()]),
-            12..16 => ScriptOp::new("setData", vec![self.episode_path(), self.data(), self.version()]),
-            16..19 => ScriptOp::new("check", vec![self.episode_path(), self.version()]),
-            _ => ScriptOp::new("getData", vec![self.episode_path(), DifferentialRequestArg::Byte(0)]),
+            8..12 => DifferentialScriptOp::new("delete", vec![self.episode_path(), self.version()]),
+            12..16 => DifferentialScriptOp::new("setData", vec![self.episode_path(), self.data(), self.version()]),
+            16..19 => DifferentialScriptOp::new("check", vec![self.episode_path(), self.version()]),
+            _ => DifferentialScriptOp::new("getData", vec![self.episode_path(), DifferentialRequestArg::Byte(0)]),
         });
         let ops = ops.collect();
-        ScriptOp::new("multi", vec![DifferentialRequestArg::Ops(ops)])
+        DifferentialScriptOp::new("multi", vec![DifferentialRequestArg::Ops(ops)])
     }
 
-    fn multi_read(&mut self) -> ScriptOp {
+    fn multi_read(&mut self) -> DifferentialScriptOp {
         let count = self.rng.usize(0..4);
         let mut ops = Vec::new();
         for _ in 0..count {
             let name = if self.rng.bool() { "getData" } else { "getChildren" };
             let path = if self.rng.u8(..16) == 0 { DifferentialRequestArg::Str(None) } else { self.episode_path() };
-            ops.push(ScriptOp::new(name, vec![path, DifferentialRequestArg::Byte(0)]));
+            ops.push(DifferentialScriptOp::new(name, vec![path, DifferentialRequestArg::Byte(0)]));
         }
-        ScriptOp::new("multiRead", vec![DifferentialRequestArg::Ops(ops)])
+        DifferentialScriptOp::new("multiRead", vec![DifferentialRequestArg::Ops(ops)])
     }
 
-    fn read(&mut self, client: usize) -> ScriptOp {
+    fn read(&mut self, client: usize) -> DifferentialScriptOp {
         let path = self.path();
         let name = self.pick(&["getData", "exists", "getChildren", "getChildren2", "getACL", "getAllChildrenNumber"]);
         let name = if self.restricts_reads && name == "exists" { "getData" } else { name };
         if matches!(name, "getACL" | "getAllChildrenNumber") {
-            return ScriptOp::new(name, vec![path]);
+            return DifferentialScriptOp::new(name, vec![path]);
         }
         let one_shot =
             matches!(&path, DifferentialRequestArg::Str(Some(path)) if kind(client, path) == FuzzWatchMode::OneShot);
         let watch = one_shot && self.rng.bool();
-        ScriptOp::new(name, vec![path, DifferentialRequestArg::Byte(u8::from(watch))])
+        DifferentialScriptOp::new(name, vec![path, DifferentialRequestArg::Byte(u8::from(watch))])
     }
 
-    fn watch(&mut self, client: usize) -> ScriptOp {
+    fn watch(&mut self, client: usize) -> DifferentialScriptOp {
         let path = self.episode_path();
-        let DifferentialRequestArg::Str(Some(name)) = &path else { return ScriptOp::new("ping", Vec::new()) };
+        let DifferentialRequestArg::Str(Some(name)) = &path else {
+            return DifferentialScriptOp::new("ping", Vec::new());
+        };
         let kind = kind(client, name);
         match (self.rng.u8(..6), kind) {
-            (0 | 1, FuzzWatchMode::Persistent) => ScriptOp::new("addWatch", vec![path, DifferentialRequestArg::Int(0)]),
-            (0 | 1, FuzzWatchMode::Recursive) => ScriptOp::new("addWatch", vec![path, DifferentialRequestArg::Int(1)]),
-            (0..=2, FuzzWatchMode::OneShot) if !self.restricts_reads => {
-                ScriptOp::new("exists", vec![path, DifferentialRequestArg::Byte(1)])
+            (0 | 1, FuzzWatchMode::Persistent) => {
+                DifferentialScriptOp::new("addWatch", vec![path, DifferentialRequestArg::Int(0)])
             }
-            (0..=2, _) => ScriptOp::new(
+            (0 | 1, FuzzWatchMode::Recursive) => {
+                DifferentialScriptOp::new("addWatch", vec![path, DifferentialRequestArg::Int(1)])
+            }
+            (0..=2, FuzzWatchMode::OneShot) if !self.restricts_reads => {
+                DifferentialScriptOp::new("exists", vec![path, DifferentialRequestArg::Byte(1)])
+            }
+            (0..=2, _) => DifferentialScriptOp::new(
                 "getChildren",
                 vec![path, DifferentialRequestArg::Byte(u8::from(kind == FuzzWatchMode::OneShot))],
             ),
             (3, FuzzWatchMode::OneShot) => {
-                ScriptOp::new("removeWatches", vec![path, DifferentialRequestArg::Int(self.rng.i32(1..=3))])
+                DifferentialScriptOp::new("removeWatches", vec![path, DifferentialRequestArg::Int(self.rng.i32(1..=3))])
             }
-            (3, _) => ScriptOp::new("removeWatches", vec![path, DifferentialRequestArg::Int(3)]),
-            (4, _) => ScriptOp::new("checkWatches", vec![path, DifferentialRequestArg::Int(self.rng.i32(1..=3))]),
+            (3, _) => DifferentialScriptOp::new("removeWatches", vec![path, DifferentialRequestArg::Int(3)]),
+            (4, _) => {
+                DifferentialScriptOp::new("checkWatches", vec![path, DifferentialRequestArg::Int(self.rng.i32(1..=3))])
+            }
             _ => self.set_watches(client),
         }
     }
 
-    fn set_watches(&mut self, client: usize) -> ScriptOp {
+    fn set_watches(&mut self, client: usize) -> DifferentialScriptOp {
         let mut list = |wanted: FuzzWatchMode| {
             let count = self.rng.usize(0..4);
             let paths = (0..count).map(|_| self.episode_path()).filter_map(|path| match path {
@@ -326,27 +336,27 @@ impl DifferentialStepGenerator {
             ])),
         );
         if self.rng.bool() {
-            return ScriptOp::new("setWatches", args);
+            return DifferentialScriptOp::new("setWatches", args);
         }
         args.extend(persistent);
-        ScriptOp::new("setWatches2", args)
+        DifferentialScriptOp::new("setWatches2", args)
     }
 
-    fn rare_op(&mut self) -> ScriptOp {
+    fn rare_op(&mut self) -> DifferentialScriptOp {
         match self.rng.u8(..7) {
-            0 => ScriptOp::new("sync", vec![self.path()]),
-            1 => ScriptOp::new("getEphemerals", vec![self.path()]),
-            2 => ScriptOp::new("whoAmI", Vec::new()),
+            0 => DifferentialScriptOp::new("sync", vec![self.path()]),
+            1 => DifferentialScriptOp::new("getEphemerals", vec![self.path()]),
+            2 => DifferentialScriptOp::new("whoAmI", Vec::new()),
             3 => {
                 let mut id = || if self.rng.bool() { text("1") } else { DifferentialRequestArg::Str(None) };
-                ScriptOp::new("reconfig", vec![id(), id(), id(), DifferentialRequestArg::Long(-1)])
+                DifferentialScriptOp::new("reconfig", vec![id(), id(), id(), DifferentialRequestArg::Long(-1)])
             }
-            4 => ScriptOp::new("ping", Vec::new()),
+            4 => DifferentialScriptOp::new("ping", Vec::new()),
             5 => {
                 let name = self.pick(&["checkWatches", "removeWatches"]);
-                ScriptOp::new(name, vec![DifferentialRequestArg::Str(None), DifferentialRequestArg::Int(1)])
+                DifferentialScriptOp::new(name, vec![DifferentialRequestArg::Str(None), DifferentialRequestArg::Int(1)])
             }
-            _ => ScriptOp::new("getData", vec![text("/zookeeper/config"), DifferentialRequestArg::Byte(0)]),
+            _ => DifferentialScriptOp::new("getData", vec![text("/zookeeper/config"), DifferentialRequestArg::Byte(0)]),
         }
     }
 
@@ -419,14 +429,14 @@ impl DifferentialStepGenerator {
     }
 }
 
-fn request_of(op: ScriptOp) -> DifferentialStepAction {
+fn request_of(op: DifferentialScriptOp) -> DifferentialStepAction {
     DifferentialStepAction::Request(op.into())
 }
 
-fn auth(scheme: Option<&str>, credentials: Option<&str>) -> ScriptOp {
+fn auth(scheme: Option<&str>, credentials: Option<&str>) -> DifferentialScriptOp {
     let (scheme, credentials) =
         (scheme.map(str::to_owned), credentials.map(|credentials| credentials.as_bytes().to_vec()));
-    ScriptOp::new(
+    DifferentialScriptOp::new(
         "auth",
         vec![
             DifferentialRequestArg::Int(0),

@@ -5,7 +5,7 @@
 //! script marks with their name, and a marked step must differ.
 
 use super::line::{DifferentialTranscriptLine, TranscriptFieldValue};
-use super::step::{DifferentialScriptStep, DifferentialStepAction, ScriptOp};
+use super::step::{DifferentialScriptOp, DifferentialScriptStep, DifferentialStepAction};
 use crate::workspace;
 
 /// The path of the list, relative to the workspace root.
@@ -94,7 +94,7 @@ pub fn normalize(
 }
 
 /// Removes the parts of one line that may differ. For the reply to a multi, `ops` lists the multi's operations.
-fn normalize_line(ops: &[ScriptOp], mut line: DifferentialTranscriptLine) -> DifferentialTranscriptLine {
+fn normalize_line(ops: &[DifferentialScriptOp], mut line: DifferentialTranscriptLine) -> DifferentialTranscriptLine {
     if line.kind == "event" {
         // The `event-zxid` difference: ZooKeeper 3.8 sends -1 as the zxid of an event.
         line.fields.retain(|(name, _)| name != "zxid");
@@ -117,7 +117,7 @@ fn normalize_line(ops: &[ScriptOp], mut line: DifferentialTranscriptLine) -> Dif
 
 /// Returns whether `field` belongs to the `multi-create2` difference: since ZooKeeper 3.8.2, a `create2` inside a multi
 /// returns a `create2` result, which includes the `Stat`.
-fn is_new_in_create2(ops: &[ScriptOp], field: &str) -> bool {
+fn is_new_in_create2(ops: &[DifferentialScriptOp], field: &str) -> bool {
     let Some((number, field)) = field.split_once('.') else { return false };
     let op = number.parse::<usize>().ok().and_then(|number| ops.get(number.checked_sub(1)?));
     op.is_some_and(|op| op.spec.name == "create2") && !matches!(field, "err" | "again" | "path")

@@ -25,8 +25,8 @@ use menagerie_core::wire::Acl;
 
 use super::schema::{self, RequestFieldType};
 use super::step::{
-    ConnectPasswordChoice, DifferentialRequestArg, DifferentialScript, DifferentialScriptStep, DifferentialStepAction,
-    ScriptConnectParams, ScriptOp, ScriptRequest, ScriptZxid,
+    ConnectPasswordChoice, DifferentialRequestArg, DifferentialScript, DifferentialScriptOp, DifferentialScriptRequest,
+    DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams, ScriptZxid,
 };
 use super::text::{self, DifferentialScriptToken};
 
@@ -78,7 +78,7 @@ pub fn step(line: &str, number: usize) -> Result<DifferentialScriptStep, String>
 }
 
 fn action(tokens: &mut ScriptTokenStream) -> Result<DifferentialStepAction, String> {
-    let mut request = ScriptRequest::from(ScriptOp::new("ping", Vec::new()));
+    let mut request = DifferentialScriptRequest::from(DifferentialScriptOp::new("ping", Vec::new()));
     loop {
         let name = word(tokens)?;
         if let Some(xid) = name.strip_prefix("xid=") {
@@ -119,10 +119,10 @@ fn connect(tokens: &mut ScriptTokenStream, resume: bool) -> Result<ScriptConnect
     Ok(connect)
 }
 
-fn op(name: &str, tokens: &mut ScriptTokenStream) -> Result<ScriptOp, String> {
+fn op(name: &str, tokens: &mut ScriptTokenStream) -> Result<DifferentialScriptOp, String> {
     let spec = schema::by_name(name).ok_or_else(|| format!("unknown operation {name}"))?;
     let args = spec.request.iter().map(|field| argument(*field, tokens)).collect::<Result<_, _>>()?;
-    Ok(ScriptOp { spec, args })
+    Ok(DifferentialScriptOp { spec, args })
 }
 
 fn argument(field: RequestFieldType, tokens: &mut ScriptTokenStream) -> Result<DifferentialRequestArg, String> {

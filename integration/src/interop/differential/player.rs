@@ -17,7 +17,10 @@ use super::decode;
 use super::encode::{self, SymbolicZxidContext};
 use super::line::DifferentialTranscriptLine;
 use super::schema::{self, OpWireFormat};
-use super::step::{DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams, ScriptOp, ScriptRequest};
+use super::step::{
+    DifferentialScriptOp, DifferentialScriptRequest, DifferentialScriptStep, DifferentialStepAction,
+    ScriptConnectParams,
+};
 use crate::harness::four_letter::{self, SrvrStatus};
 use crate::harness::raw::{RawConnection, is_hang_up};
 
@@ -107,7 +110,7 @@ impl DifferentialScriptRunner {
     /// Sends a ping on every idle connection. Events that the last step triggered arrive before the ping's reply.
     pub fn begin_collect(&mut self) {
         let ping = encode::request(
-            &ScriptRequest::from(ScriptOp::new("ping", Vec::new())),
+            &DifferentialScriptRequest::from(DifferentialScriptOp::new("ping", Vec::new())),
             xid::PING,
             SymbolicZxidContext { base: 0, seen: 0 },
         );
@@ -181,7 +184,10 @@ impl DifferentialScriptClient {
             self.connect(port, &resume, zxids)?;
             self.read_connect_response(recorder, name)?;
         }
-        self.send_request(&ScriptRequest::from(ScriptOp::new("closeSession", Vec::new())), zxids);
+        self.send_request(
+            &DifferentialScriptRequest::from(DifferentialScriptOp::new("closeSession", Vec::new())),
+            zxids,
+        );
         self.read_replies(recorder, name)
     }
 
@@ -196,7 +202,7 @@ impl DifferentialScriptClient {
         Ok(())
     }
 
-    fn send_request(&mut self, request: &ScriptRequest, zxids: SymbolicZxidContext) {
+    fn send_request(&mut self, request: &DifferentialScriptRequest, zxids: SymbolicZxidContext) {
         let xid = request.xid.or(request.op.spec.xid).unwrap_or_else(|| {
             self.next_xid += 1;
             self.next_xid

@@ -37,7 +37,7 @@ pub enum DifferentialStepAction {
     /// Open a connection and send a connect request.
     Connect(ScriptConnectParams),
     /// Send a request.
-    Request(ScriptRequest),
+    Request(DifferentialScriptRequest),
     /// Close the connection without closing the session.
     Drop,
     /// Wait for this many events.
@@ -74,9 +74,9 @@ pub enum ConnectPasswordChoice {
 
 /// A request in a script.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ScriptRequest {
+pub struct DifferentialScriptRequest {
     /// The operation and its arguments.
-    pub op: ScriptOp,
+    pub op: DifferentialScriptOp,
     /// An xid to send instead of the default.
     pub xid: Option<i32>,
     /// The number of bytes to drop from the end of the request.
@@ -85,7 +85,7 @@ pub struct ScriptRequest {
 
 /// An operation with its arguments, one for each field.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ScriptOp {
+pub struct DifferentialScriptOp {
     /// The operation's wire format.
     pub spec: &'static OpWireFormat,
     /// The arguments.
@@ -112,7 +112,7 @@ pub enum DifferentialRequestArg {
     /// A nullable list of nullable strings.
     Paths(Option<Vec<Option<String>>>),
     /// The operations of a multi.
-    Ops(Vec<ScriptOp>),
+    Ops(Vec<DifferentialScriptOp>),
     /// Bytes that are appended to the request as they are, without a length prefix of their own.
     Raw(Vec<u8>),
 }
@@ -141,22 +141,22 @@ impl Default for ScriptConnectParams {
     }
 }
 
-impl ScriptOp {
+impl DifferentialScriptOp {
     /// Creates an operation from its name and arguments.
     ///
     /// # Panics
     /// If the name is unknown. Callers pass literal names.
     pub fn new(name: &str, args: Vec<DifferentialRequestArg>) -> Self {
         match schema::by_name(name) {
-            Some(spec) => ScriptOp { spec, args },
+            Some(spec) => DifferentialScriptOp { spec, args },
             None => unreachable!("unknown operation {name}"),
         }
     }
 }
 
-impl From<ScriptOp> for ScriptRequest {
-    fn from(op: ScriptOp) -> Self {
-        ScriptRequest { op, xid: None, cut: 0 }
+impl From<DifferentialScriptOp> for DifferentialScriptRequest {
+    fn from(op: DifferentialScriptOp) -> Self {
+        DifferentialScriptRequest { op, xid: None, cut: 0 }
     }
 }
 
@@ -173,7 +173,7 @@ impl DifferentialScriptStep {
     }
 
     /// Creates a request step that has no source line.
-    pub fn request(client: &str, op: ScriptOp) -> Self {
+    pub fn request(client: &str, op: DifferentialScriptOp) -> Self {
         Self::new(client, DifferentialStepAction::Request(op.into()))
     }
 
@@ -183,7 +183,7 @@ impl DifferentialScriptStep {
     }
 
     /// Returns the operations of the step's multi, or else its single operation. Empty if the step is not a request.
-    pub fn ops(&self) -> &[ScriptOp] {
+    pub fn ops(&self) -> &[DifferentialScriptOp] {
         let DifferentialStepAction::Request(request) = &self.action else { return &[] };
         match request.op.args.as_slice() {
             [DifferentialRequestArg::Ops(ops)] => ops,
@@ -214,7 +214,7 @@ impl Display for DifferentialStepAction {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             DifferentialStepAction::Connect(connect) => connect.fmt(f),
-            DifferentialStepAction::Request(ScriptRequest { op, xid, cut }) => {
+            DifferentialStepAction::Request(DifferentialScriptRequest { op, xid, cut }) => {
                 if let Some(xid) = xid {
                     write!(f, "xid={xid} ")?;
                 }
@@ -253,7 +253,7 @@ impl Display for ScriptConnectParams {
     }
 }
 
-impl Display for ScriptOp {
+impl Display for DifferentialScriptOp {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str(self.spec.name)?;
         for (field, arg) in self.spec.request.iter().zip(&self.args) {

@@ -18,7 +18,7 @@ const MENAGERIE_MARKER: &str = "menagerie:";
 
 /// The recorded output for a script.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct RecordedTranscripts {
+pub struct DifferentialTranscriptPair {
     /// ZooKeeper's output.
     pub zookeeper: DifferentialTranscript,
     /// Menagerie's expected output, which equals ZooKeeper's except for intentionally different steps.
@@ -54,8 +54,8 @@ fn push(text: &mut String, output: &[DifferentialTranscriptLine]) {
 ///
 /// # Errors
 /// The file was recorded for different steps, or has a malformed line.
-pub fn parse(script: &DifferentialScript, text: &str) -> Result<RecordedTranscripts, String> {
-    let mut recorded = RecordedTranscripts::default();
+pub fn parse(script: &DifferentialScript, text: &str) -> Result<DifferentialTranscriptPair, String> {
+    let mut recorded = DifferentialTranscriptPair::default();
     let mut lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).peekable();
     for step in &script.steps {
         if lines.next() != Some(format!("> {step}").as_str()) {

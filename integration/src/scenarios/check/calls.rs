@@ -7,7 +7,7 @@ use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryLine};
 
 /// A recorded call, with its result if it succeeded.
 #[derive(Clone, Copy, Debug)]
-pub struct RecordedCall<'a> {
+pub struct RecordedRecipeCall<'a> {
     /// The line recorded before the call.
     pub invoked: &'a RecipeHistoryLine,
     /// The call's argument.
@@ -17,12 +17,12 @@ pub struct RecordedCall<'a> {
 }
 
 /// Returns all calls on `subject`, by id.
-pub fn of<'a>(history: &'a RecipeHistory, subject: &'a str) -> BTreeMap<i64, RecordedCall<'a>> {
+pub fn of<'a>(history: &'a RecipeHistory, subject: &'a str) -> BTreeMap<i64, RecordedRecipeCall<'a>> {
     let mut calls = BTreeMap::new();
     for line in history.about(subject) {
         match line.event {
             RecipeHistoryEvent::Invoked { id, value } => {
-                calls.insert(id, RecordedCall { invoked: line, value, done: None });
+                calls.insert(id, RecordedRecipeCall { invoked: line, value, done: None });
             }
             RecipeHistoryEvent::Done { id, value } => {
                 if let Some(call) = calls.get_mut(&id) {

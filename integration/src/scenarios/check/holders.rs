@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::calls::RecordedCall;
+use super::calls::RecordedRecipeCall;
 use super::{RecipeHistory, RecipeViolation};
 use crate::scenarios::clock::MS;
 use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryLine, SESSION_ENDED};
@@ -54,7 +54,7 @@ pub fn check(
 pub fn check_none_within(
     history: &RecipeHistory,
     subject: &str,
-    calls: &BTreeMap<i64, RecordedCall<'_>>,
+    calls: &BTreeMap<i64, RecordedRecipeCall<'_>>,
 ) -> Result<(), RecipeViolation> {
     let holds = holds(history, |held| held == subject);
     for call in calls.values() {

@@ -42,7 +42,7 @@ use crate::check::{self, ConsistencyCheckHistory};
 use crate::sim::command::RunnableSimulation;
 use crate::sim::disk::SimDisk;
 use crate::sim::network::SimMemberIndex;
-use crate::sim::world::{self, SimSystemModel};
+use crate::sim::world::{self, SimulatedSystem};
 use clients::SimClients;
 use damage::StorageFaultStep;
 use member::{ServerSimMember, SimMemberPersistentState, SimMemberVolatileState};
@@ -134,7 +134,7 @@ pub struct ServerSimState {
     pub(super) is_without_quorum: bool,
 }
 
-impl SimSystemModel for ServerSimState {
+impl SimulatedSystem for ServerSimState {
     type Bug = ServerSimBug;
     type Event = ServerSimEvent;
     type Process = SimMemberVolatileState;

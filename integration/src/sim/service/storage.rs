@@ -13,7 +13,7 @@ use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{
     self, Disk, EpochFile, Error, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, MemDisk,
-    RecoveredData, StorageRecoveryOptions, StorageStartOptions, StorageStartupOutput, TxnLogOptions, WATERMARKS_FILE,
+    RecoveredData, RecoveredStorage, StorageRecoveryOptions, StorageStartOptions, TxnLogOptions, WATERMARKS_FILE,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::{self, Epochs, InMemoryTxnLogTail, LogEntry, ZabDiskWrite};
@@ -109,7 +109,7 @@ impl SimMemberDataDir {
 
     fn try_start(&mut self, window: usize) -> TestResult<(RecoveredData, zab::RecoveredZabState)> {
         let (disk, dir) = (self.disk(), Path::new(DIR));
-        let StorageStartupOutput { data, history, store } = storage::start(&disk, dir, self.log_dir, &self.options)?;
+        let RecoveredStorage { data, history, store } = storage::start(&disk, dir, self.log_dir, &self.options)?;
         if data.report.snapshot.is_none() && !matches!(history, LocalHistoryIntegrity::Lost { .. }) {
             // Write an initial snapshot, because recovery refuses a log without one.
             let (cursor, options) = (SnapshotCursor::new(&data.tree), SnapshotWriteOptions::default());

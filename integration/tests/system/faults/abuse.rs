@@ -12,7 +12,7 @@ use menagerie_core::wire::proto::{AddWatchRequest, ConnectRequest, SetDataReques
 use menagerie_core::wire::{AddWatchMode, OpCode, frame};
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::hostile::{HostileInputReport, HostileInputTest};
-use menagerie_integration::harness::healthy_client::HealthyClient;
+use menagerie_integration::harness::healthy_client::WellBehavedBackgroundClient;
 use menagerie_integration::harness::raw::{RawConnection, create_request, request_frame, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -39,7 +39,7 @@ fn scaled(count: usize) -> usize {
 /// A server, a healthy client that keeps writing to it, and the server's RSS before the abuse starts.
 struct AbusiveClientFixture {
     server: ServerProcess,
-    healthy: HealthyClient,
+    healthy: WellBehavedBackgroundClient,
     before_kib: u64,
 }
 
@@ -52,7 +52,7 @@ impl AbusiveClientFixture {
             .copied()
             .collect();
         let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
-        let healthy = HealthyClient::start(server.connect_string(), "healthy");
+        let healthy = WellBehavedBackgroundClient::start(server.connect_string(), "healthy");
         std::thread::sleep(Duration::from_millis(200));
         let before_kib = process::rss_kib(server.pid().ok_or("the server is not running")?)?;
         Ok(Self { server, healthy, before_kib })

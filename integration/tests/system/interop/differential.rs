@@ -140,7 +140,7 @@ fn each_script(mut test: impl FnMut(&Path, &DifferentialScript) -> TestResult) -
     Ok(())
 }
 
-fn recorded(file: &Path, script: &DifferentialScript) -> TestResult<transcript::RecordedTranscripts> {
+fn recorded(file: &Path, script: &DifferentialScript) -> TestResult<transcript::DifferentialTranscriptPair> {
     let text = workspace::read(file.with_extension("expected"))?;
     transcript::parse(script, &text).map_err(|error| format!("{}: {error}", file.display()).into())
 }

@@ -19,7 +19,7 @@ const WORKERS_PER_RESERVATION: usize = 3;
 const RESERVATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The assignments for the master's next multi.
-pub(super) struct AssignmentPlan<'a> {
+pub(super) struct TaskAssignmentBatch<'a> {
     cluster: &'a mut MasterSchedulingState,
     /// The master's assignment counter, which is used to rotate among equally loaded workers.
     turn: &'a mut u64,
@@ -29,7 +29,7 @@ pub(super) struct AssignmentPlan<'a> {
     planned: Vec<(WorkerName, TaskName)>,
 }
 
-impl<'a> AssignmentPlan<'a> {
+impl<'a> TaskAssignmentBatch<'a> {
     /// Makes at most `limit` assignments in `cluster`, and returns them as `(worker, task)` pairs.
     pub(super) fn plan(
         cluster: &'a mut MasterSchedulingState,
@@ -40,7 +40,7 @@ impl<'a> AssignmentPlan<'a> {
         if cluster.ready.is_idle() {
             return Vec::new();
         }
-        let mut dispatch = AssignmentPlan { cluster, turn, now, limit, planned: Vec::new() };
+        let mut dispatch = TaskAssignmentBatch { cluster, turn, now, limit, planned: Vec::new() };
         let unreserved = dispatch.reserve_workers();
         dispatch.fill_workers(unreserved);
         dispatch.planned
@@ -205,7 +205,7 @@ mod tests {
                 let read = MasterFetchedTask { data: (*data).into(), stat, status: None };
                 self.cluster.on_task_read(&number.to_string().into(), Some(read), self.now, None);
             }
-            let planned = AssignmentPlan::plan(&mut self.cluster, &mut self.turn, self.now, usize::MAX);
+            let planned = TaskAssignmentBatch::plan(&mut self.cluster, &mut self.turn, self.now, usize::MAX);
             planned.iter().map(|(worker, task)| [&**worker, &**task].concat()).collect::<Vec<_>>().join(" ")
         }
 

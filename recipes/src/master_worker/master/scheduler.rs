@@ -17,7 +17,7 @@ use tracing::{debug, info, warn};
 use super::cluster::{
     MasterFetchedTask, MasterSchedulingState, TaskAssignmentLiveness, TaskCleanupWrite, WorkerSchedulingState,
 };
-use super::dispatch::AssignmentPlan;
+use super::dispatch::TaskAssignmentBatch;
 use super::feed::MasterWatchFeed;
 use super::ready::{TaskName, WorkerName};
 use super::term::MasterTerm;
@@ -340,7 +340,7 @@ impl<'a> MasterTaskScheduler<'a> {
             ops: [MasterWorkerMultiOp::Delete(paths.inbox(worker))],
         }));
         let limit = limit.saturating_sub(changes.len());
-        for (worker, task) in AssignmentPlan::plan(&mut self.cluster, &mut self.turn, now, limit) {
+        for (worker, task) in TaskAssignmentBatch::plan(&mut self.cluster, &mut self.turn, now, limit) {
             let registration = self.cluster.workers.get(&worker).and_then(|entry| entry.registration.as_ref());
             let worker_version = registration.map_or(0, |(_, stat)| stat.version);
             let task_version = self.cluster.tasks.get(&task).map_or(0, |entry| entry.version);

@@ -14,7 +14,7 @@ use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::optional;
 use crate::master_worker::record::TaskOutcomeRecord;
-use crate::master_worker::span::TaskSubmitSpan;
+use crate::master_worker::span::TaskSubmitTracingSpan;
 
 /// A function that decodes a task's output.
 pub(super) type TaskOutputDecodeFn<O> = fn(&Bytes) -> Result<O, CodecError>;
@@ -46,7 +46,7 @@ pub struct TaskHandle<O> {
     decode: TaskOutputDecodeFn<O>,
     /// The outcome, which is stored here before the task is deleted. All clones share it.
     outcome: Arc<OnceLock<TaskOutcomeRecord>>,
-    span: Option<Arc<TaskSubmitSpan>>,
+    span: Option<Arc<TaskSubmitTracingSpan>>,
 }
 
 /// The output of a task, together with how it was produced.
@@ -78,7 +78,7 @@ impl<O> TaskHandle<O> {
         driver: Arc<TaskBatcherHandle>,
         name: String,
         decode: TaskOutputDecodeFn<O>,
-        span: Option<Arc<TaskSubmitSpan>>,
+        span: Option<Arc<TaskSubmitTracingSpan>>,
     ) -> Self {
         TaskHandle { driver, name, decode, outcome: Arc::default(), span }
     }

@@ -15,7 +15,7 @@ use super::driver::TaskBatcherHandle;
 use super::handle::{TaskOutputDecodeFn, decode_outcome, is_delivered};
 use crate::common::error::Error;
 use crate::master_worker::record::TaskOutcomeRecord;
-use crate::master_worker::span::TaskSubmitSpan;
+use crate::master_worker::span::TaskSubmitTracingSpan;
 
 /// The number of unfinished tasks that a stream watches at a time. It keeps well below a server's limit on watches.
 const MAX_WATCHED_TASKS: usize = 16_384;
@@ -60,7 +60,7 @@ pub struct TaskResults<O> {
     deletes_on_next_poll: bool,
     /// The index and the watch of the last yielded task, until its deletion starts.
     yielded: Option<(usize, Option<OneshotWatch>)>,
-    _span: Option<Arc<TaskSubmitSpan>>,
+    _span: Option<Arc<TaskSubmitTracingSpan>>,
 }
 
 impl<O> TaskResults<O> {
@@ -69,7 +69,7 @@ impl<O> TaskResults<O> {
         driver: Arc<TaskBatcherHandle>,
         submitted: Vec<Result<String, Error>>,
         decode: TaskOutputDecodeFn<O>,
-        span: Option<Arc<TaskSubmitSpan>>,
+        span: Option<Arc<TaskSubmitTracingSpan>>,
     ) -> Self {
         let mut rejected: Vec<TaskStatusWithInputIndex> = Vec::new();
         let names = submitted.into_iter().enumerate();

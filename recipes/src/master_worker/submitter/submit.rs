@@ -17,7 +17,7 @@ use crate::common::error::Error;
 use crate::common::random;
 use crate::master_worker::batch::MAX_WRITE_ITEMS;
 use crate::master_worker::record::{TaskRecord, check_word, keyed_name};
-use crate::master_worker::span::TaskSubmitSpan;
+use crate::master_worker::span::TaskSubmitTracingSpan;
 use crate::reliable_write::acl::CopiedAcl;
 
 /// The maximum length of an idempotency key in bytes.
@@ -184,12 +184,12 @@ impl<O> TaskSubmitTemplate<O> {
     }
 
     /// Validates the options, selects the client and opens the span.
-    async fn begin(&mut self) -> Result<(Arc<TaskBatcherHandle>, Option<Arc<TaskSubmitSpan>>), Error> {
+    async fn begin(&mut self) -> Result<(Arc<TaskBatcherHandle>, Option<Arc<TaskSubmitTracingSpan>>), Error> {
         check_word("task kind", &self.record.kind)?;
         if self.record.options.retry.max_attempts == 0 {
             return Err(Error::Invalid("max_attempts must be at least 1".to_owned()));
         }
-        let span = TaskSubmitSpan::open(&self.record.kind);
+        let span = TaskSubmitTracingSpan::open(&self.record.kind);
         self.record.options.link = span.as_ref().map(|span| span.link);
         Ok((self.tasks.driver().await?, span))
     }

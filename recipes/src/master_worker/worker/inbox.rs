@@ -41,7 +41,7 @@ use crate::master_worker::transition::{
 /// The minimum time between two writes of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) struct AssignmentInbox<'a> {
+pub(super) struct WorkerTaskInbox<'a> {
     worker: &'a Worker,
     registration: Arc<WorkerRegistrationContext>,
     /// The loss of the registration, which stops the handlers. A regained registration has a new signal.
@@ -110,7 +110,7 @@ impl AssignmentInboxEntry {
     }
 }
 
-impl DrainableJobConsumer for AssignmentInbox<'_> {
+impl DrainableJobConsumer for WorkerTaskInbox<'_> {
     async fn run(&mut self) -> Result<(), Error> {
         loop {
             while let Some(event) = self.watch.as_mut().and_then(|watch| watch.next().now_or_never()?) {
@@ -154,7 +154,7 @@ impl DrainableJobConsumer for AssignmentInbox<'_> {
     }
 }
 
-impl<'a> AssignmentInbox<'a> {
+impl<'a> WorkerTaskInbox<'a> {
     /// Creates the loop for a worker that has registered with `record`.
     pub(super) fn new(
         worker: &'a Worker,
@@ -163,7 +163,7 @@ impl<'a> AssignmentInbox<'a> {
         record: &WorkerRecord,
         slots: &'a TaskHandlerLimiter,
     ) -> Self {
-        AssignmentInbox {
+        WorkerTaskInbox {
             worker,
             path: registration.paths.inbox(&worker.name),
             registration: Arc::new(registration),

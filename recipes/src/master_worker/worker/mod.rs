@@ -19,7 +19,7 @@ use tracing::{info, warn};
 pub use self::context::TaskContext;
 use self::context::WorkerRegistrationContext;
 use self::handler::{ErasedTaskHandler, TaskHandlerCodecs};
-use self::inbox::AssignmentInbox;
+use self::inbox::WorkerTaskInbox;
 use super::event::{MasterWorkerEventCallback, WorkerEvent};
 #[cfg(feature = "json")]
 use super::kind::{self, TaskKind};
@@ -264,7 +264,7 @@ impl Worker {
             czxid: Zxid(held.token().number()),
             attempt_changed: tokio::sync::Notify::new(),
         };
-        let mut inbox = AssignmentInbox::new(self, registration, held.lost(), &record, slots);
+        let mut inbox = WorkerTaskInbox::new(self, registration, held.lost(), &record, slots);
         let end = loop {
             inbox.lost = held.lost();
             let loss = tokio::select! {

@@ -13,7 +13,7 @@ use testcontainers::runners::AsyncRunner;
 use testcontainers::{ContainerAsync, ContainerRequest, GenericImage, Image, ImageExt};
 
 use super::engine::DockerEngine;
-use super::image::{ENVIRONMENT, MenagerieImage};
+use super::image::{ENVIRONMENT, MenagerieDockerImage};
 use crate::testing::leaks::four_letter_word;
 use crate::testing::{Result, TestService, WAIT_TIMEOUT, eventually};
 
@@ -175,7 +175,7 @@ impl DockerEnsemble {
     ///
     /// The new container is neither disconnected nor in the `side` of a partition, even if the old one was. With a
     /// `disk_size`, the data is lost. Does not wait until the member serves clients.
-    pub async fn replace(&mut self, id: ServerId, image: &MenagerieImage) -> Result {
+    pub async fn replace(&mut self, id: ServerId, image: &MenagerieDockerImage) -> Result {
         self.stop_member(id).await?;
         let DockerEnsembleMember { port, volume, .. } = self.member(id)?;
         self.run(id, image, *port, volume.clone()).await
@@ -236,14 +236,15 @@ impl DockerEnsemble {
         Ok(helper.with_host_config_modifier(|host| host.publish_all_ports = None).start().await?.rm().await?)
     }
 
-    async fn run(&mut self, id: ServerId, image: &MenagerieImage, port: u16, volume: String) -> Result {
+    async fn run(&mut self, id: ServerId, image: &MenagerieDockerImage, port: u16, volume: String) -> Result {
         let mut request = self.request(image, &volume).with_env_var("ZOO_MY_ID", id.to_string());
         for (name, value) in &self.settings.environment {
             request = request.with_env_var(name, value);
         }
         let request = request.with_host_config_modifier(move |host| {
             let binding = PortBinding { host_ip: Some("127.0.0.1".to_owned()), host_port: Some(port.to_string()) };
-            host.port_bindings = Some([(format!("{}/tcp", MenagerieImage::CLIENT_PORT), Some(vec![binding]))].into());
+            host.port_bindings =
+                Some([(format!("{}/tcp", MenagerieDockerImage::CLIENT_PORT), Some(vec![binding]))].into());
             host.publish_all_ports = None;
             // Disable external DNS, so that the name of an absent member cannot resolve to a real host named `zk1`.
             host.dns = Some(vec!["127.0.0.1".to_owned()]);
@@ -255,9 +256,9 @@ impl DockerEnsemble {
         self.attach(id, &self.member_network).await
     }
 
-    /// Builds a container request from a `GenericImage`. Starting [`MenagerieImage`] itself would wait for the server
-    /// to serve clients, which a single member cannot do without a quorum.
-    fn request(&self, image: &MenagerieImage, volume: &str) -> ContainerRequest<GenericImage> {
+    /// Builds a container request from a `GenericImage`. Starting [`MenagerieDockerImage`] itself would wait for the
+    /// server to serve clients, which a single member cannot do without a quorum.
+    fn request(&self, image: &MenagerieDockerImage, volume: &str) -> ContainerRequest<GenericImage> {
         let request = GenericImage::new(image.name(), image.tag()).with_labels(self.engine.labels.clone());
         request.with_network(&self.client_network).with_mount(Mount::volume_mount(volume, "/data"))
     }
@@ -306,7 +307,7 @@ const MEMBER_ENVIRONMENT: [(&str, &str); 5] = [
 #[derive(Clone, Debug)]
 pub struct DockerEnsembleBuilder {
     pub(super) members: usize,
-    pub(super) image: MenagerieImage,
+    pub(super) image: MenagerieDockerImage,
     pub(super) environment: BTreeMap<String, String>,
     pub(super) disk_size: Option<usize>,
 }
@@ -314,7 +315,8 @@ pub struct DockerEnsembleBuilder {
 impl DockerEnsembleBuilder {
     pub(super) fn new(members: usize) -> Self {
         let servers: Vec<_> = (1..=members).map(|id| format!("server.{id}=zk{id}:2888:3888;2181")).collect();
-        let builder = Self { members, image: MenagerieImage::default(), environment: BTreeMap::new(), disk_size: None };
+        let builder =
+            Self { members, image: MenagerieDockerImage::default(), environment: BTreeMap::new(), disk_size: None };
         let builder = builder.env("ZOO_SERVERS", servers.join(" ")).env("ZOO_STANDALONE_ENABLED", "false");
         ENVIRONMENT
             .into_iter()
@@ -323,7 +325,7 @@ impl DockerEnsembleBuilder {
     }
 
     /// Sets the image that the members start with.
-    pub fn image(mut self, image: MenagerieImage) -> Self {
+    pub fn image(mut self, image: MenagerieDockerImage) -> Self {
         self.image = image;
         self
     }

@@ -17,20 +17,20 @@ pub const IMAGE_VARIABLE: &str = "MENAGERIE_TEST_IMAGE";
 /// ```no_run
 /// # async fn test() -> menagerie_recipes::testing::Result {
 /// use menagerie_recipes::Client;
-/// use menagerie_recipes::testing::container::{MenagerieImage, testcontainers::runners::AsyncRunner};
-/// let server = MenagerieImage::default().start().await?;
-/// let port = server.get_host_port_ipv4(MenagerieImage::CLIENT_PORT).await?;
+/// use menagerie_recipes::testing::container::{MenagerieDockerImage, testcontainers::runners::AsyncRunner};
+/// let server = MenagerieDockerImage::default().start().await?;
+/// let port = server.get_host_port_ipv4(MenagerieDockerImage::CLIENT_PORT).await?;
 /// let client = Client::connect(format!("127.0.0.1:{port}")).await?;
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Clone, Debug)]
-pub struct MenagerieImage {
+pub struct MenagerieDockerImage {
     name: String,
     tag: String,
 }
 
-impl MenagerieImage {
+impl MenagerieDockerImage {
     /// The client port inside the container.
     pub const CLIENT_PORT: u16 = 2181;
     /// The port of `/metrics` and `/readyz` inside the container.
@@ -40,18 +40,18 @@ impl MenagerieImage {
     pub fn new(image: &str) -> Self {
         // A colon followed by a slash belongs to a registry's port, not to a tag.
         let (name, tag) = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((image, "latest"));
-        MenagerieImage { name: name.to_owned(), tag: tag.to_owned() }
+        MenagerieDockerImage { name: name.to_owned(), tag: tag.to_owned() }
     }
 }
 
 /// Selects the image named by [`IMAGE_VARIABLE`], or `menagerie:latest` if the variable is not set.
-impl Default for MenagerieImage {
+impl Default for MenagerieDockerImage {
     fn default() -> Self {
-        MenagerieImage::new(std::env::var(IMAGE_VARIABLE).as_deref().unwrap_or("menagerie"))
+        MenagerieDockerImage::new(std::env::var(IMAGE_VARIABLE).as_deref().unwrap_or("menagerie"))
     }
 }
 
-impl Image for MenagerieImage {
+impl Image for MenagerieDockerImage {
     fn name(&self) -> &str {
         &self.name
     }

@@ -25,5 +25,5 @@ mod image;
 
 pub use ensemble::DockerEnsemble;
 pub use ensemble::DockerEnsembleBuilder;
-pub use image::{IMAGE_VARIABLE, MenagerieImage};
+pub use image::{IMAGE_VARIABLE, MenagerieDockerImage};
 pub use testcontainers;

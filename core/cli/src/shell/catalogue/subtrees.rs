@@ -1,7 +1,7 @@
 //! Definitions of the commands that operate on a whole subtree.
 
 use super::super::args::{FlagSpec, ParsedArgs};
-use super::super::command::{DiffArgs, ExportArgs, ImportArgs, ShellCommand};
+use super::super::command::{ExportArgs, ImportArgs, ShellCommand, ShellDiffArgs};
 use super::super::find::FindFilter;
 use super::{JSON, ShellCommandSpec};
 
@@ -69,7 +69,7 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
                     Err("a second path is missing; give one, or name a second ensemble with -to".to_owned())
                 }
                 (_, right) => {
-                    Ok(ShellCommand::Diff(DiffArgs { right: right.unwrap_or_else(|| left.clone()), left, to }))
+                    Ok(ShellCommand::Diff(ShellDiffArgs { right: right.unwrap_or_else(|| left.clone()), left, to }))
                 }
             }
         },

@@ -4,7 +4,7 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::Acl;
 use serde_json::json;
 
-use super::super::command::DiffArgs;
+use super::super::command::ShellDiffArgs;
 use super::super::connect::{connect_to, report_outages, wait_for_outage};
 use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest};
 use super::{ShellCommandRunner, ShellExecutionError};
@@ -15,7 +15,11 @@ use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
 const TO_OPTION: &str = "-to";
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn diff(&self, diff: &DiffArgs, out: ShellOutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    pub(super) async fn diff(
+        &self,
+        diff: &ShellDiffArgs,
+        out: ShellOutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         let other = match &diff.to {
             None => None,
             Some(hosts) => Some(connect_to(self.options, hosts, TO_OPTION).await?),
@@ -49,7 +53,7 @@ impl ShellCommandRunner<'_> {
 
     async fn compare(
         &self,
-        diff: &DiffArgs,
+        diff: &ShellDiffArgs,
         right: &Client,
         out: ShellOutputWriter<'_>,
     ) -> Result<u64, ShellExecutionError> {

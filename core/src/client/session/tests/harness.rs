@@ -70,12 +70,12 @@ impl CallResponder for RecordingCallResponder {
 
 /// A test watch that stores its events.
 #[derive(Debug, Clone, Default)]
-pub(super) struct TestWatch {
+pub(super) struct RecordingWatchSink {
     events: Rc<RefCell<Vec<WatchedEvent>>>,
     abandoned: Rc<Cell<bool>>,
 }
 
-impl TestWatch {
+impl RecordingWatchSink {
     pub(super) fn abandon(&self) {
         self.abandoned.set(true);
     }
@@ -86,7 +86,7 @@ impl TestWatch {
     }
 }
 
-impl ApplicationWatchSink for TestWatch {
+impl ApplicationWatchSink for RecordingWatchSink {
     fn is_abandoned(&self) -> bool {
         self.abandoned.get()
     }
@@ -105,7 +105,7 @@ pub(super) struct DecodedClientRequest {
 }
 
 pub(super) struct SessionHarness {
-    pub(super) session: ClientSessionStateMachine<RecordingCallResponder, TestWatch>,
+    pub(super) session: ClientSessionStateMachine<RecordingCallResponder, RecordingWatchSink>,
     pub(super) now: ClientSessionElapsedTime,
     /// Creates the SASL exchange for each connection.
     pub(super) new_sasl_exchange: fn() -> Option<Box<dyn SaslExchange>>,
@@ -307,12 +307,15 @@ impl SessionHarness {
         self.drain_outputs();
     }
 
-    pub(super) fn command(&mut self, command: SessionCommand<RecordingCallResponder, TestWatch>) {
+    pub(super) fn command(&mut self, command: SessionCommand<RecordingCallResponder, RecordingWatchSink>) {
         self.session.handle(self.now, command);
         self.drain_outputs();
     }
 
-    fn submit(&mut self, mut request: UnsentRequest<RecordingCallResponder, TestWatch>) -> RecordingCallResponder {
+    fn submit(
+        &mut self,
+        mut request: UnsentRequest<RecordingCallResponder, RecordingWatchSink>,
+    ) -> RecordingCallResponder {
         let call = RecordingCallResponder::default();
         request.responder = Some(call.clone());
         self.command(SessionCommand::Submit(request));
@@ -337,15 +340,19 @@ impl SessionHarness {
     }
 
     /// Submits a request that sets a watch on `/a`.
-    pub(super) fn watch(&mut self, kind: WatchKind) -> (RecordingCallResponder, TestWatch, WatchId) {
+    pub(super) fn watch(&mut self, kind: WatchKind) -> (RecordingCallResponder, RecordingWatchSink, WatchId) {
         self.watch_at("/a", kind)
     }
 
     /// Submits a request that sets a watch on `path`.
-    pub(super) fn watch_at(&mut self, path: &str, kind: WatchKind) -> (RecordingCallResponder, TestWatch, WatchId) {
+    pub(super) fn watch_at(
+        &mut self,
+        path: &str,
+        kind: WatchKind,
+    ) -> (RecordingCallResponder, RecordingWatchSink, WatchId) {
         self.serial += 1;
         let id = WatchId { path: path.into(), kind, serial: self.serial };
-        let watched = TestWatch::default();
+        let watched = RecordingWatchSink::default();
         let mut request = UnsentRequest::new(OpCode::GetData, false, None, &EmptyRecord);
         request.watch = Some(WatchRegistration { id: id.clone(), watcher: watched.clone() });
         (self.submit(request), watched, id)

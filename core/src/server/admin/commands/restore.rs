@@ -29,7 +29,7 @@ use crate::server::{EventLoopPauseGuard, ServerContext, ZabRole};
 use crate::storage::{self, Backup, BackupError, BackupRestoreOptions, EpochFile};
 use crate::wire::{ErrorCode, Zxid};
 
-type RestoreStepFn = fn(&ServerContext, &mut HttpRequest) -> Result<HttpResponse, AdminError>;
+type RestoreHttpHandlerFn = fn(&ServerContext, &mut HttpRequest) -> Result<HttpResponse, AdminError>;
 
 pub(super) async fn handle(
     context: &Arc<ServerContext>,
@@ -58,11 +58,11 @@ fn admit(
     context: &ServerContext,
     transfers: &BackupTransferLock,
     request: &HttpRequest,
-) -> Result<Option<(RestoreStepFn, BackupTransferGuard)>, AdminError> {
+) -> Result<Option<(RestoreHttpHandlerFn, BackupTransferGuard)>, AdminError> {
     if !context.config.admin.restore_enabled {
         return Err(AdminError::new(StatusCode::SERVICE_UNAVAILABLE, "disabled by admin.restore.enabled=false"));
     }
-    let step: RestoreStepFn = match request.query("step").as_deref() {
+    let step: RestoreHttpHandlerFn = match request.query("step").as_deref() {
         Some("status") => return Ok(None),
         Some("stage") => stage,
         Some("commit") => commit,

@@ -78,12 +78,12 @@ pub(super) struct MemberStatusCache {
     /// The latest statuses, and their monotonic expiry time in milliseconds.
     statuses: Mutex<(MemberStatuses, u64)>,
     sessions: Mutex<Option<Arc<SessionPacketRates>>>,
-    disagreement: Mutex<MemberDisagreementTimer>,
+    disagreement: Mutex<LeaderOrVoterMismatchTimer>,
 }
 
 /// Measures how long two members have disagreed about their leader or their voters.
 #[derive(Default)]
-struct MemberDisagreementTimer {
+struct LeaderOrVoterMismatchTimer {
     /// The disagreement at the last page load, and the epochs of the two members' last writes. Page loads can be hours
     /// apart, and only the epochs distinguish a lasting disagreement from two leader changes with the same description.
     latest: Option<(String, [Option<u32>; 2])>,
@@ -248,7 +248,7 @@ impl MemberStatusCache {
     }
 }
 
-impl MemberDisagreementTimer {
+impl LeaderOrVoterMismatchTimer {
     /// Returns the first disagreement between two of `servers`, and the milliseconds since it was first seen.
     fn observe(&mut self, servers: &[SplitBrainCheckServerStatus<'_>], now_ms: u64) -> Option<(String, u64)> {
         let mut pairs = servers.iter().enumerate().flat_map(|(index, b)| servers[..index].iter().map(move |a| (a, b)));
@@ -280,7 +280,7 @@ mod tests {
     /// they were hours apart, so the console reported separate ensembles.
     #[test]
     fn disagreement_in_a_later_epoch_is_timed_from_its_own_start() {
-        let mut tracker = MemberDisagreementTimer::default();
+        let mut tracker = LeaderOrVoterMismatchTimer::default();
         let mut age_ms = |zxid: Zxid, now_ms: u64| {
             let reports = [1, 2].map(|id| MemberReport {
                 id: Some(id),

@@ -32,9 +32,9 @@ pub(super) fn apply(
 ) -> Result<Option<ConfigKeyOutcome>, InvalidConfigValue> {
     let Some((config, name)) = config_of(draft, key) else { return Ok(None) };
     Ok(match java::set(config, name, value.0).map_err(InvalidConfigValue::new)? {
-        java::TlsPropertyOutcome::Applied => Some(ConfigKeyOutcome::Applied),
-        java::TlsPropertyOutcome::Ignored(reason) => Some(ConfigKeyOutcome::Ignored(reason.to_owned())),
-        java::TlsPropertyOutcome::Unknown => None,
+        java::SetTlsPropertyOutcome::Applied => Some(ConfigKeyOutcome::Applied),
+        java::SetTlsPropertyOutcome::Ignored(reason) => Some(ConfigKeyOutcome::Ignored(reason.to_owned())),
+        java::SetTlsPropertyOutcome::Unknown => None,
     })
 }
 

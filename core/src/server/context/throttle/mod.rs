@@ -12,4 +12,4 @@ pub(crate) use connect_requests::{ConnectRequestKind, ConnectRequestThrottle};
 pub(crate) use large::{LargeRequestLimiter, LargeRequestPermit};
 pub(crate) use memory_budget::{ClientBufferBudget, MemoryReservation};
 pub(crate) use read_gate::ExpensiveReadGate;
-pub(crate) use requests::{QueuedWriteDecision, WritePermit, WritePermitWaiter, WriteThrottle};
+pub(crate) use requests::{InflightWritePermit, QueuedWriteThrottleDecision, WritePermitWaiter, WriteThrottle};

@@ -32,15 +32,15 @@ pub(crate) struct WriteThrottle {
 
 /// A permit for one in-flight write, released on drop.
 #[derive(Debug, Default)]
-pub(crate) struct WritePermit {
+pub(crate) struct InflightWritePermit {
     /// The permit that counts this write against `request_throttle_max_requests`. `None` if that limit is not set.
     permit: Option<OwnedSemaphorePermit>,
     bytes: Option<OwnedSemaphorePermit>,
 }
 
-impl WritePermit {
+impl InflightWritePermit {
     /// Merges `other` into this permit, so that both are released in one operation.
-    pub(crate) fn merge(&mut self, other: WritePermit) {
+    pub(crate) fn merge(&mut self, other: InflightWritePermit) {
         for (own, other) in [(&mut self.permit, other.permit), (&mut self.bytes, other.bytes)] {
             match (own.as_mut(), other) {
                 (Some(own), Some(other)) => own.merge(other),
@@ -53,7 +53,7 @@ impl WritePermit {
 
 /// The action to take for a write that has obtained its permit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum QueuedWriteDecision {
+pub(crate) enum QueuedWriteThrottleDecision {
     Execute,
     /// Execute the write, although the client has probably timed out.
     Stale,
@@ -112,13 +112,22 @@ impl WriteThrottle {
 
     /// Decides how to handle a write that waited `waited_ms` for its permit. `may_refuse` is false for a write that
     /// must not fail with `THROTTLEDOP`, such as `closeSession`.
-    pub(crate) fn decide(&self, waited_ms: u64, session_timeout_ms: u64, may_refuse: bool) -> QueuedWriteDecision {
+    pub(crate) fn decide(
+        &self,
+        waited_ms: u64,
+        session_timeout_ms: u64,
+        may_refuse: bool,
+    ) -> QueuedWriteThrottleDecision {
         if self.stale_latency_check && waited_ms > session_timeout_ms {
-            return if self.drop_stale { QueuedWriteDecision::DropStale } else { QueuedWriteDecision::Stale };
+            return if self.drop_stale {
+                QueuedWriteThrottleDecision::DropStale
+            } else {
+                QueuedWriteThrottleDecision::Stale
+            };
         }
         match self.op_wait_ms {
-            Some(limit) if may_refuse && waited_ms > limit => QueuedWriteDecision::Refuse,
-            _ => QueuedWriteDecision::Execute,
+            Some(limit) if may_refuse && waited_ms > limit => QueuedWriteThrottleDecision::Refuse,
+            _ => QueuedWriteThrottleDecision::Execute,
         }
     }
 }
@@ -126,7 +135,7 @@ impl WriteThrottle {
 impl WritePermitWaiter {
     /// Tries to acquire a permit for a write of `bytes` bytes. On `None`, wait with [`WritePermitWaiter::ready`] and
     /// retry. A write larger than the whole budget waits until no other write is in flight.
-    pub(crate) fn try_acquire(&mut self, bytes: usize) -> Option<WritePermit> {
+    pub(crate) fn try_acquire(&mut self, bytes: usize) -> Option<InflightWritePermit> {
         let cost = bytes.max(1).saturating_mul(self.member_count.load(Ordering::Relaxed));
         let cost = u32::try_from(cost.min(MAX_INFLIGHT_BYTES)).unwrap_or(u32::MAX);
         let was_waiting = self.waiting.replace(cost).is_some() || self.ready_bytes.is_some();
@@ -140,7 +149,7 @@ impl WritePermitWaiter {
         let ready = self.ready_bytes.take().filter(|ready| ready.num_permits() >= cost as usize);
         let byte_permits = ready.or_else(|| Arc::clone(&self.byte_permits.0).try_acquire_many_owned(cost).ok())?;
         self.waiting = None;
-        let permit = WritePermit { permit: self.ready.take(), bytes: Some(byte_permits) };
+        let permit = InflightWritePermit { permit: self.ready.take(), bytes: Some(byte_permits) };
         if was_waiting {
             self.leave_queue();
         }
@@ -262,12 +271,12 @@ mod tests {
     fn delayed_write_is_refused_or_marked_stale() {
         let config = ThrottleConfig { op_wait_ms: Some(10), ..Default::default() };
         let throttle = WriteThrottle::new(&config);
-        assert_eq!(throttle.decide(10, 5, true), QueuedWriteDecision::Execute);
-        assert_eq!(throttle.decide(11, 5, true), QueuedWriteDecision::Refuse);
-        assert_eq!(throttle.decide(11, 5, false), QueuedWriteDecision::Execute);
+        assert_eq!(throttle.decide(10, 5, true), QueuedWriteThrottleDecision::Execute);
+        assert_eq!(throttle.decide(11, 5, true), QueuedWriteThrottleDecision::Refuse);
+        assert_eq!(throttle.decide(11, 5, false), QueuedWriteThrottleDecision::Execute);
         let throttle = WriteThrottle::new(&ThrottleConfig { stale_latency_check: true, ..config.clone() });
-        assert_eq!(throttle.decide(11, 5, true), QueuedWriteDecision::DropStale);
+        assert_eq!(throttle.decide(11, 5, true), QueuedWriteThrottleDecision::DropStale);
         let throttle = WriteThrottle::new(&ThrottleConfig { stale_latency_check: true, drop_stale: false, ..config });
-        assert_eq!(throttle.decide(11, 5, true), QueuedWriteDecision::Stale);
+        assert_eq!(throttle.decide(11, 5, true), QueuedWriteThrottleDecision::Stale);
     }
 }

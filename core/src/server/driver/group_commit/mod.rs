@@ -58,8 +58,8 @@ pub(super) struct UncommittedProposalCounts {
 }
 
 /// The recent history of proposals, which decides whether to delay the next ones.
-pub(crate) struct GroupCommitPolicy {
-    phase: GroupCommitPhase,
+pub(crate) struct AdaptiveGroupCommitState {
+    phase: GroupCommitTuningPhase,
     window: ProposalRateWindow,
     /// The number of write-rate measurement windows left in the current phase.
     windows_left: u32,
@@ -80,7 +80,7 @@ pub(crate) struct GroupCommitPolicy {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum GroupCommitPhase {
+enum GroupCommitTuningPhase {
     /// Proposals are not delayed. The last measurement window gives the number of writers, and the baseline write rate
     /// that a trial must exceed.
     Observing,
@@ -115,10 +115,10 @@ impl ProposalRateWindow {
     }
 }
 
-impl GroupCommitPolicy {
+impl AdaptiveGroupCommitState {
     pub(crate) fn new(now: Instant) -> Self {
-        GroupCommitPolicy {
-            phase: GroupCommitPhase::Observing,
+        AdaptiveGroupCommitState {
+            phase: GroupCommitTuningPhase::Observing,
             window: ProposalRateWindow::starting_at(now),
             windows_left: 1,
             successes: 0,
@@ -132,9 +132,9 @@ impl GroupCommitPolicy {
         }
     }
 
-    /// Returns true if [`GroupCommitPolicy::hold_until`] may delay the next proposals.
+    /// Returns true if [`AdaptiveGroupCommitState::hold_until`] may delay the next proposals.
     pub(super) fn is_delaying(&self) -> bool {
-        self.phase != GroupCommitPhase::Observing
+        self.phase != GroupCommitTuningPhase::Observing
     }
 
     /// Returns the time until which to keep the held proposals, or `None` to release them now. Call it after each
@@ -209,25 +209,27 @@ impl GroupCommitPolicy {
         }
         let rate = window.writes as f64 / (now - window.start).as_secs_f64();
         (self.phase, self.windows_left) = match self.phase {
-            GroupCommitPhase::Observing if window.is_worth_a_trial(rate, fsync) => {
+            GroupCommitTuningPhase::Observing if window.is_worth_a_trial(rate, fsync) => {
                 self.predict(window.peak_pending);
                 self.credit = INITIAL_CREDIT;
-                (GroupCommitPhase::Trial { baseline_rate: rate }, 2)
+                (GroupCommitTuningPhase::Trial { baseline_rate: rate }, 2)
             }
-            GroupCommitPhase::Trial { baseline_rate } if rate < MIN_SPEEDUP * baseline_rate => {
+            GroupCommitTuningPhase::Trial { baseline_rate } if rate < MIN_SPEEDUP * baseline_rate => {
                 return self.back_off(now);
             }
-            GroupCommitPhase::Trial { .. } => {
+            GroupCommitTuningPhase::Trial { .. } => {
                 let windows = DELAYING_WINDOWS[self.successes];
                 (self.successes, self.failures) = ((self.successes + 1).min(DELAYING_WINDOWS.len() - 1), 0);
-                (GroupCommitPhase::Delaying, windows)
+                (GroupCommitTuningPhase::Delaying, windows)
             }
-            GroupCommitPhase::Observing | GroupCommitPhase::Delaying => (GroupCommitPhase::Observing, 1),
+            GroupCommitTuningPhase::Observing | GroupCommitTuningPhase::Delaying => {
+                (GroupCommitTuningPhase::Observing, 1)
+            }
         };
     }
 
     fn back_off(&mut self, now: Instant) {
-        (self.phase, self.window) = (GroupCommitPhase::Observing, ProposalRateWindow::starting_at(now));
+        (self.phase, self.window) = (GroupCommitTuningPhase::Observing, ProposalRateWindow::starting_at(now));
         self.windows_left = BACKOFF_WINDOWS[self.failures];
         (self.successes, self.failures) = (0, (self.failures + 1).min(BACKOFF_WINDOWS.len() - 1));
     }

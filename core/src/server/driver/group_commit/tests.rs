@@ -1,4 +1,4 @@
-//! Runs [`GroupCommitPolicy`] against a model of a leader, its disk and its clients, in virtual time.
+//! Runs [`AdaptiveGroupCommitState`] against a model of a leader, its disk and its clients, in virtual time.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -50,7 +50,7 @@ impl GroupCommitWorkload {
 
     fn run(&self, is_enabled: bool) -> GroupCommitSimResult {
         let (start, mut rng) = (Instant::now(), fastrand::Rng::with_seed(1));
-        let (mut policy, fsync) = (GroupCommitPolicy::new(start), Duration::from_micros(self.fsync_us));
+        let (mut policy, fsync) = (AdaptiveGroupCommitState::new(start), Duration::from_micros(self.fsync_us));
         let clients =
             self.turnaround_us.iter().enumerate().map(|(client, at)| (*at, GroupCommitSimEvent::Arrival(Some(client))));
         let mut events: BinaryHeap<_> =
@@ -154,9 +154,12 @@ fn writers_on_a_timer_are_not_delayed() {
 #[test]
 fn forced_releases_of_incomplete_batches_end_the_delays() {
     let (now, fsync) = (Instant::now(), Duration::from_micros(200));
-    let delaying =
-        GroupCommitPolicy { phase: GroupCommitPhase::Delaying, batch_size: 8, ..GroupCommitPolicy::new(now) };
-    let mut policy = GroupCommitPolicy { credit: MAX_CREDIT, ..delaying };
+    let delaying = AdaptiveGroupCommitState {
+        phase: GroupCommitTuningPhase::Delaying,
+        batch_size: 8,
+        ..AdaptiveGroupCommitState::new(now)
+    };
+    let mut policy = AdaptiveGroupCommitState { credit: MAX_CREDIT, ..delaying };
     let lone = UncommittedProposalCounts { new: 1, held: 1, in_flight: 0, must_release: false };
     for _ in 0..MISSES_TO_SHRINK {
         assert!(policy.hold_until(lone, fsync, now).is_some());

@@ -14,9 +14,11 @@ use crate::replica::pipeline::{
 use crate::replica::read::ReadRequestCaller;
 use crate::replica::{ConnId, RequestRoute, route};
 use crate::server::ServerContext;
-use crate::server::context::connection_stats::{CompletedRequestStats, OP_NONE, op_abbreviation};
+use crate::server::context::connection_stats::{CompletedRequestSample, OP_NONE, op_abbreviation};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
-use crate::server::context::throttle::{LargeRequestPermit, QueuedWriteDecision, WritePermit, WritePermitWaiter};
+use crate::server::context::throttle::{
+    InflightWritePermit, LargeRequestPermit, QueuedWriteThrottleDecision, WritePermitWaiter,
+};
 use crate::server::monitor::report;
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
 use crate::server::telemetry::metrics::{
@@ -44,7 +46,7 @@ pub(super) struct PendingRequestContext {
     /// Details of a write for the audit log, if auditing is enabled.
     audit: Option<Box<AuditedWrite>>,
     /// The throttle permit of a forwarded write. Empty for all other requests.
-    pub(super) permit: WritePermit,
+    pub(super) permit: InflightWritePermit,
     /// The share of a forwarded write in the connection's [`InFlightWriteWindow`]. Zero for all other requests.
     cost: u64,
     /// The result of [`InFlightWriteWindow::min_cost`] for a write. Zero for all other requests.
@@ -89,7 +91,7 @@ pub(super) struct ConnectionPipelineHost {
     /// A message that the task took from the queue while waiting. It precedes the messages that are still queued.
     first_message: Option<ConnectionOutboxMessage>,
     /// The permits of the current batch of replies, merged so that they are released in one operation.
-    finished_permits: WritePermit,
+    finished_permits: InflightWritePermit,
     /// Shared allocation for the small request bodies that this iteration copies out of `input`.
     body_arena: Option<ChunkedJuteEncoder>,
     /// Metric updates of this iteration, published when it ends.
@@ -115,7 +117,7 @@ impl ConnectionPipelineHost {
             scheduler: ConnectionFairnessThrottle::default(),
             now_ms: 0,
             first_message: None,
-            finished_permits: WritePermit::default(),
+            finished_permits: InflightWritePermit::default(),
             body_arena: None,
             metrics: ReplyBatchMetrics::default(),
             activity: ConnectionActivityCounts::default(),
@@ -189,7 +191,7 @@ impl ConnectionPipelineHost {
         self.track(op, body, REQUEST_PREFIX_BYTES + body.len() + frame.len(), zxid, request.tag.received_ms);
         let mut stats = self.handle.stats();
         stats.sent += 1;
-        stats.record_reply(CompletedRequestStats {
+        stats.record_reply(CompletedRequestSample {
             op: request.op.filter(|_| !is_update || !failed).map_or(OP_NONE, op_abbreviation),
             xid: request.xid,
             zxid,
@@ -273,7 +275,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
             received_ms: self.now_ms,
             body: if self.context.metrics.activity.is_enabled() { body.clone() } else { Bytes::new() },
             audit,
-            permit: WritePermit::default(),
+            permit: InflightWritePermit::default(),
             cost: 0,
             min_cost: write.map_or(0, |op| InFlightWriteWindow::min_cost(op, body)),
             is_scheduled: false,
@@ -299,9 +301,9 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         let timeout_ms = self.handle.timeout_ms.load(Ordering::Relaxed);
         metrics.throttle_time.add(waited_ms);
         match self.context.write_throttle.decide(waited_ms, timeout_ms, op != OpCode::CloseSession) {
-            QueuedWriteDecision::Execute => {}
-            QueuedWriteDecision::Stale => metrics.stale_requests.add(1),
-            QueuedWriteDecision::DropStale => {
+            QueuedWriteThrottleDecision::Execute => {}
+            QueuedWriteThrottleDecision::Stale => metrics.stale_requests.add(1),
+            QueuedWriteThrottleDecision::DropStale => {
                 metrics.stale_requests.add(1);
                 metrics.stale_requests_dropped.add(1);
                 tracing::warn!(
@@ -311,7 +313,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
                 );
                 return WriteThrottleDecision::Close;
             }
-            QueuedWriteDecision::Refuse => {
+            QueuedWriteThrottleDecision::Refuse => {
                 metrics.throttled_ops.add(1);
                 return WriteThrottleDecision::Throttle;
             }
@@ -375,7 +377,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
     }
 
     fn on_replies_end(&mut self, session_ended: bool) {
-        self.finished_permits = WritePermit::default();
+        self.finished_permits = InflightWritePermit::default();
         if session_ended {
             self.handle.session.store(0, Ordering::Relaxed);
         }
@@ -401,7 +403,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         self.metrics.read(&self.context.metrics, self.now_ms.saturating_sub(received_ms));
         let mut stats = self.handle.stats();
         stats.sent += packets;
-        stats.record_reply(CompletedRequestStats {
+        stats.record_reply(CompletedRequestSample {
             op: op_abbreviation(op),
             xid,
             zxid,

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{ClientConnection, ConnectionCloseInitiator, buffers};
 use crate::server::context::registry::ConnectionHandle;
 use crate::server::context::socket::AcceptedClientSocket;
-use crate::server::context::throttle::WritePermit;
+use crate::server::context::throttle::InflightWritePermit;
 use crate::wire::frame;
 
 /// Number of bytes to read at a time, unless a length prefix announces a larger frame.
@@ -162,7 +162,7 @@ impl ClientConnection {
         let in_flight = self.pipeline.in_flight_mut();
         let answered = if in_flight.len() == 0 { 0 } else { self.host.handle.queued_replies() };
         let has_unanswered = in_flight.len() > answered;
-        in_flight.take(answered).for_each(|tag| tag.permit = WritePermit::default());
+        in_flight.take(answered).for_each(|tag| tag.permit = InflightWritePermit::default());
         has_unanswered
     }
 }

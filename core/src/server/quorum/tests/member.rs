@@ -45,8 +45,13 @@ impl TestMember {
         let peer =
             ZabPeer::new(config, RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO }, 0)
                 .unwrap();
-        let member_loop =
-            TestMemberLoop { peer, quorum, started: Instant::now(), view: Arc::clone(&view), local: VecDeque::new() };
+        let member_loop = TestZabPeerEventLoop {
+            peer,
+            quorum,
+            started: Instant::now(),
+            view: Arc::clone(&view),
+            local: VecDeque::new(),
+        };
         let thread = std::thread::Builder::new().spawn(move || member_loop.run(&receiver)).unwrap();
         TestMember { events, view, thread: Some(thread) }
     }
@@ -70,7 +75,7 @@ impl Drop for TestMember {
     }
 }
 
-struct TestMemberLoop {
+struct TestZabPeerEventLoop {
     peer: ZabPeer,
     quorum: QuorumTransport,
     started: Instant,
@@ -78,7 +83,7 @@ struct TestMemberLoop {
     local: VecDeque<ZabInput>,
 }
 
-impl TestMemberLoop {
+impl TestZabPeerEventLoop {
     fn run(mut self, events: &mpsc::Receiver<QuorumTestMemberInput>) {
         loop {
             self.dispatch_outputs();

@@ -9,16 +9,16 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::namespaces::NamespaceMetricsTable;
-use super::operation::{BoundedZnodePath, OpCodeMetricGroup, SampledMessageClass};
+use super::namespaces::SharedNamespaceMetricsMap;
+use super::operation::{LengthLimitedZnodePath, OpCodeMetricGroup, TrafficSamplingCategory};
 use super::timeline::WriteLatencyTracker;
 use super::values::CounterMetric;
-use crate::inspect::activity::{MemberReport, ReportedClientIdentity};
+use crate::inspect::activity::{ActivityReportClientInfo, MemberReport};
 use crate::state::auth;
 use crate::wire::{Id, Zxid};
 
 const OPERATIONS: usize = OpCodeMetricGroup::ALL.len();
-const CLASSES: usize = SampledMessageClass::Trigger as usize + 1;
+const CLASSES: usize = TrafficSamplingCategory::Trigger as usize + 1;
 /// The number of samples per second and class that the sampling rate aims not to exceed.
 const TARGET_SAMPLES: u64 = 512;
 /// After each `BURST_SAMPLES` samples of a class within one second, its sampling rate is divided by `2^BURST_SHIFT` at
@@ -43,7 +43,7 @@ pub(crate) struct RequestActivityMetrics {
     counts: [CounterMetric; OPERATIONS],
     latencies_ms: [CounterMetric; OPERATIONS],
     pub(crate) slow_requests: CounterMetric,
-    pub(crate) namespaces: NamespaceMetricsTable,
+    pub(crate) namespaces: SharedNamespaceMetricsMap,
     pub(crate) timeline: WriteLatencyTracker,
     /// The parts of the report that are computed once per second, without any restriction by ACLs.
     published: Mutex<Arc<MemberReport>>,
@@ -66,7 +66,7 @@ struct ActivitySamplingSettings {
 /// The samples since the last call to [`RequestActivityMetrics::take_samples`].
 #[derive(Debug, Default)]
 pub(crate) struct ActivitySampleBuffer {
-    pub(crate) messages: Vec<SampledClientMessage>,
+    pub(crate) messages: Vec<SampledRequestOrWatchEvent>,
     pub(crate) triggers: Vec<SampledWatchTriggeringChange>,
     pub(crate) slowest: Option<SlowRequestSample>,
     /// For each class, the number of samples, and an estimate of their number if every message were sampled.
@@ -75,10 +75,10 @@ pub(crate) struct ActivitySampleBuffer {
 
 /// A sampled request with its reply, or a sampled watch event.
 #[derive(Debug)]
-pub(crate) struct SampledClientMessage {
+pub(crate) struct SampledRequestOrWatchEvent {
     pub(crate) client: SampledClientIdentity,
     pub(crate) op: OpCodeMetricGroup,
-    pub(crate) path: Option<BoundedZnodePath>,
+    pub(crate) path: Option<LengthLimitedZnodePath>,
     pub(crate) bytes: u64,
     /// The number of messages that the sample stands for.
     pub(crate) weight: u64,
@@ -89,7 +89,7 @@ pub(crate) struct SampledClientMessage {
 pub(crate) struct SampledWatchTriggeringChange {
     /// The session that made the change. It may be connected to another member.
     pub(crate) session: i64,
-    pub(crate) path: BoundedZnodePath,
+    pub(crate) path: LengthLimitedZnodePath,
     /// The number of watch events that the sample stands for.
     pub(crate) weight: u64,
 }
@@ -97,7 +97,7 @@ pub(crate) struct SampledWatchTriggeringChange {
 /// A slow request, with monotonic times in milliseconds.
 #[derive(Debug)]
 pub(crate) struct SlowRequestSample {
-    pub(crate) request: SampledClientMessage,
+    pub(crate) request: SampledRequestOrWatchEvent,
     /// The zxid in the reply.
     pub(crate) zxid: Zxid,
     pub(crate) received_ms: u64,
@@ -112,12 +112,12 @@ pub(crate) struct SampledClientIdentity {
 }
 
 impl SampledClientIdentity {
-    pub(crate) fn details(&self) -> ReportedClientIdentity {
+    pub(crate) fn details(&self) -> ActivityReportClientInfo {
         let identity = match self.ids.iter().find(|id| !matches!(id.scheme.as_str(), "ip" | "super")) {
             Some(id) => format!("{}:{:.MAX_NAME_CHARS$}", id.scheme, auth::loggable_name(id)),
             None => format!("ip:{}", self.remote.ip()),
         };
-        ReportedClientIdentity {
+        ActivityReportClientInfo {
             session: Some(format!("{:#x}", self.session)),
             address: Some(self.remote.to_string()),
             identity: Some(identity),
@@ -155,9 +155,9 @@ impl RequestActivityMetrics {
         if !self.is_enabled() || session == 0 {
             return;
         }
-        if let Some(weight) = self.draw(SampledMessageClass::Trigger, watchers / 2, fastrand::u32(..)) {
-            let path = BoundedZnodePath::new(path.as_bytes());
-            if let Some(mut buffer) = self.admit(SampledMessageClass::Trigger) {
+        if let Some(weight) = self.draw(TrafficSamplingCategory::Trigger, watchers / 2, fastrand::u32(..)) {
+            let path = LengthLimitedZnodePath::new(path.as_bytes());
+            if let Some(mut buffer) = self.admit(TrafficSamplingCategory::Trigger) {
                 buffer.triggers.push(SampledWatchTriggeringChange { session, path, weight: weight * watchers as u64 });
             }
         }
@@ -198,14 +198,14 @@ impl RequestActivityMetrics {
     /// Decides whether to sample a message, and returns the sample's weight if so. Each significant bit of `size`
     /// doubles the chance.
     #[inline]
-    fn draw(&self, class: SampledMessageClass, size: usize, random: u32) -> Option<u64> {
+    fn draw(&self, class: TrafficSamplingCategory, size: usize, random: u32) -> Option<u64> {
         let shift = self.settings.shifts[class as usize].load(Ordering::Relaxed);
         let shift = shift.saturating_sub(usize::BITS - size.leading_zeros());
         (random.trailing_zeros() >= shift).then_some(1_u64 << shift)
     }
 
     /// Counts a sample of `class`, and returns the buffer unless it is full.
-    fn admit(&self, class: SampledMessageClass) -> Option<MutexGuard<'_, ActivitySampleBuffer>> {
+    fn admit(&self, class: TrafficSamplingCategory) -> Option<MutexGuard<'_, ActivitySampleBuffer>> {
         let mut buffer = self.buffer();
         let shift = &self.settings.shifts[class as usize];
         let current = shift.load(Ordering::Relaxed);
@@ -224,7 +224,7 @@ impl RequestActivityMetrics {
     #[cold]
     fn record_sample(
         &self,
-        class: SampledMessageClass,
+        class: TrafficSamplingCategory,
         message: &ClientTrafficEvent<'_>,
         client: SampledClientIdentity,
         weight: u64,
@@ -265,8 +265,8 @@ pub(crate) struct ClientTrafficEvent<'a> {
 }
 
 impl ClientTrafficEvent<'_> {
-    fn sample(&self, client: SampledClientIdentity, weight: u64) -> SampledClientMessage {
-        SampledClientMessage {
+    fn sample(&self, client: SampledClientIdentity, weight: u64) -> SampledRequestOrWatchEvent {
+        SampledRequestOrWatchEvent {
             client,
             op: self.op,
             path: self.op.path_in(self.record),
@@ -394,7 +394,7 @@ mod tests {
     #[test]
     fn a_new_batch_for_each_message_does_not_bias_the_estimate() {
         let tracker = RequestActivityMetrics::new(true, 0);
-        tracker.settings.shifts[SampledMessageClass::Read as usize].store(7, Ordering::Relaxed);
+        tracker.settings.shifts[TrafficSamplingCategory::Read as usize].store(7, Ordering::Relaxed);
         for _ in 0..100_000 {
             ConnectionActivityCounts::default().record(&tracker, &message(OpCodeMetricGroup::Exists, 10, 0), client);
         }

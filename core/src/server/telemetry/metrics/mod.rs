@@ -14,12 +14,12 @@ use crate::wire::WatchEventType;
 
 pub(crate) use activity::{
     ActivitySampleBuffer, ClientTrafficEvent, ConnectionActivityCounts, MAX_NAME_CHARS, RequestActivityMetrics,
-    SampledClientIdentity, SampledClientMessage, SlowRequestSample,
+    SampledClientIdentity, SampledRequestOrWatchEvent, SlowRequestSample,
 };
 pub(crate) use batch::ReplyBatchMetrics;
 pub(crate) use ensemble::{EnsembleMetrics, ZabMetricsRecorder, ZabMetricsSample};
 pub(crate) use namespaces::{MAX_NAMESPACES, OTHER_NAMESPACES, is_plain_namespace, namespace_of};
-pub(crate) use operation::{BoundedZnodePath, OpCodeMetricGroup, SampledMessageClass};
+pub(crate) use operation::{LengthLimitedZnodePath, OpCodeMetricGroup, TrafficSamplingCategory};
 #[cfg(feature = "admin")]
 pub(crate) use values::bucket_of;
 pub(crate) use values::{CounterMetric, Histogram, MetricSummaryValues, SummaryMetric, ThreadStallTimer, nth_sample};

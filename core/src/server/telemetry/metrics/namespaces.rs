@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::operation::SampledMessageClass;
+use super::operation::TrafficSamplingCategory;
 use super::values::{CounterMetric, Histogram};
 
 /// The name under which all namespaces without their own entry are counted.
@@ -26,15 +26,15 @@ pub(crate) struct NamespaceMetrics {
 type NamespaceMetricsMap = BTreeMap<String, (Arc<NamespaceMetrics>, u64)>;
 
 #[derive(Debug, Default)]
-pub(crate) struct NamespaceMetricsTable(Mutex<NamespaceMetricsMap>);
+pub(crate) struct SharedNamespaceMetricsMap(Mutex<NamespaceMetricsMap>);
 
-impl NamespaceMetricsTable {
+impl SharedNamespaceMetricsMap {
     /// Records `weight` messages of `bytes` bytes in the namespace `name`. A new namespace gets its own entry if the
     /// table has room and `may_name` returns true. Otherwise it is counted under `OTHER_NAMESPACES`.
     pub(crate) fn record(
         &self,
         name: &str,
-        (class, bytes, weight): (SampledMessageClass, u64, u64),
+        (class, bytes, weight): (TrafficSamplingCategory, u64, u64),
         now_ms: u64,
         may_name: impl Fn(&str) -> bool,
     ) {
@@ -44,9 +44,9 @@ impl NamespaceMetricsTable {
         let (metrics, used_ms) = entries.entry(if has_entry { name } else { OTHER_NAMESPACES }.to_owned()).or_default();
         *used_ms = now_ms;
         match class {
-            SampledMessageClass::Read => metrics.reads.add_many(bytes, weight),
-            SampledMessageClass::Write => metrics.writes.add_many(bytes, weight),
-            SampledMessageClass::Event | SampledMessageClass::Trigger => metrics.watch_events.add(weight),
+            TrafficSamplingCategory::Read => metrics.reads.add_many(bytes, weight),
+            TrafficSamplingCategory::Write => metrics.writes.add_many(bytes, weight),
+            TrafficSamplingCategory::Event | TrafficSamplingCategory::Trigger => metrics.watch_events.add(weight),
         }
     }
 
@@ -87,22 +87,22 @@ mod tests {
 
     #[test]
     fn namespaces_beyond_the_limit_share_an_entry_until_others_expire() {
-        let table = NamespaceMetricsTable::default();
+        let table = SharedNamespaceMetricsMap::default();
         let reads =
             |wanted: &str| table.all().iter().find(|(name, _)| name == wanted).map(|(_, it)| it.reads.read().count);
-        table.record("hidden", (SampledMessageClass::Read, 10, 2), 0, |_| false);
+        table.record("hidden", (TrafficSamplingCategory::Read, 10, 2), 0, |_| false);
         for name in 0..1_000 {
-            table.record(&format!("n{name}"), (SampledMessageClass::Read, 10, 2), 0, |_| true);
+            table.record(&format!("n{name}"), (TrafficSamplingCategory::Read, 10, 2), 0, |_| true);
         }
         assert_eq!(
             (table.all().len(), reads("n49"), reads(OTHER_NAMESPACES)),
             (MAX_NAMESPACES + 1, Some(2), Some(1_902))
         );
 
-        table.record("n1", (SampledMessageClass::Read, 10, 1), 1, |_| true);
-        table.record("n2", (SampledMessageClass::Read, 10, 1), 1, |_| true);
+        table.record("n1", (TrafficSamplingCategory::Read, 10, 1), 1, |_| true);
+        table.record("n2", (TrafficSamplingCategory::Read, 10, 1), 1, |_| true);
         table.expire(IDLE_TIMEOUT_MS, |name| name != "n2");
-        table.record("n999", (SampledMessageClass::Read, 10, 1), IDLE_TIMEOUT_MS, |_| true);
+        table.record("n999", (TrafficSamplingCategory::Read, 10, 1), IDLE_TIMEOUT_MS, |_| true);
         assert_eq!(table.all().into_iter().map(|(name, _)| name).collect::<Vec<_>>(), [OTHER_NAMESPACES, "n1", "n999"]);
     }
 }

@@ -14,7 +14,7 @@ const EVENT_PATH_OFFSET: usize = 28;
 
 /// A class of messages with its own sampling rate, so that a flood of one class does not hide the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SampledMessageClass {
+pub(crate) enum TrafficSamplingCategory {
     Read,
     Write,
     /// A watch event sent to one client.
@@ -38,8 +38,8 @@ macro_rules! operations {
             }
 
             /// Returns the sampling class, or `None` for the operations that are counted but never sampled.
-            pub(crate) fn class(self) -> Option<SampledMessageClass> {
-                const CLASSES: &[Option<SampledMessageClass>] = &[$($class,)*];
+            pub(crate) fn class(self) -> Option<TrafficSamplingCategory> {
+                const CLASSES: &[Option<TrafficSamplingCategory>] = &[$($class,)*];
                 CLASSES[self as usize]
             }
 
@@ -50,8 +50,8 @@ macro_rules! operations {
     };
 }
 
-const READ: Option<SampledMessageClass> = Some(SampledMessageClass::Read);
-const WRITE: Option<SampledMessageClass> = Some(SampledMessageClass::Write);
+const READ: Option<TrafficSamplingCategory> = Some(TrafficSamplingCategory::Read);
+const WRITE: Option<TrafficSamplingCategory> = Some(TrafficSamplingCategory::Write);
 
 operations! {
     Exists = "exists", READ, Some(0);
@@ -75,7 +75,7 @@ operations! {
     Other = "other", READ, None;
     Ping = "ping", None, None;
     MemberReport = "memberReport", None, None;
-    WatchEvent = WATCH_EVENT_OP, Some(SampledMessageClass::Event), Some(EVENT_PATH_OFFSET);
+    WatchEvent = WATCH_EVENT_OP, Some(TrafficSamplingCategory::Event), Some(EVENT_PATH_OFFSET);
 }
 
 impl From<OpCode> for OpCodeMetricGroup {
@@ -116,22 +116,22 @@ impl OpCodeMetricGroup {
     /// Returns the path in `record`, which is a request without its header, or a watch event frame. For a multi, that
     /// is its first path. Returns `None` if the operation has no tracked path, the record is malformed, or the path
     /// starts with `EXTENSIONS_PATH`.
-    pub(super) fn path_in(self, record: &[u8]) -> Option<BoundedZnodePath> {
+    pub(super) fn path_in(self, record: &[u8]) -> Option<LengthLimitedZnodePath> {
         let (length, rest) = record.get(self.path_offset()?..)?.split_first_chunk::<4>()?;
         let path = rest.get(..usize::try_from(i32::from_be_bytes(*length)).ok()?)?;
-        (!path.starts_with(EXTENSIONS_PATH.as_bytes())).then(|| BoundedZnodePath::new(path))
+        (!path.starts_with(EXTENSIONS_PATH.as_bytes())).then(|| LengthLimitedZnodePath::new(path))
     }
 }
 
 /// A valid path of bounded length.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct BoundedZnodePath {
+pub(crate) struct LengthLimitedZnodePath {
     pub(crate) path: Box<str>,
     /// Whether `path` stands for a descendant that is too long or too deep, or for an invalid path.
     pub(crate) is_shortened: bool,
 }
 
-impl BoundedZnodePath {
+impl LengthLimitedZnodePath {
     pub(crate) fn new(full: &[u8]) -> Self {
         let head = full.get(..=MAX_PATH_BYTES).unwrap_or(full);
         let slashes = || head.iter().enumerate().filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
@@ -140,7 +140,7 @@ impl BoundedZnodePath {
         let end = slashes().nth(MAX_PATH_DEPTH).or_else(|| slashes().next_back().filter(|_| drops_name));
         let kept = std::str::from_utf8(&head[..end.unwrap_or(head.len())]).ok();
         let path = kept.filter(|kept| path::validate(kept).is_ok()).unwrap_or("/");
-        BoundedZnodePath { path: path.into(), is_shortened: path.as_bytes() != full }
+        LengthLimitedZnodePath { path: path.into(), is_shortened: path.as_bytes() != full }
     }
 }
 
@@ -165,8 +165,8 @@ mod tests {
             ("", "/"),
         ] {
             assert_eq!(
-                BoundedZnodePath::new(full.as_bytes()),
-                BoundedZnodePath { path: kept.into(), is_shortened: kept != full }
+                LengthLimitedZnodePath::new(full.as_bytes()),
+                LengthLimitedZnodePath { path: kept.into(), is_shortened: kept != full }
             );
         }
     }

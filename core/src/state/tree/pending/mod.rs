@@ -197,7 +197,7 @@ impl PendingTreeOverlay {
 
     /// Records the effect of a validated transaction. For a multi, call this once for each operation.
     pub fn stage(&mut self, tree: &DataTree, header: &TxnHeader, txn: &Txn) {
-        let mut writer = PendingTreeWriter { pending: self, tree, zxid: header.zxid };
+        let mut writer = PendingTreeOverlayWriter { pending: self, tree, zxid: header.zxid };
         // Errors can be ignored, because validation has already rejected invalid transactions.
         if let Ok(TreeOpEffect::Deleted(at)) = effect::execute(&mut writer, header, txn) {
             writer.remove(at);
@@ -209,7 +209,7 @@ impl PendingTreeOverlay {
         let unchanged = self.unchanged_ephemerals(tree, session);
         let mut paths: Vec<String> = unchanged.chain(self.changed_ephemerals(session).map(str::to_owned)).collect();
         paths.sort_unstable();
-        let mut writer = PendingTreeWriter { pending: self, tree, zxid };
+        let mut writer = PendingTreeOverlayWriter { pending: self, tree, zxid };
         for path in &paths {
             if let Ok(at) = effect::delete(&mut writer, zxid, path) {
                 writer.remove(at);
@@ -304,7 +304,7 @@ impl PendingTreeOverlay {
 }
 
 /// A `TxnApplyTarget` that records one proposal's changes in the overlay.
-struct PendingTreeWriter<'a> {
+struct PendingTreeOverlayWriter<'a> {
     pending: &'a mut PendingTreeOverlay,
     tree: &'a DataTree,
     zxid: Zxid,
@@ -319,7 +319,7 @@ enum OverlayOrTreeNodeRef {
     Applied(u32),
 }
 
-impl PendingTreeWriter<'_> {
+impl PendingTreeOverlayWriter<'_> {
     /// Returns the key of the overlay entry for a znode that is about to change, copying the znode from the tree if
     /// needed.
     fn entry_for_update(&mut self, at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>) -> Option<usize> {
@@ -390,7 +390,7 @@ impl PendingTreeWriter<'_> {
     }
 }
 
-impl TxnApplyTarget for PendingTreeWriter<'_> {
+impl TxnApplyTarget for PendingTreeOverlayWriter<'_> {
     type NodeHandle = OverlayOrTreeNodeRef;
 
     fn find(&self, path: &str) -> Option<OverlayOrTreeNodeRef> {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::{PendingTreeOverlay, PendingTreeWriter};
+use super::{PendingTreeOverlay, PendingTreeOverlayWriter};
 use crate::state::tree::quota::nearest_subject;
 use crate::state::tree::{DataTree, QuotaLimitsAndUsage};
 use crate::wire::Zxid;
@@ -142,7 +142,7 @@ impl PendingTreeOverlay {
 }
 
 /// The `count_*` methods must be called after the overlay has been changed.
-impl PendingTreeWriter<'_> {
+impl PendingTreeOverlayWriter<'_> {
     pub(super) fn count_created(&mut self, path: &str, data: Option<&[u8]>) {
         if let Some((subject, kind)) = quota::subject(path) {
             let mut state = self.pending.quotas.state(self.tree, subject);

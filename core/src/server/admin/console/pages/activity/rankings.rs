@@ -6,7 +6,7 @@ use maud::{Markup, Render, html};
 
 use super::{bytes, milliseconds};
 use crate::inspect::activity::{
-    IdentityTrafficReport, LatencyBreakdown, ReportedClientIdentity, SlowRequest, TrafficRankings, TrafficRates,
+    ActivityReportClientInfo, IdentityTrafficReport, LatencyBreakdown, SlowRequest, TrafficRankings, TrafficRates,
 };
 use crate::inspect::text::duration;
 use crate::server::admin::console::context::ConsoleRequest;
@@ -25,7 +25,7 @@ const MAX_SLOW_AGE_MS: i64 = 15 * 60 * 1000;
 #[derive(Default)]
 struct TrafficRow {
     /// The row's client or identity. In a row for a path, the path's main writer.
-    client: ReportedClientIdentity,
+    client: ActivityReportClientInfo,
     member: String,
     rates: TrafficRates,
     op: String,
@@ -98,7 +98,7 @@ fn clients(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficR
 fn identities(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRankings)]) -> Markup {
     let merged = IdentityTrafficReport::merge(hitters.iter().flat_map(|(_, hitters)| &hitters.identities));
     let rows = merged.into_iter().map(|entry| TrafficRow {
-        client: ReportedClientIdentity { identity: entry.identity, ..ReportedClientIdentity::default() },
+        client: ActivityReportClientInfo { identity: entry.identity, ..ActivityReportClientInfo::default() },
         rates: entry.rates,
         op: entry.op,
         path: entry.path,
@@ -134,7 +134,7 @@ fn paths(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRan
     let last = [
         SortableColumn::plain("Mostly", |row: &TrafficRow| row.op.render()),
         SortableColumn::plain("Main writer", |row: &TrafficRow| {
-            html! { @if row.client != ReportedClientIdentity::default() { (client(&row.client)) } }
+            html! { @if row.client != ActivityReportClientInfo::default() { (client(&row.client)) } }
         }),
     ];
     ranking(request, ("paths", "Paths"), first, last, merge_by_path(rows))
@@ -253,7 +253,7 @@ fn slow_requests(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> M
 }
 
 /// Renders the visible details of a client, with a link to its session.
-fn client(details: &ReportedClientIdentity) -> Markup {
+fn client(details: &ActivityReportClientInfo) -> Markup {
     let href = details.session.as_deref().map(|session| link("session", &[("id", session)]));
     let login = details.identity.as_deref().filter(|identity| !identity.starts_with("ip:"));
     html! {
