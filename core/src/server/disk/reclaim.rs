@@ -70,7 +70,7 @@ struct DiskSpaceReclaimJob {
 }
 
 /// The state of the data directories while space is low.
-struct LowDiskSpaceState {
+struct DiskSpaceReclaimEstimate {
     /// Whether a snapshot and a purge would free enough space to be worth their cost.
     is_worth_reclaiming: bool,
     snapshot_fits: bool,
@@ -275,7 +275,7 @@ impl DiskSpaceReclaimJob {
 
     /// Measures the free space of the data directories. Returns `None` if there is enough, if the check is disabled, or
     /// if a file system reports no size.
-    fn shortage(&self, snapshot_bytes: u64) -> Option<LowDiskSpaceState> {
+    fn shortage(&self, snapshot_bytes: u64) -> Option<DiskSpaceReclaimEstimate> {
         let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &self.gauge;
         let (snapshots, logs) = (self.gauge.measure(snapshot_dir)?, self.gauge.measure(log_dir)?);
         // Count the log entries that wait for space too, because a sync with the leader can queue more bytes at once
@@ -307,7 +307,7 @@ impl DiskSpaceReclaimJob {
         // to half of the space that a snapshot leaves, so that snapshots do not run continuously.
         let affordable =
             if is_log_low { 0 } else { snapshot_bytes.min(snapshots.usable().saturating_sub(snapshot_bytes)) };
-        Some(LowDiskSpaceState {
+        Some(DiskSpaceReclaimEstimate {
             is_worth_reclaiming: reclaimable > affordable.max(snapshots.default_reserve.min(logs.default_reserve) / 4),
             snapshot_fits: snapshots.snapshot_fits(snapshot_bytes),
         })
