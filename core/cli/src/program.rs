@@ -98,6 +98,7 @@ Settings in JVMFLAGS, such as -Dzookeeper.superUser=ann, apply unless the file o
 
 Exit codes: 0 clean shutdown, 1 unexpected error, 2 bad arguments or configuration, 3 unusable data directory,
 14 cannot bind the quorum or election port.
+An unresolved listen address, an unreadable TLS file or an unwritable audit log gives 1.
 SIGTERM and SIGINT shut the server down cleanly; a second signal exits immediately.
 SIGHUP is logged and ignored.";
 

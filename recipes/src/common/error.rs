@@ -27,7 +27,7 @@ use super::codec::CodecError;
 /// # Oversized writes
 ///
 /// A write above the client's [`max_request_bytes`](client::ClientBuilder::max_request_bytes) is not sent, and fails
-/// with [`Error::Client`] and the code `BADARGUMENTS`.
+/// with [`Error::Client`] and the code `BADARGUMENTS`. During an outage, the error may come only after the reconnect.
 ///
 /// If only the server's `jute.maxbuffer` is exceeded, the server closes the connection. A recipe stops retrying a write
 /// above 4 KiB once three more requests of that size have lost their connection too. It then returns `BADARGUMENTS` in

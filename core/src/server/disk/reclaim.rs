@@ -69,7 +69,7 @@ struct DiskSpaceReclaimJob {
     failures: AtomicU32,
 }
 
-/// The state of the data directories while space is low.
+/// An estimate of whether a snapshot and a purge can help while disk space is low.
 struct DiskSpaceReclaimEstimate {
     /// Whether a snapshot and a purge would free enough space to be worth their cost.
     is_worth_reclaiming: bool,
