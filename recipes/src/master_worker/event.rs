@@ -22,7 +22,7 @@ pub enum MasterEvent {
         /// The master's epoch, which increases with every election.
         epoch: i32,
     },
-    /// This process is no longer the active master. Unless it is shutting down, it rejoins the election.
+    /// This process is no longer the active master. It rejoins the election, unless it shuts down or `run` fails.
     Deposed,
     /// A worker registered. A new master also emits this for each worker that is already registered.
     WorkerJoined {
@@ -54,8 +54,8 @@ pub enum MasterEvent {
 pub enum WorkerEvent {
     /// The worker registered and can now receive tasks.
     Registered,
-    /// The worker is no longer registered and has cancelled its running tasks. Unless it is shutting down, it registers
-    /// again.
+    /// The worker is no longer registered and has cancelled its running tasks. It registers again, unless it shuts down
+    /// or `run` fails.
     Unregistered,
     /// A server confirmed that this worker wrote the task's outcome.
     Committed {

@@ -38,6 +38,8 @@ use crate::session::binding::across_sessions;
 /// position. With several consumers the order is approximate: a consumer that loses a race for an item picks one of the
 /// next items at random, to reduce contention.
 ///
+/// [`QueueLayout::CuratorDelay`] orders items by due time instead, so a delayed retry changes an item's position.
+///
 /// # Cancel safety
 ///
 /// Dropping the future of a take leaves no lock or watch behind. If its claim was already sent, it counts as a

@@ -173,6 +173,10 @@ impl Schedule {
     /// Whenever the status seems to [exceed the server's size limit](Error#oversized-writes), the leader logs a warning
     /// and removes the older half of these records. Under [`GuardLossPolicy::Suspended`], the first disconnect ends the
     /// leadership before it can do so, and the schedule stalls until `records` is lowered.
+    ///
+    /// The records of active runs are never removed. Under [`ScheduleOverlapPolicy::Allow`], the server's limit must
+    /// leave room for 100 of them, each about 160 bytes plus the runner's id. Otherwise the leader can retry one write
+    /// forever, even after the runs have ended or a shutdown was requested.
     pub fn history(mut self, records: usize) -> Self {
         self.history = records.clamp(1, MAX_HISTORY);
         self

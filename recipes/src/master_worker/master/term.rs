@@ -20,7 +20,7 @@ pub(super) struct MasterTerm {
 }
 
 impl MasterTerm {
-    /// Returns the checks that start each of the master's multis. They fail once it is deposed.
+    /// Returns the checks that start each batch of the scheduler and the sweep. They fail once the master is deposed.
     pub(super) fn fence(&self) -> Vec<MasterWorkerMultiOp> {
         let paths = &self.paths;
         vec![

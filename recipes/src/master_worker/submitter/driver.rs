@@ -1,4 +1,4 @@
-//! The background task that combines the requests of all callers that use one cluster through one client.
+//! The *driver*: a background task that combines the requests of all callers that use one cluster through one client.
 
 use std::sync::{Arc, OnceLock};
 
