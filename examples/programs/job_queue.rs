@@ -40,7 +40,7 @@ async fn main() -> Result<(), Error> {
                 jobs.put_back(&letter).await?;
             }
         }
-        _ => println!("put JOB… | work | dead | revive"),
+        _ => return Err(Error::Invalid("usage: job_queue put JOB… | work | dead | revive".to_owned())),
     }
     Ok(())
 }

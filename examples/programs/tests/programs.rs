@@ -207,6 +207,14 @@ fn nightly_job_requires_a_date() {
     assert!(!output.status.success() && printed.contains("usage: nightly_job DATE"), "{printed}");
 }
 
+/// Regression test: `job_queue` exited with 0, so a script did not notice a mistyped `put`.
+#[test]
+fn job_queue_fails_on_an_unknown_command() {
+    let output = Command::new(env!("CARGO_BIN_EXE_job_queue")).args(["putt", "sweep"]).output().unwrap();
+    let printed = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && printed.contains("usage: job_queue put"), "{printed}");
+}
+
 /// Regression test: without a server, the programs printed nothing for 15 s.
 #[test]
 fn program_fails_immediately_without_a_server() {
