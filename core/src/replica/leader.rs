@@ -328,8 +328,8 @@ impl Replica {
         self.leading.pending.stage_close(&self.shared.tree(), self.peer.next_zxid(), session)
     }
 
-    /// Returns whether writes may be proposed. Returns `false` after Zab has rejected a proposal, or while a role
-    /// change is queued.
+    /// Returns whether writes may be proposed or, on a learner, forwarded. Returns `false` after Zab has rejected a
+    /// proposal, or while a role change is queued.
     pub(super) fn may_propose(&self) -> bool {
         !self.leading.proposal_rejected && !self.backlog.has_role_change()
     }

@@ -2,8 +2,9 @@
 //!
 //! Per-role state is reset on a role change, so nothing carries over from one epoch to the next.
 //!
-//! In read-only mode, a member without a leader gives local sessions to clients that ask for read-only access. These
-//! sessions can read and watch the member's tree, and they end as soon as a leader is elected.
+//! In read-only mode, a member without a leader opens sessions for clients that ask for read-only access. These
+//! sessions exist only on that member, regardless of `localSessionsEnabled`. They can read and watch its tree, and they
+//! end as soon as a leader is elected.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -64,7 +64,8 @@ pub struct SharedReplicaState {
     /// The sessions that were opened here as local sessions, each with its stored identity once it has one. An upgraded
     /// session keeps its entry, because its record reaches the tree only later.
     local_identities: Mutex<BTreeMap<i64, Option<Bytes>>>,
-    /// The passwords of the sessions that were opened here as local sessions. An upgraded session keeps its entry.
+    /// The unguessable passwords of the sessions that were opened here as local or read-only sessions. An upgraded
+    /// session keeps its entry.
     local_passwords: Mutex<SessionPasswordTable>,
     /// The connections whose reads must wait for a write from an earlier connection of the same session.
     blocked_readers: Mutex<BTreeSet<ConnId>>,
@@ -221,7 +222,8 @@ impl SharedReplicaState {
         self.session_table().clone()
     }
 
-    /// Returns whether `session` is open on this member, as a global or as a local session.
+    /// Returns whether `session` is open on this member, as a global or as a local session. A session of read-only mode
+    /// does not count.
     pub fn has_session(&self, session: i64) -> bool {
         self.local_identities().contains_key(&session) || self.session_table().contains_key(&session)
     }

@@ -106,7 +106,7 @@ pub struct CertificateStoreConfig {
     pub location: CertificateStoreSource,
     /// `keyLocation`: a separate PEM file with the private key.
     pub key_file: Option<PathBuf>,
-    /// `password`: the password of the store. Empty means none.
+    /// `password`: the password of the store, or of an encrypted PEM key, also in `key_file`. Empty means none.
     pub password: Secret,
     /// `passwordPath`: a file whose first line is the password. Takes precedence over `password`.
     pub password_file: Option<PathBuf>,

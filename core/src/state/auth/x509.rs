@@ -1,7 +1,7 @@
 //! The `x509` ACL scheme. An id is a certificate's subject name or a URI that identifies its owner.
 
-/// Returns whether `id` is a URI or a distinguished name, that is, attributes such as `CN=alice` or `1.2.3=#0c01`,
-/// separated by `,`, `;` or `+`.
+/// Returns whether `id` is a URI of the form `scheme://…`, or a distinguished name: attributes such as `CN=alice` or
+/// `1.2.3=#0c01`, separated by `,`, `;` or `+`.
 pub(super) fn is_valid(id: &str) -> bool {
     let is_uri = id.split_once("://").is_some_and(|(scheme, rest)| is_word(scheme) && !rest.is_empty());
     is_uri || parts(id).iter().all(|part| part.split_once('=').is_some_and(|(kind, _)| is_attribute_type(kind.trim())))

@@ -12,10 +12,10 @@ use crate::wire::{Acl, StatPersisted, Zxid, path};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TreeLoadError {
-    /// The first node is not the root.
+    /// The first node is not the root, or there are no nodes.
     #[error("the first node is {path:?}, not the root")]
     NoRoot {
-        /// The path of the first node.
+        /// The path of the first node. Empty if there are no nodes.
         path: String,
     },
     /// A node's parent is missing or comes later in the snapshot.

@@ -29,7 +29,7 @@ impl TrustStore {
     /// Creates a trust store from DER certificates and revocation lists.
     ///
     /// # Errors
-    /// Fails if a revocation list is malformed.
+    /// Fails if a revocation list is malformed or unsupported, such as a version 1 list or a delta list.
     pub(super) fn new(
         certificates: Vec<CertificateDer<'static>>,
         revoked: &[CertificateRevocationListDer<'static>],
