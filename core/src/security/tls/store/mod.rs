@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 
+use super::certificate::ParsedCertificate;
 use super::error::TlsError;
 use super::settings::{CertificateStoreConfig, CertificateStoreSource};
 use crate::wire::Secret;
@@ -90,6 +91,9 @@ fn parse(bytes: &[u8], password: &Secret) -> Result<KeyStoreContents, KeyStoreDe
         [0xfe, 0xed, 0xfe, 0xed, ..] => jks::parse(bytes, password),
         [0xce, 0xce, 0xce, 0xce, ..] => Err(KeyStoreDecodeError::Other(
             "JCEKS is not supported: convert it with `keytool -importkeystore -deststoretype PKCS12`".into(),
+        )),
+        _ if ParsedCertificate::parse(&CertificateDer::from(bytes)).is_some() => Err(KeyStoreDecodeError::Other(
+            "a DER certificate is not supported: convert it to PEM with `openssl x509 -inform DER -in FILE`".into(),
         )),
         // PKCS#12 starts with a DER sequence.
         [0x30, 0x80..=0xff, ..] => pkcs12::parse(bytes, password),

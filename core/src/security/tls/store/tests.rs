@@ -152,3 +152,10 @@ fn unusable_store_error_names_the_cause_and_the_next_step() {
     let mixed = parse(format!("{trusted}{CERTIFICATE}").as_bytes(), &Secret::default()).unwrap();
     assert_eq!(mixed.certificates, [certificate()]);
 }
+
+/// Regression test: a DER certificate was taken for a PKCS#12 store with a wrong password.
+#[test]
+fn der_certificate_is_not_reported_as_a_wrong_password() {
+    let error = parse(&certificate(), &Secret::default()).unwrap_err().to_string();
+    assert!(error.contains("openssl x509 -inform DER"), "{error}");
+}
