@@ -36,6 +36,8 @@ pub(super) enum KeyStoreDecodeError {
     Password,
     #[error("its key is encrypted with an unsupported scheme: re-encrypt it with `openssl pkcs8 -topk8`")]
     Cipher,
+    #[error("it has no usable PEM section, and keyLocation and crlFile accept no other format: convert it to PEM")]
+    NotPem,
     #[error("{0}")]
     Other(String),
 }
@@ -101,7 +103,10 @@ fn parse(bytes: &[u8], password: &Secret) -> Result<KeyStoreContents, KeyStoreDe
             "OpenSSL's `TRUSTED CERTIFICATE` format is not supported: convert each one with `openssl x509 -in FILE`"
                 .into(),
         )),
-        _ => pem::parse(bytes, password),
+        _ => pem::parse(bytes, password).map_err(|error| match error {
+            KeyStoreDecodeError::NotPem => KeyStoreDecodeError::Other("it is neither PEM nor PKCS#12 nor JKS".into()),
+            other => other,
+        }),
     }
 }
 

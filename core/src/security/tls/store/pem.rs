@@ -50,7 +50,7 @@ pub(in crate::security::tls) fn parse(text: &[u8], password: &Secret) -> Result<
         add_key(&mut contents, PrivatePkcs8KeyDer::from(decrypt_pkcs8(&der, password)?).into());
     }
     if contents.keys.is_empty() && contents.certificates.is_empty() && contents.revocations.is_empty() {
-        return Err(KeyStoreDecodeError::Other("it is neither PEM nor PKCS#12 nor JKS".into()));
+        return Err(KeyStoreDecodeError::NotPem);
     }
     Ok(contents)
 }

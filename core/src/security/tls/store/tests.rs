@@ -159,3 +159,15 @@ fn der_certificate_is_not_reported_as_a_wrong_password() {
     let error = parse(&certificate(), &Secret::default()).unwrap_err().to_string();
     assert!(error.contains("openssl x509 -inform DER"), "{error}");
 }
+
+/// Regression test: the error for `keyLocation` and `crlFile` suggested PKCS#12 and JKS, which they do not accept.
+#[test]
+fn key_file_and_crl_file_errors_ask_for_pem() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("key.p12");
+    fs::write(&file, KEY_P12).unwrap();
+    let store = CertificateStoreConfig { key_file: Some(file.clone()), ..CertificateStoreConfig::pem(CERTIFICATE) };
+    for error in [read(&store).unwrap_err(), revocations(&file).unwrap_err()] {
+        assert!(error.to_string().contains("convert it to PEM"), "{error}");
+    }
+}
