@@ -260,6 +260,8 @@ impl Client {
     ///
     /// Earlier calls complete first, and later calls fail with [`Error::is_closed`]. Closing a closed client does
     /// nothing. Dropping the last handle of a client also closes it, but does not wait for pending cleanup.
+    /// Earlier calls also fail with [`Error::is_closed`] if they cannot be sent, for example because the client has not
+    /// reached a server yet.
     ///
     /// Pending cleanup, such as the release of a dropped durable lock, gets up to five seconds to finish first. The
     /// client still accepts calls during that time. See [`Client::delay_close`].
@@ -362,7 +364,8 @@ impl Client {
     }
 
     /// Returns this client's value of type `T`, creating it with `init` on first use. Unlike with
-    /// [`Client::extension`], all sessions share the value. It is dropped with the client's last handle.
+    /// [`Client::extension`], all sessions share the value. It is dropped with the client's last handle, so it must not
+    /// hold a [`Client`]. `init` must not call `client_extension`.
     pub fn client_extension<T: Send + Sync + 'static>(&self, init: impl FnOnce() -> T) -> Arc<T> {
         self.inner.extensions.get_or_init(init)
     }

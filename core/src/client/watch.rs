@@ -56,6 +56,8 @@ impl Drop for WatchEventReceiver {
 /// It survives reconnects and then reports changes made while the client was disconnected. A client's watches of the
 /// same kind on the same path share one server watch, and all of them fire. Dropping the watch removes it, and also
 /// removes the server watch if no other watch needs it.
+///
+/// A watch on a missing znode does not fire if the znode is both created and deleted while the client is disconnected.
 #[derive(Debug)]
 #[must_use = "a watch that is dropped is removed"]
 pub struct OneshotWatch {

@@ -289,7 +289,8 @@ impl EnsembleBuilder {
     /// Starts all members and waits until all of them are serving. The proxies run on the current tokio runtime.
     ///
     /// # Errors
-    /// Returns [`EmbeddedError`] if a directory cannot be created or a port cannot be bound.
+    /// Returns [`EmbeddedError`] if a directory cannot be created, a port cannot be bound, or the minimum session
+    /// timeout exceeds the maximum.
     pub async fn start(self) -> Result<Ensemble, EmbeddedError> {
         for _ in 1..MAX_START_ATTEMPTS {
             match self.try_start().await {

@@ -56,7 +56,8 @@ impl ClientBuilder {
     ///   session or is set to [wait for servers](Self::wait_for_servers).
     /// - [`Error::is_timeout`] if no session is established in time.
     /// - [`Error::is_session_expired`] if the session to resume has expired.
-    /// - [`Error::is_auth_failed`] if authentication fails.
+    /// - [`Error::is_auth_failed`] if SASL authentication fails. `connect` does not wait for the server to accept
+    ///   credentials from [`auth`](Self::auth), so their rejection may only fail the first call.
     /// - Any error of [`ClientBuilder::connect_lazily`].
     ///
     /// # Cancel safety

@@ -22,7 +22,7 @@ pub(crate) struct CallResultSender {
 }
 
 impl CallResultSender {
-    /// Creates a completion and the receiver for its result.
+    /// Creates both halves of a call's result channel.
     pub(crate) fn channel(trace: Option<Box<RequestTracingSpan>>) -> (Self, oneshot::Receiver<RawCallResult>) {
         let (sender, receiver) = oneshot::channel();
         (CallResultSender { sender, trace, chroot_status: None, withdrawn: None }, receiver)

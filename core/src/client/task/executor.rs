@@ -71,7 +71,7 @@ impl Drop for RuntimeThreadStopGuard {
 }
 
 impl ClientTaskSpawner {
-    /// Creates an executor on the current runtime or on that runtime's dedicated threads.
+    /// Creates a spawner for the current runtime or for that runtime's dedicated threads.
     ///
     /// # Errors
     /// Fails if there is no current runtime or the session thread cannot be spawned.

@@ -14,7 +14,7 @@ pub struct ChunkedJuteEncoder {
 }
 
 impl ChunkedJuteEncoder {
-    /// Creates a packer that allocates `chunk` bytes at a time.
+    /// Creates an encoder that allocates `chunk` bytes at a time.
     pub fn new(chunk: usize) -> Self {
         ChunkedJuteEncoder { buffer: BytesMut::new(), chunk }
     }

@@ -11,7 +11,7 @@ records! {
     pub struct LearnerInfo {
         /// The learner's server id (`myid`).
         pub server_id: i64,
-        /// The learner's quorum protocol version; see [`super::PROTOCOL_VERSION`].
+        /// The learner's quorum protocol version ([`super::PROTOCOL_VERSION`]), plus any [`super::version_flags`].
         pub protocol_version: i32,
         /// The version of the learner's ensemble configuration.
         pub config_version: i64,
@@ -211,7 +211,7 @@ pub enum ZabPacket {
     LeaderInfo {
         /// The proposed epoch, as a zxid with counter 0.
         zxid: Zxid,
-        /// The leader's quorum protocol version.
+        /// The leader's quorum protocol version, plus any [`super::version_flags`].
         protocol_version: i32,
     },
     /// ACKEPOCH: a learner accepts the proposed epoch, or a Menagerie leader requests the history that a follower has
