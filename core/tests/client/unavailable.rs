@@ -244,6 +244,22 @@ async fn missing_chroot_is_reported() {
     assert_eq!(client.unavailable_reason(), None);
 }
 
+#[tokio::test(start_paused = true)]
+async fn recreated_chroot_is_not_reported_as_missing() {
+    let servers = FakeServers::start(HEALTHY);
+    let client = servers.client("one:1/app").await;
+    tokio::time::sleep(MARGIN).await;
+
+    servers.set_state(FakeEnsembleState { has_znodes: false, ..HEALTHY });
+    tokio::time::sleep(MARGIN).await;
+    assert!(client.exists("/").await.unwrap().is_none());
+
+    servers.set_state(HEALTHY);
+    tokio::time::sleep(MARGIN).await;
+    assert!(client.exists("/a").await.unwrap().is_some());
+    assert_eq!(client.unavailable_reason(), None);
+}
+
 /// Regression test: a program started without a server got no error for 15 s, its session timeout.
 #[tokio::test(start_paused = true)]
 async fn a_refused_connection_is_reported_at_once() {

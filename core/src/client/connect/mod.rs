@@ -155,11 +155,15 @@ impl ClientBuilder {
         executor.spawn(transport::run(first, Arc::clone(&chain), connector.clone(), renewal));
         let defaults = RequestDefaults { max_request_bytes, acl, renews_sessions: !self.single_session };
         let client = Client::new(chain, chroot, defaults, executor, connector);
-        if client.inner.chroot_status.is_some() {
+        if let Some(chroot_status) = client.inner.chroot_status.clone() {
             // Check the chroot before any other call, so that later NONODE errors can name a missing chroot as their
             // cause.
             let chroot_check = client.check_chroot();
-            client.spawn_on_session_thread(missing_chroot::warn_until_created(client.downgrade(), chroot_check));
+            let weak = client.downgrade();
+            client.spawn_on_session_thread(async move {
+                missing_chroot::warn_until_created(weak, chroot_check).await;
+                chroot_status.mark_unwatched();
+            });
         }
         Ok(client)
     }

@@ -21,6 +21,7 @@ pub enum ClientUnavailableReason {
         hosts: Vec<HostConnectFailure>,
     },
     /// The chroot of the connect string does not exist. Reads and creates fail with NONODE until it is created.
+    /// The client stops checking once it has found the chroot, so a later deletion is not reported.
     #[non_exhaustive]
     NoChroot {
         /// The path of the chroot.

@@ -16,11 +16,13 @@ use crate::wire::ErrorCode;
 pub(crate) struct ChrootStatus {
     path: Box<str>,
     is_missing: AtomicBool,
+    /// Whether a task still watches for the chroot's creation. Without that task, `is_missing` could stay set forever.
+    is_watched: AtomicBool,
 }
 
 impl ChrootStatus {
     pub(crate) fn new(path: String) -> Self {
-        ChrootStatus { path: path.into(), is_missing: AtomicBool::new(false) }
+        ChrootStatus { path: path.into(), is_missing: AtomicBool::new(false), is_watched: AtomicBool::new(true) }
     }
 
     pub(crate) fn path(&self) -> &str {
@@ -28,7 +30,12 @@ impl ChrootStatus {
     }
 
     pub(crate) fn is_missing(&self) -> bool {
-        self.is_missing.load(Ordering::Relaxed)
+        self.is_watched.load(Ordering::Relaxed) && self.is_missing.load(Ordering::Relaxed)
+    }
+
+    /// Records that no task watches the chroot any more. It is never reported as missing afterwards.
+    pub(crate) fn mark_unwatched(&self) {
+        self.is_watched.store(false, Ordering::Relaxed);
     }
 
     /// Returns the `NoChroot` reason for this chroot.
