@@ -134,7 +134,7 @@ impl LogAndSnapshotStore {
     /// that may have been acknowledged.
     ///
     /// # Errors
-    /// Returns [`Error::Io`] if a file operation fails.
+    /// Returns [`Error::Io`] if a file operation fails. If only the move fails, the store remains usable.
     pub fn move_logs_aside(&mut self, name: &str) -> Result<Option<PathBuf>, Error> {
         self.roll()?;
         let logs: Vec<_> = log_files(self.disk.as_ref(), &self.log_dir)?.into_iter().map(|(_, path)| path).collect();
@@ -151,7 +151,8 @@ impl LogAndSnapshotStore {
         self.watermarks.as_mut().map_or(Ok(false), |marks| marks.rewrite_missing(&self.snap_dir, with_epochs))
     }
 
-    /// Lets the next start accept files that end at `last`. No later transaction may have been acknowledged.
+    /// Lets the next start accept files that end at `last`. No later transaction may have been acknowledged. Does not
+    /// sync the log.
     ///
     /// # Errors
     /// Returns [`Error::Io`] if a write fails.
