@@ -53,11 +53,13 @@ impl DurableZxidWatermarks {
                 _ => {}
             }
         }
-        // An `acceptedEpoch` above the recorded one means that ZooKeeper may have run in this directory and truncated
-        // the last epoch, so drop that epoch's bound. The earlier epochs are committed, because a later one follows
-        // them.
-        let accepted = EpochFile::accepted(snap_dir).read(disk).ok().flatten();
-        if accepted > marks.epochs.map(|(accepted, _)| accepted) && marks.epochs.is_some() {
+        // If an epoch file has advanced, ZooKeeper may have run in this directory and synced with a leader. That can
+        // truncate the last epoch or extend it by a snapshot, so drop that epoch's bound. The earlier epochs are
+        // committed, because a later one follows them.
+        let Some((accepted, current)) = marks.epochs else { return Ok(marks) };
+        let stored = |file: EpochFile| file.read(disk).ok().flatten();
+        let has_completed_sync = current < accepted && stored(EpochFile::current(snap_dir)) == Some(accepted);
+        if has_completed_sync || stored(EpochFile::accepted(snap_dir)) > Some(accepted) {
             marks.ends.pop();
         }
         Ok(marks)

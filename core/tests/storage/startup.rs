@@ -242,6 +242,49 @@ fn truncation_by_zookeeper_is_no_loss() {
     assert!(is_lost(&damaged), "committed epochs are still checked");
 }
 
+/// Performs ZooKeeper's writes for a SNAP sync to `history` in `epoch`, followed by two transactions and a snapshot.
+/// The old logs stay, and the watermarks are not updated.
+fn snap_sync_as_zookeeper(mem: &MemDisk, history: &mut TxnGenerator, epoch: u32) {
+    history.write_snapshot(mem, SNAP);
+    for path in ["/data/acceptedEpoch", "/data/currentEpoch"] {
+        mem.insert_file(Path::new(path), epoch.to_string().as_bytes());
+    }
+    let mut log = TxnLog::open(shared(mem), LOG, options().store.log);
+    history.zxid = Zxid::new(epoch, 0);
+    for _ in 0..2 {
+        let entry = next_entry(history);
+        log.append(history.zxid, &entry).unwrap();
+    }
+    log.sync().unwrap();
+    history.write_snapshot(mem, SNAP);
+}
+
+/// Starts the member, interrupts a purge at each step, and checks that a DIFF from `after` never continues at `next`.
+fn assert_no_diff_skips_to(full: &MemDisk, after: Zxid, next: Zxid) {
+    assert!(!is_lost(full));
+    let (snap, log) = (Path::new(SNAP), Path::new(LOG));
+    for (failing, lost) in (0..10).flat_map(|failing| (0..4).map(move |lost| (failing, lost))) {
+        let mem = full.fork();
+        mem.fail_after(failing, ErrorKind::Other);
+        let _ = storage::purge(&mem, snap, log, 1);
+        mem.crash_losing_dir_change(lost);
+        let mut range = storage::log_range(&shared(&mem), snap, log, after, next, 1 << 20).unwrap();
+        assert_ne!(range.next_entry().ok().flatten().map(|(zxid, _)| zxid), Some(next), "{failing} {lost}");
+    }
+}
+
+/// Regression test: ZooKeeper completed the sync of an epoch that Menagerie had accepted, so `acceptedEpoch` did not
+/// rise. The outdated watermark then counted as the end of the previous epoch.
+#[test]
+fn watermark_from_before_a_sync_by_zookeeper_hides_no_gap() {
+    let (mem, mut history) = member();
+    start(&mem).store.set_accepted_epoch(4).unwrap();
+    // The member receives this transaction only in the snapshot.
+    drop(next_entry(&mut history));
+    snap_sync_as_zookeeper(&mem, &mut history, 4);
+    assert_no_diff_skips_to(&mem, LAST, Zxid::new(4, 1));
+}
+
 #[test]
 fn empty_member_is_trusted_only_if_it_is_declared_new() {
     let history = |mem: &MemDisk, autocreate, is_declared_new| {
