@@ -285,6 +285,15 @@ fn watermark_from_before_a_sync_by_zookeeper_hides_no_gap() {
     assert_no_diff_skips_to(&mem, LAST, Zxid::new(4, 1));
 }
 
+/// Regression test: after ZooKeeper had run, epoch 3 had no watermark. A power failure during a purge restored the log
+/// of epoch 2 but not that of epoch 3, and a DIFF sync skipped epoch 3.
+#[test]
+fn diff_does_not_skip_a_purged_epoch_without_a_watermark() {
+    let (mem, mut history) = member();
+    snap_sync_as_zookeeper(&mem, &mut history, 4);
+    assert_no_diff_skips_to(&mem, Zxid::new(2, 4), Zxid::new(4, 1));
+}
+
 #[test]
 fn empty_member_is_trusted_only_if_it_is_declared_new() {
     let history = |mem: &MemDisk, autocreate, is_declared_new| {

@@ -84,8 +84,9 @@ impl PossibleLogGapZxids {
             return next == before.next();
         }
         // Before the oldest snapshot, the one that marked a gap may have been purged. Only a watermark then shows where
-        // the epoch ended.
-        if self.snapshots.first().is_some_and(|oldest| before < *oldest) && !self.watermarks.contains(&before) {
+        // the epoch ended. It cannot show that an epoch in between was empty, because ZooKeeper records no watermarks.
+        let is_confirmed = self.watermarks.contains(&before) && next.epoch().checked_sub(1) == Some(before.epoch());
+        if self.snapshots.first().is_some_and(|oldest| before < *oldest) && !is_confirmed {
             return false;
         }
         let mut known = self.snapshots.iter().chain(&self.watermarks);
