@@ -37,7 +37,7 @@ pub(super) enum BackupCommandError {
          is kept. Fix the cause and run this command again"
     )]
     PartlyRestored(String),
-    #[error("the backup was restored, but {0} is not serving yet. Check its log")]
+    #[error("the backup was restored, but these servers are not serving yet: {0}. Check their logs")]
     NotServing(String),
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },

@@ -10,6 +10,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use hyper::Uri;
 use menagerie_core::storage::BackupRestoreOptions;
 use menagerie_core::wire::ensemble::EnsembleConfig;
@@ -85,16 +87,7 @@ pub(super) async fn run(
     };
     ignore_hangups();
     options.commit(zxid).await?;
-    for url in &options.server {
-        let wait = timeout(Duration::from_secs(options.timeout), options.wait_until_serving(url, zxid));
-        let is_serving = tokio::select! {
-            waited = wait => waited.is_ok(),
-            _ = signals.recv() => false,
-        };
-        if !is_serving {
-            return Err(BackupCommandError::NotServing(url.to_string()));
-        }
-    }
+    options.wait_until_all_serve(zxid, &mut signals).await?;
     Ok(summary)
 }
 
@@ -157,6 +150,32 @@ impl OnlineRestoreOptions {
         for url in &self.server {
             let _ = self.send(url, "abort", Bytes::new(), STEP_TIMEOUT).await;
         }
+    }
+
+    /// Waits until every server serves the history that starts at `zxid`. Fails after `--timeout` or on a signal.
+    async fn wait_until_all_serve(&self, zxid: Zxid, signals: &mut SignalReceiver) -> Result<(), BackupCommandError> {
+        let mut pending: Vec<&Uri> = self.server.iter().collect();
+        let mut waits = FuturesUnordered::new();
+        for url in &self.server {
+            waits.push(async move {
+                self.wait_until_serving(url, zxid).await;
+                url
+            });
+        }
+        let all_serve = async {
+            while let Some(serving) = waits.next().await {
+                pending.retain(|url| *url != serving);
+            }
+        };
+        tokio::select! {
+            _ = timeout(Duration::from_secs(self.timeout), all_serve) => {}
+            _ = signals.recv() => {}
+        }
+        if pending.is_empty() {
+            return Ok(());
+        }
+        let urls: Vec<String> = pending.into_iter().map(ToString::to_string).collect();
+        Err(BackupCommandError::NotServing(urls.join(", ")))
     }
 
     async fn wait_until_serving(&self, url: &Uri, zxid: Zxid) {
@@ -338,6 +357,18 @@ mod tests {
         let matches = command.get_matches_from(["restore", "--server", urls]);
         let options = OnlineRestoreOptions::from_arg_matches(&matches).unwrap();
         let error = options.commit(Zxid::ZERO).await.unwrap_err().to_string();
+        assert!(urls.split(',').all(|url| error.contains(url)), "{error}");
+    }
+
+    /// Regression test: the error named only the first member that was not serving, so the others seemed to serve.
+    #[tokio::test(start_paused = true)]
+    async fn restore_names_every_member_that_is_not_serving() {
+        let urls = "http://127.0.0.1:1,http://127.0.0.1:2";
+        let command = OnlineRestoreOptions::augment_args(clap::Command::new("restore"));
+        let matches = command.get_matches_from(["restore", "--server", urls, "--timeout", "1"]);
+        let options = OnlineRestoreOptions::from_arg_matches(&matches).unwrap();
+        let mut signals = SignalReceiver::default();
+        let error = options.wait_until_all_serve(Zxid::ZERO, &mut signals).await.unwrap_err().to_string();
         assert!(urls.split(',').all(|url| error.contains(url)), "{error}");
     }
 }
