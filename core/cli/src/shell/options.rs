@@ -113,8 +113,17 @@ pub fn accept_single_dashes(args: impl IntoIterator<Item = OsString>) -> Vec<OsS
     let mut at = cli + 1;
     while let Some(arg) = args.get(at).filter(|arg| arg.as_encoded_bytes().starts_with(b"-")) {
         let arg = arg.to_str().unwrap_or_default();
-        let with_value =
-            ["server", "connect", "timeout", "login", "password-file", "auth-file", "jaas", "client-configuration"];
+        let with_value = [
+            "server",
+            "connect",
+            "timeout",
+            "login",
+            "password-file",
+            "auth-file",
+            "jaas",
+            "client-configuration",
+            "log-format",
+        ];
         let takes_value = with_value.contains(&arg.trim_start_matches('-'));
         if ["-server", "-timeout", "-client-configuration", "-waitforconnection"].contains(&arg) {
             args[at] = format!("-{arg}").into();
@@ -161,5 +170,12 @@ mod tests {
             std::fs::write(file.path(), contents).unwrap();
             drop(options.clone().connect_lazily().unwrap());
         }
+    }
+
+    /// Regression test: the value of `--log-format` counted as the command, so a later `-server` was not recognised.
+    #[test]
+    fn single_dashes_are_accepted_after_log_format() {
+        let args = ["menagerie", "cli", "--log-format", "json", "-server", "a", "ls"].map(OsString::from);
+        assert_eq!(accept_single_dashes(args)[4], "--server");
     }
 }
