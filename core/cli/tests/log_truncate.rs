@@ -484,7 +484,7 @@ fn oversized_record_gets_the_max_buffer_hint() {
         let mut tool = menagerie();
         tool.args(command.split(' ')).args(["--max-buffer", "1"]).arg(offline_files::vectors().join(file));
         let output = tool.output().unwrap();
-        let has_hint = stderr(&output).contains("pass it as --max-buffer");
+        let has_hint = stderr(&output).contains("pass twice that as --max-buffer");
         assert!(has_hint && output.status.code() == Some(1), "{command}: {output:?}");
     }
 }

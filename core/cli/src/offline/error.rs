@@ -9,7 +9,7 @@ use crate::owner::SwitchUserError;
 
 /// The advice for a record that exceeds the size limit. The file may be intact.
 pub(super) const MAX_BUFFER_HINT: &str =
-    "hint: if the servers run with a larger jute.maxbuffer, pass it as --max-buffer";
+    "hint: if the servers run with a larger jute.maxbuffer, pass twice that as --max-buffer";
 
 /// An error that stops an offline tool. The messages are written for operators.
 #[derive(Debug, thiserror::Error)]

@@ -105,7 +105,7 @@ pub struct LogTruncateOptions {
     /// Snapshot directory, if dataDir differs from dataLogDir
     #[arg(long, value_name = "DIR")]
     pub snapshots: Option<PathBuf>,
-    /// New directory for the removed files [default: next to DIR]
+    /// New directory for the removed files [default: next to version-2]
     #[arg(long, value_name = "DIR", conflicts_with = "no_backup")]
     pub backup: Option<PathBuf>,
     /// Discard the removed transactions instead of keeping a backup

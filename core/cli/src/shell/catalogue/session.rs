@@ -69,7 +69,7 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
         name: "history",
         flags: &[JSON],
         args: "",
-        summary: "list the commands of this session",
+        summary: "list the last 11 commands",
         notes: "",
         parse: |_| Ok(ShellCommand::History),
     },
