@@ -86,7 +86,7 @@ pub(super) fn step(
         stop: commands.stop(goal.other(), id, file),
         start: commands.start(goal, id, file),
         rollback: [commands.stop(goal, id, file), commands.start(goal.other(), id, file)],
-        keeps_quorum: survey.has_quorum_without(Some(id)),
+        keeps_quorum: survey.has_quorum_without(id),
         config,
     }
 }

@@ -62,8 +62,6 @@ pub(super) struct MntrResponse {
     pub(super) synced_followers: Option<u64>,
     /// Number of transactions after which the server's tree digest differed from the leader's.
     pub(super) digest_mismatches: Option<u64>,
-    /// Approximate size of all paths and data, in bytes.
-    pub(super) data_bytes: Option<u64>,
 }
 
 /// The `conf` values that a migration needs.
@@ -124,7 +122,6 @@ impl MntrResponse {
         text.starts_with("zk_version").then(|| Self {
             synced_followers: value("zk_synced_followers"),
             digest_mismatches: value("zk_digest_mismatches_count"),
-            data_bytes: value("zk_approximate_data_size"),
         })
     }
 }
@@ -231,7 +228,7 @@ mod tests {
     fn parses_mntr_conf_and_hash() {
         let mntr = "zk_version\t3.8.0\nzk_synced_followers\t2\nzk_digest_mismatches_count\t0\n";
         let gauges = MntrResponse::parse_mntr(mntr).unwrap();
-        assert_eq!((gauges.synced_followers, gauges.digest_mismatches, gauges.data_bytes), (Some(2), Some(0), None));
+        assert_eq!((gauges.synced_followers, gauges.digest_mismatches), (Some(2), Some(0)));
         let conf =
             "clientPort=2181\nserverId=2\nmembership: \nserver.1=a:2:3:participant\nserver.2=b:2:3:observer\nversion=0";
         let conf = ConfResponse::parse_conf(conf).unwrap();

@@ -115,9 +115,9 @@ impl EnsembleSurvey {
     }
 
     /// Returns whether the healthy members other than `absent` form a quorum.
-    pub(super) fn has_quorum_without(&self, absent: Option<i64>) -> bool {
+    pub(super) fn has_quorum_without(&self, absent: i64) -> bool {
         let serves = |id: i64| self.members.get(&id).is_some_and(SurveyedMember::is_healthy);
-        QuorumVerifier::of(&self.ensemble).is_met(|id| Some(id) != absent && serves(id))
+        QuorumVerifier::of(&self.ensemble).is_met(|id| id != absent && serves(id))
     }
 
     /// Returns whether `other`, the list of member `owner`, has the same ids, roles and peer addresses as the running
