@@ -56,7 +56,7 @@ const CLEANUP_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// Ctrl-C or SIGTERM ends the run early. The partial results are still reported and the benchmark's znodes are deleted,
 /// unless the cleanup makes no progress for 30 s or a second signal arrives. Dropping the future leaves the znodes
-/// behind.
+/// behind. An interrupted warm-up, `--znodes` or `--sessions` run has no partial results.
 pub async fn run(options: &BenchOptions) -> u8 {
     match measure(options, &mut InterruptCounter::listen()).await {
         Ok(report) => {

@@ -145,7 +145,7 @@ fn quorum_loss_finding(id: i64) -> MigrationFinding {
 /// Executes one step of the plan.
 struct MemberMigrationRunner<'a> {
     step: &'a MemberMigrationPlan,
-    /// The member's configuration, if the member is on this host.
+    /// The member's configuration, for checking its data files. `None` for a member that is already replaced.
     local: Option<&'a ServerConfig>,
     goal: ServerImplementation,
     options: &'a MigrateOptions,

@@ -8,7 +8,7 @@
 //!                                       └─▶ apply: stop, verify, start, survey again
 //! ```
 //!
-//! Surveys, findings and plans are plain values, and checking and planning are pure functions. Servers are queried only
+//! Surveys, findings and plans are plain values, and `checks` and `plan` perform no I/O. Servers are queried only
 //! through four-letter words, as an operator would query them. The tool never writes to the ensemble.
 
 mod apply;

@@ -58,7 +58,8 @@ pub use watches::EventPrinter;
 /// commands from standard input. Errors are printed to standard error.
 ///
 /// # Cancel safety
-/// Dropping the future does not close the session, which is left to expire.
+/// Dropping the future closes the session in the background, and a write that was already sent may still be applied.
+/// An interactive shell keeps running, because it has its own thread.
 pub async fn run(options: ShellOptions) -> u8 {
     let style = TerminalStyle::for_stderr();
     let outcome = if !options.command.is_empty() {
