@@ -64,7 +64,7 @@ const VERSION: &str = concat!("3.9.5-menagerie-", env!("CARGO_PKG_VERSION"), ", 
 pub const DISK_FULL_NOTICE: &str = "Disk: almost full, writes wait\n";
 
 /// Prefix of the line that `srvr` adds to its "not serving" reply if a member may have lost data, or if this member
-/// refuses the leader's history.
+/// refuses the leader's history or membership change.
 #[doc(hidden)]
 pub const DAMAGE_NOTICE_PREFIX: &str = "Reason: ";
 

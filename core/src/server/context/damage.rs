@@ -1,5 +1,5 @@
-//! Explains why an ensemble member is not serving when it, or other members, may have lost data. Also restarts the
-//! member after `menagerie accept-loss`.
+//! Explains why an ensemble member is not serving when it, or other members, may have lost data, or when it refuses
+//! the leader. Also restarts the member after `menagerie accept-loss`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

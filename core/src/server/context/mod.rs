@@ -69,7 +69,7 @@ pub(crate) struct ServerContext {
     pub(super) snapshot_dir: PathBuf,
     pub(super) log_dir: PathBuf,
     pub(super) snapshotter: Arc<Snapshotter>,
-    /// Whether a restored backup is staged on disk to replace the state at the next start.
+    /// Whether a restore has been committed, so that its backup replaces the state at the next start.
     pub(super) restored: AtomicBool,
     pub(super) damage: watch::Receiver<damage::DataLossStatus>,
     /// Whether the server stops in order to recover again: its files are damaged, the operator has accepted a loss, or
@@ -110,7 +110,7 @@ impl ServerContext {
     }
 
     /// Returns why this member has no leader, if the reason is that it or other members may have lost data, or that it
-    /// refuses the leader's history.
+    /// refuses the leader's history or membership change.
     pub(super) fn damage_explanation(&self) -> Option<String> {
         self.damage.borrow().explanation.clone()
     }

@@ -34,7 +34,7 @@ pub(crate) struct AuditRecord {
     pub(super) acl: Option<String>,
     /// The identity that the client authenticated as, or tried to.
     pub(super) identity: Option<String>,
-    /// The arguments of an operator action.
+    /// The arguments of an operator action or an admin command.
     pub(super) arguments: Option<String>,
     pub(super) result: AuditOutcome,
 }
@@ -69,7 +69,7 @@ impl AuditRecord {
         AuditRecord { identity: Some(sanitize(&format!("{scheme}:{name}"))), ..self }
     }
 
-    /// Sets the arguments of an operator action. They must not contain a secret.
+    /// Sets the arguments of an operator action or an admin command. They must not contain a secret.
     pub(crate) fn arguments(self, arguments: Option<&str>) -> Self {
         AuditRecord { arguments: arguments.map(sanitize), ..self }
     }

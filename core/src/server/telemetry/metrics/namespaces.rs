@@ -76,7 +76,8 @@ pub(crate) fn namespace_of(path: &str) -> Option<&str> {
     path.split('/').nth(1).filter(|name| !name.is_empty())
 }
 
-/// Returns whether `name` needs no escaping, as a part of a name in `mntr` or as a Prometheus label.
+/// Returns whether `name` has at most `MAX_NAME_BYTES` and needs no escaping, as a part of a name in `mntr` or as a
+/// Prometheus label.
 pub(crate) fn is_plain_namespace(name: &str) -> bool {
     name.len() <= MAX_NAME_BYTES && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
 }

@@ -1,4 +1,4 @@
-//! Metric primitives: counters, summaries, distributions with percentiles, and busy timers.
+//! Metric primitives: counters, summaries, distributions with percentiles, and stall timers.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -140,7 +140,7 @@ impl Histogram {
     }
 
     /// Returns the values at the given quantiles, interpolated and rounded as in ZooKeeper. `quantiles` must be
-    /// ascending and between 0 and 1.
+    /// between 0 and 1.
     pub(crate) fn percentiles<const N: usize>(&self, quantiles: [f64; N]) -> [u64; N] {
         let counts = self.counts();
         let count: u64 = counts.iter().sum();
