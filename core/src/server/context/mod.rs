@@ -105,6 +105,13 @@ impl ServerContext {
         super::config::exposure::client_port_is_as_open_as_http(&self.config, plain)
     }
 
+    /// Returns whether a super user is configured, by digest, certificate or SASL.
+    pub(super) fn has_super_user(&self) -> bool {
+        self.auth.super_digest.is_some()
+            || self.config.tls.super_user.is_some()
+            || self.config.sasl.as_ref().is_some_and(|sasl| !sasl.super_users.is_empty())
+    }
+
     pub(super) fn is_restored(&self) -> bool {
         self.restored.load(Ordering::Acquire)
     }

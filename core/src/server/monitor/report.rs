@@ -103,14 +103,11 @@ impl<'a> DiagnosticsViewerPermissions<'a> {
         let may_list_connections = is_super || config.four_letter_words.allows("cons");
         let is_root_admin =
             tree.node("/").is_some_and(|root| auth::permits(&context.auth, root.acl(), ids, Perms::ADMIN));
-        let has_super_user = context.auth.super_digest.is_some()
-            || config.tls.super_user.is_some()
-            || config.sasl.as_ref().is_some_and(|sasl| !sasl.super_users.is_empty());
         let visibility = ReportRedactionPolicy {
             addresses: may_list_connections || is_root_admin,
             // With ZooKeeper's passwords, a session id is enough to resume the session.
             sessions: may_list_connections || (is_root_admin && tree.session_passwords().is_protecting()),
-            identities: is_super || (is_root_admin && !has_super_user),
+            identities: is_super || (is_root_admin && !context.has_super_user()),
         };
         DiagnosticsViewerPermissions { context, tree, ids, is_super, may_list_connections, visibility }
     }

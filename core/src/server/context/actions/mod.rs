@@ -103,10 +103,7 @@ pub(crate) fn rate_limits(context: &ServerContext) -> Vec<crate::wire::proto::Id
 }
 
 fn not_authorized(context: &ServerContext) -> OperatorActionError {
-    let has_super_user = context.auth.super_digest.is_some()
-        || context.config.tls.super_user.is_some()
-        || context.config.sasl.as_ref().is_some_and(|sasl| !sasl.super_users.is_empty());
-    let message = if has_super_user {
+    let message = if context.has_super_user() {
         "Only the super user may do this. Log in as the super user, and check the password."
     } else {
         "Only the super user may do this, and this server has none. Set DigestAuthenticationProvider.superDigest, \
