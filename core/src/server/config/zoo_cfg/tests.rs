@@ -34,6 +34,21 @@ fn debug_output_contains_no_password() {
     );
 }
 
+/// Regression test: a malformed address counted as a temporary DNS failure, so systemd restarted the server forever.
+#[test]
+fn malformed_listen_address_is_a_bad_value() {
+    for key in ["clientPortAddress", "secureClientPortAddress", "admin.serverAddress"] {
+        let error =
+            |host: &str| read_text(&format!("dataDir=/d\nclientPort=1\nsecureClientPort=2\n{key}={host}")).unwrap_err();
+        for host in ["127.0.0.1:2181", "[::", "[::1]:2181", "10.0.0.0/8", "zk1,zk2", "${HOST}"] {
+            assert!(matches!(error(host), ConfigError::BadValue { .. }), "{key}={host}");
+        }
+        // A DNS label has at most 63 bytes, so the lookup fails without a query.
+        let name = format!("zk_1-{}.invalid", "a".repeat(64));
+        assert!(matches!(error(&name), ConfigError::UnresolvedHost { .. }), "{key}");
+    }
+}
+
 /// Regression test: an empty listen address stopped the server, although ZooKeeper takes it for the loopback address.
 #[test]
 fn empty_listen_address_means_loopback() {
@@ -254,7 +269,6 @@ fn contradictions_are_refused() {
         ("dataDir=/d\nminSessionTimeout=9\nmaxSessionTimeout=8".to_owned(), "must not exceed the maximum"),
         ("dataDir=/d\nminSessionTimeout=90000".to_owned(), "must not exceed the maximum"),
         ("dataDir=/d\nclientPortAddress=127.0.0.1".to_owned(), "clientPort is not"),
-        ("dataDir=/d\nclientPort=1\nclientPortAddress=[::".to_owned(), "a name that resolves"),
         ("dataDir=/d\nserver.1=a:1:2\nserver.2=b:1:2:observer".to_owned(), "one participant and 1 observer"),
         ("dataDir=/d\nserver.2=b:1:2:observer".to_owned(), "at least one server must vote"),
         ("dataDir=/d\nserver.1=a:1:2|b:1:2".to_owned(), "multiAddress.enabled=true"),

@@ -1,8 +1,9 @@
 //! Validation across `zoo.cfg` keys: defaults that depend on other keys, and conflicting settings.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use super::ServerConfigDraft;
+use super::values::InvalidConfigValue;
 use crate::server::config::{ConfigError, ConfigWarning, ServerConfig, bind};
 use crate::wire::HostPort;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
@@ -168,19 +169,30 @@ impl ServerConfigDraft {
         }
     }
 
+    /// Resolves the listen address in `key`. The syntax is checked only after the lookup has failed, so every name that
+    /// the system's resolver accepts is allowed.
     pub(super) fn resolve(&self, key: &str, host: &str, port: u16) -> Result<SocketAddr, ConfigError> {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let mut addresses = bind::ipv4_first((bare, port).to_socket_addrs().into_iter().flatten());
-        addresses.next().ok_or_else(|| ConfigError::UnresolvedHost {
-            origin: self.file.clone(),
-            key: key.to_owned(),
-            host: host.to_owned(),
+        addresses.next().ok_or_else(|| {
+            if may_resolve_later(bare) {
+                ConfigError::UnresolvedHost { origin: self.file.clone(), key: key.to_owned(), host: host.to_owned() }
+            } else {
+                InvalidConfigValue::new("one IP address or host name, without a port").at(&self.file, key, host)
+            }
         })
     }
 
     pub(super) fn contradiction(&self, message: impl Into<String>) -> ConfigError {
         ConfigError::Contradiction { origin: self.file.clone(), message: message.into() }
     }
+}
+
+/// Returns whether a failed lookup of `host` may be temporary. That is so if it has only the characters of a host name,
+/// or if it is an IPv6 address with a zone, such as `fe80::1%eth0`, whose interface may not exist yet.
+fn may_resolve_later(host: &str) -> bool {
+    host.chars().all(|c| c.is_alphanumeric() || "-._".contains(c))
+        || host.split_once('%').is_some_and(|(address, _)| address.parse::<Ipv6Addr>().is_ok())
 }
 
 /// Returns whether two listeners on these addresses would conflict.
