@@ -49,6 +49,13 @@ fn malformed_listen_address_is_a_bad_value() {
     }
 }
 
+/// Regression test: the message read "expected  or gz or snappy".
+#[test]
+fn bad_compression_method_error_names_the_empty_value() {
+    let message = read_text("dataDir=/d\nsnapshot.compression.method=gzip").unwrap_err().to_string();
+    assert!(message.ends_with("expected an empty value or gz or snappy"), "{message}");
+}
+
 /// Regression test: an empty listen address stopped the server, although ZooKeeper takes it for the loopback address.
 #[test]
 fn empty_listen_address_means_loopback() {

@@ -146,7 +146,8 @@ impl RawConfigValue<'_> {
     pub(super) fn keyword<T: Copy>(self, words: &[(&str, T)]) -> Result<T, InvalidConfigValue> {
         let found = words.iter().find(|(word, _)| self.0.eq_ignore_ascii_case(word));
         found.map(|&(_, meaning)| meaning).ok_or_else(|| {
-            let words: Vec<_> = words.iter().map(|(word, _)| *word).collect();
+            let words: Vec<_> =
+                words.iter().map(|&(word, _)| if word.is_empty() { "an empty value" } else { word }).collect();
             InvalidConfigValue(words.join(" or "))
         })
     }
