@@ -120,6 +120,21 @@ tests:
           - { labels: '{alertname="MenagerieDiskStalled",instance="a"}', value: 1 }
           - { labels: '{alertname="MenagerieLearnerLagging",instance="leader"}', value: 1 }
 
+  - name: an event loop and a file operation are slow, then stall
+    interval: 1m
+    input_series:
+      - { series: 'menagerie_iteration_in_progress_seconds{job="zk",instance="a"}', values: 0 20 80 }
+      - { series: 'menagerie_file_operation_in_progress_seconds{job="zk",instance="b"}', values: 0 5 65 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="MenagerieEventLoopStalled",instance="a"}', value: 1 }
+          - { labels: '{alertname="MenagerieFileOperationStalled",instance="b"}', value: 1 }
+
   - name: damage persists, unlike a single digest mismatch
     interval: 1m
     input_series:

@@ -26,6 +26,13 @@ groups:
         annotations:
           summary: The leader {{ $labels.instance }} lacks {{ $value }} of its followers.
           description: Another failure may cost the quorum. `menagerie status` shows which member is missing.
+      # With the default tickTime, /livez also fails after 30 seconds.
+      - alert: MenagerieEventLoopStalled
+        expr: menagerie_iteration_in_progress_seconds > 30
+        labels: { severity: critical }
+        annotations:
+          summary: The event loop of {{ $labels.instance }} has been stuck for {{ $value | humanizeDuration }}.
+          description: The server handles no writes and no new sessions. Save its log, and restart it.
       - alert: MenagerieMemberDown
         expr: up == 0 and on (job, instance) last_over_time(menagerie_build_info[1d])
         for: 5m
@@ -68,6 +75,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has been in one fsync for more than ten seconds."
           description: Check the device of dataLogDir, and the kernel's log.
+      - alert: MenagerieFileOperationStalled
+        expr: menagerie_file_operation_in_progress_seconds > 10
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has been in one file operation for more than ten seconds."
+          description: Check the devices of dataDir and dataLogDir, and the kernel's log.
       # The gauge is also 1 on a member that a quorum has outvoted. That member does not serve, and repairs itself.
       - alert: MenagerieTreeDisputed
         expr: menagerie_tree_disputed == 1 and on (job, instance) menagerie_has_leader == 1

@@ -50,6 +50,7 @@ async fn stuck_server_fails_livez_but_still_serves_metrics() -> TestResult {
     let pause_guard = server.pause();
     http.wait("/livez", |reply| reply.status == 503 && reply.text().contains("[-]event-loop failed"))?;
     assert_eq!(http.get("/metrics")?.sample("znode_count"), Some(5.0));
+    http.wait("/metrics", |reply| reply.sample("menagerie_iteration_in_progress_seconds") > Some(0.2))?;
     drop(pause_guard);
     http.wait("/livez", |reply| reply.status == 200)?;
     let _idle = http.connect()?;
@@ -68,11 +69,13 @@ async fn disk_thread_stuck_outside_a_log_write_fails_livez() -> TestResult {
     let fifo = home.path().join("version-2/committedZxid");
     assert!(Command::new("mkfifo").arg(&fifo).status()?.success());
     let stuck = http.wait("/livez", |reply| reply.status == 503 && reply.text().contains("[-]disk failed"));
+    let timed = http.wait("/metrics", |reply| reply.sample("menagerie_file_operation_in_progress_seconds") > Some(0.2));
     // Unblock the disk thread before a failure ends the test, so that the server can stop. Its read then fails, because
     // it seeks first, which a FIFO does not support.
     let _writer = OpenOptions::new().read(true).write(true).open(&fifo)?;
     fs::remove_file(&fifo)?;
     stuck?;
+    timed?;
     http.wait("/livez", |reply| reply.status == 200)?;
     server.stop().await;
     Ok(())

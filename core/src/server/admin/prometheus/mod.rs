@@ -166,6 +166,17 @@ fn menagerie_metrics(text: &mut PrometheusEncoder, context: &ServerContext) {
         "Transaction log fsyncs that exceeded fsync.warningthresholdms.",
         metrics.slow_syncs.get(),
     );
+    let now_ms = context.clock.monotonic_ms();
+    text.gauge(
+        "menagerie_iteration_in_progress_seconds",
+        "How long the current event-loop iteration has been running, or 0.",
+        metrics.in_iteration.elapsed_ms(now_ms) as f64 / 1000.0,
+    );
+    text.gauge(
+        "menagerie_file_operation_in_progress_seconds",
+        "How long the current short file operation, such as an epoch write, has been running, or 0.",
+        metrics.in_file_operation.elapsed_ms(now_ms) as f64 / 1000.0,
+    );
     for (name, value) in monitor::own_counters(context) {
         text.counter(&format!("menagerie_{name}_total"), &format!("As zk_menagerie_{name} in mntr."), value);
     }
