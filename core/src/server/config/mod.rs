@@ -208,7 +208,7 @@ pub enum ConfigError {
     /// A key has an invalid value.
     #[error("{origin}: {key}={value} is not allowed: expected {allowed}")]
     BadValue {
-        /// The file and line, or the command-line argument.
+        /// The file, with the line number if it is known, or the command-line argument.
         origin: String,
         /// The key whose value was rejected.
         key: String,
