@@ -239,7 +239,8 @@ impl IntoFuture for PersistentNodeBuilder {
     /// # Errors
     /// [`Error::Client`] if the server rejects a request. An existing znode that cannot be overwritten is left
     /// unchanged. If only the write of the `touch` child fails, an adopted znode remains, with the new data.
-    /// Also fails if the data is [too large](Error#oversized-writes).
+    /// Also fails if the data is [too large](Error#oversized-writes), and with [`Error::Unsupported`] if a TTL znode is
+    /// requested and the server does not have `extendedTypesEnabled` set.
     ///
     /// # Cancel safety
     /// Dropping the future removes its watch and deletes the znode in the background, even if it was adopted. A timeout

@@ -61,8 +61,9 @@ pub enum Error {
     SessionExpired,
     /// The timeout elapsed before the operation completed.
     ///
-    /// A timed-out acquisition leaves no znode behind, unless it was reclaiming a durable lock. A timed-out write, such
-    /// as a queue put or a migration step, may have been applied.
+    /// A timed-out acquisition leaves no znode behind, except that of a durable lock that was being reclaimed or whose
+    /// session ends before the delete. A timed-out write, such as a queue put or a migration step, may have been
+    /// applied.
     ///
     /// Some calls that take no timeout and may run during shutdown, such as lifting a barrier, also fail with this
     /// error once no server has responded for a session timeout.

@@ -36,8 +36,8 @@ impl ServerTimeEstimator {
             .then(|| sample.unix_ms + age.as_millis() as u64)
     }
 
-    /// Records a sample from the reply to a write that has just completed. Returns the write's time in Unix
-    /// milliseconds.
+    /// Records a sample from a write that has just completed, or whose `mtime` is ahead of the estimate. Returns the
+    /// write's time in Unix milliseconds.
     pub(crate) fn record_sample(&self, client: &Client, written: &Stat) -> u64 {
         let unix_ms = written.mtime.unsigned_abs();
         let sample = ServerTimeSample { unix_ms, at: Instant::now(), session_id: client.session_id() };

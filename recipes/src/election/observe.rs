@@ -62,8 +62,8 @@ pub struct LeaderInfo {
 /// proclaims data, but not when other candidates join or leave.
 ///
 /// While disconnected, the watcher keeps its last value. After session expiry, it continues in a new session. The
-/// stream ends when the client is closed, the server rejects a read, or znodes of another recipe or profile appear.
-/// The last two causes are logged as a warning.
+/// stream ends when the client is closed, the server rejects a read, or a listing finds znodes of another recipe or
+/// profile. The last two causes are logged as a warning. The children are not listed while the leader stays the same.
 ///
 /// The watches are removed once the watcher and all its receivers are dropped.
 ///

@@ -161,7 +161,8 @@ where
     ///   session ends.
     /// - [`Error::Client`] or [`Error::Indeterminate`] if the id is [too large](Error#oversized-writes).
     ///
-    /// Session expiry is not an error: the run continues in a new session.
+    /// Session expiry is not an error: the run continues in a new session, unless the client is bound or
+    /// single-session.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the work and leaves the queue in the background.

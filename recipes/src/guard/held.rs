@@ -215,7 +215,7 @@ impl HeldResource {
     /// The future resolves when:
     ///
     /// - the session ends;
-    /// - another client deletes the znode;
+    /// - another client deletes the znode, or the server refuses to let this client watch it;
     /// - [`HeldResource::valid_until`] passes;
     /// - the connection drops, depending on the [`GuardLossPolicy`];
     /// - the lease or the revocation grace period runs out;
@@ -448,7 +448,7 @@ macro_rules! with {
         /// If the guard is lost, `work` is cancelled at its next await point.
         ///
         /// # Errors
-        /// - Any error from acquiring or from `work`.
+        /// - Any error from acquiring, from `work` or, if `work` succeeded, from releasing.
         /// - [`Error::Lost`](crate::Error::Lost) or [`Error::SessionExpired`](crate::Error::SessionExpired) if the
         ///   guard was lost before it was released.
         ///

@@ -179,6 +179,7 @@ impl IntoFuture for SemaphoreAcquireBuilder {
     /// - [`Error::ForeignNames`] if a lock or an election has contenders at the same path.
     /// - `Error::Client` if the znode of a shared limit does not exist when this contender reaches the head of the
     ///   queue.
+    /// - [`Error::Malformed`] if the stored limit does not have the format of its [`SemaphoreLimit`].
     ///
     /// # Cancel safety
     /// Dropping the future leaves the queue in the background, and releases any permits that were being granted.

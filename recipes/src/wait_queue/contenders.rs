@@ -40,7 +40,8 @@ pub struct ContenderInfo {
     pub path: String,
     /// The id of the contender's session, or 0 for a [durable](crate::lock::LockBuilder::durable) lock.
     pub session: i64,
-    /// The data that the contender set with `payload`. For an election, this is the candidate's id.
+    /// The data that the contender set with `payload`. For an election, this is the candidate's id. For a lock or a
+    /// read-write lock, a revocation request makes it empty.
     pub payload: Bytes,
     /// The pending revocation request, if any. See [`HeldResource::revocation`](crate::HeldResource::revocation).
     pub revocation: Option<RevocationRequest>,
@@ -49,7 +50,8 @@ pub struct ContenderInfo {
     /// The fencing token that the contender has, or will have once it becomes the holder. For a downgraded write lock,
     /// this is the czxid of its new znode, which is higher than the guard's token.
     pub token: FencingToken,
-    /// The time at which the contender joined the queue, by the server's clock.
+    /// The time at which the contender joined the queue, by the server's clock. For a semaphore's holder, this is the
+    /// time of the grant. A reclaim, an upgrade or a downgrade resets it.
     pub since: SystemTime,
     /// The data version of the contender's znode.
     pub(crate) version: i32,
