@@ -18,6 +18,8 @@ pub(super) const MAX_WRITE_ITEMS: usize = 256;
 const MAX_WRITE_BYTES: usize = 256 << 10;
 /// The estimated encoded size of an operation without its path and data.
 const OP_OVERHEAD_BYTES: usize = 48;
+/// The encoded size of the header that precedes each operation of a multi.
+const OP_HEADER_BYTES: usize = 9;
 /// How long a lowered byte limit applies. The connection losses that lowered it may have had another cause.
 const LOWERED_LIMIT_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -37,6 +39,7 @@ pub(super) enum MasterWorkerMultiOp {
 }
 
 impl MasterWorkerMultiOp {
+    /// Estimates the size for filling a batch. Leaves out the client's chroot and default ACL.
     fn size(&self) -> usize {
         OP_OVERHEAD_BYTES
             + match self {
@@ -46,6 +49,18 @@ impl MasterWorkerMultiOp {
                     path.len() + data.len()
                 }
             }
+    }
+
+    /// Returns the size in a request from `client`, which adds its chroot and its default ACL.
+    fn encoded_size(&self, client: &Client) -> usize {
+        // The integers are lengths, versions and create flags.
+        let (path, integers, payload) = match self {
+            MasterWorkerMultiOp::Check(path, _) | MasterWorkerMultiOp::Delete(path) => (path, 2, 0),
+            MasterWorkerMultiOp::Set(path, data, _) => (path, 3, data.len()),
+            MasterWorkerMultiOp::Create(path, data) => (path, 4, data.len() + CopiedAcl::default().size_for(client)),
+            MasterWorkerMultiOp::CreateTask(path, data, _, acl) => (path, 4, data.len() + acl.size_for(client)),
+        };
+        OP_HEADER_BYTES + integers * size_of::<i32>() + client.complete_path(path).len() + payload
     }
 
     fn add_to(&self, multi: MultiBuilder) -> MultiBuilder {
@@ -101,6 +116,7 @@ pub(super) struct SizeLimitedMultiWriter {
     max_items: usize,
     /// A byte limit below [`MAX_WRITE_BYTES`], and the time at which it was set.
     lowered: Option<(usize, Instant)>,
+    /// The largest encoded size of the operations of one multi that the server is known to accept.
     largest_accepted: usize,
     /// The number of requests larger than `largest_accepted` whose reply was lost since the last definite outcome.
     losses: u32,
@@ -146,7 +162,7 @@ impl SizeLimitedMultiWriter {
         prefix: &[MasterWorkerMultiOp],
         items: &[&[MasterWorkerMultiOp]],
     ) -> Result<MasterWorkerMultiOutcome, Error> {
-        let bytes = size_of_ops(prefix) + items.iter().copied().map(size_of_ops).sum::<usize>();
+        let bytes: usize = prefix.iter().chain(items.iter().copied().flatten()).map(|op| op.encoded_size(client)).sum();
         if let [item] = items
             && self.losses > 0
             && bytes > self.largest_accepted
@@ -171,7 +187,7 @@ impl SizeLimitedMultiWriter {
             Err(error) => error,
         };
         if error.may_have_applied() {
-            self.record_loss(bytes, items.len());
+            self.record_loss(bytes, items);
             return Ok(MasterWorkerMultiOutcome::Unknown(error));
         }
         if is_session_over(&error) && !error.is_retryable() {
@@ -195,13 +211,15 @@ impl SizeLimitedMultiWriter {
         }
     }
 
-    fn record_loss(&mut self, bytes: usize, items: usize) {
+    fn record_loss(&mut self, bytes: usize, items: &[&[MasterWorkerMultiOp]]) {
         if bytes <= self.largest_accepted {
             return;
         }
         self.losses += 1;
-        if items != 1 && self.losses > 1 {
-            self.lowered = Some(((bytes / 2).min(MAX_WRITE_BYTES), Instant::now()));
+        if items.len() > 1 && self.losses > 1 {
+            // Measure the batch as `fit` does, so that the next one is certain to be smaller.
+            let estimate: usize = items.iter().copied().map(size_of_ops).sum();
+            self.lowered = Some(((estimate / 2).min(MAX_WRITE_BYTES), Instant::now()));
         }
     }
 
@@ -294,5 +312,40 @@ pub(super) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> 
     match result {
         Err(error) if error.is_no_node() => Ok(None),
         result => result.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use menagerie_core::embedded::Server;
+    use menagerie_core::wire::{Acl, Perms};
+
+    use super::*;
+    use crate::common::retry::until_answered;
+
+    #[tokio::test]
+    async fn batch_that_is_oversized_by_the_default_acl_or_chroot_is_split() -> Result<(), Box<dyn std::error::Error>> {
+        let server = Server::builder().max_request_bytes(10_000).start().await?;
+        let (hosts, chroot) = (server.connect_string(), format!("/{}", "x".repeat(300)));
+        let mut acl = Acl::open();
+        acl.extend((10..22).map(|host| Acl::new(Perms::READ, "ip", format!("192.0.2.{host}"))));
+        let with_acl = Client::builder().hosts(&hosts).acl(acl).connect().await?;
+        with_acl.create(&chroot, "", CreateMode::Persistent).await?;
+        let with_chroot = Client::connect(format!("{hosts}{chroot}")).await?;
+        // Both clients encode these items in about 14,000 bytes.
+        let items: Vec<_> =
+            (0..40).map(|index| vec![MasterWorkerMultiOp::Create(format!("/{index}"), Bytes::new())]).collect();
+        for client in [with_acl, with_chroot] {
+            let mut writer = SizeLimitedMultiWriter::new();
+            for attempt in 1.. {
+                until_answered(|| client.sync("/")).await?;
+                let batch = writer.fit(items.iter().map(Vec::as_slice));
+                match writer.commit(&client, &[], &batch).await? {
+                    MasterWorkerMultiOutcome::Committed(_) => break,
+                    outcome => assert!(attempt < 6, "{} items: {outcome:?}", batch.len()),
+                }
+            }
+        }
+        Ok(())
     }
 }

@@ -23,8 +23,12 @@ impl CopiedAcl {
 
     /// Returns the encoded size of the copied entries in bytes, or 0 for the default value.
     pub(crate) fn size(&self) -> usize {
-        // An entry has three integers: the permissions and the lengths of its two strings.
-        self.0.iter().flatten().map(|entry| 3 * size_of::<i32>() + entry.id.scheme.len() + entry.id.id.len()).sum()
+        self.0.as_deref().map_or(0, encoded_size)
+    }
+
+    /// Like [`CopiedAcl::size`], but the default value has the size of the default ACL of `client`.
+    pub(crate) fn size_for(&self, client: &Client) -> usize {
+        encoded_size(self.0.as_deref().unwrap_or(client.default_acl()))
     }
 
     /// Returns the options that create a znode with this ACL.
@@ -34,4 +38,9 @@ impl CopiedAcl {
             None => CreateOptions::new(mode),
         }
     }
+}
+
+fn encoded_size(entries: &[Acl]) -> usize {
+    // An entry has three integers: the permissions and the lengths of its two strings.
+    entries.iter().map(|entry| 3 * size_of::<i32>() + entry.id.scheme.len() + entry.id.id.len()).sum()
 }
