@@ -4,7 +4,8 @@
 //!
 //! - While a thread blocks in the I/O driver, no task is runnable. Scheduling a task wakes that thread.
 //! - While a task runs, one sleeping thread is the watchdog. It starts working if no thread is polling for I/O and none
-//!   has returned to the scheduler for [`STALL_TIMEOUT`].
+//!   has returned to the scheduler for [`STALL_TIMEOUT`]. There is no watchdog while all threads are awake and no
+//!   further one can be started.
 
 use std::future::poll_fn;
 use std::io;

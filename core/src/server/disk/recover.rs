@@ -1,5 +1,5 @@
-//! Recovers the server's initial state from disk. A standalone server repairs inconsistencies immediately. An ensemble
-//! member leaves repairs to the leader, so that replicas do not diverge.
+//! Recovers the server's initial state from disk. A standalone server removes orphaned ephemeral znodes immediately.
+//! An ensemble member leaves repairs to the leader, so that replicas do not diverge.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

@@ -50,8 +50,8 @@ pub(crate) struct DiskWriter {
     /// The failure of a write by the log task, for the disk thread to report.
     pub(crate) inline_exit: Option<DiskThreadExit>,
     pub(crate) store: LogAndSnapshotStore,
-    /// Directory locks that keep other servers out for as long as this server can write. The disk thread takes them
-    /// when it starts, because a snapshot can outlive this writer.
+    /// Directory locks that keep other servers out for as long as this server can write. They move from this field to
+    /// the disk thread when it starts, because a snapshot can outlive this writer.
     pub(crate) locks: Vec<DirLock>,
     pub(crate) trigger: SnapshotTrigger,
     pub(crate) space: DiskSpaceMonitor,

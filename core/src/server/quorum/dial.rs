@@ -36,7 +36,7 @@ pub(super) enum DnsFailurePolicy {
 
 /// Connects to all addresses in parallel. Returns the first connection that succeeds, and its host.
 ///
-/// `timeout` starts after the host name lookup, which may take up to `initLimit`.
+/// `timeout` starts after the host name lookup, which may take up to the longer of `timeout` and `initLimit`.
 pub(super) async fn connect_any(
     shared: &QuorumTransportState,
     addresses: Vec<HostPort>,

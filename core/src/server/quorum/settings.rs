@@ -33,9 +33,9 @@ pub(crate) struct QuorumTransportSettings {
     /// election connection.
     pub(crate) greeting_timeout: Duration,
     /// `initLimit` as a duration: timeout for the first packet on a link, and for an incoming SASL login on the quorum
-    /// port.
+    /// port. Also the minimum timeout for looking up a peer's host name.
     pub(crate) init_timeout: Duration,
-    /// `connectToLearnerMasterLimit` as a duration: timeout for connecting to the leader.
+    /// `connectToLearnerMasterLimit` as a duration: timeout for connecting to the leader, and again for the SASL login.
     pub(crate) leader_timeout: Duration,
     /// `quorum.auth.*`: authentication between members. `None` if disabled.
     pub(crate) auth: Option<Arc<QuorumAuthConfig>>,

@@ -14,7 +14,7 @@ use crate::storage::{self, LogRangeIterator};
 use crate::wire::Zxid;
 use crate::zab::{LinkId, LogEntry, ZabInput};
 
-/// Maximum size of one chunk, in bytes and in transactions.
+/// The size at which a chunk ends, in bytes and in transactions. The last transaction may exceed the byte limit.
 const MAX_CHUNK_BYTES: usize = 1 << 20;
 const MAX_CHUNK_ENTRIES: usize = 1000;
 /// How long a reader keeps its log file open without a request.

@@ -79,7 +79,8 @@ impl RunningOperatorAction {
 
 impl ClientConnection {
     /// Returns whether the first request in the input, if there is one, may enter the pipeline now. Operator actions
-    /// never enter it: this starts them, and answers them when they have finished.
+    /// bypass it: this starts them, and answers them when they have finished. Before a required login, they enter the
+    /// pipeline, which rejects them.
     pub(super) fn pass_gate(&mut self) -> bool {
         while let Some((op, length)) = first_request(&self.host.input) {
             let is_action = op == OpCode::OperatorAction.code() && self.has_required_auth();

@@ -72,7 +72,8 @@ pub(super) struct ConnectionPipelineHost {
     pub(super) session: i64,
     pub(super) handle: Arc<ConnectionHandle>,
     pub(super) ids: Arc<[Id]>,
-    /// The number of bytes that `ids` adds to each request sent to the leader.
+    /// The number of bytes that `ids` adds to each request sent to the leader. Zero until the first login, although
+    /// `ids` already holds the client's address and any certificate identity.
     pub(super) ids_bytes: usize,
     /// Whether a write to the client has failed. The client's remaining requests still run, but this task no longer
     /// counts them as heartbeats. A request that reaches a leader's replica still extends the session.
