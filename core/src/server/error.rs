@@ -80,11 +80,13 @@ pub enum ServerError {
         /// The file that records that the server last ran with other voters.
         marker: PathBuf,
     },
-    /// The client port could not be bound.
-    #[error("cannot listen on {address}: {source}; {hint}", hint = bind_hint(source))]
+    /// A client port could not be bound.
+    #[error("cannot listen on {address}: {source}; {hint}", hint = bind_hint(source, port_key))]
     Bind {
         /// The client address that could not be bound.
         address: SocketAddr,
+        /// The configuration key of the port: `clientPort` or `secureClientPort`.
+        port_key: &'static str,
         /// The underlying I/O error.
         source: io::Error,
     },
@@ -155,13 +157,15 @@ const DAMAGE_ADVICE: &str = "Starting now could lose acknowledged writes. Put ba
     backup; `menagerie log verify` lists the intact files. To continue with the transactions before the damage and \
     lose the later ones, run `menagerie accept-loss zoo.cfg` and start again";
 
-fn bind_hint(error: &io::Error) -> &'static str {
+fn bind_hint(error: &io::Error, port_key: &str) -> String {
     match error.kind() {
         io::ErrorKind::AddrNotAvailable => {
-            "this machine does not have that address: correct clientPortAddress, or leave it out"
+            format!("this machine does not have that address: correct {port_key}Address, or leave it out")
         }
-        io::ErrorKind::PermissionDenied => "this user may not bind that port: choose a clientPort of 1024 or above",
-        _ => "is another server running there? Stop it, or change clientPort or clientPortAddress",
+        io::ErrorKind::PermissionDenied => {
+            format!("this user may not bind that port: choose a {port_key} of 1024 or above")
+        }
+        _ => format!("is another server running there? Stop it, or change {port_key} or {port_key}Address"),
     }
 }
 
@@ -221,7 +225,11 @@ mod tests {
             (io::ErrorKind::AddrNotAvailable, "does not have that address: correct clientPortAddress"),
             (io::ErrorKind::PermissionDenied, "a clientPort of 1024 or above"),
         ] {
-            let error = ServerError::Bind { address: ([10, 99, 99, 99], 1).into(), source: kind.into() };
+            let error = ServerError::Bind {
+                address: ([10, 99, 99, 99], 1).into(),
+                port_key: "clientPort",
+                source: kind.into(),
+            };
             assert!(error.to_string().contains(expected), "{error}");
         }
     }

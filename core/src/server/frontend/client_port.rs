@@ -53,11 +53,10 @@ impl ClientPortListener {
         address: SocketAddr,
         backlog: Option<u32>,
         configured: ClientPortAddressReceiver,
-    ) -> Result<Self, ServerError> {
-        let failed = |source| ServerError::Bind { address, source };
+    ) -> io::Result<Self> {
         let backlog = backlog.unwrap_or(BACKLOG);
-        let listener = bind::listen(address, backlog).map_err(failed)?;
-        let (address, _) = watch::channel(bound_address(address, &listener).map_err(failed)?);
+        let listener = bind::listen(address, backlog)?;
+        let (address, _) = watch::channel(bound_address(address, &listener)?);
         Ok(ClientPortListener {
             listener: Some(listener),
             address,
@@ -172,13 +171,14 @@ pub(crate) struct ClientPortListeners {
 impl ClientPortListeners {
     /// Binds the configured client ports. `configured` delivers later address changes for the plaintext port.
     pub(crate) fn open(config: &ServerConfig, configured: ClientPortAddressReceiver) -> Result<Self, ServerError> {
-        let backlog = config.client_port_listen_backlog;
-        let plain =
-            config.client_address.map(|address| ClientPortListener::open(address, backlog, configured)).transpose()?;
+        let open = |address, port_key, configured| {
+            ClientPortListener::open(address, config.client_port_listen_backlog, configured)
+                .map_err(|source| ServerError::Bind { address, port_key, source })
+        };
+        let plain = config.client_address.map(|address| open(address, "clientPort", configured)).transpose()?;
         // Reconfiguration never moves the TLS port.
         let (_, fixed) = watch::channel(None);
-        let secure =
-            config.tls.client_address.map(|address| ClientPortListener::open(address, backlog, fixed)).transpose()?;
+        let secure = config.tls.client_address.map(|address| open(address, "secureClientPort", fixed)).transpose()?;
         if plain.is_none() && secure.is_none() {
             return Err(ConfigError::NoClientPort.into());
         }
@@ -235,6 +235,16 @@ mod tests {
 
     async fn is_open(address: SocketAddr) -> bool {
         TcpStream::connect(address).await.is_ok()
+    }
+
+    /// Regression test: the error advised changing `clientPort`.
+    #[tokio::test]
+    async fn bind_error_of_the_tls_port_names_its_keys() {
+        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut config = ServerConfig { client_address: None, ..ServerConfig::default() };
+        config.tls.client_address = Some(taken.local_addr().unwrap());
+        let error = ClientPortListeners::open(&config, watch::channel(None).1).err().unwrap().to_string();
+        assert!(error.ends_with("change secureClientPort or secureClientPortAddress"), "{error}");
     }
 
     #[tokio::test]
