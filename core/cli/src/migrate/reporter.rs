@@ -60,7 +60,7 @@ impl MigrationReporter {
         let compared_with = if result.leader == step.id { "another member's" } else { "the leader's" };
         let compared = match result.compared_at {
             Some(0) => "no common digest to compare yet".to_owned(),
-            Some(zxids) => format!("its tree matches {compared_with} at {zxids} zxids"),
+            Some(_) => format!("its tree matches {compared_with} at the last common digest"),
             None => "its tree was not compared, because `hash` is unavailable".to_owned(),
         };
         let to_text = || {

@@ -276,7 +276,7 @@ zxid must belong to a logged transaction or to a snapshot. All checks run before
 changed.
 
 Do not truncate just one member of an ensemble: the other members still have the transactions. Give
-that member an empty directory instead, and it will sync from the leader.
+that member an empty directory and db.autocreate=false instead, and it will sync from the leader.
 
 A running Menagerie server is detected by its directory lock, and any other server by its open log
 file. A ZooKeeper server that has written nothing since it started cannot be detected.
