@@ -72,7 +72,6 @@ impl EventLoop {
         let (began_ms, before) = (self.clock.monotonic_ms(), self.replica.work_done());
         self.metrics.in_iteration.begin(began_ms);
         self.process_events(queues)?;
-        self.metrics.in_iteration.end();
         self.record_progress(began_ms);
         let ended_ms = self.clock.monotonic_ms();
         if self.metrics.activity.is_enabled() {
@@ -81,7 +80,9 @@ impl EventLoop {
         }
         self.metrics.iteration_time.add(ended_ms.saturating_sub(began_ms));
         self.metrics.iteration_work.add(self.replica.work_done().saturating_sub(before));
-        self.flush()
+        self.flush()?;
+        self.metrics.in_iteration.end();
+        Ok(())
     }
 
     /// Returns the monotonic time in milliseconds at which the next iteration is due if no event arrives.
