@@ -42,9 +42,9 @@
 //! holds the JSON form of Curator's `ServiceInstance` (curator-x-discovery), so Java and Rust processes can discover
 //! each other.
 //!
-//! The `enabled` field is written only when it is `false`, because Curator before 4.1, and later versions in
-//! compatibility mode, do not recognize it. A payload serialized from a Java class has a `@class` field, which serde
-//! ignores when deserializing a struct. A payload that Java must read has to include that field.
+//! The `enabled` field is written only when it is `false`, because Curator versions from before CURATOR-275 do not
+//! recognize it. A payload serialized from a Java class has a `@class` field, which serde ignores when deserializing
+//! a struct. A payload that Java must read has to include that field.
 //!
 //! # Test coverage
 //!

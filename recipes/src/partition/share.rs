@@ -96,8 +96,8 @@ impl PartitionShareGuard {
     /// # Errors
     /// - [`Error::Lost`] or [`Error::SessionExpired`] if the item was no longer held. If the share was lost through a
     ///   disconnect and not recalled, the member keeps the lock if it still can, and yields a new share.
-    /// - [`Error::Client`] if the server rejects the deletion of the lock znode. The znode then stays until the session
-    ///   ends, and the member stops with the same error.
+    /// - [`Error::Client`] if the server rejects the deletion of the lock znode. The member then stops with the same
+    ///   error. After `NOAUTH`, the deletion is retried in the background.
     ///
     /// # Cancel safety
     /// The release starts when this method is called. Dropping the future does not cancel it.

@@ -19,7 +19,7 @@
 //! # Ok(()) });
 //! ```
 //!
-//! This is the equivalent of Curator's `SchemaSet`, which has the same rules but matches paths with regular
+//! This is the equivalent of Curator's `SchemaSet`, which has similar rules but matches paths with regular
 //! expressions. A schema exists only in the client and stores nothing in znodes.
 //!
 //! # Guarantees

@@ -72,7 +72,7 @@ impl PausedClockGuard {
 
     /// Advances the clock by `time`.
     ///
-    /// Timers that become due fire before this method returns, but work that needs a server's reply may finish later.
+    /// Does not wait for the tasks whose timers become due, so await their effects before asserting on them.
     pub async fn advance(&self, time: Duration) {
         tokio::time::advance(time).await;
     }

@@ -77,7 +77,8 @@ impl TwoPhaseCoordinatorBuilder {
     /// Aborts the transaction unless all participants vote within `timeout`.
     ///
     /// Each process that waits for the decision measures the timeout on its own clock, from the time it began or opened
-    /// the transaction, and decides when it elapses. By default there is no timeout.
+    /// the transaction, and decides when it elapses. A late vote still counts if no process has decided yet. By default
+    /// there is no timeout.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
