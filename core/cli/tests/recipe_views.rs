@@ -165,6 +165,22 @@ async fn each_layout_is_recognised_on_a_server() {
     fixture.shutdown().await;
 }
 
+/// Regression test: the ephemeral receipt of a write in progress made its parent look like a group.
+#[tokio::test(flavor = "multi_thread")]
+async fn write_receipt_is_not_a_group_member() {
+    let mut fixture = ShellFixture::new().await;
+    for (path, data) in [("/count", "\0\0\0\x07"), ("/value", "text")] {
+        let receipt = format!("{path}/_r_{GUID}");
+        fixture.create_all(&[(path, data, CreateMode::Persistent)]).await;
+        fixture.create_all(&[(receipt.as_str(), "", CreateMode::Ephemeral)]).await;
+    }
+    let output = fixture.run("recipes /count").await;
+    assert_eq!(output.lines().next(), Some("/count: counter, at 7"), "{output}");
+    let output = fixture.run("recipes /value").await;
+    assert!(output.contains("no recipe recognised at /value"), "{output}");
+    fixture.shutdown().await;
+}
+
 /// Regression test: if one child was unreadable, the command showed nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn unreadable_child_does_not_hide_the_others() {

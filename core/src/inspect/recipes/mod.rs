@@ -8,7 +8,7 @@ mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use names::{ContenderKind, ContenderName, ContenderSortKey, is_guid, item_framework};
+use names::{ContenderKind, ContenderName, ContenderSortKey, is_guid, is_receipt, item_framework};
 
 pub use names::{
     DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, LockMode, is_curator_lease, is_kazoo_lease, kazoo_semaphore_path,
@@ -148,7 +148,7 @@ pub fn detect_by_contents(data: &[u8], children: &[InspectedChildZnode<'_>]) -> 
     if children.iter().any(|child| ContenderName::parse(child.name).is_some()) {
         return None;
     }
-    children.iter().all(|child| child.is_ephemeral).then_some(RecipeKind::Group)
+    children.iter().all(|child| child.is_ephemeral && !is_receipt(child.name)).then_some(RecipeKind::Group)
 }
 
 /// Returns whether the child holds a Curator `ServiceInstance`: JSON with a service name, an address, and an id equal
@@ -331,6 +331,7 @@ mod tests {
         assert_eq!(detect_by_contents(b"", &[child(&curator_name, true, b""), child(&kazoo_name, true, b"")]), None);
         assert_eq!(detect_by_contents(&[0, 0, 1, 0], &[]), Some(RecipeKind::Counter(256)));
         assert_eq!(detect_by_contents(&(-1_i64).to_be_bytes(), &[]), Some(RecipeKind::Counter(-1)));
+        assert_eq!(detect_by_contents(b"", &[child("_r_01234567-89ab-cdef-0123-456789abcdef", true, b"")]), None);
         assert_eq!(detect_by_contents(b"2026", &[]), None);
         assert_eq!(detect_by_contents(b"", &[]), None);
     }

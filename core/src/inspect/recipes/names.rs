@@ -143,6 +143,11 @@ pub fn is_kazoo_lease(name: &str) -> bool {
     name.len() == 32 && is_guid(name)
 }
 
+/// Returns whether `name` is a receipt: an ephemeral child that recipes such as the counter create with each write.
+pub(super) fn is_receipt(name: &str) -> bool {
+    name.strip_prefix("_r_").is_some_and(is_guid)
+}
+
 /// Returns whether `text` is 32 hexadecimal digits, either plain or with the dashes of a UUID.
 pub(super) fn is_guid(text: &str) -> bool {
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::names::item_sort_key;
+use super::names::{is_receipt, item_sort_key};
 use super::schedule::StoredScheduleStatus;
 use super::tasks::{self, MasterWorkerZnodeFields};
 use super::{
@@ -64,7 +64,8 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
     /// Returns the recipe at `root`, or `None` if the znode does not exist or no recipe is recognised.
     pub async fn scan(&self, root: &str) -> Result<Option<DetectedRecipe>, Z::Error> {
         let Some((data, stat)) = self.znodes.read(&[root.to_owned()]).await?.pop().flatten() else { return Ok(None) };
-        let names = self.names(root).await?;
+        let mut names = self.names(root).await?;
+        names.retain(|name| !is_receipt(name));
         if let Some(status) = StoredScheduleStatus::parse(&data) {
             return self.schedule(root, status, &stat).await.map(Some);
         }
@@ -98,13 +99,13 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
                 }
             }
         }
+        let is_childless = names.is_empty();
         let more = names.len().saturating_sub(self.max_entries);
         let members = names.into_iter().map(|name| (RecipeZnodeRole::Member, path::join(root, &name)));
         let entries = self.entries(members).await?;
         let children: Vec<InspectedChildZnode<'_>> = entries.iter().map(DetectedRecipeZnode::as_child).collect();
         // If all children were deleted during the scan, the childless znode could be mistaken for a counter.
-        let recipe =
-            if stat.num_children == 0 || !children.is_empty() { detect_by_contents(&data, &children) } else { None };
+        let recipe = if is_childless || !children.is_empty() { detect_by_contents(&data, &children) } else { None };
         Ok(recipe.map(|recipe| DetectedRecipe { path: root.to_owned(), recipe, entries, more }))
     }
 
