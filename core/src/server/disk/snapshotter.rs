@@ -103,7 +103,7 @@ impl Snapshotter {
     /// Runs `job` on a new snapshot thread. Does nothing in the cases in which [`Snapshotter::start`] skips a snapshot.
     pub(super) fn start_job(self: &Arc<Self>, job: impl FnOnce(&Snapshotter) + Send + 'static) {
         if self.pending_reloads.load(Ordering::Acquire) > 0 || self.shared.tree_status() == TreeIntegrityStatus::Fuzzy {
-            tracing::info!("skipping snapshot: state reload in progress");
+            tracing::info!("skipping snapshot: the state is being reloaded, or the tree is still fuzzy");
             return;
         }
         if self.busy.swap(true, Ordering::AcqRel) {
