@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::time::{Instant, Sleep};
 
 use super::chain::CrossSessionClientState;
@@ -434,8 +435,14 @@ impl Drop for SessionDriver {
         // Publish the last state before closing the channel, because a failed send reports that state.
         self.drain_outputs();
         self.commands.close();
-        while let Ok(command) = self.commands.try_recv() {
-            self.session.handle(self.now(), command);
+        loop {
+            match self.commands.try_recv() {
+                Ok(command) => self.session.handle(self.now(), command),
+                // Another thread is inside `send`, which counts a command before it queues it. That send succeeds, so
+                // its call would hang if the command stayed in the channel.
+                Err(TryRecvError::Empty) => std::thread::yield_now(),
+                Err(TryRecvError::Disconnected) => break,
+            }
         }
         self.drain_outputs();
     }
