@@ -8,6 +8,7 @@ pub(crate) mod number;
 pub(crate) mod paths;
 pub(crate) mod pipeline;
 pub(crate) mod random;
+pub(crate) mod request_channel;
 pub(crate) mod request_size;
 pub(crate) mod retry;
 pub(crate) mod server_clock;

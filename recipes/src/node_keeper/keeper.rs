@@ -12,6 +12,7 @@ use tracing::debug;
 use super::reconcile::NodeReconciler;
 use super::spec::{NodeKeeperConfig, PersistentNodeStatus};
 use crate::common::error::{Error, GuardLossReason};
+use crate::common::request_channel::{DrainOnDropReceiver, request_channel};
 use crate::session::binding::next_session;
 use crate::session::outage::ShutdownOutageTimeout;
 
@@ -78,7 +79,7 @@ impl NodeKeeper {
     pub(crate) fn start(spec: NodeKeeperConfig) -> Self {
         let queue = Arc::new(NodeKeeperSetDataQueue::default());
         let updates = Arc::downgrade(&queue);
-        let (stop_tx, stop_rx) = mpsc::unbounded_channel();
+        let (stop_tx, stop_rx) = request_channel();
         let (status_tx, status) = watch::channel(PersistentNodeStatus::Absent);
         let (displaced_tx, is_displaced) = watch::channel(false);
         let (path, outage_limit) = (spec.path.clone(), ShutdownOutageTimeout::new(&spec.client));
@@ -293,7 +294,7 @@ impl DesiredZnodeDataState {
 async fn run(
     spec: NodeKeeperConfig,
     mut desired: DesiredZnodeDataState,
-    mut stop_rx: mpsc::UnboundedReceiver<NodeKeeperStopRequest>,
+    mut stop_rx: DrainOnDropReceiver<NodeKeeperStopRequest>,
     status: watch::Sender<PersistentNodeStatus>,
     is_displaced: watch::Sender<bool>,
 ) {

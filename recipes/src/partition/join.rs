@@ -17,6 +17,7 @@ use super::membership::{PartitionGroupMembers, watch_members};
 use super::shares::check_items;
 use crate::common::error::Error;
 use crate::common::paths::check_name;
+use crate::common::request_channel::request_channel;
 use crate::guard::monitor::GuardLossPolicy;
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig};
@@ -153,7 +154,7 @@ impl PartitionJoinBuilder {
         let directory = path::join(&root, "items");
         let options = PartitionMemberOptions { directory, id, parents, loss_policy, release_within, rebalance_delay };
         let (offer_sender, offers) = mpsc::channel(MAX_QUEUED_OFFERS);
-        let (leave, leave_receiver) = mpsc::unbounded_channel();
+        let (leave, leave_receiver) = request_channel();
         let (item_sender, items) = watch::channel(Arc::new(items));
         let (assignment, assignment_receiver) = watch::channel(MemberPartitionAssignment::default());
         let membership_stream = watch_members(client.clone(), members, rebalance_delay);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures_util::future::join;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use menagerie_core::client::Client;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tracing::debug;
 
 use super::assignment::{MemberPartitionAssignment, assign_items};
@@ -16,6 +16,7 @@ use super::item_task::{AcquiredPartitionItemSender, PartitionItemLockTask, Parti
 use super::membership::{PartitionGroupMembers, PartitionMembershipStream};
 use super::share::PartitionShareRecallSignal;
 use crate::common::error::{Error, GuardLossReason};
+use crate::common::request_channel::DrainOnDropReceiver;
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::PersistentNodeStatus;
 
@@ -97,7 +98,7 @@ impl PartitionItemSupervisor {
 
 impl PartitionMemberTask {
     /// Runs until the member leaves, its handle is dropped or a fatal error occurs.
-    pub(super) async fn run(mut self, mut leave: mpsc::UnboundedReceiver<PartitionLeaveRequest>) {
+    pub(super) async fn run(mut self, mut leave: DrainOnDropReceiver<PartitionLeaveRequest>) {
         let mut status = self.node.status();
         // Reserve a slot for the final error while the channel is empty. This fails only if the stream was dropped.
         let error_permit = self.item_tasks.offers.clone().try_reserve_owned();

@@ -20,6 +20,7 @@ use super::listing::SharedChildListings;
 use super::mark;
 use super::protected::{call_weak, is_owner};
 use crate::common::metrics;
+use crate::common::request_channel::{DrainOnDropReceiver, request_channel};
 use crate::common::retry::{Backoff, RETRY_DELAY};
 use crate::common::weak_value_map::WeakValueMap;
 use crate::session::outage::ShutdownOutageTimeout;
@@ -253,7 +254,7 @@ impl CleanupWorkerHandle {
     /// Spawns the cleanup task on the session's thread. The task ends once the returned handle is dropped and all
     /// submitted requests have finished.
     fn start(client: &Client) -> Self {
-        let (sender, requests) = mpsc::unbounded_channel();
+        let (sender, requests) = request_channel();
         client.spawn_on_session_thread(run_worker(requests));
         CleanupWorkerHandle { requests: sender, names: WeakValueMap::new() }
     }
@@ -277,7 +278,7 @@ impl CleanupWorkerHandle {
 ///
 /// Requests run concurrently. One that is waiting for a connection does not block requests under another chroot, and
 /// many releases share round trips.
-async fn run_worker(mut requests: mpsc::UnboundedReceiver<ZnodeCleanupRequest>) {
+async fn run_worker(mut requests: DrainOnDropReceiver<ZnodeCleanupRequest>) {
     let mut in_flight = JoinSet::new();
     let listings = Arc::new(SharedChildListings::default());
     let denied_permits = Arc::new(Semaphore::new(MAX_DENIED_CLEANUPS));

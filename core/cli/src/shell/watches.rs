@@ -155,7 +155,9 @@ impl ShellWatchTask {
             // The watches do not use Tokio's budget, so a busy one would never yield.
             tokio::task::coop::consume_budget().await;
         }
-        drop(requests);
+        // Dropping the receiver could leave a concurrently sent request in the channel, and its command would hang.
+        requests.close();
+        while requests.recv().await.is_some() {}
         while let Some(event) = self.watches.next().await {
             self.output.print_change(&event);
         }

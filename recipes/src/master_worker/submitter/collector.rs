@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use menagerie_core::client::{self, Client, OneshotWatch};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tracing::warn;
 
 use super::receipt::ObsoleteTaskSubmitReceipts;
+use crate::common::request_channel::DrainOnDropReceiver;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
     MAX_READ_ITEMS, MAX_WRITE_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter,
@@ -30,7 +31,7 @@ pub(super) struct TaskDeleteRequest {
 }
 
 /// Reads the requested status znodes in batches, until all senders are gone.
-pub(super) async fn read_statuses(client: &Client, mut requests: mpsc::UnboundedReceiver<TaskOutcomeReadRequest>) {
+pub(super) async fn read_statuses(client: &Client, mut requests: DrainOnDropReceiver<TaskOutcomeReadRequest>) {
     let (mut reader, mut batch) = (ZnodeBatchReader::new(), Vec::new());
     while requests.recv_many(&mut batch, MAX_READ_ITEMS).await > 0 {
         let (paths, replies): (Vec<_>, Vec<_>) = batch.drain(..).map(|request| (request.path, request.reply)).unzip();
@@ -47,7 +48,7 @@ pub(super) async fn delete_tasks(
     client: &Client,
     paths: &MasterWorkerPaths,
     receipts: &ObsoleteTaskSubmitReceipts,
-    mut requests: mpsc::UnboundedReceiver<TaskDeleteRequest>,
+    mut requests: DrainOnDropReceiver<TaskDeleteRequest>,
 ) {
     let (mut writer, mut received) = (SizeLimitedMultiWriter::new(), Vec::new());
     while requests.recv_many(&mut received, MAX_WRITE_ITEMS).await > 0 {

@@ -8,12 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use menagerie_core::client::{self, Client, SessionState};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::receipt::{self, ObsoleteTaskSubmitReceipts, UnconfirmedMultiOutcome};
 use crate::common::error::{Error, GuardLossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
+use crate::common::request_channel::DrainOnDropReceiver;
 use crate::common::retry::{pause_after, until_answered};
 use crate::master_worker::batch::{
     MAX_WRITE_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter,
@@ -98,7 +99,7 @@ impl<'a> TaskZnodeCreator<'a> {
     }
 
     /// Serves requests until all senders are gone.
-    pub(super) async fn run(mut self, mut requests: mpsc::UnboundedReceiver<TaskCreateRequest>) {
+    pub(super) async fn run(mut self, mut requests: DrainOnDropReceiver<TaskCreateRequest>) {
         // Requests stay in order: first `self.queue`, then the backlog, then the channel.
         let mut backlog: VecDeque<TaskCreateRequest> = VecDeque::new();
         loop {
@@ -343,13 +344,14 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+    use crate::common::request_channel::request_channel;
 
     /// Regression test: the input of every submit that its caller gave up stayed in memory until the outage ended.
     #[tokio::test]
     async fn cancelled_submit_is_freed_during_an_outage() {
         let client = Client::builder().hosts("127.0.0.1:1").connect_lazily().unwrap();
         let (paths, receipts) = (MasterWorkerPaths::new("/"), ObsoleteTaskSubmitReceipts::default());
-        let (sender, requests) = mpsc::unbounded_channel();
+        let (sender, requests) = request_channel();
         let submit = |data: Bytes| {
             let (reply, answer) = oneshot::channel();
             let acl = CopiedAcl::default();

@@ -11,6 +11,7 @@ use super::collector::{TaskDeleteRequest, TaskOutcomeReadRequest, delete_tasks, 
 use super::creator::{TaskCreateRequest, TaskZnodeCreator};
 use super::receipt::ObsoleteTaskSubmitReceipts;
 use crate::common::error::{Error, GuardLossReason};
+use crate::common::request_channel::request_channel;
 use crate::common::retry::{Backoff, until_answered};
 use crate::common::weak_value_map::WeakValueMap;
 use crate::master_worker::batch::optional;
@@ -59,9 +60,9 @@ impl TaskBatcherHandle {
     }
 
     fn start(client: Client, paths: Arc<MasterWorkerPaths>) -> Self {
-        let (creates, create_requests) = mpsc::unbounded_channel();
-        let (reads, read_requests) = mpsc::unbounded_channel();
-        let (deletes, delete_requests) = mpsc::unbounded_channel();
+        let (creates, create_requests) = request_channel();
+        let (reads, read_requests) = request_channel();
+        let (deletes, delete_requests) = request_channel();
         let driver = TaskBatcherHandle {
             client: client.clone(),
             paths: Arc::clone(&paths),
