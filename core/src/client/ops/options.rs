@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::client::error::ClientErrorCause;
 use crate::client::{Client, Error};
 use crate::wire::proto::{CreateRequest, CreateTtlRequest};
 use crate::wire::{Acl, CreateMode, EphemeralOwnerCodec, OpCode};
@@ -130,7 +131,9 @@ impl Client {
         data: Bytes,
         options: CreateOptions,
     ) -> Result<(OpCode, CreateRequestBody), Error> {
-        let invalid = |error: &dyn std::fmt::Display| Error::invalid(format_args!("Create {path}: {error}"));
+        let invalid = |error: &dyn std::fmt::Display| {
+            Error::for_call(ClientErrorCause::Invalid(error.to_string().into()), OpCode::Create, path)
+        };
         let ttl_ms = options.ttl_ms().map_err(|error| invalid(&error))?;
         let mode = options.mode;
         // These names become valid when the server appends the sequence number.
@@ -181,5 +184,14 @@ mod tests {
     fn minus_one_is_any_version() {
         assert_eq!(Version::from(-1), Version::Any);
         assert_eq!((Version::Any.code(), Version::from(3).code()), (-1, 3));
+    }
+
+    #[tokio::test]
+    async fn reason_of_an_invalid_create_has_no_prefix() {
+        let client = Client::builder().hosts("127.0.0.1:1").connect_lazily().unwrap();
+        let error = client.create("/a", "", CreateMode::PersistentWithTtl).await.unwrap_err();
+        assert_eq!(error.reason().to_string(), "PersistentWithTtl needs a time to live");
+        assert_eq!(error.to_string(), "Create /a: PersistentWithTtl needs a time to live");
+        assert_eq!(error.path(), Some("/a"));
     }
 }
