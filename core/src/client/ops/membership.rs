@@ -173,7 +173,7 @@ fn decode_config(meta: &mut ReplyDecodeContext, result: RawCallResult) -> Result
     let malformed =
         |expected: String| meta.error(ClientErrorCause::MalformedText { expected: expected.into(), write: meta.write });
     let data = data.unwrap_or_default();
-    let text = std::str::from_utf8(&data).map_err(|error| malformed(error.to_string()))?;
+    let text = std::str::from_utf8(&data).map_err(|_| malformed("UTF-8 text".to_owned()))?;
     Ok((text.parse().map_err(malformed)?, stat))
 }
 
@@ -181,6 +181,8 @@ fn decode_config(meta: &mut ReplyDecodeContext, result: RawCallResult) -> Result
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
+    use crate::client::chroot::Chroot;
+    use crate::wire::jute::Encode;
 
     fn member(host: &str) -> ConfiguredMember {
         format!("{host}:2888:3888;2181").parse().unwrap()
@@ -212,5 +214,24 @@ mod tests {
         let record = ReconfigBuilder::whole(text.parse().unwrap()).leave(3).record();
         let sent: EnsembleConfig = record.new_members.unwrap().replace(',', "\n").parse().unwrap();
         assert!(sent.validation_error(false).is_none(), "{sent}");
+    }
+
+    #[test]
+    fn binary_config_is_reported_as_not_utf8() {
+        let mut meta = ReplyDecodeContext {
+            op: OpCode::GetData,
+            path: CONFIG_PATH.into(),
+            write: false,
+            request_bytes: 0,
+            follows_renewal: false,
+            chroot: Chroot::root(),
+            registration: None,
+            chroot_status: None,
+            multi_ops: None,
+            withdrawn: None,
+        };
+        let reply = GetDataResponse { data: Some(Bytes::from_static(b"\xff")), stat: Stat::default() };
+        let error = decode_config(&mut meta, Ok(reply.to_bytes())).unwrap_err();
+        assert_eq!(error.reason().to_string(), "unreadable reply, expected UTF-8 text");
     }
 }
