@@ -121,10 +121,14 @@ impl Ensemble {
         }
     }
 
-    /// Kills a member as a crash would, without notifying peers or clients. Acknowledged writes stay on disk.
+    /// Kills a member as a crash would, without notifying peers or clients. Acknowledged writes stay on disk. A
+    /// paused member does not process the events that were queued during the pause.
     ///
     /// Returns once all its tasks and threads have exited. The member stops even if this future is dropped.
     pub async fn kill(&mut self, id: ServerId) {
+        if let Some(guard) = self.members.get_mut(&id).and_then(|member| member.pause_guard.take()) {
+            guard.stop_event_loop();
+        }
         if let Some(server) = self.take_server(id) {
             server.abort().await;
         }
@@ -463,5 +467,18 @@ mod tests {
         ensemble.resume(1);
         assert!(ensemble.proxies.values().flatten().all(|proxy| proxy.link_state() == ProxyLinkState::OPEN));
         ensemble.kill(2).await;
+    }
+
+    /// Regression test: `kill` released the pause first, so the member processed its queued events before it stopped.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn kill_discards_the_queued_events_of_a_paused_member() {
+        let mut ensemble = Ensemble::start(2).await.unwrap();
+        ensemble.pause(1);
+        // The queued event is a second pause, which blocks `kill` if the member processes it.
+        let queued = ensemble.members[&1].server.as_ref().unwrap().pause();
+        let killed = tokio::time::timeout(Duration::from_secs(30), ensemble.kill(1)).await;
+        drop(queued);
+        ensemble.kill(2).await;
+        assert!(killed.is_ok(), "the member processed a queued event");
     }
 }

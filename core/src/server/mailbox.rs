@@ -84,7 +84,7 @@ pub(crate) enum EventLoopInput {
     /// Begins a graceful stop: gives up leadership, if this member is the leader, and signals completion. The member
     /// does not rejoin the ensemble afterwards.
     Resign(oneshot::Sender<()>),
-    /// Blocks the event loop until the channel's sender is dropped.
+    /// Blocks the event loop until the channel's sender is dropped. A message on the channel stops the loop instead.
     Pause(Receiver<()>),
     /// Stops the event loop.
     Stop,

@@ -186,7 +186,7 @@ impl Server {
         let (release_tx, release_rx) = mpsc::channel();
         // If the event loop has already exited, there is nothing to pause.
         let _ = self.context.events.send(EventLoopInput::Pause(release_rx));
-        EventLoopPauseGuard { _release_tx: release_tx }
+        EventLoopPauseGuard { release_tx }
     }
 
     fn signal_stop(&self) {
@@ -201,7 +201,15 @@ impl Server {
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct EventLoopPauseGuard {
-    _release_tx: mpsc::Sender<()>,
+    release_tx: mpsc::Sender<()>,
+}
+
+impl EventLoopPauseGuard {
+    /// Makes the event loop exit without processing the events that were queued during the pause.
+    pub fn stop_event_loop(self) {
+        // Sending fails only if the event loop has already exited.
+        let _ = self.release_tx.send(());
+    }
 }
 
 impl Drop for Server {

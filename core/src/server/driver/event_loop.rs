@@ -184,7 +184,11 @@ impl EventLoop {
                 self.resigned = Some(done);
                 self.replica.enqueue(now, [ReplicaInput::Zab(zab::ZabInput::Resign)]);
             }
-            EventLoopInput::Pause(release_rx) => drop(release_rx.recv()),
+            EventLoopInput::Pause(release_rx) => {
+                if release_rx.recv().is_ok() {
+                    return Err(EventLoopStoppedError);
+                }
+            }
             EventLoopInput::Stop => return Err(EventLoopStoppedError),
         }
         self.dispatch_outputs()?;

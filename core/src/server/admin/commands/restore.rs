@@ -205,5 +205,5 @@ fn halt(context: &ServerContext, peer: &HttpPeer, zxid: Zxid) {
     // Sending fails only if the event loop has already exited.
     let _ = context.events.send(EventLoopInput::Pause(release_rx));
     let _ = context.events.send(EventLoopInput::Stop);
-    peer.pause_guard.get_or_init(|| EventLoopPauseGuard { _release_tx: release_tx });
+    peer.pause_guard.get_or_init(|| EventLoopPauseGuard { release_tx });
 }
