@@ -24,7 +24,7 @@ pub struct SimulateArgs {
     /// Simulate lasting partial partitions: seeds 1 to 4096 are all graphs of 3 members, later ones have 5
     #[arg(long, conflicts_with_all = ["service", "recipes"])]
     pub partitions: bool,
-    /// Run the named recipe, or all recipes, on real clients of simulated members
+    /// Run the named recipes (comma-separated), or all recipes, on real clients of simulated members
     #[arg(long, value_name = "NAME")]
     #[allow(clippy::option_option, reason = "clap's type for a flag with an optional value")]
     pub recipes: Option<Option<String>>,

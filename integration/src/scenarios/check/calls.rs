@@ -1,4 +1,4 @@
-//! Checks of recorded calls and their results. A call without a recorded result may or may not have taken effect.
+//! Checks of recorded calls and their results. A call without a recorded outcome may or may not have taken effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 

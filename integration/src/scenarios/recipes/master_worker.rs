@@ -269,8 +269,9 @@ async fn await_twice(actor: &RecipeScenarioActor, task: TaskHandle<Bytes>) -> Sc
     if is_recorded { tolerate(second).map(drop) } else { second }
 }
 
-/// Checks a task's outcome against its scripted behavior and the retry limit. Records the id of the execution that
-/// produced it (negative if there is none), so that the checker can detect a task with two outcomes.
+/// Checks that a scripted retry was counted, and that a task failed only with a permanent error or after at least
+/// `MAX_ATTEMPTS` attempts. Records the id of the execution that produced the outcome (negative if there is none), so
+/// that the checker can detect a task with two outcomes.
 fn record_outcome(
     actor: &RecipeScenarioActor,
     task: &str,

@@ -113,6 +113,7 @@ impl RecipeScenario for TwoPhaseScenario {
 
     fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         let mut states = BTreeMap::new();
+        // The history has no zxids, so an acknowledgement at any time in the run allows the removal of a vote.
         let is_acknowledged = |id: &str, participant: &str| {
             history.facts(&subject(id)).any(|fact| fact.strip_prefix("acknowledging ") == Some(participant))
         };

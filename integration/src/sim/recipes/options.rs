@@ -16,7 +16,7 @@ pub struct RecipeSimOptions {
     pub observers: i64,
     /// The length of the fault phase, in milliseconds of virtual time.
     pub faults_ms: u64,
-    /// The bug to plant, if any.
+    /// The bug to plant, if any. The bugs of the hand-written lock affect only the `lock` scenario.
     pub planted: Option<RecipeSimBug>,
     /// Whether to keep a trace of the most recent events.
     pub trace: bool,

@@ -1,7 +1,7 @@
 //! The invariants of the service simulation, checked after every step with a view of all members and disks.
 //!
 //! All members apply the same sequence of transactions. A transaction is durable on a quorum before it is applied, and
-//! members at the same zxid have the same tree and sessions.
+//! members at the same zxid have the same tree. Members at the last committed zxid also have the same sessions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -104,8 +104,9 @@ impl ServerSimOracle {
         violated(at_ms, "sessions end once", format!("member {id} accepted closed session 0x{session:x}"))
     }
 
-    /// Checks that member `at` has applied a prefix of the committed sequence, and that its tree and sessions match it.
-    /// Transactions that no member has applied before are recorded as committed.
+    /// Checks that member `at` has applied a prefix of the committed sequence, and that its tree matches that prefix.
+    /// Its sessions are compared only if it has applied the whole sequence. Transactions that no member has applied
+    /// before are recorded as committed.
     ///
     /// Returns the number of committed transactions before this call.
     pub fn verify(
