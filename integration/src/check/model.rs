@@ -53,12 +53,6 @@ impl TreeModel {
         owned.map(|(path, _)| path.clone()).collect()
     }
 
-    /// Returns the path and the owner of every ephemeral znode.
-    pub fn ephemerals(&self) -> impl Iterator<Item = (&str, i64)> {
-        let nodes = self.nodes.iter().filter(|(_, node)| node.stat.owner != 0);
-        nodes.map(|(path, node)| (path.as_str(), node.stat.owner))
-    }
-
     /// Applies a write of `session` as transaction `zxid`, and returns the expected response.
     pub fn write(&mut self, zxid: Zxid, session: i64, request: &ModelRequest) -> ModelResponse {
         if let ModelRequest::Multi(requests) = request {

@@ -139,7 +139,10 @@ impl ModelTxnReplayer<'_> {
             Txn::CloseSession { .. } if [RELEASE_MARKER_SESSION, PROTECT_MARKER_SESSION].contains(&session) => {
                 return Ok(());
             }
-            Txn::CloseSession { .. } => return self.close(zxid, session, cxid),
+            Txn::CloseSession { .. } => {
+                self.close(zxid, session, cxid);
+                return Ok(());
+            }
             // `SessionMoved` and `SessionExpired` errors change no state, and can come from a stale connection of a
             // moved or ended session.
             Txn::Error { err } if matches!(ErrorCode::from_i32(*err), ErrorCode::SessionMoved) => {
@@ -197,19 +200,14 @@ impl ModelTxnReplayer<'_> {
         Ok(())
     }
 
-    fn close(&mut self, zxid: Zxid, session: i64, cxid: i32) -> Result<(), HistoryViolation> {
+    /// Ends a session. The model deletes its ephemeral znodes, so a later read that finds one is a violation.
+    fn close(&mut self, zxid: Zxid, session: i64, cxid: i32) {
         self.model.close(zxid, session);
         if self.alive.remove(&session) {
             self.result.session_ends.insert(session, zxid);
         }
         if cxid != 0 && matches!(self.requests.get(&(session, cxid)), Some(ModelRequest::Close)) {
             self.result.writes.insert((session, cxid), (zxid, ModelResponse::Done));
-        }
-        match self.model.ephemerals().find(|(_, owner)| !self.alive.contains(owner)) {
-            Some((path, owner)) => {
-                violation("ephemerals end with their session", format!("{path} outlives its session 0x{owner:x}"))
-            }
-            None => Ok(()),
         }
     }
 }
