@@ -56,6 +56,9 @@ impl ModuleImportRules {
     pub fn violations(&self, crate_name: &str, sources: &[SourceFile]) -> Vec<String> {
         let mut found = Vec::new();
         let mut seen = BTreeSet::new();
+        let mut reexports = root_reexports(sources);
+        // A re-exported function or macro can have the name of a module.
+        reexports.retain(|name, _| !self.may_import.contains_key(name));
         for source in sources {
             let Some(module) = top_module(&source.path) else { continue };
             seen.insert(module.to_owned());
@@ -63,7 +66,8 @@ impl ModuleImportRules {
                 found.push(format!("{}: module `{module}` has no row", source.path));
                 continue;
             };
-            for (line, import) in imports(crate_name, source) {
+            for (line, name) in imports(crate_name, source) {
+                let import = reexports.get(&name).cloned().unwrap_or(name);
                 if import != module && self.may_import.contains_key(&import) && !allowed.contains(&import) {
                     found.push(format!("{}:{line}: `{module}` may not import `{import}`", source.path));
                 }
@@ -73,6 +77,21 @@ impl ModuleImportRules {
         found.extend(absent.map(|module| format!("the row of `{module}` has no module in {crate_name}")));
         found
     }
+}
+
+/// Maps each name that `lib.rs` re-exports to the first segment of its path: `Lock` to `lock` for `pub use lock::Lock`.
+fn root_reexports(sources: &[SourceFile]) -> BTreeMap<String, String> {
+    let mut reexports = BTreeMap::new();
+    let Some(root) = sources.iter().find(|source| source.path == "lib.rs") else { return reexports };
+    let code = without_comments(&root.text);
+    for (tree, _) in code.split("pub use ").skip(1).filter_map(|rest| rest.split_once(';')) {
+        for branch in tree.split(',') {
+            if let Some(name) = branch.rsplit([':', '{', ' ']).map(identifier).find(|name| !name.is_empty()) {
+                reexports.insert(name, identifier(tree));
+            }
+        }
+    }
+    reexports
 }
 
 /// Returns the top-level module of a file, or `None` for the crate root, which may import anything.
@@ -237,6 +256,15 @@ mod tests {
         assert_eq!(violations(&[("tree/a/b.rs", "use super::super::server;")]), [""; 0], "this is tree::server");
         assert_eq!(violations(&[("client/a.rs", "use crate::tree::DataTree;")]).len(), 1);
         assert_eq!(violations(&[("server/a.rs", "use crate::client::Client;")]).len(), 1);
+    }
+
+    #[test]
+    fn upward_import_through_the_crate_root_is_found() {
+        let root = ("lib.rs", "pub use server::start::{\n    Server,\n    run as serve,\n};\npub use wire::Zxid;\n");
+        for planted in ["use crate::Server;", "fn f() { crate::serve() }"] {
+            assert_eq!(violations(&[root, ("tree/a.rs", planted)]), ["tree/a.rs:1: `tree` may not import `server`"]);
+        }
+        assert_eq!(violations(&[root, ("tree/a.rs", "use crate::Zxid;")]), [""; 0]);
     }
 
     #[test]
