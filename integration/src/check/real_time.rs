@@ -61,6 +61,10 @@ pub fn check(
                         requests.push(ZxidOrderedRequest { client: &log.name, request, at: *zxid });
                     }
                 }
+                // An event without a zxid carries -1, which constrains nothing.
+                ClientHistoryEvent::WatchEvent { zxid, .. } if guarantee == ExpectedSyncGuarantee::Linearizable => {
+                    timeline.push((entry.at, RealTimeOrderEvent::Acknowledged(*zxid)));
+                }
                 ClientHistoryEvent::Disconnected => syncs.clear(),
                 _ => {}
             }

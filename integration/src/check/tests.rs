@@ -226,6 +226,18 @@ fn detects_sync_that_misses_a_write_that_another_client_has_read() {
 }
 
 #[test]
+fn detects_sync_that_misses_a_write_that_a_watch_event_has_shown() {
+    assert_violates("sync covers acknowledged writes", |history| {
+        history.clients[0].entries.truncate(4);
+        history.clients[1].entries.truncate(6);
+        let disconnected = TimestampedClientEvent { at: 10, event: ClientHistoryEvent::Disconnected };
+        let sync = request(15, 3, ModelRequest::Sync { path: "/a".into() });
+        let stale = response(16, 3, 3, ModelResponse::Done);
+        history.clients[0].entries.extend([disconnected, connected(11, SESSION_1), sync, stale]);
+    });
+}
+
+#[test]
 fn restored_watches_must_report_missed_changes() {
     let mut history = valid_history();
     let entries = &mut history.clients[1].entries;
