@@ -35,7 +35,8 @@ impl RecipeScenario for RateLimitScenario {
         // Each permit was granted between the start and the end of its call.
         let mut granted: Vec<_> = calls.values().filter_map(|call| Some((call.done?.0.at, call.invoked.at))).collect();
         granted.sort_unstable();
-        for (index, (_, from)) in granted.iter().enumerate() {
+        for (_, from) in &granted {
+            let index = granted.partition_point(|(to, _)| to < from);
             let mut within = 0;
             for (to, start) in &granted[index..] {
                 within += i64::from(start >= from);
@@ -65,6 +66,14 @@ mod tests {
     fn permits(count: u32) -> RecipeHistory {
         let calls = (0..count).map(|id| format!("a rate-limit asked {id} 0, a rate-limit done {id} 0"));
         history_of(&calls.collect::<Vec<_>>().join(", "))
+    }
+
+    #[test]
+    fn permits_granted_during_a_slow_call_are_counted() {
+        let starts = (0..=COUNT).map(|id| format!("a rate-limit asked {id} 0"));
+        let ends = (0..=COUNT).rev().map(|id| format!("a rate-limit done {id} 0"));
+        let history = history_of(&starts.chain(ends).collect::<Vec<_>>().join(", "));
+        assert!(RateLimitScenario.check(&history).is_err());
     }
 
     #[test]
