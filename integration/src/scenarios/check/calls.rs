@@ -14,6 +14,8 @@ pub struct RecordedRecipeCall<'a> {
     pub value: i64,
     /// The line recorded after the call succeeded, and the result.
     pub done: Option<(&'a RecipeHistoryLine, i64)>,
+    /// True if the call reported that it had no effect.
+    pub has_failed: bool,
 }
 
 /// Returns all calls on `subject`, by id.
@@ -22,7 +24,12 @@ pub fn of<'a>(history: &'a RecipeHistory, subject: &'a str) -> BTreeMap<i64, Rec
     for line in history.about(subject) {
         match line.event {
             RecipeHistoryEvent::Invoked { id, value } => {
-                calls.insert(id, RecordedRecipeCall { invoked: line, value, done: None });
+                calls.insert(id, RecordedRecipeCall { invoked: line, value, done: None, has_failed: false });
+            }
+            RecipeHistoryEvent::Failed { id } => {
+                if let Some(call) = calls.get_mut(&id) {
+                    call.has_failed = true;
+                }
             }
             RecipeHistoryEvent::Done { id, value } => {
                 if let Some(call) = calls.get_mut(&id) {
@@ -86,7 +93,7 @@ pub fn check_increasing(history: &RecipeHistory, subject: &str) -> Result<(), Re
 /// Two additions were applied to the same value, or the final value is impossible.
 pub fn check_sum(history: &RecipeHistory, subject: &str) -> Result<usize, RecipeViolation> {
     let (mut spans, mut unconfirmed) = (BTreeMap::new(), 0);
-    for call in of(history, subject).into_values() {
+    for call in of(history, subject).into_values().filter(|call| !call.has_failed) {
         match call.done {
             Some((line, post)) => {
                 if let Some((_, other)) = spans.insert(post, (post - call.value, line)) {
@@ -180,6 +187,13 @@ mod tests {
         // Both additions started from 0.
         assert!(check_sum(&history_of("a n asked 1 3, a n done 1 3, b n asked 2 4, b n done 2 4"), "n").is_err());
         assert!(check_sum(&history_of("a n asked 1 3, a n done 1 3, b n asked 2 3, b n done 2 3"), "n").is_err());
+    }
+
+    #[test]
+    fn detects_failed_addition_that_was_applied() {
+        let failed = "a n asked 1 3, a n failed 1";
+        assert_eq!(check_sum(&history_of(&format!("{failed}, x n found 0 0")), "n"), Ok(0));
+        assert!(check_sum(&history_of(&format!("{failed}, x n found 0 3")), "n").is_err());
     }
 
     #[test]
