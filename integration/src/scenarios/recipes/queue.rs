@@ -86,7 +86,7 @@ impl RecipeScenario for QueueScenario {
     fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         holders::check(history, 1, |subject| subject.starts_with("queue/"))?;
         let (puts, mut acknowledged_at) = (calls::of(history, PUT), BTreeMap::new());
-        for call in calls::of(history, ACK).values() {
+        for call in calls::of(history, ACK).values().filter(|call| !call.has_failed) {
             let at = acknowledged_at.entry(call.value).or_insert(i64::MAX);
             *at = call.done.map_or(*at, |(line, _)| line.at.min(*at));
         }
@@ -99,7 +99,7 @@ impl RecipeScenario for QueueScenario {
         for line in &history.lines {
             let item = line.subject.strip_prefix("queue/").and_then(|item| item.parse::<i64>().ok());
             let (Some(item), RecipeHistoryEvent::Held { until: 1.., .. }) = (item, &line.event) else { continue };
-            if !puts.contains_key(&(item / 10)) {
+            if puts.get(&(item / 10)).is_none_or(|put| put.has_failed) {
                 return Err(RecipeViolation::at(line, "this item was never put"));
             }
             if acknowledged_at.get(&item).is_some_and(|at| *at < line.at) {
@@ -302,6 +302,15 @@ async fn take_unless_drained(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failed_calls_do_not_explain_lost_or_extra_items() {
+        let check = |lines: &[&str]| QueueScenario::new(None).check(&history_of(&lines.join(", ")));
+        let put = "a queue-put asked 7 1, a queue-put done 7 0";
+        let taken = "b queue/70 held 8 1 1 9000000, b queue/70 ended 8 3000000";
+        assert!(check(&[put, taken, "b queue-ack asked 9 70, b queue-ack failed 9"]).is_err(), "lost");
+        assert!(check(&["a queue-put asked 7 1, a queue-put failed 7", taken]).is_err(), "never put");
+    }
 
     #[test]
     fn lost_and_repeated_items_are_found() {
