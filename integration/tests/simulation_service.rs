@@ -1,6 +1,8 @@
 //! The service simulation: fixed seeds pass, planted bugs are found, and runs are deterministic.
 
 use clap::ValueEnum;
+use menagerie_core::state::session::RELEASE_MARKER_SESSION;
+use menagerie_core::wire::txn::Txn;
 use menagerie_integration::TestResult;
 use menagerie_integration::sim::command::reproduce_hint;
 use menagerie_integration::sim::service::{self, ServerSimBug, ServerSimOptions};
@@ -30,6 +32,23 @@ fn all_invariants_hold() -> TestResult {
     assert!(epochs > SEEDS as usize && expired > 5, "{epochs} epochs, {expired} expired sessions");
     assert!(rebuilds > 5 && reconfigurations > 5, "{rebuilds} state rebuilds, {reconfigurations} reconfigurations");
     Ok(())
+}
+
+#[test]
+fn marker_transactions_do_not_count_as_expired_sessions() -> TestResult {
+    for seed in 1..=SEEDS_PER_BUG {
+        let mut world = service::ServerSimWorld::new(ServerSimOptions::for_seed(seed));
+        let report = world.run()?;
+        let records = world.oracle.records().iter();
+        let closes = records.filter(|it| it.header.cxid == 0 && matches!(it.txn, Txn::CloseSession { .. }));
+        let (markers, expiries): (Vec<_>, Vec<_>) =
+            closes.partition(|it| it.header.client_id == RELEASE_MARKER_SESSION);
+        if !markers.is_empty() {
+            assert_eq!(report.expired, expiries.len(), "seed {seed}");
+            return Ok(());
+        }
+    }
+    Err("no run committed a marker transaction".into())
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use menagerie_core::replica::pipeline::ReplicaToConnectionMessage;
 use menagerie_core::replica::{ConnId, ReplicaInput, ReplicaOutput};
+use menagerie_core::state::session::{PROTECT_MARKER_SESSION, RELEASE_MARKER_SESSION};
 use menagerie_core::state::tree::SnapshotLineageCheckResult;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
@@ -257,7 +258,8 @@ impl ServerSimWorld {
         for index in before..self.oracle.records().len() {
             let header = &self.oracle.records()[index].header;
             let session = header.client_id;
-            if header.cxid == 0 && matches!(self.oracle.records()[index].txn, Txn::CloseSession { .. }) {
+            let is_marker = [RELEASE_MARKER_SESSION, PROTECT_MARKER_SESSION].contains(&session);
+            if header.cxid == 0 && !is_marker && matches!(self.oracle.records()[index].txn, Txn::CloseSession { .. }) {
                 self.model.expired += 1;
                 self.check_expiry(session)?;
             }
