@@ -119,7 +119,7 @@ fn ensembles(
     let rows = throughput(args, sides, targets, |side, op, seconds| {
         let ensemble = &ensembles[side];
         let sample = Duration::from_secs(seconds).checked_sub(SAMPLE_MARGIN).ok_or("--seconds must be at least 3")?;
-        // `menagerie bench` can measure only one process, so the CPU time of all three is sampled here.
+        // The CPU time of all three members is sampled while the load runs.
         let bench = LoadGeneratorProcess::start(
             binary,
             &ensemble.connect_string(),

@@ -67,7 +67,7 @@ pub async fn ephemerals(client: &Client) -> TestResult<Vec<String>> {
         let mut leaked = Vec::new();
         for path in all_znodes(client).await?.into_iter().filter(|path| !is_session_scoped(path)) {
             let owner = client.exists(&path).await?.map_or(0, |stat| stat.ephemeral_owner);
-            // Container and TTL znodes have an `ephemeral_owner` that is not a session id.
+            // Servers report an `ephemeral_owner` of 0 for persistent, container and TTL znodes.
             if owner > 0 {
                 leaked.push(format!("{path}, owned by session 0x{owner:x}"));
             }

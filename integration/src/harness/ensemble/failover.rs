@@ -77,7 +77,7 @@ impl FailoverTest {
     /// verifies the acknowledged writes, and starts the old leader again if it was stopped.
     ///
     /// # Errors
-    /// Fails if an acknowledged write is missing or duplicated, or if the ensemble does not recover.
+    /// Fails if an acknowledged write is missing or duplicated, a session is lost, or the ensemble does not recover.
     pub async fn round(&mut self, change: FailoverTrigger, after: Duration) -> TestResult<FailoverRoundResult> {
         self.meter.reset_pause();
         self.writers.start_round().await?;

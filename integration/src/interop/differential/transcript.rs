@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! > a create /x "data" open persistent
-//! a reply zxid=+2 err=OK path=/x
+//! a reply to=create zxid=+2 err=OK path=/x
 //! ```
 //!
 //! For an intentionally different step, a `menagerie:` line and Menagerie's output follow ZooKeeper's output.

@@ -1,4 +1,4 @@
-// Runs many contenders for Curator's mutex. The counterpart of `handover crowd`, with the same input commands.
+// Runs many contenders for Curator's mutex. The counterpart of `harness lock-contenders`, with the same commands.
 //
 // Usage: CuratorCrowd HOSTS CONTENDERS
 

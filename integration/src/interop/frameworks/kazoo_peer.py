@@ -38,7 +38,7 @@ def count(lock, file, rounds):
 def main(hosts, queue_path, lock_path, file):
     client = KazooClient(hosts=hosts, timeout=20.0)
     client.start(timeout=30)
-    # Reuse one object per recipe, as applications do. Each object creates its parent znodes only only once.
+    # Reuse one object per recipe, as applications do. Each object creates its parent znodes only once.
     queue, lock = client.LockingQueue(queue_path), client.Lock(lock_path)
     plain = client.Queue(queue_path + "-plain")
     for line in sys.stdin:

@@ -14,7 +14,7 @@ use crate::harness::raw::{RawConnection, create_request};
 /// Number of connections. It is slightly below `maxClientCnxns`, so that the test can still query the server from the
 /// same address.
 pub(super) const CONNECTIONS: usize = 50;
-/// Session timeout, which is how long a session outlives its connection.
+/// Session timeout. The attacker never pings, so a session that is idle for this long expires, even during an attack.
 const SESSION_TIMEOUT_MS: i32 = 6_000;
 /// A write that blocks for this long means that the server has stopped reading.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
