@@ -4,12 +4,14 @@
 
 use std::fs::File;
 use std::io;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
+use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
 /// Size of the image file in bytes. The file is sparse.
@@ -63,8 +65,7 @@ impl FreezableFilesystem {
     /// Freezes the file system until the returned guard is dropped or `timeout` has passed.
     pub fn freeze(&self, timeout: Duration) -> io::Result<FilesystemFreezeGuard> {
         let mount_point = self.mount_point();
-        let thaw_later = format!("sleep {}; exec fsfreeze -u \"$0\"", timeout.as_secs_f64());
-        let watchdog = Command::new("sh").args(["-c", &thaw_later]).arg(&mount_point).stdin(Stdio::null()).spawn()?;
+        let watchdog = spawn_watchdog(&mount_point, timeout)?;
         let frozen = FilesystemFreezeGuard { mount_point, watchdog };
         run(Command::new("fsfreeze").arg("-f").arg(&frozen.mount_point))?;
         Ok(frozen)
@@ -75,7 +76,8 @@ impl Drop for FilesystemFreezeGuard {
     fn drop(&mut self) {
         // This fails if the watchdog has already thawed the file system.
         let _ = thaw(&self.mount_point);
-        let _ = self.watchdog.kill();
+        // Killing only the shell would leave its `sleep` running.
+        let _ = kill_process_group(Pid::from_child(&self.watchdog), Signal::KILL);
         let _ = self.watchdog.wait();
     }
 }
@@ -89,6 +91,12 @@ impl Drop for FreezableFilesystem {
     }
 }
 
+/// Starts a shell that thaws `mount_point` after `timeout`. It has its own process group, so that it survives Ctrl-C.
+fn spawn_watchdog(mount_point: &Path, timeout: Duration) -> io::Result<Child> {
+    let thaw_later = format!("sleep {}; exec fsfreeze -u \"$0\"", timeout.as_secs_f64());
+    Command::new("sh").args(["-c", &thaw_later]).arg(mount_point).stdin(Stdio::null()).process_group(0).spawn()
+}
+
 fn thaw(mount_point: &Path) -> io::Result<()> {
     run(Command::new("fsfreeze").arg("-u").arg(mount_point).stderr(Stdio::null()))
 }
@@ -96,4 +104,21 @@ fn thaw(mount_point: &Path) -> io::Result<()> {
 fn run(command: &mut Command) -> io::Result<()> {
     let status = command.stdin(Stdio::null()).status()?;
     if status.success() { Ok(()) } else { Err(io::Error::other(format!("{command:?}: {status}"))) }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::process::getpgid;
+
+    use super::*;
+
+    #[test]
+    fn thaw_watchdog_is_outside_the_process_group_that_receives_ctrl_c() -> io::Result<()> {
+        let home = tempfile::tempdir()?;
+        let mount_point = home.path().join("missing");
+        let watchdog = spawn_watchdog(&mount_point, Duration::from_secs(5))?;
+        let guard = FilesystemFreezeGuard { mount_point, watchdog };
+        assert_ne!(getpgid(Some(Pid::from_child(&guard.watchdog)))?, getpgid(None)?);
+        Ok(())
+    }
 }
