@@ -94,8 +94,47 @@ async fn run_session(
             }
             changed = end.changed() => {
                 changed?;
-                return Ok(longest);
+                // The server may have stopped replying without closing the connection.
+                return Ok(longest.max(last_reply.elapsed()));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use menagerie_core::wire::frame;
+    use menagerie_core::wire::proto::ConnectResponse;
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn silence_until_the_end_counts_as_a_gap_between_replies() -> TestResult {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let open = AsyncRawSession::open(listener.local_addr()?, SESSION_TIMEOUT_MS);
+        let accept = async {
+            let (mut stream, _) = listener.accept().await?;
+            let response = ConnectResponse {
+                protocol_version: 0,
+                timeout_ms: SESSION_TIMEOUT_MS,
+                session_id: 1,
+                password: Some(vec![0_u8; 16].into()),
+                read_only: Some(false),
+            };
+            stream.write_all(&frame::encode(&response)).await?;
+            std::io::Result::Ok(stream)
+        };
+        let (session, _silent_server) = tokio::try_join!(open, accept)?;
+        let (_hang_sender, hang) = watch::channel(false);
+        let (end_sender, end) = watch::channel(false);
+        let end_later = async {
+            sleep(Duration::from_millis(10)).await;
+            end_sender.send_replace(true);
+        };
+        let (longest, ()) = tokio::join!(run_session(session, hang, end), end_later);
+        assert!(!longest?.is_zero());
+        Ok(())
     }
 }
