@@ -108,7 +108,7 @@ impl ProcessEnsembleBuilder {
         for (software, spec) in &self.members {
             members.push(self.create_member(home.path(), software.clone(), spec.clone(), &specs)?);
         }
-        Ok(ProcessEnsemble { builder: self, home: Some(home), members })
+        Ok(ProcessEnsemble { builder: self, members, home: Some(home) })
     }
 
     /// Creates the member described by `spec` in a subdirectory of `parent`. Its configuration lists the members in

@@ -50,9 +50,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub struct ProcessEnsemble {
     builder: ProcessEnsembleBuilder,
+    /// Declared before `home`, so that the processes are killed before their directories are removed.
+    members: Vec<MemberProcess>,
     /// The root directory. `Drop` takes it out if the files are to be kept.
     home: Option<TempDir>,
-    members: Vec<MemberProcess>,
 }
 
 impl ProcessEnsemble {
