@@ -202,7 +202,7 @@ impl RecipeStormProgressReporter {
             self.history.lines.iter().filter(|line| wanted(&line.event)).count()
         };
         println!(
-            "{:>4} s: {} uses, {} actions done, {} holds, {} faults, {} errors",
+            "{:>4} s: {} uses, {} actions done, {} holds, {} fault and recovery events, {} errors",
             elapsed.as_secs(),
             count(|event| *event == RecipeHistoryEvent::StepStarted),
             count(|event| matches!(event, RecipeHistoryEvent::Done { .. })),
