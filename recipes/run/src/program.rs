@@ -268,6 +268,26 @@ mod tests {
         Cli::command().debug_assert();
     }
 
+    /// Regression test: `register` rejected an invalid name only after it had started its command, and `cancel` and
+    /// `requeue` only after they had changed the preceding tasks.
+    #[test]
+    fn invalid_znode_names_are_usage_errors() {
+        for line in [
+            "run register NAME --port 1 -- true",
+            "run register web --id NAME --port 1 -- true",
+            "run cancel task-1 NAME",
+            "run requeue task-1 NAME",
+            "run result task-1 NAME",
+        ] {
+            let error =
+                |name: &str| Cli::try_parse_from(line.replace("NAME", name).split(' ')).err().map(|error| error.kind());
+            for name in ["a/b", "/a", "", ".", "..", "a\u{1}"] {
+                assert_eq!(error(name), Some(ErrorKind::ValueValidation), "{line} with {name:?}");
+            }
+            assert_eq!(error("web-1.example:80"), None, "{line}");
+        }
+    }
+
     /// Regression test: zero was accepted where it cannot work. For example, `cron --timeout 0` stopped every run at
     /// once.
     #[test]

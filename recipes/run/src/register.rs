@@ -28,6 +28,7 @@ const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, clap::Args)]
 pub(crate) struct RegisterServiceOptions {
     /// The name of the service
+    #[arg(value_parser = values::znode_name)]
     service: String,
 
     /// The port on which the command listens
@@ -39,7 +40,7 @@ pub(crate) struct RegisterServiceOptions {
     address: Option<String>,
 
     /// The instance id; the default is random. If it is in use, the registration waits until it is free
-    #[arg(long)]
+    #[arg(long, value_parser = values::znode_name)]
     id: Option<String>,
 
     /// The znode of the registry

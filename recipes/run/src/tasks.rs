@@ -82,7 +82,7 @@ pub(crate) struct ListTasksCliOptions {
 #[derive(Debug, clap::Args)]
 pub(crate) struct TaskSelectionCliOptions {
     /// Task names, as printed by `submit` or `tasks`
-    #[arg(required = true, value_name = "TASK")]
+    #[arg(required = true, value_name = "TASK", value_parser = values::znode_name)]
     names: Vec<String>,
 
     #[command(flatten)]

@@ -42,6 +42,14 @@ pub(crate) fn znode_path(text: &str) -> Result<String, PathError> {
     path::validate(text).map(|()| text.to_owned())
 }
 
+/// Parses a single component of a znode path.
+pub(crate) fn znode_name(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || text.contains('/') || path::validate(&path::join("/", text)).is_err() {
+        return Err("expected a valid znode name, without '/'");
+    }
+    Ok(text.to_owned())
+}
+
 pub(crate) fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
