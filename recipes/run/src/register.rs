@@ -1,12 +1,12 @@
 //! The subcommand `register`, which lists a command in service discovery while it runs.
 
-use std::future::ready;
+use std::future::{pending, ready};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use menagerie_core::wire::path;
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistrationGuard, ServiceRegistry};
-use menagerie_recipes::{Error, NodeConflictPolicy};
+use menagerie_recipes::{Error, NodeConflictPolicy, PersistentNodeStatus};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -101,7 +101,8 @@ pub(crate) async fn register(
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let mut job = RunningCommand::start(options.command.build()).await?;
-    let (mut registering, mut registration) = (Box::pin(options.register(session)), None);
+    let mut registering = Box::pin(options.register(session));
+    let mut registration: Option<ServiceRegistrationGuard<()>> = None;
     let shutdown = loop {
         tokio::select! {
             status = job.wait() => return status.map(exit_code),
@@ -110,6 +111,10 @@ pub(crate) async fn register(
                     job.stop(Instant::now() + STOP_TIMEOUT).await;
                 }
                 registration = Some(registered?);
+            }
+            error = wait_for_failure(registration.as_ref()) => {
+                job.stop(Instant::now() + STOP_TIMEOUT).await;
+                return Err(error.into());
             }
             signal = signals.recv() => {
                 if is_shutdown(signal) {
@@ -132,4 +137,15 @@ pub(crate) async fn register(
     }
     job.signal(shutdown);
     job.forward_signals(signals).await.map(exit_code)
+}
+
+/// Waits until `registration` has failed permanently, and returns the error. Never resolves for `None`.
+async fn wait_for_failure(registration: Option<&ServiceRegistrationGuard<()>>) -> Error {
+    if let Some(mut status) = registration.map(ServiceRegistrationGuard::status) {
+        let ended = status.wait_for(|status| matches!(status, PersistentNodeStatus::Ended(_))).await;
+        if let Ok(PersistentNodeStatus::Ended(error)) = ended.as_deref() {
+            return error.clone();
+        }
+    }
+    pending().await
 }

@@ -536,6 +536,20 @@ fn register_stops_its_command_gracefully_if_the_registration_is_refused() -> Tes
     check(script, "stopped\n125\n")
 }
 
+/// Regression test: if the server refused to recreate the instance's znode, the command kept running unlisted.
+#[test]
+fn register_stops_its_command_if_the_registration_fails_later() -> TestResult {
+    let script = r#"
+        listed() { until menagerie cli get /services/web/a 2>/dev/null | grep -q '"port"'; do sleep 0.05; done; }
+        { menagerie cli create /services x; menagerie cli create /services/web x; } &>/dev/null
+        menagerie-run register web --id a --port 1 --no-probe -- \
+            sh -c 'trap "echo stopped; exit" TERM; touch started; while :; do sleep 0.05; done' 2>log &
+        await started; listed
+        { menagerie cli setAcl /services/web world:anyone:rd; menagerie cli delete /services/web/a; } &>/dev/null
+        wait $!; echo $?; grep -q NOAUTH log && echo reported"#;
+    check(script, "stopped\n125\nreported\n")
+}
+
 /// Regression test: after a fatal error, a worker exited at once, which killed its running commands.
 #[test]
 fn worker_stops_its_commands_gracefully_after_a_fatal_error() -> TestResult {
