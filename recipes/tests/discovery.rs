@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy};
+use crate::support::{
+    ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon, start_with_client, start_with_proxy,
+};
 use futures_util::FutureExt;
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
@@ -35,6 +37,25 @@ async fn started_update_completes_after_its_future_is_dropped() -> TestResult {
     let registered =
         async || Ok(serde_json::from_slice::<serde_json::Value>(&other.get_data(registration.path()).await?.0)?);
     eventually("both updates are written", registered, |web| web["port"] == 81 && web["enabled"] == false).await?;
+    Ok(())
+}
+
+/// Regression test: calling `instance` from the closure of `update` deadlocked.
+#[tokio::test]
+async fn instance_can_be_read_during_an_update() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let registration = ServiceRegistry::at(service.path("services")).on(&client).register(web("a")).await?;
+    let registration = std::sync::Arc::new(registration);
+    let reader = std::sync::Arc::clone(&registration);
+    let change = |web: &mut ServiceInstance<u32>| {
+        web.port = Some(81);
+        // Read on another thread, so that a held lock fails the test instead of hanging it.
+        let (sender, port) = std::sync::mpsc::channel();
+        std::thread::spawn(move || sender.send(reader.instance().port));
+        assert_eq!(port.recv_timeout(WAIT_TIMEOUT), Ok(Some(80)));
+    };
+    registration.update(change).await?;
+    assert_eq!(registration.instance().port, Some(81));
     Ok(())
 }
 

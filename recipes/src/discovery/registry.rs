@@ -119,13 +119,16 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
         let span = debug_span!("discovery.register", path = spec.path);
         let mut node = NodeKeeper::start(spec);
         node.wait_until_created().instrument(span).await?;
-        Ok(ServiceRegistrationGuard { node, instance: Mutex::new(instance) })
+        Ok(ServiceRegistrationGuard { node, instance: Mutex::new(instance), update_lock: Mutex::new(()) })
     }
 }
 
 /// A guard that keeps a service instance registered.
 ///
 /// Dropping it, from any thread, unregisters the instance in the background.
+///
+/// The payload is cloned, serialized, deserialized and dropped under a lock, so the trait implementations of `T` must
+/// not use this guard.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -142,6 +145,8 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
 pub struct ServiceRegistrationGuard<T> {
     node: NodeKeeper,
     instance: Mutex<ServiceInstance<T>>,
+    /// Serializes updates, so that none is lost and they are written in order. It is locked before `instance`.
+    update_lock: Mutex<()>,
 }
 
 impl<T: Serialize + DeserializeOwned + Clone> ServiceRegistrationGuard<T> {
@@ -167,6 +172,9 @@ impl<T: Serialize + DeserializeOwned + Clone> ServiceRegistrationGuard<T> {
     ///
     /// If another registration has taken over the ID, this waits until the ID is free again.
     ///
+    /// `change` may call [`instance`](Self::instance), which returns the record without this change. Other updates of
+    /// this registration block while `change` runs, so polling or waiting for one inside `change` deadlocks.
+    ///
     /// # Errors
     /// - [`Error::Invalid`] if `change` modifies the name, ID or service type.
     /// - [`Error::Payload`] if the instance cannot be serialized.
@@ -179,14 +187,15 @@ impl<T: Serialize + DeserializeOwned + Clone> ServiceRegistrationGuard<T> {
     /// The update starts when the future is first polled. Dropping the future after that does not cancel it.
     pub async fn update(&self, change: impl FnOnce(&mut ServiceInstance<T>)) -> Result<(), Error> {
         let registered = {
-            let mut instance = self.lock_instance();
-            let mut new = instance.clone();
+            let _updating = self.update_lock.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut new = self.instance();
             change(&mut new);
+            let mut instance = self.lock_instance();
             if (&new.name, &new.id, new.service_type) != (&instance.name, &instance.id, instance.service_type) {
                 return Err(Error::Invalid("cannot change the name, id or type of a registered instance".to_owned()));
             }
             let data = encode(self.path(), &new)?;
-            // Submit the write while holding the mutex, so that concurrent updates are written in order.
+            // Submit the write while holding the mutex, so that a rejection is undone only after `new` is stored.
             let written = self.node.set(data)?;
             *instance = new;
             written
