@@ -1,10 +1,11 @@
 //! Tests for the guarantees of the shared value recipe.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::support::{
-    ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy, wait_for_fault,
+    ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon, start_with_client, start_with_proxy,
+    wait_for_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
@@ -288,5 +289,41 @@ async fn set_without_receipts_does_not_repeat_a_create_whose_reply_was_lost() ->
     assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{outcome:?}");
     assert_eq!(value.get().await?.value, 2);
     assert_eq!(client.get_data(&path).await?.1.version, 0, "the znode must not be written after its creation");
+    Ok(())
+}
+
+/// A value that runs a callback, if one is set, when it is dropped.
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct ValueWithDropCallback {
+    #[serde(skip)]
+    on_drop: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+impl Drop for ValueWithDropCallback {
+    fn drop(&mut self) {
+        if let Some(on_drop) = self.on_drop.get() {
+            on_drop();
+        }
+    }
+}
+
+/// Regression test: a replaced value was dropped under the channel's lock, so a destructor that read the channel
+/// deadlocked.
+#[tokio::test]
+async fn destructor_of_a_replaced_value_can_read_the_watch_channel() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("value");
+    let shared = SharedValue::open(&path, ValueWithDropCallback::default()).on(&client).await?;
+    let updates = shared.watch().await?;
+    let (reader, (report, mut reports)) = (updates.clone(), tokio::sync::mpsc::unbounded_channel());
+    let on_drop = move || {
+        // Read on another thread, so that a held lock fails the test instead of hanging it.
+        let (reader, (sender, read)) = (reader.clone(), std::sync::mpsc::channel());
+        std::thread::spawn(move || sender.send(reader.borrow().revision));
+        let _ = report.send(read.recv_timeout(WAIT_TIMEOUT).is_ok());
+    };
+    assert!(updates.borrow().value.on_drop.set(Box::new(on_drop)).is_ok());
+    client.set_data(&path, "{}", Version::Any).await?;
+    assert_eq!(soon("the old value is dropped", reports.recv()).await?, Some(true));
     Ok(())
 }

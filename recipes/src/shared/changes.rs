@@ -177,13 +177,11 @@ pub(super) async fn forward_to_channel<T>(
         };
         match change {
             Some(Ok(ValueChange::Set(value))) => {
-                sender.send_if_modified(|last| {
-                    let is_new = last.revision != value.revision;
-                    if is_new {
-                        *last = Arc::new(value);
-                    }
-                    is_new
-                });
+                let is_new = sender.borrow().revision != value.revision;
+                if is_new {
+                    // Drop the old value outside the channel's lock, because its destructor may read the channel.
+                    drop(sender.send_replace(Arc::new(value)));
+                }
             }
             Some(Ok(ValueChange::Deleted)) => {
                 warn!(path = watcher.path, "shared value was deleted; keeping the last value");
