@@ -26,6 +26,9 @@ use crate::watch::mirror::{CacheEventStream, CacheMirrorScope, TreeMirror};
 ///
 /// Dropping the resolver removes its watch. See the [module documentation](super) for its guarantees.
 ///
+/// [`pick`](Self::pick) and [`instances`](Self::instances) hold a lock while they run the filters and the strategy, and
+/// while they drop outdated payloads. Calling either method on the same resolver from that code deadlocks.
+///
 /// Uses the [ambient client](crate::ambient) unless [`on`](ServiceResolverBuilder::on) sets another one.
 ///
 /// ```
@@ -204,6 +207,8 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ServiceResolverBui
     ///
     /// The result is kept until the instance changes, so it must depend only on the instance. To choose by anything
     /// else, use a [strategy](Self::strategy).
+    ///
+    /// The filter runs under the resolver's lock, so it must not block or call the same resolver.
     pub fn filter(mut self, filter: impl Fn(&ServiceInstance<T>) -> bool + Send + Sync + 'static) -> Self {
         self.filters.push(Box::new(filter));
         self

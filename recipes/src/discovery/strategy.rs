@@ -32,6 +32,8 @@ pub trait InstancePicker<T>: Send + Sync {
     /// Returns the index of the chosen instance in `candidates`, or `None` to choose none.
     ///
     /// `candidates` is never empty and is sorted by instance ID.
+    ///
+    /// This method runs under the resolver's lock, so it must not block or call the same resolver.
     fn pick(&self, candidates: &[Arc<ServiceInstance<T>>]) -> Option<usize>;
 }
 
@@ -94,6 +96,8 @@ pub struct StickyPicker<S> {
 
 impl<W> WeightedPicker<W> {
     /// Creates a strategy that calls `weight` to get the weight of each instance.
+    ///
+    /// `weight` runs under the resolver's lock, so it must not block or call the same resolver.
     pub fn new(weight: W) -> Self {
         WeightedPicker { weight }
     }

@@ -204,6 +204,7 @@ impl<T: Send + Sync + 'static> CacheMirrorUpdater<T> {
         let known = self.known();
         let paths = paths.into_iter().map(Arc::from).collect();
         let found = self.read(client, paths, Some(&known), &known).await?;
+        // `known` keeps the replaced values alive, so their destructors do not run under the channel's lock.
         self.view.send_if_modified(|view| apply(view, found));
         Ok(())
     }
