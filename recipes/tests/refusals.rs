@@ -496,3 +496,17 @@ async fn item_with_a_disabled_acl_scheme_is_named_and_kept() -> TestResult {
     soon("the item is delivered again", queue.take()).await??.reject("no").await?;
     Ok(())
 }
+
+/// Regression test: `revocation` waited forever if the holder could no longer read its znode.
+#[tokio::test]
+async fn revocation_fails_if_the_held_znode_is_unreadable() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let guard = Lock::acquire(service.path("lock")).on(&client).await?;
+    // The loss monitor must set its watch before the ACL changes, or it reports a loss itself.
+    wait_for_requests(&proxy, OpCode::GetData, 1).await?;
+    client.set_acl(guard.path(), unreadable()?, -1).await?;
+    let outcome = soon("`revocation` returns", guard.revocation()).await?;
+    assert!(matches!(&outcome, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{outcome:?}");
+    assert!(guard.is_valid());
+    Ok(())
+}

@@ -199,7 +199,8 @@ impl ElectionWinnerContext {
     /// Waits until another client asks this leader to resign. See [`HeldResource::revocation`].
     ///
     /// # Errors
-    /// [`Error::Lost`] or [`Error::SessionExpired`] if the leadership is lost first.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the leadership is lost first.
+    /// - [`Error::Client`] if the server refuses to read or watch the znode. The leadership may still be valid.
     pub async fn revocation(&self) -> Result<RevocationRequest, Error> {
         revocation::wait_for_request(self.client.downgrade(), &[&self.path], self.lost()).await
     }

@@ -257,8 +257,12 @@ impl HeldResource {
     /// [election](crate::election::ElectionHandle::request_revoke), or from Curator's `Revoker`. The holder may ignore
     /// a request, unless it set the `revoke_after` option.
     ///
+    /// The holder needs read permission on its znode. Servers report no ACL changes and hide the events of an
+    /// unreadable znode, so a call that is already waiting when the permission is removed can miss all later requests.
+    ///
     /// # Errors
-    /// [`Error::Lost`] or [`Error::SessionExpired`] if the guard is lost first.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the guard is lost first.
+    /// - [`Error::Client`] if the server refuses to read or watch the znode. The guard may still be valid.
     pub async fn revocation(&self) -> Result<RevocationRequest, Error> {
         revocation::wait_for_request(self.client.downgrade(), &self.paths().collect::<Vec<_>>(), self.lost()).await
     }

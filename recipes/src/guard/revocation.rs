@@ -8,12 +8,12 @@ use futures_util::future::{join_all, select_all};
 use menagerie_core::client::{Client, WatchedEventKind, WeakClient};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tracing::{debug, info};
+use tracing::{info, warn};
 
 use super::monitor::{GuardLossNotifier, GuardLossSignal};
 use super::owner::DurableLockOwnerHeader;
 use super::revocation_request::{self, RevocationRequest};
-use crate::common::error::{Error, GuardLossReason};
+use crate::common::error::{Error, GuardLossReason, is_session_over};
 use crate::common::retry;
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::protected::call_weak;
@@ -21,7 +21,7 @@ use crate::reliable_write::protected::call_weak;
 /// Waits until a revocation request is written to any of `paths`.
 ///
 /// # Errors
-/// Fails if the hold is lost first.
+/// Fails if the hold is lost first, or if the server refuses to read or watch one of the znodes.
 pub(crate) async fn wait_for_request(
     client: WeakClient,
     paths: &[&str],
@@ -30,7 +30,7 @@ pub(crate) async fn wait_for_request(
     let loss = tokio::select! {
         biased;
         loss = lost.clone() => loss,
-        request = next_request(client, paths) => match request {
+        request = next_request(client, paths) => match request? {
             Some(request) => return Ok(request),
             // The znode or the session is gone, so the loss monitor is about to report the reason.
             None => lost.await,
@@ -39,31 +39,30 @@ pub(crate) async fn wait_for_request(
     Err(Error::lost(paths.first().copied().unwrap_or_default(), loss))
 }
 
-/// Waits for a revocation request on any of `paths`. Returns `None` if one of the znodes is deleted or cannot be read,
-/// or the session ends first.
-async fn next_request(client: WeakClient, paths: &[&str]) -> Option<RevocationRequest> {
+/// Waits for a revocation request on any of `paths`. Returns `None` if one of the znodes is deleted or the session
+/// ends first. Fails if the server refuses a read.
+async fn next_request(client: WeakClient, paths: &[&str]) -> Result<Option<RevocationRequest>, Error> {
     let each = paths.iter().map(|path| Box::pin(next_request_at(client.clone(), path)));
     select_all(each).await.0
 }
 
-async fn next_request_at(client: WeakClient, path: &str) -> Option<RevocationRequest> {
+async fn next_request_at(client: WeakClient, path: &str) -> Result<Option<RevocationRequest>, Error> {
     loop {
-        match call_weak(&client, |client| client.get_data_and_watch(path)).await? {
+        let Some(read) = call_weak(&client, |client| client.get_data_and_watch(path)).await else { return Ok(None) };
+        match read {
             Ok((data, _, watch)) => {
                 let (_, body) = DurableLockOwnerHeader::decode(&data);
                 if let (_, Some(request)) = revocation_request::split(&body) {
-                    return Some(request);
+                    return Ok(Some(request));
                 }
                 let kind = watch.changed().await.kind;
                 if kind == WatchedEventKind::NodeDeleted || kind.is_final() {
-                    return None;
+                    return Ok(None);
                 }
             }
             Err(error) if error.is_retryable() => retry::pause_after(&error).await,
-            Err(error) => {
-                debug!(path, %error, "cannot watch for revocation requests");
-                return None;
-            }
+            Err(error) if error.is_no_node() || is_session_over(&error) => return Ok(None),
+            Err(error) => return Err(error.into()),
         }
     }
 }
@@ -93,7 +92,13 @@ pub(crate) fn release_on_request(
         let paths: Vec<_> = watched_paths.iter().map(String::as_str).collect();
         let reason = match requested_at.get() {
             Some(_) => None,
-            None => Some(next_request(weak, &paths).await?.reason),
+            None => match next_request(weak, &paths).await {
+                Ok(request) => Some(request?.reason),
+                Err(error) => {
+                    warn!(?paths, %error, "cannot watch for revocation requests; revoke_after has no effect");
+                    return None;
+                }
+            },
         };
         tokio::time::sleep(after.saturating_sub(requested_at.get_or_init(Instant::now).elapsed())).await;
         info!(?paths, reason, "revocation grace period elapsed; releasing");
