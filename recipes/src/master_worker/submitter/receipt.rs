@@ -22,6 +22,10 @@ use crate::master_worker::paths::{MasterWorkerPaths, TASK_PREFIX, ensure_directo
 /// original multi can no longer be applied.
 const ABORTED: &str = "aborted";
 
+/// The maximum number of receipts that one multi deletes. Each lost reply adds a receipt, and the writer cannot split a
+/// prefix that is too large. A submit adds only one receipt, so a small limit still clears a backlog.
+const MAX_DELETES_PER_MULTI: usize = 8;
+
 /// The number of consecutive tasks that each step of `find_tasks` reads at the low and the high end of its range.
 const EDGE_PROBES: (u32, u32) = (24, 16);
 
@@ -42,7 +46,7 @@ impl ObsoleteTaskSubmitReceipts {
         self.paths().is_empty()
     }
 
-    /// Like [`SizeLimitedMultiWriter::commit`], but also deletes the obsolete receipts.
+    /// Like [`SizeLimitedMultiWriter::commit`], but also deletes up to [`MAX_DELETES_PER_MULTI`] obsolete receipts.
     pub(super) async fn commit(
         &self,
         writer: &mut SizeLimitedMultiWriter,
@@ -50,7 +54,7 @@ impl ObsoleteTaskSubmitReceipts {
         mut prefix: Vec<MasterWorkerMultiOp>,
         items: &[&[MasterWorkerMultiOp]],
     ) -> Result<MasterWorkerMultiOutcome, Error> {
-        let (first, mut used) = (prefix.len(), std::mem::take(&mut *self.paths()));
+        let (first, mut used) = (prefix.len(), self.take_batch());
         prefix.extend(used.iter().cloned().map(MasterWorkerMultiOp::Delete));
         let outcome = match writer.commit(client, &prefix, items).await? {
             committed @ MasterWorkerMultiOutcome::Committed(_) => return Ok(committed),
@@ -63,6 +67,12 @@ impl ObsoleteTaskSubmitReceipts {
         };
         self.paths().append(&mut used);
         Ok(outcome)
+    }
+
+    fn take_batch(&self) -> Vec<String> {
+        let mut paths = self.paths();
+        let remaining = paths.len().saturating_sub(MAX_DELETES_PER_MULTI);
+        paths.split_off(remaining)
     }
 
     fn paths(&self) -> MutexGuard<'_, Vec<String>> {
@@ -168,4 +178,34 @@ fn probes(range: &Range<u32>) -> BTreeSet<u32> {
     let (low, high) = (EDGE_PROBES.0 as usize, EDGE_PROBES.1 as usize);
     let step = range.len().div_ceil(MAX_READ_ITEMS - low - high);
     range.clone().take(low).chain(range.clone().rev().take(high)).chain(range.clone().step_by(step)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use menagerie_core::embedded::Server;
+
+    use super::*;
+
+    /// Regression test: one multi deleted all obsolete receipts, so even a small task was rejected as too large.
+    #[tokio::test]
+    async fn many_obsolete_receipts_do_not_make_a_multi_too_large() -> Result<(), Box<dyn std::error::Error>> {
+        let server = Server::start().await?;
+        let client = Client::builder().hosts(server.connect_string()).max_request_bytes(4096).connect().await?;
+        let (paths, receipts) = (MasterWorkerPaths::new("/"), ObsoleteTaskSubmitReceipts::default());
+        paths.ensure(&client).await?;
+        for _ in 0..80 {
+            let path = new_path(&paths);
+            client.create(&path, ABORTED, CreateMode::Persistent).await?;
+            receipts.add(path);
+        }
+        let mut writer = SizeLimitedMultiWriter::new();
+        let item = [MasterWorkerMultiOp::Create(paths.task("small"), Bytes::new())];
+        let outcome = receipts.commit(&mut writer, &client, Vec::new(), &[item.as_slice()]).await?;
+        assert!(matches!(outcome, MasterWorkerMultiOutcome::Committed(_)), "{outcome:?}");
+        while !receipts.is_empty() {
+            receipts.commit(&mut writer, &client, Vec::new(), &[]).await?;
+        }
+        assert!(client.get_children(&paths.receipts).await?.is_empty());
+        Ok(())
+    }
 }
