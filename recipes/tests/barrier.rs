@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
-    start_with_client, start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
+    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    start_with_client, start_with_proxy, wait_for_children, wait_for_fault, wait_for_partition, wait_for_requests,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
@@ -126,10 +126,9 @@ async fn barrier_operations_survive_lost_replies() -> TestResult {
 /// barrier that another client had raised in the meantime.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retried_lift_does_not_remove_a_newer_barrier() -> TestResult {
-    let service = TestService::start().await?;
-    let proxy = FaultProxy::start(service.hosts()).await?;
+    let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("barrier");
-    let (barrier, other) = (Barrier::at(&path).on(&proxy.client().await?), service.client().await?);
+    let (barrier, other) = (Barrier::at(&path).on(&client), service.client().await?);
     for fault in [ProxyFault::BeforeReply(OpCode::Delete), ProxyFault::BeforeRequest(OpCode::Delete)] {
         for is_raised_again in [false, true] {
             barrier.raise().await?;
@@ -138,7 +137,7 @@ async fn retried_lift_does_not_remove_a_newer_barrier() -> TestResult {
                 let barrier = barrier.clone();
                 async move { barrier.lift().await }
             });
-            wait_for_fault(&proxy).await?;
+            wait_for_partition(&proxy, &client).await?;
             if is_raised_again {
                 let own = Barrier::at(&path).on(&other);
                 own.lift().await?;

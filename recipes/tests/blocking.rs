@@ -45,7 +45,8 @@ fn dropped_guards_are_released_while_the_thread_blocks() -> TestResult {
 #[test]
 fn heartbeats_and_lease_timers_run_while_the_thread_blocks() -> TestResult {
     let (_server_runtime, service) = start()?;
-    let settings = Client::builder().hosts(service.hosts()).session_timeout(SHORT_SESSION_TIMEOUT);
+    let settings =
+        Client::builder().hosts(service.hosts()).session_timeout(SHORT_SESSION_TIMEOUT).connect_timeout(WAIT_TIMEOUT);
     let runtime = BlockingRuntime::connect_with(settings)?;
     let guard = runtime.wait(Lock::acquire(service.path("lock")))?;
     let lease = runtime.wait(Lock::acquire(service.path("lease")).lease(Duration::from_millis(100)))?;

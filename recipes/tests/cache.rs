@@ -373,6 +373,7 @@ async fn cache_resyncs_in_a_new_session() -> TestResult {
     mirror.apply_until(&mut events, "Resynced").await?;
     mirror.take_log();
     proxy.partition().await;
+    mirror.apply_until(&mut events, "Suspended").await?;
     let expired = client.bind_session();
     service.expire(&expired).await?;
     create(&other, &format!("{root}/d"), "4").await?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::support::{
     FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
-    start_with_client, start_with_proxy, wait_for_fault,
+    start_with_client, start_with_proxy, wait_for_fault, wait_for_partition,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -171,7 +171,7 @@ async fn session_expiry_before_the_reply_is_indeterminate() -> TestResult {
         let counter = counter.clone();
         async move { counter.add(1).await }
     });
-    wait_for_fault(&proxy).await?;
+    wait_for_partition(&proxy, &client).await?;
     service.expire(&client).await?;
     proxy.heal();
     let unknown = soon("the addition returns", adding).await??;

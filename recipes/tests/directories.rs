@@ -138,8 +138,12 @@ async fn item_directories_and_directories_shared_with_other_libraries_persist() 
 async fn app_acls(client: &Client) -> TestResult<Vec<(String, Vec<Acl>)>> {
     let mut found = Vec::new();
     for path in app_znodes(client).await? {
-        let (acl, _) = client.get_acl(&path).await?;
-        found.push((path, acl));
+        match client.get_acl(&path).await {
+            Ok((acl, _)) => found.push((path, acl)),
+            // Recipes delete their receipts in the background, which can happen after the listing.
+            Err(error) if error.is_no_node() => {}
+            Err(error) => return Err(error.into()),
+        }
     }
     Ok(found)
 }

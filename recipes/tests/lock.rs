@@ -456,7 +456,7 @@ async fn receipt_is_not_a_foreign_contender() -> TestResult {
 async fn custom_naming_with_a_slash_is_rejected() -> TestResult {
     let (service, client) = start_with_client().await?;
     let naming = LockNaming::Custom { before: "app/".into(), marker: "-lock-".into() };
-    let refused = Lock::acquire(service.path("lock")).on(&client).naming(naming).timeout(Duration::from_secs(1)).await;
+    let refused = Lock::acquire(service.path("lock")).on(&client).naming(naming).timeout(WAIT_TIMEOUT).await;
     assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
     Ok(())
 }

@@ -173,7 +173,7 @@ async fn acquire_all_is_all_or_nothing() -> TestResult {
 async fn acquire_all_rejects_a_zero_lease() -> TestResult {
     let (service, client) = start_with_client().await?;
     let all = Lock::acquire_all(["a", "b"].map(|name| service.path(name))).on(&client);
-    let refused = all.lease(Duration::ZERO).timeout(Duration::from_secs(1)).await;
+    let refused = all.lease(Duration::ZERO).timeout(WAIT_TIMEOUT).await;
     assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
     Ok(())
 }
@@ -250,8 +250,10 @@ async fn durable_lock_outlives_its_session_and_can_be_reclaimed() -> TestResult 
     let token = old.token();
     let queued = Lock::acquire(&path).on(&first).durable("host-8").enqueue().await?;
     let ticket = lock.enqueue().await?;
-    expire_while_partitioned(&service, &first, &proxy).await?;
+    proxy.partition().await;
     assert_eq!(soon("the holder sees the loss", old.lost()).await?, GuardLossReason::Suspended);
+    service.expire(&first).await?;
+    proxy.heal();
     let ended = soon("the waiter stops", queued.wait()).await?;
     assert!(matches!(ended, Err(Error::SessionExpired)), "{ended:?}");
     drop(old);

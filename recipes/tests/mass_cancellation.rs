@@ -80,6 +80,8 @@ impl MassCancelFixture {
 async fn promise_01_mass_cancellation_does_not_block_other_clients() -> TestResult {
     let fixture = MassCancelFixture::start().await?;
     fixture.service.catch_up();
+    // The directories are also empty before the creates are applied, so wait for the deletes first.
+    wait_for_requests(&fixture.proxy, OpCode::Delete, ACQUISITIONS).await?;
     assert_eq!(fixture.wait_for_cleanup().await?, 0, "the create replies must suffice for the cleanup");
     assert_eq!(
         (fixture.proxy.request_count(OpCode::Create2), fixture.proxy.request_count(OpCode::Delete)),
@@ -95,6 +97,8 @@ async fn lost_replies_cost_one_listing_per_directory() -> TestResult {
     let fixture = MassCancelFixture::start().await?;
     fixture.proxy.cut();
     fixture.service.catch_up();
+    // The directories are also empty before the creates are applied, so wait for the cleanup to start.
+    wait_for_requests(&fixture.proxy, OpCode::GetChildren, 1).await?;
     let listings = fixture.wait_for_cleanup().await?;
     assert!((1..=3).contains(&listings), "{listings} listings for three directories");
     assert!(fixture.client.state().is_connected());

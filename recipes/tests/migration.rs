@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use crate::support::{
-    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
-    start_with_client, wait_for_children, wait_for_fault,
+    LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
+    poll_times, soon, start_with_client, wait_for_children, wait_for_fault,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
@@ -259,7 +259,12 @@ async fn migration_fails_if_the_lock_check_is_refused() -> TestResult {
         service.create_znode(&service.path(name)).await?;
     }
     let unreadable = vec![Acl::new(Perms::parse("cdwa").ok_or("no permissions")?, "world", "anyone")];
-    let client = Client::builder().hosts(service.hosts()).acl(unreadable).connect().await?;
+    let client = Client::builder()
+        .hosts(service.hosts())
+        .acl(unreadable)
+        .session_timeout(LONG_SESSION_TIMEOUT)
+        .connect()
+        .await?;
     let refused = soon("`apply` returns", two_step_migration(&service, &client).apply()).await?;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
     assert!(other.exists(&service.path("shelf")).await?.is_none());

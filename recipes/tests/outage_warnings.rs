@@ -12,7 +12,7 @@ use menagerie_recipes::{Election, Error, Lock, MissingParentPolicy, Queue};
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually,
+    FaultProxy, LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT, eventually,
     expire_while_partitioned,
 };
 
@@ -22,7 +22,13 @@ async fn start(port: u16) -> TestResult<Server> {
 
 /// Connects with a short session timeout, because the first warning is logged after one session timeout.
 async fn connect(hosts: &str) -> TestResult<Client> {
-    Ok(Client::builder().dedicated_thread(false).hosts(hosts).session_timeout(SHORT_SESSION_TIMEOUT).connect().await?)
+    Ok(Client::builder()
+        .dedicated_thread(false)
+        .hosts(hosts)
+        .session_timeout(SHORT_SESSION_TIMEOUT)
+        .connect_timeout(WAIT_TIMEOUT)
+        .connect()
+        .await?)
 }
 
 /// Waits for a log line that contains all of `parts`.

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::support::{PreloadedZnode, ProxyFault, TestResult, poll_once, soon, wait_for_fault};
+use crate::support::{PreloadedZnode, ProxyFault, TestResult, poll_once, soon, wait_for_fault, wait_for_partition};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
 use menagerie_core::client::Version;
@@ -291,7 +291,7 @@ async fn lost_reply_does_not_delete_another_task_after_sequence_overflow() -> Te
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let tasks = TaskClient::new().on(&client);
     let foreign_task = async {
-        wait_for_fault(&proxy).await?;
+        wait_for_partition(&proxy, &client).await?;
         let foreign_task = other.create("/tasks/task-", "theirs", CreateMode::PersistentSequential).await?;
         proxy.heal();
         TestResult::Ok(foreign_task.path)

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::support::task_cluster::{MasterWorkerFixture, completed};
-use crate::support::{FaultProxy, ProxyFault, TestResult, TestService, expire_and_wait, soon, wait_for_fault};
+use crate::support::{
+    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, expire_and_wait, soon, wait_for_fault,
+    wait_for_partition,
+};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
 use menagerie_core::client::{Client, CreateOptions};
@@ -33,7 +36,7 @@ async fn task_is_submitted_once_when_the_session_expires_during_submit() -> Test
         let (client, proxy) = cluster.service.client_with_proxy().await?;
         proxy.inject_partition(fault);
         let expire = async {
-            wait_for_fault(&proxy).await?;
+            wait_for_partition(&proxy, &client).await?;
             cluster.service.expire(&client).await?;
             proxy.heal();
             TestResult::Ok(())
@@ -57,7 +60,8 @@ async fn submit_is_indeterminate_if_the_outcome_cannot_be_read() -> TestResult {
     // The client may not read the znodes that it creates.
     let proxy = FaultProxy::start(cluster.service.hosts()).await?;
     let acl = vec![Acl::new(Perms::WRITE, "world", "anyone")];
-    let client = Client::builder().hosts(proxy.hosts()).acl(acl).connect().await?;
+    let client =
+        Client::builder().hosts(proxy.hosts()).acl(acl).session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
     proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
     let outcome = soon("`submit` returns", cluster.tasks_on(&client).submit_raw("square", "7").into_future()).await?;
     assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{:?}", outcome.err());
@@ -287,7 +291,8 @@ async fn status_of_a_finished_task_needs_no_watch() -> TestResult {
     config.client_address = Some("127.0.0.1:0".parse()?);
     (config.pre_alloc_kb, config.client_watch_limit_kb) = (256, Some(0));
     let server = Server::start(config).await?;
-    let client = Client::builder().hosts(server.address().to_string()).connect().await?;
+    let client =
+        Client::builder().hosts(server.address().to_string()).session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
     let task = TaskClient::new().on(&client).submit_raw("echo", "").await?;
     assert!(task.status().try_next().await.is_err(), "the server accepted a watch");
     assert!(task.cancel().await?);
@@ -426,7 +431,12 @@ async fn requeued_task_inherits_the_acl_unless_the_client_has_its_own() -> TestR
     let letter = cluster.path("dead/task-old");
     let own = vec![Acl::world(Perms::parse("cdrw").ok_or("invalid permissions")?)];
     for (default, expected) in [(Acl::open(), Acl::read_only()), (own.clone(), own)] {
-        let client = Client::builder().hosts(cluster.service.hosts()).acl(default).connect().await?;
+        let client = Client::builder()
+            .hosts(cluster.service.hosts())
+            .acl(default)
+            .session_timeout(LONG_SESSION_TIMEOUT)
+            .connect()
+            .await?;
         client.create(&letter, "echo", CreateOptions::new(CreateMode::Persistent).acl(Acl::read_only())).await?;
         let task = cluster.tasks_on(&client).requeue_raw("task-old").await?;
         assert_eq!(client.get_acl(&cluster.path(&format!("tasks/{}", task.name()))).await?.0, expected);

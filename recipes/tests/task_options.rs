@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use crate::support::task_cluster::{MasterWorkerFixture, completed, failure, number};
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually,
-    lock_ignoring_poison, skip_time, soon, wait_for_fault,
+    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, SHORT_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT,
+    eventually, lock_ignoring_poison, skip_time, soon, wait_for_fault,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
@@ -653,7 +653,8 @@ fn handlers_that_block_every_runtime_thread_start_once() -> TestResult {
     let outcome = outside.block_on(async {
         let cluster = MasterWorkerFixture::start().await?;
         let hosts = cluster.service.hosts().to_owned();
-        let builder = Client::builder().hosts(&hosts).session_timeout(SHORT_SESSION_TIMEOUT);
+        let builder =
+            Client::builder().hosts(&hosts).session_timeout(SHORT_SESSION_TIMEOUT).connect_timeout(WAIT_TIMEOUT);
         let client = starved.spawn(builder.clone().connect()).await??;
         let (starts, gate, session) = (Arc::new(AtomicUsize::new(0)), Arc::new(Semaphore::new(0)), client.session_id());
         let (counter, is_open, (started, mut starting)) =

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
-    start_with_client, start_with_proxy, wait_for_fault,
+    LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
+    poll_times, soon, start_with_client, start_with_proxy, wait_for_fault, wait_for_partition,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
@@ -126,14 +126,12 @@ async fn session_expiry_after_a_lost_reply_is_indeterminate() -> TestResult {
         };
         transactions.run(work).await
     });
-    wait_for_fault(&proxy).await?;
-    // Expire the session, whether or not the commit was applied.
-    proxy.partition().await;
+    wait_for_partition(&proxy, &client).await?;
     service.expire(session).await?;
     proxy.heal();
     let outcome = soon("the transaction returns", adding).await??;
     assert!(matches!(&outcome, Err(Error::Indeterminate { detail, .. }) if detail.contains(&a)), "{outcome:?}");
-    assert!(number(&other, &a).await? <= 1);
+    assert_eq!(number(&other, &a).await?, 1);
     Ok(())
 }
 
@@ -372,7 +370,7 @@ async fn indeterminate_commit_reports_the_end_of_the_session() -> TestResult {
     let runner = OptimisticTxnRunner::new().on(&client);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let expire = async {
-        wait_for_fault(&proxy).await?;
+        wait_for_partition(&proxy, &client).await?;
         service.expire(&client).await?;
         proxy.heal();
         TestResult::Ok(())
@@ -388,7 +386,12 @@ async fn indeterminate_commit_reports_the_end_of_the_session() -> TestResult {
 async fn commit_fails_if_the_witness_write_is_refused() -> TestResult {
     let (service, other, a, _) = setup().await?;
     let unwritable = vec![Acl::new(Perms::parse("cdra").ok_or("no permissions")?, "world", "anyone")];
-    let client = Client::builder().hosts(service.hosts()).acl(unwritable).connect().await?;
+    let client = Client::builder()
+        .hosts(service.hosts())
+        .acl(unwritable)
+        .session_timeout(LONG_SESSION_TIMEOUT)
+        .connect()
+        .await?;
     let (runner, a) = (transactions(&service, &client), &a);
     let refused = soon("the commit returns", runner.run(|t| async move { t.write(a, "1") })).await?;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");

@@ -65,8 +65,19 @@ pub(crate) async fn expire_while_partitioned(service: &TestService, client: &Cli
 }
 
 /// Waits until all faults injected into `proxy` have fired.
+///
+/// A `BeforeReply` fault fires when the proxy receives the request, which the server may not have applied yet. See
+/// [`wait_for_partition`].
 pub(crate) async fn wait_for_fault(proxy: &FaultProxy) -> TestResult {
     eventually("the fault fires", async || Ok(proxy.is_armed()), |is_armed| !is_armed).await?;
+    Ok(())
+}
+
+/// Waits until the fault from `FaultProxy::inject_partition` has disconnected `client`. For a `BeforeReply` fault, the
+/// server has then answered the request, so a later write or session expiry cannot overtake it.
+pub(crate) async fn wait_for_partition(proxy: &FaultProxy, client: &Client) -> TestResult {
+    wait_for_fault(proxy).await?;
+    soon("the client is disconnected", client.states().wait_for(|state| !state.is_connected())).await?;
     Ok(())
 }
 
