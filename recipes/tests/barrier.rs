@@ -114,6 +114,7 @@ async fn barrier_operations_survive_lost_replies() -> TestResult {
         wait_for_fault(&proxy).await?;
         proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
         soon("lift succeeds despite a lost reply", guard.lift()).await??;
+        assert!(!proxy.is_armed(), "the fault did not fire");
         assert!(client.exists(&path).await?.is_none());
     }
     proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));

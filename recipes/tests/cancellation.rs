@@ -248,6 +248,8 @@ async fn drop_after(
     while let Err(error) = client.exists("/").await {
         assert!(error.is_connection_loss(), "{context}: {error}");
     }
+    // The first check can run before the server has applied a create that was in flight. This one cannot.
+    eventually(&format!("no znode appears late {context}"), tree, |left| *left == nodes).await?;
     drop(guard);
     service.assert_no_watches().await?;
     Ok(is_end)

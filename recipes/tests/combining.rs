@@ -135,6 +135,7 @@ async fn combined_updates_have_separate_results_and_apply_once() -> TestResult {
     assert!(matches!(overflow, Err(Error::Invalid(_))), "{overflow:?}");
     assert_eq!((first?.post + last?.post, mismatch?), (23, None));
     assert_eq!(counter.get().await?, 12);
+    assert!(!proxy.is_armed(), "the fault did not fire");
     Ok(())
 }
 

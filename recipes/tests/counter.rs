@@ -260,6 +260,8 @@ async fn ids_are_unique_across_processes_and_cost_a_write_per_chunk() -> TestRes
     assert_eq!(all.len(), 6 * EACH, "ids must be unique");
     // Each of the three handles hands out 50 ids, which takes 5 chunks of 10 regardless of contention.
     assert_eq!(Counter::at(&path).on(&service.client().await?).get().await?, 150);
+    let writes = service.client().await?.get_data(&path).await?.1.version;
+    assert!(writes <= 15, "{writes} writes for 15 chunks");
     let none = IdAllocator::of(Counter::at(&path).on(&service.client().await?), 0).next().await;
     assert!(matches!(none, Err(Error::Invalid(_))), "{none:?}");
     Ok(())

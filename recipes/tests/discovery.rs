@@ -180,6 +180,7 @@ async fn scenario_21_registration_survives_lost_replies() -> TestResult {
         assert_eq!(service.children(&format!("{base}/web")).await?, [id.as_str(), "first"]);
         proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
         soon("the instance is unregistered", registration.unregister()).await??;
+        assert!(!proxy.is_armed(), "the fault did not fire");
         assert_eq!(service.children(&format!("{base}/web")).await?, ["first"]);
     }
     drop(first);

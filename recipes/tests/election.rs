@@ -493,6 +493,7 @@ async fn election_operations_survive_lost_replies() -> TestResult {
         assert!(!proxy.is_armed());
         proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
         soon("resign succeeds despite a lost reply", leadership.resign()).await??;
+        assert!(!proxy.is_armed(), "the fault did not fire");
         assert!(service.children(&path).await?.is_empty());
     }
     Ok(())

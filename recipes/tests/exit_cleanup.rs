@@ -80,6 +80,7 @@ async fn close_waits_for_a_cleanup_that_must_reconnect() -> TestResult {
     proxy.inject(ProxyFault::BeforeRequest(OpCode::Delete));
     drop(guard);
     drop(client.close().await);
+    assert!(!proxy.is_armed(), "the fault did not fire");
     assert_eq!(service.children(&path).await?, [""; 0]);
     Ok(())
 }

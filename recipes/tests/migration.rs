@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::support::{
     LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
-    poll_times, soon, start_with_client, wait_for_children, wait_for_fault,
+    poll_times, soon, start_with_client, start_with_proxy, total_requests, wait_for_children, wait_for_fault,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
@@ -184,6 +184,15 @@ async fn no_step_is_applied_after_the_lock_is_lost() -> TestResult {
     let holders = service.children(&locks).await?;
     assert_eq!(holders.len(), 1, "{holders:?}");
     other.delete(&format!("{locks}/{}", holders[0]), Version::Any).await?;
+    // While another client holds the lock, the retried step must fail, and the migration must queue again.
+    let guard = Lock::acquire(&locks).on(&other).await?;
+    proxy.heal();
+    let queued = wait_for_children(&service, &locks, 2).await?;
+    assert!(other.exists(&service.path("shelf")).await?.is_none(), "a step was applied without the lock");
+    proxy.partition().await;
+    let waiter = queued.iter().find(|name| !guard.path().ends_with(name.as_str())).ok_or("no waiter")?;
+    other.delete(&format!("{locks}/{waiter}"), Version::Any).await?;
+    guard.release().await?;
     // Another client applies the migration in the meantime.
     assert_eq!(two_step_migration(&service, &other).apply().await?, ["1-shelf", "2-till"]);
     proxy.heal();
@@ -235,7 +244,7 @@ async fn cancelled_migration_leaves_complete_steps_and_no_lock() -> TestResult {
 
 #[tokio::test]
 async fn invalid_migration_is_rejected_before_any_request() -> TestResult {
-    let (service, client) = setup().await?;
+    let (service, client, proxy) = start_with_proxy().await?;
     let on = |set: &str| Migration::at(service.path("migrations"), set).on(&client);
     let twice = on("shop").step("1", |step| step).step("1", |step| step);
     for wrong in [twice, on("a/b"), on("shop-lock"), on("shop").step("", |step| step)] {
@@ -243,6 +252,7 @@ async fn invalid_migration_is_rejected_before_any_request() -> TestResult {
     }
     let nowhere = on("shop").step("1", |step| step.create("nowhere", ""));
     assert!(matches!(nowhere.apply().await, Err(Error::Path { .. })));
+    assert_eq!(total_requests(&proxy), 0);
     assert!(client.exists(&service.path("migrations")).await?.is_none());
     with_client(client.clone(), async {
         assert_eq!(Migration::at(service.path("migrations"), "empty").apply().await?, NO_STEPS);

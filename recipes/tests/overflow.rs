@@ -25,13 +25,15 @@ const CREATES_BEFORE_OVERFLOW: i32 = i32::MAX - 1;
 /// to 33.
 #[tokio::test]
 async fn promise_07_version_minus_one_is_not_a_wildcard() -> TestResult {
-    for version in BOUNDARY_VERSIONS {
+    // The clients are certain to compete only for their first write, so also start at -1 itself.
+    for version in BOUNDARY_VERSIONS.into_iter().chain([-1]) {
         let preloaded =
             PreloadedZnode::start([PreloadedZnode::znode("/count", 0_i64.to_be_bytes().to_vec(), version)]).await?;
-        let client = preloaded.service.client().await?;
-        let counter = Counter::at("/count").on(&client);
-        try_join_all((0..40).map(|_| counter.add(1))).await?;
-        assert_eq!(counter.get().await?, 40, "starting at version {version}");
+        // Use several clients, because one client combines its concurrent additions into a single write.
+        let clients = try_join_all((0..5).map(|_| preloaded.service.client())).await?;
+        let counters: Vec<_> = clients.iter().map(|client| Counter::at("/count").on(client)).collect();
+        try_join_all(counters.iter().cycle().take(40).map(|counter| counter.add(1))).await?;
+        assert_eq!(counters[0].get().await?, 40, "starting at version {version}");
     }
     Ok(())
 }

@@ -166,6 +166,7 @@ async fn start_and_remove_survive_lost_replies() -> TestResult {
         assert!(!proxy.is_armed(), "the reply to {op:?} was not dropped");
         proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
         soon("remove survives a lost reply", node.remove()).await??;
+        assert!(!proxy.is_armed(), "the fault did not fire");
         assert_eq!(data(&client, &path).await?, None);
     }
     Ok(())

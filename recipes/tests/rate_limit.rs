@@ -44,11 +44,12 @@ async fn permits_after_the_burst_are_evenly_spaced() -> TestResult {
     let service = TestService::start().await?;
     let limit = RateLimit::at(service.path("limit"), COUNT, PERIOD).on(&service.client().await?);
     let start = Instant::now();
-    for _ in 0..2 * COUNT {
+    for number in 1..=2 * COUNT {
         soon("a permit is acquired", limit.acquire()).await??;
+        let (elapsed, due) = (start.elapsed(), PERIOD / COUNT * number.saturating_sub(COUNT));
+        // Allow for the millisecond resolution of the server's clock.
+        assert!(elapsed + Duration::from_millis(2) >= due, "permit {number} after {elapsed:?}");
     }
-    // Allow for the millisecond resolution of the server's clock.
-    assert!(start.elapsed() + Duration::from_millis(2) >= PERIOD, "{:?}", start.elapsed());
     Ok(())
 }
 

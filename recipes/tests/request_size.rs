@@ -124,6 +124,7 @@ async fn large_put_with_a_lost_reply_is_applied_once() -> TestResult {
     queue.put(&large()).await?;
     proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
     soon("`put` returns", queue.put(&large()).into_future()).await??;
+    assert!(!proxy.is_armed(), "the fault did not fire");
     assert_eq!(queue.len().await?, 2);
     Ok(())
 }

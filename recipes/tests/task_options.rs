@@ -174,6 +174,7 @@ async fn last_task_of_a_shared_death_is_not_blamed_by_the_next_master() -> TestR
     let _master = cluster.master("m2").await?;
     cluster.wait_for_children("assign", 0).await?;
     let statuses = tasks.list().await?;
+    assert_eq!(statuses.len(), 2);
     assert!(
         statuses.iter().all(|(_, status)| matches!(status, TaskStatus::Waiting { attempts: 1, .. })),
         "{statuses:?}"
@@ -192,6 +193,7 @@ async fn waiting_and_running_tasks_are_cancelled() -> TestResult {
     proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
     for task in [&waiting, &running] {
         assert!(task.cancel().await?);
+        assert!(!proxy.is_armed(), "the fault did not fire");
         assert!(matches!(task.result().await, Err(Error::TaskCancelled { .. })));
     }
     // The only slot is free again.
@@ -709,11 +711,15 @@ async fn oversized_inputs_and_outputs_fail_only_their_own_tasks() -> TestResult 
         let outputs = tasks.submit_all_raw("long", [1, limit + 1, 1].map(|length| length.to_string())).await?;
         let _master = cluster.master("m1").await?;
         let _worker = cluster.worker_with(|worker| worker.concurrency(8)).await?;
-        for (index, result) in soon("the echoes arrive", echoes.collect::<Vec<_>>()).await? {
+        let echoes = soon("the echoes arrive", echoes.collect::<Vec<_>>()).await?;
+        assert_eq!(echoes.len(), 4);
+        for (index, result) in echoes {
             assert_eq!(matches!(result, Err(Error::TaskTooLarge { .. })), index == 1 || index == 2, "{index}");
             assert_eq!(result.is_ok(), index == 0 || index == 3, "{:?}", result.err());
         }
-        for (index, result) in soon("the outputs arrive", outputs.collect::<Vec<_>>()).await? {
+        let outputs = soon("the outputs arrive", outputs.collect::<Vec<_>>()).await?;
+        assert_eq!(outputs.len(), 3);
+        for (index, result) in outputs {
             let message = result.err().map(|error| error.to_string());
             assert_eq!(message.as_ref().map(|message| message.contains("is too large")), (index == 1).then_some(true));
         }
@@ -731,7 +737,9 @@ async fn large_tasks_are_read_in_smaller_batches() -> TestResult {
     let _master = cluster.master("m1").await?;
     let count = async |input: bytes::Bytes, _| Ok(input.len().to_string().into());
     let _worker = cluster.worker_with(|worker| worker.concurrency(18).handle_raw("count", count)).await?;
-    for (_, output) in soon("the results arrive", results.collect::<Vec<_>>()).await? {
+    let results = soon("the results arrive", results.collect::<Vec<_>>()).await?;
+    assert_eq!(results.len(), 18);
+    for (_, output) in results {
         assert_eq!(number(&output?), Ok(1_000_000));
     }
     Ok(())
