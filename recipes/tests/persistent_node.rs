@@ -118,7 +118,7 @@ async fn competing_owners_back_off() -> TestResult {
     tokio::time::sleep(Duration::from_secs(1)).await;
     let version = client.get_data(&path).await?.1.version;
     assert!((1..30).contains(&version), "written {version} times");
-    // An explicit `set` does not wait for the backoff.
+    // An explicit `set` still completes while the owners compete.
     soon("`set` returns", one.set("three")).await??;
     drop((one, two));
     Ok(())

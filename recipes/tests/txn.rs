@@ -357,7 +357,7 @@ async fn cancelled_transaction_does_not_leak_witnesses() -> TestResult {
         eventually("at most one witness remains", async || service.children(&witnesses).await, |left| left.len() <= 1)
             .await?;
     }
-    // By default, a transaction uses the ambient client and the default witness directory.
+    // By default, a transaction uses the ambient client.
     let a = &a;
     with_client(client.clone(), OptimisticTxnRunner::new().run(|t| async move { t.read(a).await.map(drop) })).await?;
     Ok(())

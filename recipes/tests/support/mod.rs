@@ -119,7 +119,7 @@ pub(crate) async fn lead_until_lost(lead: ElectionWinnerContext) -> ControlFlow<
     ControlFlow::Continue(())
 }
 
-/// Polls `future` once, and returns a future for its output. The client has a thread of its own, so even an operation
+/// Polls `future` once, and returns a future for its output. If the client runs on another thread, even an operation
 /// that waits for replies can complete during that poll.
 pub(crate) async fn poll_once<F: Future>(future: F) -> impl Future<Output = F::Output> {
     let mut future = Box::pin(future);
