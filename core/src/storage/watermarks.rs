@@ -4,7 +4,7 @@
 //! epoch file was deleted. This file records the member's epochs and the last durable zxid of each epoch. ZooKeeper
 //! ignores it.
 //!
-//! A value is raised only after the write that it describes is durable, and without an fsync of its own. It is lowered
+//! A zxid is raised only after the write that it describes is durable, and without an fsync of its own. It is lowered
 //! durably, before the files are shortened. After a power failure the file may therefore be out of date, but it never
 //! claims more than the other files had, unless `forceSync=no`.
 //!

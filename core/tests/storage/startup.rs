@@ -285,6 +285,21 @@ fn watermark_from_before_a_sync_by_zookeeper_hides_no_gap() {
     assert_no_diff_skips_to(&mem, LAST, Zxid::new(4, 1));
 }
 
+/// A power failure must not make the member's own sync look like one by ZooKeeper, which voids the last watermark.
+#[test]
+fn lost_log_is_detected_after_a_sync_and_a_power_failure() {
+    let (mem, _) = member();
+    let mut store = start(&mem).store;
+    store.set_accepted_epoch(4).unwrap();
+    // This makes the watermarks durable between the two epoch writes.
+    store.roll().unwrap();
+    store.set_current_epoch(4).unwrap();
+    drop(store);
+    mem.crash(|_| 0);
+    remove(&mem, LOGS[2]);
+    assert!(is_lost(&mem));
+}
+
 /// Regression test: after ZooKeeper had run, epoch 3 had no watermark. A power failure during a purge restored the log
 /// of epoch 2 but not that of epoch 3, and a DIFF sync skipped epoch 3.
 #[test]
