@@ -153,8 +153,11 @@ async fn recipe_znodes_get_the_clients_acl() -> TestResult {
     let service = TestService::start().await?;
     let path = service.path("tenant");
     service.create_znode(&path).await?;
-    let builder =
-        Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT).auth("digest", "app:secret");
+    let builder = Client::builder()
+        .hosts(service.hosts())
+        .session_timeout(LONG_SESSION_TIMEOUT)
+        .dedicated_thread(false)
+        .auth("digest", "app:secret");
     let client = builder.acl(Acl::creator_all()).connect().await?.chroot(&path)?;
     let mut guards = use_all_recipes(&client).await?;
     let counter = Counter::at("/app/counter").on(&client);

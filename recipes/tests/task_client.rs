@@ -60,8 +60,13 @@ async fn submit_is_indeterminate_if_the_outcome_cannot_be_read() -> TestResult {
     // The client may not read the znodes that it creates.
     let proxy = FaultProxy::start(cluster.service.hosts()).await?;
     let acl = vec![Acl::new(Perms::WRITE, "world", "anyone")];
-    let client =
-        Client::builder().hosts(proxy.hosts()).acl(acl).session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
+    let client = Client::builder()
+        .hosts(proxy.hosts())
+        .acl(acl)
+        .session_timeout(LONG_SESSION_TIMEOUT)
+        .dedicated_thread(false)
+        .connect()
+        .await?;
     proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
     let outcome = soon("`submit` returns", cluster.tasks_on(&client).submit_raw("square", "7").into_future()).await?;
     assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{:?}", outcome.err());
@@ -291,8 +296,12 @@ async fn status_of_a_finished_task_needs_no_watch() -> TestResult {
     config.client_address = Some("127.0.0.1:0".parse()?);
     (config.pre_alloc_kb, config.client_watch_limit_kb) = (256, Some(0));
     let server = Server::start(config).await?;
-    let client =
-        Client::builder().hosts(server.address().to_string()).session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
+    let client = Client::builder()
+        .hosts(server.address().to_string())
+        .session_timeout(LONG_SESSION_TIMEOUT)
+        .dedicated_thread(false)
+        .connect()
+        .await?;
     let task = TaskClient::new().on(&client).submit_raw("echo", "").await?;
     assert!(task.status().try_next().await.is_err(), "the server accepted a watch");
     assert!(task.cancel().await?);
@@ -435,6 +444,7 @@ async fn requeued_task_inherits_the_acl_unless_the_client_has_its_own() -> TestR
             .hosts(cluster.service.hosts())
             .acl(default)
             .session_timeout(LONG_SESSION_TIMEOUT)
+            .dedicated_thread(false)
             .connect()
             .await?;
         client.create(&letter, "echo", CreateOptions::new(CreateMode::Persistent).acl(Acl::read_only())).await?;

@@ -109,6 +109,9 @@ fn run_doc_example<'a>(example: Box<dyn FnOnce(Client) -> LocalBoxFuture<'a, Doc
         let server = Server::start().await.expect("cannot start a server");
         let client = Client::connect(server.connect_string()).await.expect("cannot connect to the server");
         crate::init(client.clone());
-        example(client).await.expect("the example failed");
+        example(client.clone()).await.expect("the example failed");
+        // Finish the cleanup of dropped handles while the server runs. Otherwise the runtime's shutdown waits for that
+        // cleanup to time out.
+        drop(client.close().await);
     });
 }

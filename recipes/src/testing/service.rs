@@ -23,6 +23,10 @@ const MEMBERS: usize = 3;
 ///
 /// Dropping it stops any embedded servers. An external service keeps running, and the test's znodes are not deleted.
 ///
+/// If a test builds its own client, drop the recipes' handles and [close](Client::close) that client before dropping
+/// the service. Otherwise the client's dedicated thread can delay the end of the test by five seconds, while it tries
+/// to delete znodes on a stopped server.
+///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
