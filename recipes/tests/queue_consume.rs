@@ -299,8 +299,8 @@ async fn backoff_ends_with_the_session() -> TestResult {
     let (service, client) = start_with_client().await?;
     let queue = queue(&client, &service.path("jobs"), QueueLayout::Curator);
     // One slot, and 256 items in backoff.
-    let jobs = ["a"; 257];
-    put(&queue, &jobs).await?;
+    let jobs = vec!["a".to_owned(); 257];
+    queue.put_all(&jobs).await?;
     let (started, mut starts) = mpsc::unbounded_channel();
     let consumer = queue.consume(1, async move |job: String, _| {
         started.send(job)?;

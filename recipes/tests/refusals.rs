@@ -38,7 +38,7 @@ fn unreadable() -> TestResult<Vec<Acl>> {
 /// Regression test: a consumer got no event for another consumer's unreadable lock, and retried the claim in a loop.
 #[tokio::test]
 async fn idle_consumer_does_not_spin_on_an_unreadable_lock() -> TestResult {
-    for uses_stream in [false, true] {
+    let check = async |uses_stream: bool| -> TestResult {
         let (service, client, proxy) = start_with_proxy().await?;
         let (other, path) = (service.client().await?, service.path("queue"));
         let (queue, producer) = (Queue::<u32>::at(&path).on(&client), Queue::<u32>::at(&path).on(&other));
@@ -59,7 +59,9 @@ async fn idle_consumer_does_not_spin_on_an_unreadable_lock() -> TestResult {
         soon("the released item is delivered", take).await?.ok_or("the stream ended")??.ack().await?;
         other.sync("/").await?;
         assert!(producer.is_empty().await?);
-    }
+        Ok(())
+    };
+    tokio::try_join!(Box::pin(check(false)), Box::pin(check(true)))?;
     Ok(())
 }
 

@@ -542,7 +542,7 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
         }
         let is_idle =
             |status: &ScheduleStatus| status.history.iter().all(|it| it.outcome != ScheduleTickOutcome::Running);
-        let status = wait_for_status(&schedule, is_idle).await?;
+        let status = if is_idle(&status) { status } else { wait_for_status(&schedule, is_idle).await? };
         records.extend(status.history.into_iter().map(|record| (record.scheduled, record)));
     }
     fleet.restart(0).await?;
