@@ -44,7 +44,7 @@ impl LockBuilder {
     /// let lock = Lock::at("/migration").on(&client);
     /// assert!(lock.try_acquire().await?.is_none());
     /// let guard = lock.reclaim("host-7").await?.ok_or("host-7 does not own the lock")?;
-    /// # drop(guard);
+    /// # guard.release().await?;
     /// # Ok(())
     /// # }
     /// ```
