@@ -2,6 +2,7 @@
 //! requests without reading the replies.
 
 use std::io::{self, Write};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -16,7 +17,9 @@ use crate::harness::raw::{RawConnection, create_request};
 pub(super) const CONNECTIONS: usize = 50;
 /// Session timeout. The attacker never pings, so a session that is idle for this long expires, even during an attack.
 const SESSION_TIMEOUT_MS: i32 = 6_000;
-/// A write that blocks for this long means that the server has stopped reading.
+/// Time limit of a flood. It must be well below the session timeout.
+const FLOOD_DURATION: Duration = Duration::from_secs(2);
+/// How long a write may block before the flood checks its time limit.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A client that tries to make a server allocate memory. Dropping it closes all its connections.
@@ -76,26 +79,36 @@ impl MemoryAttacker {
         self.connections.first_mut().ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
-    /// Sends `request` up to `times` times on every connection. Moves on to the next connection after two seconds, or
-    /// when the server stops reading. Reads no replies. Returns the number of megabytes sent.
+    /// Sends `request` up to `times` times on every connection. Stops after `FLOOD_DURATION`, and reads no replies.
+    /// Returns the number of megabytes sent.
     pub(super) fn flood(&mut self, times: usize, request: &[u8]) -> io::Result<usize> {
         self.open_all()?;
-        let mut sent = 0;
-        for connection in &mut self.connections {
-            sent += flood(connection, times, request)?;
-        }
+        // If the connections took turns, the sessions of the last ones would expire before they sent anything.
+        let sent = thread::scope(|scope| {
+            let senders: Vec<_> = self
+                .connections
+                .iter()
+                .map(|connection| scope.spawn(move || flood(connection, times, request)))
+                .collect();
+            senders
+                .into_iter()
+                .map(|sender| sender.join().map_err(|_| io::Error::other("a thread panicked"))?)
+                .sum::<io::Result<usize>>()
+        })?;
         Ok(sent / 1_000_000)
     }
 }
 
-fn flood(connection: &mut RawConnection, times: usize, request: &[u8]) -> io::Result<usize> {
+fn flood(connection: &RawConnection, times: usize, request: &[u8]) -> io::Result<usize> {
     let mut stream = connection.stream();
     stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
     let (mut sent, began) = (0, Instant::now());
-    while sent < times * request.len() && began.elapsed() < 10 * WRITE_TIMEOUT {
+    while sent < times * request.len() && began.elapsed() < FLOOD_DURATION {
         match stream.write(&request[sent % request.len()..]) {
             Ok(written) => sent += written,
-            // The server has stopped reading or closed the connection. Both are valid defences.
+            // The server may only be busy with the other connections.
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            // The server has closed the connection, which is a valid defence.
             Err(_) => break,
         }
     }
