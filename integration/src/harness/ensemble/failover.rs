@@ -2,7 +2,7 @@
 //! acknowledged write and no session is lost.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use menagerie_core::client::Client;
 use menagerie_core::wire::proto::OperatorAction;
@@ -46,8 +46,8 @@ pub struct FailoverRoundResult {
     pub leader: i64,
     /// The id of the new leader.
     pub successor: i64,
-    /// Time from the kill to the first acknowledgement of a write that was sent after it. For a graceful
-    /// change, during which the old leader still commits, the longest interval between two acknowledgements.
+    /// Time from the kill to the first acknowledgement of a write that was sent after the old leader exited. For a
+    /// graceful change, during which the old leader still commits, the longest interval between two acknowledgements.
     pub pause: Duration,
     /// Number of creates acknowledged in this round.
     pub acknowledged: usize,
@@ -109,7 +109,7 @@ impl FailoverTest {
         sleep(after).await;
         let leader = self.ensemble.wait_for_leader()?;
         self.meter.reset_longest();
-        self.meter.mark_fault();
+        let began = Instant::now();
         match change {
             FailoverTrigger::Kill => self.ensemble.member_mut(leader).kill9()?,
             FailoverTrigger::Restart => {
@@ -122,13 +122,12 @@ impl FailoverTest {
                 }
             }
         }
-        if change != FailoverTrigger::Kill {
-            // After a graceful change, the old leader may have committed writes until now, so count from here.
-            self.meter.mark_fault();
-        }
+        // The old leader may have committed writes until now, so only later writes show a recovery.
+        self.meter.mark_fault();
+        let change_time = began.elapsed();
         let failure = format!("no write was acknowledged after leader {leader} was replaced");
         let downtime = block_in_place(|| self.ensemble.wait(&failure, |_| self.meter.recovered_after()))?;
-        let pause = if change == FailoverTrigger::Kill { downtime } else { self.meter.longest_pause() };
+        let pause = if change == FailoverTrigger::Kill { change_time + downtime } else { self.meter.longest_pause() };
         // Keep writing briefly, so that the check also covers writes acknowledged by the new leader.
         sleep(Duration::from_millis(200)).await;
         Ok((leader, pause))
