@@ -9,8 +9,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
+use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{
-    MultiOp, MultiRequest, PathVersionRequest, RemoveRecursiveRequest, WatchableReadRequest,
+    MultiOp, MultiRequest, MultiResponse, MultiResult, PathVersionRequest, RemoveRecursiveRequest, WatchableReadRequest,
 };
 use menagerie_core::wire::{ErrorCode, OpCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
@@ -37,7 +38,18 @@ pub fn create_znodes(port: u16, children: usize) -> TestResult {
         parents.chain((0..children).map(|child| format!("{DIRECTORY}/child-{child:07}"))).collect();
     for paths in paths.chunks(1_000) {
         let ops = paths.iter().map(|path| MultiOp::Create(OpCode::Create, create_request(path, ""))).collect();
-        connection.request(1, OpCode::Multi, &MultiRequest { ops })?;
+        let (header, body) = connection.request(1, OpCode::Multi, &MultiRequest { ops })?;
+        if header.err != 0 {
+            return Err(format!("cannot create the benchmark's znodes: error code {}", header.err).into());
+        }
+        // A failed operation is reported in the body. The operations before it have the code 0.
+        for (path, result) in paths.iter().zip(MultiResponse::from_bytes(&body)?.results) {
+            if let MultiResult::Error { err } = result
+                && err != 0
+            {
+                return Err(format!("cannot create {path}: error code {err}").into());
+            }
+        }
     }
     Ok(())
 }
