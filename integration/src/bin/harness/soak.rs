@@ -52,5 +52,9 @@ pub(crate) fn run(SoakArgs { minutes, seed, binary, out, plant, inside }: SoakAr
         println!("{violation}");
     }
     println!("{} Report: {}", report.headline(), options.out.join(REPORT_FILE).display());
+    // Exit code 1 means that the planted violation was found, so a miss must not return an error too.
+    if options.plant.is_some() && report.verdict.violations.is_empty() {
+        eprintln!("warning: the checkers MISSED the planted violation");
+    }
     if report.verdict.violations.is_empty() { Ok(()) } else { Err("the checkers found violations".into()) }
 }
