@@ -13,7 +13,7 @@ use menagerie_integration::{TestResult, workspace};
 pub(crate) enum DifferentialTestSubcommand {
     /// Run scripts on both servers and write their transcripts; all scripts by default
     Record { scripts: Vec<PathBuf> },
-    /// Run scripts on both servers and print every difference; all scripts by default
+    /// Run scripts on both servers and print every difference; fails on unmarked ones; all scripts by default
     Play { scripts: Vec<PathBuf> },
     /// Run random requests until the servers differ, and print a short script that reproduces the difference
     Random {
@@ -32,7 +32,7 @@ pub(crate) enum DifferentialTestSubcommand {
 pub(crate) fn run(command: &DifferentialTestSubcommand) -> TestResult {
     match command {
         DifferentialTestSubcommand::Record { scripts } => for_each_script(scripts, record),
-        DifferentialTestSubcommand::Play { scripts } => for_each_script(scripts, play),
+        DifferentialTestSubcommand::Play { scripts } => play_all(scripts),
         DifferentialTestSubcommand::Random { steps, seed, menagerie_only } => random(*steps, *seed, *menagerie_only),
     }
 }
@@ -68,7 +68,7 @@ fn random(steps: usize, seed: u64, menagerie_only: bool) -> TestResult {
 
 fn for_each_script(
     files: &[PathBuf],
-    action: fn(&Path, &DifferentialScript, &[ServerSoftware]) -> TestResult,
+    mut action: impl FnMut(&Path, &DifferentialScript, &[ServerSoftware]) -> TestResult,
 ) -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     let implementations = [zookeeper, ServerSoftware::menagerie()?];
@@ -88,14 +88,24 @@ fn record(file: &Path, script: &DifferentialScript, implementations: &[ServerSof
     Ok(())
 }
 
-fn play(file: &Path, script: &DifferentialScript, implementations: &[ServerSoftware]) -> TestResult {
+fn play_all(files: &[PathBuf]) -> TestResult {
+    let mut unmarked = 0;
+    for_each_script(files, |file, script, implementations| {
+        unmarked += play(file, script, implementations)?;
+        Ok(())
+    })?;
+    if unmarked == 0 { Ok(()) } else { Err(format!("differences not marked as intentional: {unmarked}").into()) }
+}
+
+/// Prints every difference. Returns the number of differences that the script does not mark as intentional.
+fn play(file: &Path, script: &DifferentialScript, implementations: &[ServerSoftware]) -> TestResult<usize> {
     let [zookeeper, menagerie] = play_on_both(script, implementations)?;
     let mismatches = compare::mismatches(script, &zookeeper, &menagerie);
     println!("{}: {} steps, {} differences", file.display(), script.steps.len(), mismatches.len());
-    for mismatch in mismatches {
-        println!("{}", compare::describe(&file.display().to_string(), script, &mismatch, ["zookeeper", "menagerie"]));
+    for mismatch in &mismatches {
+        println!("{}", compare::describe(&file.display().to_string(), script, mismatch, ["zookeeper", "menagerie"]));
     }
-    Ok(())
+    Ok(mismatches.iter().filter(|mismatch| script.steps[mismatch.index].intentional_difference.is_none()).count())
 }
 
 fn play_on_both(
