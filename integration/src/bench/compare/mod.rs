@@ -162,7 +162,11 @@ async fn run_load(
         ..load.options.clone()
     };
     if load.kill_leader {
-        return measure_failover(&mut server, &options, interrupt).await;
+        let measurement = measure_failover(&mut server, &options, interrupt).await?;
+        if !interrupt.is_interrupted() {
+            interrupt.run_until_interrupted(server.wait_until_recovered()).await?;
+        }
+        return Ok(measurement);
     }
     let report = measure(&options, interrupt).await.map_err(|failure| server.exit_error_or(failure))?;
     let mut measurement = BenchWorkloadResult::from(report);

@@ -26,6 +26,9 @@ use super::target::ServerCommandTemplate;
 /// Time limit from starting a server until it accepts its first session.
 const START_TIMEOUT: Duration = Duration::from_mins(2);
 
+/// Time limit from the end of a load that killed the leader until the ensemble accepts a session.
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
+
 /// Interval between checks of whether the server is listening.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -111,6 +114,12 @@ impl BenchServerProcesses {
             }
         }
         Err(BenchError::Usage("--kill-leader: no member is the leader; use `--members 3` or more".to_owned()))
+    }
+
+    /// Waits until the surviving members accept a session, which requires a leader with a quorum.
+    pub(super) async fn wait_until_recovered(&self) -> Result<(), BenchError> {
+        let session = tokio::time::timeout(RECOVERY_TIMEOUT, wait_for_session(self.hosts())).await;
+        session.map_err(|_| BenchError::Start("--kill-leader: the ensemble did not recover".to_owned()))
     }
 
     async fn wait_until_ready(&mut self) -> Result<(), BenchError> {
