@@ -31,12 +31,14 @@ public class CuratorConsumer {
         final long wanted;
         final AtomicLong taken = new AtomicLong();
         final CountDownLatch done = new CountDownLatch(1);
+        volatile long lastTakenAt;
 
         Counter(long wanted) {
             this.wanted = wanted;
         }
 
         public void consumeMessage(String message) {
+            lastTakenAt = System.nanoTime();
             if (taken.incrementAndGet() == wanted) {
                 done.countDown();
             }
@@ -59,7 +61,10 @@ public class CuratorConsumer {
             queue.start();
             counter.done.await(Long.parseLong(words[2]), TimeUnit.SECONDS);
             long taken = Math.min(counter.taken.get(), counter.wanted);
-            System.out.println("took " + taken + " " + (System.nanoTime() - start));
+            // Curator delivers items until the queue is closed, so other consumers can exceed their shares and leave
+            // too few items for this one. The wait for those items must not count.
+            long end = taken > 0 ? counter.lastTakenAt : System.nanoTime();
+            System.out.println("took " + taken + " " + (end - start));
             queue.close();
         }
         client.close();
