@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
-use super::listing::SharedChildListings;
+use super::listing::CoalescedChildListings;
 use super::mark;
 use super::protected::{call_weak, is_owner};
 use crate::common::metrics;
@@ -280,7 +280,7 @@ impl CleanupWorkerHandle {
 /// many releases share round trips.
 async fn run_worker(mut requests: DrainOnDropReceiver<ZnodeCleanupRequest>) {
     let mut in_flight = JoinSet::new();
-    let listings = Arc::new(SharedChildListings::default());
+    let listings = Arc::new(CoalescedChildListings::default());
     let denied_permits = Arc::new(Semaphore::new(MAX_DENIED_CLEANUPS));
     loop {
         tokio::select! {
@@ -343,7 +343,7 @@ impl Drop for ZnodeCleanupRequest {
 /// Continues after `NOAUTH` if one of `denied_permits` is free.
 async fn run_cleanup(
     mut request: ZnodeCleanupRequest,
-    listings: Arc<SharedChildListings>,
+    listings: Arc<CoalescedChildListings>,
     denied_permits: Arc<Semaphore>,
 ) {
     // A prefixed target means that the creator never saw the reply to its create.
@@ -407,7 +407,7 @@ async fn run_cleanup(
 
 /// Retries a delete that was refused with `NOAUTH`, until it succeeds, fails permanently for another reason, or the
 /// session ends.
-async fn retry_denied(mut request: ZnodeCleanupRequest, listings: &SharedChildListings) {
+async fn retry_denied(mut request: ZnodeCleanupRequest, listings: &CoalescedChildListings) {
     // The ACL may never be repaired, so the retries must not keep the client open.
     (request.session, request.close_delay) = (None, None);
     let Some(mut states) = request.client.upgrade().map(|client| client.states()) else { return };
@@ -433,7 +433,7 @@ fn is_denied(error: &client::Error) -> bool {
 /// znode, so that a retry cannot delete a newer znode at the same path.
 async fn remove(
     client: &WeakClient,
-    listings: &SharedChildListings,
+    listings: &CoalescedChildListings,
     target: &mut ZnodeCleanupTarget,
 ) -> BackgroundDeleteResult {
     match target {
@@ -556,11 +556,11 @@ mod tests {
         for (mode, mut target) in targets {
             client.create(&path, "left", mode).await?;
             set_perms(Perms::parse("crwa").ok_or("no permissions")?).await?;
-            assert!(remove(&client.downgrade(), &SharedChildListings::default(), &mut target).await.is_err());
+            assert!(remove(&client.downgrade(), &CoalescedChildListings::default(), &mut target).await.is_err());
             set_perms(Perms::ALL).await?;
             client.multi().delete(&path, -1).create(&path, "next", mode).commit().await?;
             assert_eq!(
-                remove(&client.downgrade(), &SharedChildListings::default(), &mut target).await?,
+                remove(&client.downgrade(), &CoalescedChildListings::default(), &mut target).await?,
                 ZnodeCleanupOutcome::Missing
             );
             assert_eq!(client.get_data(&path).await?.0, "next");
@@ -579,7 +579,7 @@ mod tests {
         let identity = ZnodeIncarnation::Unanswered { sent: "ours".into(), after: Zxid::ZERO };
         let mut target = ZnodeCleanupTarget::NonEphemeral { path: "/settings".to_owned(), identity, child: None };
         assert_eq!(
-            remove(&client.downgrade(), &SharedChildListings::default(), &mut target).await?,
+            remove(&client.downgrade(), &CoalescedChildListings::default(), &mut target).await?,
             ZnodeCleanupOutcome::Missing
         );
         assert_eq!(client.get_data("/settings").await?.0, "theirs");

@@ -13,10 +13,10 @@ type SortedChildNames = Arc<Vec<String>>;
 
 /// The child listings in progress, keyed by the parent's full path, including the chroot.
 #[derive(Debug, Default)]
-pub(crate) struct SharedChildListings(Mutex<BTreeMap<String, Arc<SharedChildListing>>>);
+pub(crate) struct CoalescedChildListings(Mutex<BTreeMap<String, Arc<CoalescedChildListing>>>);
 
 #[derive(Debug, Default)]
-struct SharedChildListing {
+struct CoalescedChildListing {
     /// The number of callers so far. Each caller takes the next value as its sequence number.
     callers: AtomicU64,
     /// The latest listing, paired with the sequence number of the last caller that may reuse it. Later callers must
@@ -24,7 +24,7 @@ struct SharedChildListing {
     last: tokio::sync::Mutex<(u64, SortedChildNames)>,
 }
 
-impl SharedChildListings {
+impl CoalescedChildListings {
     /// Finds a child of `directory` whose name starts with `prefix`. Always finds one that existed at the time of the
     /// call and has not been deleted since.
     pub(crate) async fn find(
@@ -47,13 +47,13 @@ impl SharedChildListings {
         Ok(names.get(at).filter(|name| name.starts_with(prefix)).cloned())
     }
 
-    fn directories(&self) -> MutexGuard<'_, BTreeMap<String, Arc<SharedChildListing>>> {
+    fn directories(&self) -> MutexGuard<'_, BTreeMap<String, Arc<CoalescedChildListing>>> {
         // No code panics while holding this lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl SharedChildListing {
+impl CoalescedChildListing {
     async fn names(&self, client: &WeakClient, directory: &str) -> Result<SortedChildNames, Error> {
         let caller_number = self.callers.fetch_add(1, Ordering::Relaxed) + 1;
         let mut last = self.last.lock().await;
@@ -106,7 +106,7 @@ mod tests {
         let client = Client::connect(address.ok_or("no address")?.to_string()).await?;
         let other = Client::connect(other.ok_or("no address")?.to_string()).await?;
         other.create("/queue", "", CreateMode::Persistent).await?;
-        let (listings, weak) = (SharedChildListings::default(), client.downgrade());
+        let (listings, weak) = (CoalescedChildListings::default(), client.downgrade());
 
         // Delay the `sync`, because the client's thread could otherwise finish the whole listing during one poll.
         ensemble.mute(leader, follower);

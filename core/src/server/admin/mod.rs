@@ -22,7 +22,7 @@ use std::sync::Arc;
 use super::quorum::PeerDiagnosticsExchange;
 use super::{ServerConfig, ServerContext, ServerError};
 use commands::AdminCommandRunner;
-use console::WebConsole;
+use console::WebConsoleState;
 use listener::HttpListener;
 use prometheus::PrometheusExporter;
 use router::HttpEndpointSet;
@@ -32,7 +32,7 @@ struct AdminServerState {
     context: Arc<ServerContext>,
     exporter: PrometheusExporter,
     commands: AdminCommandRunner,
-    console: Arc<WebConsole>,
+    console: Arc<WebConsoleState>,
 }
 
 /// The configured HTTP listeners, bound but not yet accepting connections.
@@ -73,7 +73,7 @@ impl BoundHttpListeners {
             context: Arc::clone(context),
             exporter: PrometheusExporter::new(context),
             commands: AdminCommandRunner::new(context),
-            console: WebConsole::new(context, peers),
+            console: WebConsoleState::new(context, peers),
         });
         for listener in [self.admin, self.metrics].into_iter().flatten() {
             admin.spawn(listener.run(Arc::clone(&admin)));

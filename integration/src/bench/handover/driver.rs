@@ -11,14 +11,14 @@ use crate::harness::server::ServerProcess;
 
 /// A child process that runs the lock contenders of one client library.
 #[derive(Debug)]
-pub struct ContenderProcess {
+pub struct LockBenchContendersProcess {
     name: &'static str,
     contenders: usize,
     watches: usize,
     process: InteractiveProcess,
 }
 
-impl ContenderProcess {
+impl LockBenchContendersProcess {
     /// Starts `program HOSTS CONTENDERS`. `watches` is the number of watches that are set once all contenders have
     /// queued.
     pub fn start(
@@ -29,7 +29,7 @@ impl ContenderProcess {
         watches: usize,
     ) -> io::Result<Self> {
         program.arg(hosts).arg(contenders.to_string());
-        Ok(ContenderProcess { name, contenders, watches, process: InteractiveProcess::start(program)? })
+        Ok(LockBenchContendersProcess { name, contenders, watches, process: InteractiveProcess::start(program)? })
     }
 
     /// Returns the name used in reports.

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use menagerie_core::client::Client;
 use menagerie_integration::bench::handover::contenders::{self, LockBenchClient, SESSION_TIMEOUT};
-use menagerie_integration::bench::handover::driver::ContenderProcess;
+use menagerie_integration::bench::handover::driver::LockBenchContendersProcess;
 use menagerie_integration::bench::handover::stats::LockHandoverStats;
 use menagerie_integration::harness::binary::{CargoProfile, binary};
 use menagerie_integration::harness::cargo;
@@ -48,8 +48,10 @@ pub(crate) fn run(&LockHandoverArgs { rounds, contenders }: &LockHandoverArgs) -
     }
     let mut libraries = Vec::new();
     for (name, program, watches) in programs {
-        libraries
-            .push((ContenderProcess::start(name, program, &hosts, contenders, watches)?, LockHandoverStats::default()));
+        libraries.push((
+            LockBenchContendersProcess::start(name, program, &hosts, contenders, watches)?,
+            LockHandoverStats::default(),
+        ));
     }
 
     println!("{:<28} {:>9} {:>9} {:>9} {:>9} {:>9}", "", "min", "median", "max", "events", "requests");

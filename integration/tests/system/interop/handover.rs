@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use menagerie_integration::TestResult;
-use menagerie_integration::bench::handover::driver::ContenderProcess;
+use menagerie_integration::bench::handover::driver::LockBenchContendersProcess;
 use menagerie_integration::bench::handover::stats::LockHandoverStats;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -34,7 +34,8 @@ fn curator_lock_handover_fires_one_watch() -> TestResult {
 /// Runs a warm-up round and a second round, and returns the second round's measurements.
 fn measure_handovers(name: &'static str, program: Command, watches: usize) -> TestResult<LockHandoverStats> {
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("tickTime", "10000")])?;
-    let mut contenders = ContenderProcess::start(name, program, &server.connect_string(), CONTENDERS, watches)?;
+    let mut contenders =
+        LockBenchContendersProcess::start(name, program, &server.connect_string(), CONTENDERS, watches)?;
     contenders.round(&server, "/first")?;
     let round = contenders.round(&server, "/second")?;
     assert_eq!(round.times.len(), CONTENDERS - 1);

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::WebConsole;
+use super::WebConsoleState;
 use super::error::ConsoleError;
 use super::logins::ConsoleLoginSession;
 use super::params::{ConsoleRequestParams, MAX_PATH_BYTES};
@@ -20,7 +20,7 @@ const MAX_LISTED_DEPTH: usize = 64;
 /// A request to the console. Renders and writes own it, and can outlive the connection. It must therefore not hold the
 /// `HttpPeer`, whose slot has to be released as soon as the connection is evicted.
 pub(super) struct ConsoleRequest {
-    pub(super) console: Arc<WebConsole>,
+    pub(super) console: Arc<WebConsoleState>,
     pub(super) context: Arc<ServerContext>,
     pub(super) remote: SocketAddr,
     /// Identities from the client certificate.
@@ -43,7 +43,7 @@ pub(super) struct ConsoleRequest {
 }
 
 impl ConsoleRequest {
-    pub(super) fn new(console: &Arc<WebConsole>, request: &HttpRequest, page: &str) -> Self {
+    pub(super) fn new(console: &Arc<WebConsoleState>, request: &HttpRequest, page: &str) -> Self {
         let (now, peer) = (console.context.clock.now(), &request.peer);
         let port = request.header("host").and_then(|host| host.rsplit_once(':')?.1.parse::<u16>().ok());
         let cookie_name = format!("menagerie-{}", port.unwrap_or(0));

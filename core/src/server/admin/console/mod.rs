@@ -40,7 +40,7 @@ const MAX_CONCURRENCY: usize = 2;
 const MAX_SHORT_FORM_BYTES: usize = 16 << 10;
 
 /// Console state shared by all requests to one server.
-pub(super) struct WebConsole {
+pub(super) struct WebConsoleState {
     context: Arc<ServerContext>,
     logins: logins::ConsoleLogins,
     scans: scan::TreeScanCache,
@@ -51,9 +51,9 @@ pub(super) struct WebConsole {
     write_session_count: AtomicU64,
 }
 
-impl WebConsole {
+impl WebConsoleState {
     pub(super) fn new(context: &Arc<ServerContext>, peers: Option<PeerDiagnosticsExchange>) -> Arc<Self> {
-        Arc::new(WebConsole {
+        Arc::new(WebConsoleState {
             context: Arc::clone(context),
             logins: logins::ConsoleLogins::default(),
             scans: scan::TreeScanCache::default(),
