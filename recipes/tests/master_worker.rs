@@ -555,7 +555,7 @@ async fn oversized_delete_of_an_expired_znode_is_logged() -> TestResult {
     let mut master = cluster.master_with(|master| master.on(&client).dead_letter_ttl(Duration::from_millis(1))).await?;
     master.elected().await?;
     cluster.service.create_znode(&path).await?;
-    let is_warning = |line: &String| line.contains("request to delete an expired znode seems too large");
+    let is_warning = |line: &String| line.contains("deletes an expired znode is probably too large");
     eventually("the master logs a warning", async || Ok(lines.take()), |logged| logged.iter().any(is_warning)).await?;
     Ok(())
 }

@@ -140,8 +140,8 @@ async fn failure_message(
     let clock = PausedClockGuard::stop()?;
     let advance_clock = async {
         loop {
-            // An assertion may open and close a session, which waits for an fsync. Reads do not wait for it, so without
-            // this write the clock could reach that session's timeout during one slow fsync.
+            // This write blocks during a slow fsync, which stops the loop from advancing `clock`. The reads below do
+            // not block, so with reads alone a session that `assertion` is opening or closing could time out.
             client.set_data(path, "", Version::Any).await?;
             for _ in 0..10 {
                 client.exists("/").await?;

@@ -11,7 +11,7 @@ use futures_util::future::try_join_all;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::two_phase::{
-    TwoPhaseCommit, TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseRootHandle, TwoPhaseVote,
+    TwoPhaseCommit, TwoPhaseCommitClient, TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseVote,
     TwoPhaseVoteOutcome,
 };
 use menagerie_recipes::{Error, with_client};
@@ -23,7 +23,7 @@ const ZERO_TIMEOUT: Duration = Duration::ZERO;
 const MAX_POLLS: usize = 60;
 
 /// Starts a service and returns it with a client and a handle to its transaction directory.
-async fn setup() -> TestResult<(TestService, Client, TwoPhaseRootHandle)> {
+async fn setup() -> TestResult<(TestService, Client, TwoPhaseCommitClient)> {
     let (service, client) = start_with_client().await?;
     let transactions = TwoPhaseCommit::at(service.path("tx")).on(&client);
     Ok((service, client, transactions))
@@ -31,7 +31,7 @@ async fn setup() -> TestResult<(TestService, Client, TwoPhaseRootHandle)> {
 
 /// Returns a participant of `tx` for each of `names`.
 async fn join(
-    transactions: &TwoPhaseRootHandle,
+    transactions: &TwoPhaseCommitClient,
     tx: &TwoPhaseCoordinator,
     names: &[&str],
 ) -> TestResult<Vec<TwoPhaseParticipant>> {

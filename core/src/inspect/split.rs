@@ -56,7 +56,9 @@ impl SplitBrainCheckServerStatus<'_> {
 
     /// Returns the id of the server's leader, if it is known.
     ///
-    /// ZooKeeper gives its id and its role on two connections, which a load balancer may send to different members.
+    /// A ZooKeeper server has no `report`, so its leader is known only if it is the leader itself. It must also have
+    /// been queried at its address in the member list: its id and role come from separate queries, which a load
+    /// balancer could send to different members.
     fn leader(&self) -> Option<i64> {
         match self.report {
             Some(report) => report.leader,

@@ -305,7 +305,8 @@ impl Replica {
         self.pending_reload.is_none() && !self.snapshot_pending && !self.failed
     }
 
-    /// Drains Zab's outputs. Each one is executed immediately, queued in the backlog, or made the backlog's barrier.
+    /// Drains Zab's outputs, and executes each one or queues it in the backlog. Stops at a *barrier*: an output that
+    /// must wait until the backlog is empty, and that no later output may overtake.
     pub(super) fn dispatch_outputs(&mut self) {
         loop {
             if let Some(output) = self.backlog.take_barrier() {

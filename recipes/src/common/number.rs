@@ -15,7 +15,8 @@ const COUNTER_MAX: SequenceNumber = i32::MAX as SequenceNumber;
 /// Offset added to a zxid so that synthetic numbers have 24 digits and start with 9. They then sort after the server's
 /// 10-digit numbers even when compared as text.
 const SYNTHETIC_BASE: u64 = 9_000_000_000_000_000_000;
-/// How many synthetic numbers can be derived from one zxid.
+/// How many znodes can be numbered from one zxid. Such synthetic numbers replace the server's sequence numbers once its
+/// counter has overflowed.
 const NUMBERS_PER_ZXID: SequenceNumber = 100_000;
 
 /// Parses the sequence suffix of a znode name. Negative numbers sort after `i32::MAX`, which is the order in which the

@@ -298,7 +298,7 @@ async fn run(
     status: watch::Sender<PersistentNodeStatus>,
     is_displaced: watch::Sender<bool>,
 ) {
-    let _end_on_drop = PersistentNodeStatusGuard { status: &status, path: spec.path.clone() };
+    let _end_on_drop = MarkPersistentNodeEndedOnDrop { status: &status, path: spec.path.clone() };
     let client = spec.client.clone();
     let mut reconciler = NodeReconciler::new(NodeKeeperConfig { client: client.bind_session(), ..spec }, is_displaced);
     tokio::select! {
@@ -320,12 +320,12 @@ async fn run(
 }
 
 /// Ends a `Present` status if the task is dropped, which happens when the client's runtime shuts down.
-struct PersistentNodeStatusGuard<'a> {
+struct MarkPersistentNodeEndedOnDrop<'a> {
     status: &'a watch::Sender<PersistentNodeStatus>,
     path: String,
 }
 
-impl Drop for PersistentNodeStatusGuard<'_> {
+impl Drop for MarkPersistentNodeEndedOnDrop<'_> {
     fn drop(&mut self) {
         let is_present = matches!(*self.status.borrow(), PersistentNodeStatus::Present { .. });
         if is_present {

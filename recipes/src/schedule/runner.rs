@@ -393,7 +393,12 @@ impl ScheduleLeaderTerm<'_> {
                 Err(Error::Client(error)) if error.is_retryable() => {
                     // An unreliable network can fail the probe too, so this must not end the runner.
                     if let Err(error) = request_size::probe(self.held.client(), &error).await {
-                        warn!(path = self.schedule.path, %error, "schedule status seems too large; halving history");
+                        warn!(
+                            path = self.schedule.path,
+                            %error,
+                            "writing the schedule's status keeps losing the connection, so it probably exceeds \
+                             jute.maxbuffer; retrying with half of the run history"
+                        );
                         let ended =
                             status.history.iter().filter(|run| run.outcome != ScheduleTickOutcome::Running).count();
                         status.trim(ended.div_ceil(2));

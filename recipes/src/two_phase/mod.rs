@@ -92,4 +92,4 @@ mod txn_node;
 pub use coordinator::{TwoPhaseCoordinator, TwoPhaseCoordinatorBuilder};
 pub use participant::{TwoPhaseParticipant, TwoPhaseVoteOutcome};
 pub use record::{TwoPhaseDecision, TwoPhaseVote};
-pub use transactions::{TwoPhaseCommit, TwoPhaseRootHandle, UnfinishedTwoPhaseTxn};
+pub use transactions::{TwoPhaseCommit, TwoPhaseCommitClient, UnfinishedTwoPhaseTxn};

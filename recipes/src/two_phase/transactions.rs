@@ -44,17 +44,17 @@ impl TwoPhaseCommit {
         TwoPhaseCommit::at(path).coordinate(participants)
     }
 
-    /// Takes over as coordinator of an existing transaction. See [`TwoPhaseRootHandle::resume`].
+    /// Takes over as coordinator of an existing transaction. See [`TwoPhaseCommitClient::resume`].
     pub async fn resume(path: impl Into<String>, id: &str) -> Result<TwoPhaseCoordinator, Error> {
         TwoPhaseCommit::at(path).resume(id).await
     }
 
-    /// Lists the unfinished transactions under `path`. See [`TwoPhaseRootHandle::unfinished`].
+    /// Lists the unfinished transactions under `path`. See [`TwoPhaseCommitClient::unfinished`].
     pub async fn unfinished(path: impl Into<String>) -> Result<Vec<UnfinishedTwoPhaseTxn>, Error> {
         TwoPhaseCommit::at(path).unfinished().await
     }
 
-    /// Opens a transaction as the participant `name`. See [`TwoPhaseRootHandle::participant`].
+    /// Opens a transaction as the participant `name`. See [`TwoPhaseCommitClient::participant`].
     pub async fn participant(
         path: impl Into<String>,
         id: &str,
@@ -77,8 +77,8 @@ impl TwoPhaseCommit {
     /// assert!(transactions.unfinished().await?.is_empty());
     /// # Ok(()) });
     /// ```
-    pub fn at(path: impl Into<String>) -> TwoPhaseRootHandle {
-        TwoPhaseRootHandle { client: None, path: path.into() }
+    pub fn at(path: impl Into<String>) -> TwoPhaseCommitClient {
+        TwoPhaseCommitClient { client: None, path: path.into() }
     }
 }
 
@@ -95,7 +95,7 @@ impl TwoPhaseCommit {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct TwoPhaseRootHandle {
+pub struct TwoPhaseCommitClient {
     client: Option<Client>,
     path: String,
 }
@@ -127,7 +127,7 @@ pub struct UnfinishedTwoPhaseTxn {
     pub decision: Option<TwoPhaseDecision>,
 }
 
-impl TwoPhaseRootHandle {
+impl TwoPhaseCommitClient {
     on_client!(client);
 
     /// Creates a builder for a transaction. Call [`begin`](TwoPhaseCoordinatorBuilder::begin) to start it.
@@ -176,7 +176,7 @@ impl TwoPhaseRootHandle {
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the transaction has no such participant.
-    /// - The errors of [`TwoPhaseRootHandle::resume`].
+    /// - The errors of [`TwoPhaseCommitClient::resume`].
     ///
     /// # Cancel safety
     /// This method is read-only and cancel safe.

@@ -283,8 +283,8 @@ impl DiskWriter {
         match &self.restart_requested {
             Some(restarts) if self.reclaimer.is_blocked_by_unapplied_log(&self.snapshotter) => {
                 tracing::warn!(
-                    "the disk filled up while syncing with the leader; restarting to apply the transaction log, so \
-                     that a snapshot can replace it (no data is lost)"
+                    "the disk filled up while syncing with the leader; restarting to apply the logged transactions, \
+                     take a snapshot and purge old logs (no data is lost)"
                 );
                 restarts.store(true, Ordering::Release);
                 Err(DiskThreadExit::RestartRequested)
@@ -300,8 +300,9 @@ impl DiskWriter {
         match &self.restart_requested {
             Some(restarts) if self.snapshotter.retained_snapshots().is_some() => {
                 tracing::warn!(
-                    "the disk is too full to log the transactions that a snapshot needs; restarting, so that a \
-                     snapshot can replace the log (no data is lost)"
+                    "the disk is too full to log transactions that are already applied in memory, which blocks \
+                     snapshots and purging; restarting from the logged state to take a snapshot and purge old logs. \
+                     The leader resends the rest, so no data is lost"
                 );
                 restarts.store(true, Ordering::Release);
                 Err(DiskThreadExit::RestartRequested)

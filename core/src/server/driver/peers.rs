@@ -321,7 +321,8 @@ impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
                 link,
                 path,
                 "the leader's snapshot conflicts with this member's committed data at this znode; their histories \
-                 have diverged. Refusing the snapshot, unless this member has lost its data"
+                 have diverged. A member with intact data now rejects the snapshot and logs an error with the remedy; \
+                 one that has already reported data loss installs it"
             );
             let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
         }

@@ -592,7 +592,8 @@ impl FastLeaderElection {
             received.state == ServerState::Leading && received.vote.leader == **id && !self.is_unreachable(**id)
         });
         let vote = leaders.map(|(_, received)| received.vote).max_by_key(|vote| vote.round)?;
-        // The candidate of a fallback round may need this server, even if this server sees no quorum.
+        // After failed elections, members take turns as candidate (see `fallback.rs`). Count the delay from the start
+        // of the current turn, because its candidate may need this server's vote to reach a quorum.
         let since_ms = self.fallback.turn_since_ms().unwrap_or(self.began_ms);
         Some((self.not_before_ms.max(since_ms + self.fallback.quorum_search_ms()), vote))
     }

@@ -179,7 +179,9 @@ impl Leader {
             tracing::warn!(
                 learner = learner.id,
                 %last,
-                "learner no longer reports transactions that it acknowledged; it has lost data or wants a snapshot"
+                "learner no longer reports transactions that it acknowledged; discarding those ACKs and syncing it \
+                 again. Either it lost data, or it reports an empty history on purpose to get a full snapshot; the \
+                 learner's log says why it wants one"
             );
         }
         if last == NO_HISTORY {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use menagerie_recipes::two_phase::{
-    TwoPhaseCommit, TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseRootHandle, TwoPhaseVote,
+    TwoPhaseCommit, TwoPhaseCommitClient, TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseVote,
     TwoPhaseVoteOutcome, UnfinishedTwoPhaseTxn,
 };
 
@@ -126,7 +126,7 @@ impl RecipeScenario for TwoPhaseScenario {
     }
 }
 
-fn transactions(actor: &RecipeScenarioActor) -> TwoPhaseRootHandle {
+fn transactions(actor: &RecipeScenarioActor) -> TwoPhaseCommitClient {
     TwoPhaseCommit::at(PATH).on(&actor.client)
 }
 

@@ -86,8 +86,9 @@ impl RequestPipelineHost for SimPipelineHost {
 
     fn tag(&mut self, _: Option<OpCode>, _: &mut Bytes) {}
 
-    /// Returns false for every fourth connection, as on a server that is short of memory. Such a connection serves its
-    /// reads itself, so its writes wait behind them.
+    /// Returns false for every fourth connection, to simulate a lack of memory for queued replies. Such a connection
+    /// does not pass reads to the replica along with its writes. It holds each read until the earlier writes finish,
+    /// which delays the later writes.
     fn may_dispatch_reads(&self) -> bool {
         !self.conn.is_multiple_of(4)
     }

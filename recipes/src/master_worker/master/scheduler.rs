@@ -398,7 +398,12 @@ impl<'a> MasterTaskScheduler<'a> {
                 {
                     transition.shrink(&self.term.paths, &limit);
                 } else {
-                    warn!(limit, "a write of the master seems to exceed jute.maxbuffer; retrying it unchanged");
+                    warn!(
+                        limit,
+                        "a write of the master cannot be split and is probably too large for jute.maxbuffer or the \
+                         client's request limit; retrying in case the network was at fault. If this repeats, raise \
+                         the limit"
+                    );
                     tokio::time::sleep(TICK).await;
                 }
             }

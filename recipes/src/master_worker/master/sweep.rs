@@ -84,7 +84,12 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
             // The next sweep finds the znodes that remain.
             MasterWorkerMultiOutcome::Unknown(_) => break,
             MasterWorkerMultiOutcome::TooLarge(limit) => {
-                warn!(directory, limit, "request to delete an expired znode seems too large; retrying later");
+                warn!(
+                    directory,
+                    limit,
+                    "the multi that deletes an expired znode is probably too large for jute.maxbuffer or the client's \
+                     request limit; the znode stays until the next sweep. If this repeats, raise the limit"
+                );
                 break;
             }
         }

@@ -87,7 +87,12 @@ async fn delete_batch(
         MasterWorkerMultiOutcome::Retry | MasterWorkerMultiOutcome::PrefixRejected { .. } => {}
         MasterWorkerMultiOutcome::TooLarge(limit) => {
             if let Some((_, TaskDeleteRequest { task, .. })) = &queue.pop_front() {
-                warn!(task, limit, "request to delete a finished task seems too large; it remains until it expires");
+                warn!(
+                    task,
+                    limit,
+                    "the multi that deletes a finished task is probably too large for jute.maxbuffer or the client's \
+                     request limit; the task remains until it expires. If this repeats, raise the limit"
+                );
             }
         }
         MasterWorkerMultiOutcome::Rejected { item, error, .. } => {

@@ -23,7 +23,7 @@ use quotas::PendingQuotas;
 
 /// The state of a znode once all pending proposals are applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PendingNode {
+pub struct ZnodeAfterProposals {
     /// The stat, in its persisted form.
     pub stat: StatPersisted,
     /// Number of children.
@@ -34,9 +34,9 @@ pub struct PendingNode {
     pub data_length: usize,
 }
 
-impl PendingNode {
+impl ZnodeAfterProposals {
     fn from_applied(tree: &DataTree, node: &StoredNode) -> Self {
-        PendingNode {
+        ZnodeAfterProposals {
             stat: node.stat(),
             children: node.children().len() as u32,
             acl: Arc::clone(tree.acls.get(node.acl)),
@@ -47,8 +47,8 @@ impl PendingNode {
 
 /// A znode changed by pending proposals, with its digest.
 #[derive(Debug, Clone)]
-struct PendingNodeWithDigest {
-    state: PendingNode,
+struct ZnodeAfterProposalsWithDigest {
+    state: ZnodeAfterProposals,
     body_crc: u32,
     digest: u64,
 }
@@ -62,7 +62,7 @@ struct PendingPathState {
     /// The zxid of the newest proposal that changes this path.
     zxid: Zxid,
     /// The znode, or `None` if it will be deleted.
-    node: Option<PendingNodeWithDigest>,
+    node: Option<ZnodeAfterProposalsWithDigest>,
 }
 
 /// The state of an entry before the current write, kept for rollback.
@@ -70,7 +70,7 @@ struct PendingPathState {
 struct UndoRecord {
     key: usize,
     /// The entry's previous zxid and znode, or `None` if the entry did not exist.
-    entry: Option<(Zxid, Option<PendingNodeWithDigest>)>,
+    entry: Option<(Zxid, Option<ZnodeAfterProposalsWithDigest>)>,
 }
 
 /// An overlay on a `DataTree` that holds the changes that are proposed but not yet applied.
@@ -133,7 +133,7 @@ impl PendingTreeOverlay {
     }
 
     /// Returns the pending state of the znode at `path`, or `None` if it will not exist.
-    pub fn node(&self, tree: &DataTree, path: &str) -> Option<PendingNode> {
+    pub fn node(&self, tree: &DataTree, path: &str) -> Option<ZnodeAfterProposals> {
         let path = internal_path(path);
         match self.find(path) {
             Some(key) => self.entries.get(key)?.node.as_ref().map(|node| node.state.clone()),
@@ -141,7 +141,7 @@ impl PendingTreeOverlay {
                 .arena
                 .find(path)
                 .and_then(|slot| tree.arena.get(slot))
-                .map(|node| PendingNode::from_applied(tree, node)),
+                .map(|node| ZnodeAfterProposals::from_applied(tree, node)),
         }
     }
 
@@ -276,11 +276,16 @@ impl PendingTreeOverlay {
     }
 
     /// Replaces an entry's znode and returns the previous one, keeping `ephemerals` up to date.
-    fn put(&mut self, key: usize, node: Option<PendingNodeWithDigest>) -> Option<PendingNodeWithDigest> {
-        let owner = |node: Option<&PendingNodeWithDigest>| match NodeKind::of_owner(node?.state.stat.ephemeral_owner) {
-            NodeKind::Ephemeral(session) => Some(session),
-            NodeKind::Persistent | NodeKind::Container | NodeKind::Ttl { .. } => None,
-        };
+    fn put(
+        &mut self,
+        key: usize,
+        node: Option<ZnodeAfterProposalsWithDigest>,
+    ) -> Option<ZnodeAfterProposalsWithDigest> {
+        let owner =
+            |node: Option<&ZnodeAfterProposalsWithDigest>| match NodeKind::of_owner(node?.state.stat.ephemeral_owner) {
+                NodeKind::Ephemeral(session) => Some(session),
+                NodeKind::Persistent | NodeKind::Container | NodeKind::Ttl { .. } => None,
+            };
         let entry = self.entries.get_mut(key)?;
         if let Some(session) = owner(entry.node.as_ref()) {
             self.ephemerals.remove(&(session, key));
@@ -335,10 +340,10 @@ impl PendingTreeOverlayWriter<'_> {
         let arena = &self.tree.arena;
         let node = arena.get(slot)?;
         let key = self.pending.add(at.path, self.zxid);
-        let state = PendingNode::from_applied(self.tree, node);
+        let state = ZnodeAfterProposals::from_applied(self.tree, node);
         self.pending.put(
             key,
-            Some(PendingNodeWithDigest { state, body_crc: arena.body_crc(node), digest: arena.digest(node) }),
+            Some(ZnodeAfterProposalsWithDigest { state, body_crc: arena.body_crc(node), digest: arena.digest(node) }),
         );
         Some(key)
     }
@@ -346,7 +351,7 @@ impl PendingTreeOverlayWriter<'_> {
     fn change(
         &mut self,
         at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>,
-        change: impl FnOnce(&mut PendingNodeWithDigest),
+        change: impl FnOnce(&mut ZnodeAfterProposalsWithDigest),
     ) {
         let Some(entry) = self.entry_for_update(at).and_then(|key| self.pending.entries.get_mut(key)) else { return };
         let Some(node) = &mut entry.node else { return };
@@ -415,9 +420,9 @@ impl TxnApplyTarget for PendingTreeOverlayWriter<'_> {
         let digest = digest::with_stat(path, body_crc, &stat);
         let open = self.tree.acls.get(AclTableIndex::OPEN);
         let acl = if **open == *acl { Arc::clone(open) } else { acl.into() };
-        let state = PendingNode { stat, children: 0, acl, data_length: data.map_or(0, <[u8]>::len) };
+        let state = ZnodeAfterProposals { stat, children: 0, acl, data_length: data.map_or(0, <[u8]>::len) };
         self.resize(0, path.len() + state.data_length);
-        self.pending.put(key, Some(PendingNodeWithDigest { state, body_crc, digest }));
+        self.pending.put(key, Some(ZnodeAfterProposalsWithDigest { state, body_crc, digest }));
         self.pending.digest = self.pending.digest.wrapping_add(digest);
         self.count_created(path, data);
         OverlayOrTreeNodeRef::Changed(key)
