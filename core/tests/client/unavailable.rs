@@ -244,6 +244,7 @@ async fn missing_chroot_is_reported() {
     assert_eq!(client.unavailable_reason(), None);
 }
 
+/// Regression test: a chroot that was deleted and then recreated was still reported as missing.
 #[tokio::test(start_paused = true)]
 async fn recreated_chroot_is_not_reported_as_missing() {
     let servers = FakeServers::start(HEALTHY);

@@ -52,6 +52,7 @@ mod tests {
 
     use super::*;
 
+    /// Regression test: a request sent while the receiver was being dropped stayed in the channel, so its caller hung.
     /// The race cannot be forced, so this test may miss a regression. It cannot fail on correct code.
     #[test]
     fn concurrently_sent_request_does_not_outlive_the_receiver() {

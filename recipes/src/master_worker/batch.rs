@@ -323,6 +323,7 @@ mod tests {
     use super::*;
     use crate::common::retry::until_answered;
 
+    /// Regression test: the size of a batch left out the default ACL and the chroot, so it was resent unsplit.
     #[tokio::test]
     async fn batch_that_is_oversized_by_the_default_acl_or_chroot_is_split() -> Result<(), Box<dyn std::error::Error>> {
         let server = Server::builder().max_request_bytes(10_000).start().await?;

@@ -216,6 +216,7 @@ mod tests {
         assert!(sent.validation_error(false).is_none(), "{sent}");
     }
 
+    /// Regression test: the error said that invalid UTF-8 was expected.
     #[test]
     fn binary_config_is_reported_as_not_utf8() {
         let mut meta = ReplyDecodeContext {

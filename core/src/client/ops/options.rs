@@ -186,6 +186,7 @@ mod tests {
         assert_eq!((Version::Any.code(), Version::from(3).code()), (-1, 3));
     }
 
+    /// Regression test: the reason included the operation and the path.
     #[tokio::test]
     async fn reason_of_an_invalid_create_has_no_prefix() {
         let client = Client::builder().hosts("127.0.0.1:1").connect_lazily().unwrap();

@@ -42,6 +42,7 @@ fn member_without_a_quorum_is_live_but_not_ready() -> TestResult {
     Ok(())
 }
 
+/// Regression test: no metric showed that the event loop was stuck.
 #[tokio::test(flavor = "multi_thread")]
 async fn stuck_server_fails_livez_but_still_serves_metrics() -> TestResult {
     let home = tempfile::tempdir()?;
