@@ -91,7 +91,7 @@ impl Replica {
                     actual = format_args!("{actual:#x}"),
                     leader_compares_digests = self.peer.compares_digests(),
                     "tree digest mismatch: this server's tree or the leader's has diverged; nothing is discarded \
-                     unless a quorum agrees on which"
+                     unless a quorum agrees which tree is wrong"
                 );
                 self.request_verdict();
             }
