@@ -182,7 +182,8 @@ impl LogAndSnapshotStore {
         self.write_epoch(&EpochFile::current(&self.snap_dir), epoch)?;
         self.run_or_stop(|store| {
             store.update_watermarks(|marks| marks.write_epochs(None, Some(epoch)))?;
-            // Recovery takes outdated epochs in the watermarks for a sync by ZooKeeper, and ignores the last zxid.
+            // If a power failure undid this write, recovery would conclude that ZooKeeper had written `currentEpoch`.
+            // It would then ignore the last epoch's watermark, and could miss a lost log.
             store.update_watermarks(ZxidWatermarkFileWriter::sync)?;
             damage::clear(store.disk.as_ref(), &store.snap_dir)
         })

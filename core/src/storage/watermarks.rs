@@ -6,7 +6,7 @@
 //!
 //! A zxid is raised only after the write that it describes is durable, and without an fsync of its own. It is lowered
 //! durably, before the files are shortened. After a power failure the file may therefore be out of date, but it never
-//! claims more than the other files had, unless `forceSync=no`.
+//! claims more than the other files had, unless `forceSync=no`. The file is fsynced after each write of `currentEpoch`.
 //!
 //! The file consists of 16-byte slots, which are overwritten in place: a value (8 bytes), a kind (4) and a CRC-32 (4).
 //! Invalid slots are ignored.
