@@ -274,6 +274,15 @@ impl SimWorldCallbacks<ConsensusSimState> for SimWorld<ConsensusSimState> {
                 format!("{leaders} leaders, {leaderless} members without one, {applied:?} transactions applied");
             return violated(self.now_ms, "the ensemble recovers", detail);
         }
+        // Members that agree on a leader could still be unable to commit. Only the last proposal may be outstanding.
+        let proposals = self.model.proposals;
+        let is_recent = |(_, payload): &EncodedTxn| {
+            payload[..].try_into().is_ok_and(|number| u64::from_be_bytes(number) + 1 >= proposals)
+        };
+        if !commits.txns().last().is_some_and(is_recent) {
+            let detail = format!("the leader has not committed the last two of {proposals} proposals");
+            return violated(self.now_ms, "the ensemble recovers", detail);
+        }
         let (events, log_reads, ignored_configs) = (self.events, self.log_reads, self.oracle.ignored_configs());
         let history_copies = self.history_copies;
         Ok(ConsensusSimReport {
