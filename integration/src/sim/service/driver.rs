@@ -336,6 +336,7 @@ impl ServerSimWorld {
             ReplicaOutput::Connected { conn, response } => self.on_connect_response(at, conn, &response)?,
             ReplicaOutput::Close { conn } => {
                 self.record_trace(&("close", at, conn));
+                self.operator_disconnected(conn);
                 self.close_connection(at, conn, true);
             }
             ReplicaOutput::ReadOnly(_) => {}

@@ -1,4 +1,4 @@
-//! The reconfiguration workload: a simulated operator sends random `reconfig` requests to the current leader.
+//! The reconfiguration workload: a simulated operator sends random `reconfig` requests through any member.
 
 use menagerie_core::replica::{ConnId, ReplicaClientRequest, ReplicaInput};
 use menagerie_core::wire::OpCode;
@@ -12,6 +12,8 @@ use crate::sim::world::SimEvent;
 
 /// Base of the operator's connection ids, far above any id that a client uses.
 const CONN_ID_BASE: ConnId = 1 << 40;
+/// The operator sends no pings, so its session timeout must exceed the longest pause between two of its requests.
+const SESSION_TIMEOUT_MS: i32 = 3_000;
 
 /// The state of the simulated operator: its connection (member, incarnation and id), and its session once that is open.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,37 +25,45 @@ pub struct SimReconfigClient {
 }
 
 impl ServerSimWorld {
-    /// Runs one step of the operator. It sends a `reconfig` to the leader, or opens a session there if it has none.
+    /// Runs one step of the operator. It sends a `reconfig`, or opens a session if it has no usable one.
     pub(super) fn step_operator(&mut self) -> Result<(), SimViolation> {
         if self.options.reconfig_interval_ms == 0 || self.faults_have_ended() {
             return Ok(());
         }
         let pause = self.rng.u64(1..self.options.reconfig_interval_ms * 2);
         self.schedule(pause, SimEvent::Model(ServerSimEvent::OperatorStep));
-        let is_active_leader = |at: &SimMemberIndex| {
-            let running = self.members[*at].running.as_ref().filter(|_| !self.members[*at].is_paused());
-            running.is_some_and(|it| matches!(it.role, ZabRole::Leading { .. }))
+        let SimReconfigClient { connection, session, .. } = self.model.operator;
+        let connection = connection.filter(|(at, incarnation, _)| self.is_current(*at, *incarnation));
+        let Some(((at, _, conn), session)) = connection.filter(|(at, ..)| self.is_serving(*at)).zip(session) else {
+            return self.connect_operator();
         };
-        let Some(leader) = (0..self.members.len()).find(is_active_leader) else { return Ok(()) };
-        let incarnation = self.members[leader].incarnation;
-        match self.model.operator {
-            SimReconfigClient { connection: Some((at, conn_incarnation, conn)), session: Some(session), .. }
-                if (at, conn_incarnation) == (leader, incarnation) =>
-            {
-                self.model.operator.xid += 1;
-                let (xid, body) = (self.model.operator.xid, self.draw_reconfig().to_bytes());
-                let request = ReplicaClientRequest { conn, session, ids: [].into(), xid, op: OpCode::Reconfig, body };
-                self.input(leader, ReplicaInput::Request(request))
-            }
-            _ => {
-                self.model.operator.connections += 1;
-                let conn = CONN_ID_BASE + self.model.operator.connections;
-                (self.model.operator.connection, self.model.operator.session) =
-                    (Some((leader, incarnation, conn)), None);
-                let request = ConnectRequest { timeout_ms: 1_000, ..ConnectRequest::default() };
-                self.input(leader, ReplicaInput::Connect { conn, request })
-            }
-        }
+        self.model.operator.xid += 1;
+        let (xid, body) = (self.model.operator.xid, self.draw_reconfig().to_bytes());
+        let request = ReplicaClientRequest { conn, session, ids: [].into(), xid, op: OpCode::Reconfig, body };
+        let touch = ReplicaInput::Touched(vec![(session, self.members[at].time(self.now_ms).monotonic_ms)]);
+        self.inputs(at, [touch, ReplicaInput::Request(request)])
+    }
+
+    /// Opens a new session on a random member. The previous session is left to expire.
+    fn connect_operator(&mut self) -> Result<(), SimViolation> {
+        let serving: Vec<_> = (0..self.members.len()).filter(|at| self.is_serving(*at)).collect();
+        let Some(at) = self.rng.choice(serving) else { return Ok(()) };
+        let operator = &mut self.model.operator;
+        operator.connections += 1;
+        let conn = CONN_ID_BASE + operator.connections;
+        (operator.connection, operator.session) = (Some((at, self.members[at].incarnation, conn)), None);
+        let request = ConnectRequest { timeout_ms: SESSION_TIMEOUT_MS, ..ConnectRequest::default() };
+        self.input(at, ReplicaInput::Connect { conn, request })
+    }
+
+    fn is_serving(&self, at: SimMemberIndex) -> bool {
+        let member = &self.members[at];
+        !member.is_paused() && member.running.as_ref().is_some_and(|running| running.role != ZabRole::Looking)
+    }
+
+    /// Makes the operator reconnect at its next step if `conn` is its connection.
+    pub(super) fn operator_disconnected(&mut self, conn: ConnId) {
+        self.model.operator.connection.take_if(|(_, _, operator_conn)| *operator_conn == conn);
     }
 
     /// Records the operator's session id if `conn` is the operator's connection.
