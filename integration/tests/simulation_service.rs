@@ -1,7 +1,7 @@
 //! The service simulation: fixed seeds pass, planted bugs are found, and runs are deterministic.
 
 use clap::ValueEnum;
-use menagerie_core::state::session::RELEASE_MARKER_SESSION;
+use menagerie_core::state::session::{PROTECT_MARKER_SESSION, RELEASE_MARKER_SESSION};
 use menagerie_core::wire::txn::Txn;
 use menagerie_integration::TestResult;
 use menagerie_integration::sim::command::reproduce_hint;
@@ -42,7 +42,7 @@ fn marker_transactions_do_not_count_as_expired_sessions() -> TestResult {
         let records = world.oracle.records().iter();
         let closes = records.filter(|it| it.header.cxid == 0 && matches!(it.txn, Txn::CloseSession { .. }));
         let (markers, expiries): (Vec<_>, Vec<_>) =
-            closes.partition(|it| it.header.client_id == RELEASE_MARKER_SESSION);
+            closes.partition(|it| [RELEASE_MARKER_SESSION, PROTECT_MARKER_SESSION].contains(&it.header.client_id));
         if !markers.is_empty() {
             assert_eq!(report.expired, expiries.len(), "seed {seed}");
             return Ok(());
