@@ -143,17 +143,14 @@ impl ModelTxnReplayer<'_> {
                 self.close(zxid, session, cxid);
                 return Ok(());
             }
-            // `SessionMoved` and `SessionExpired` errors change no state, and can come from a stale connection of a
-            // moved or ended session.
-            Txn::Error { err } if matches!(ErrorCode::from_i32(*err), ErrorCode::SessionMoved) => {
-                self.result.writes.insert((session, cxid), (zxid, ModelResponse::Error(ErrorCode::SessionMoved)));
-                return Ok(());
-            }
-            Txn::Error { err } if matches!(ErrorCode::from_i32(*err), ErrorCode::SessionExpired) => {
-                self.result.writes.insert((session, cxid), (zxid, ModelResponse::Error(ErrorCode::SessionExpired)));
-                return Ok(());
-            }
             _ => {}
+        }
+        let committed_error = txn_error(&record.txn);
+        // These errors change no state, and can come from a stale connection of a moved or ended session. For a multi,
+        // a ZooKeeper leader logs them as the error of an operation.
+        if let Some(code @ (ErrorCode::SessionMoved | ErrorCode::SessionExpired)) = committed_error {
+            self.result.writes.insert((session, cxid), (zxid, ModelResponse::Error(code)));
+            return Ok(());
         }
         let is_open = self.alive.contains(&session) && !self.closing.contains(&session);
         if session != 0 && !is_open && !matches!(record.txn, Txn::Error { .. }) {
@@ -171,15 +168,7 @@ impl ModelTxnReplayer<'_> {
             );
         };
         let response = self.model.write(zxid, session, request);
-        let committed_error = match &record.txn {
-            Txn::Error { err } => Some(ErrorCode::from_i32(*err)),
-            _ => None,
-        };
-        let expected_error = match &response {
-            ModelResponse::Error(code) => Some(*code),
-            _ => None,
-        };
-        if committed_error != expected_error {
+        if committed_error != response_error(&response) {
             let detail = format!(
                 "{name}: {request:?} was committed as {:?} at {zxid}, but the model returns {response:?}",
                 record.txn
@@ -209,5 +198,23 @@ impl ModelTxnReplayer<'_> {
         if cxid != 0 && matches!(self.requests.get(&(session, cxid)), Some(ModelRequest::Close)) {
             self.result.writes.insert((session, cxid), (zxid, ModelResponse::Done));
         }
+    }
+}
+
+/// Returns the error of a failed transaction. For a multi, this is the error of the first operation that failed.
+fn txn_error(txn: &Txn) -> Option<ErrorCode> {
+    match txn {
+        Txn::Error { err } => Some(ErrorCode::from_i32(*err)),
+        Txn::Multi(txns) => txns.iter().filter_map(txn_error).find(|code| *code != ErrorCode::Ok),
+        _ => None,
+    }
+}
+
+/// Like [`txn_error`], but for a response.
+fn response_error(response: &ModelResponse) -> Option<ErrorCode> {
+    match response {
+        ModelResponse::Error(code) => Some(*code),
+        ModelResponse::Multi(results) => results.iter().filter_map(response_error).find(|code| *code != ErrorCode::Ok),
+        _ => None,
     }
 }

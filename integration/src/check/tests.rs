@@ -128,6 +128,25 @@ fn detects_write_result_that_differs_from_model() {
 }
 
 #[test]
+fn detects_unanswered_multi_whose_result_differs_from_model() {
+    let violated = |version, txns| {
+        let mut history = valid_history();
+        let multi = ModelRequest::Multi(vec![set_a(), ModelRequest::Delete { path: "/a".into(), version }]);
+        history.clients[0].entries.push(request(15, 3, multi));
+        history.committed.push(record(5, SESSION_1, 3, Txn::Multi(txns)));
+        check(&history).err().map(|violation| violation.invariant)
+    };
+    let error = |code: ErrorCode| Txn::Error { err: code.code() };
+    let applied = || vec![set("/a", 2), Txn::Delete { path: "/a".into() }];
+    let rejected = || vec![error(ErrorCode::Ok), error(ErrorCode::BadVersion)];
+    assert_eq!(violated(2, applied()), None);
+    assert_eq!(violated(7, rejected()), None);
+    assert_eq!(violated(2, vec![error(ErrorCode::SessionMoved), error(ErrorCode::RuntimeInconsistency)]), None);
+    assert_eq!(violated(7, applied()), Some("write results match the model"));
+    assert_eq!(violated(2, rejected()), Some("write results match the model"));
+}
+
+#[test]
 fn detects_write_applied_twice() {
     assert_violates("a session's writes apply once, in order", |history| {
         history.committed.push(record(5, SESSION_1, 2, set("/a", 2)));
