@@ -57,6 +57,12 @@ impl RecipeScenario for TopicScenario {
             if let (Some((line, _)), false) = (call.done, read.contains(&id)) {
                 return Err(RecipeViolation::at(line, format!("message {id} was published, but never delivered")));
             }
+            if call.has_failed && read.contains(&id) {
+                return Err(RecipeViolation::at(
+                    call.invoked,
+                    format!("message {id} was delivered, but its publish failed"),
+                ));
+            }
         }
         Ok(read.len())
     }
@@ -97,5 +103,12 @@ mod tests {
         let published = "a topic-publish asked 7 0, a topic-publish done 7 0";
         assert_eq!(TopicScenario.check(&history_of(&format!("{published}, b topic found 0 7"))), Ok(1));
         assert!(TopicScenario.check(&history_of(&format!("{published}, b topic found 0 8"))).is_err());
+    }
+
+    #[test]
+    fn a_delivery_despite_a_failed_publish_is_found() {
+        let unknown = "a topic-publish asked 7 0, b topic found 0 7";
+        assert_eq!(TopicScenario.check(&history_of(unknown)), Ok(1));
+        assert!(TopicScenario.check(&history_of(&format!("{unknown}, a topic-publish failed 7"))).is_err());
     }
 }
