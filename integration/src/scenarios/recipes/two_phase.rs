@@ -23,6 +23,7 @@ const DECIDED: &str = "two-phase-decided";
 ///
 /// Each transaction has its own subject in the history. `Found` records a decision and `Done` a counted vote, with 1
 /// for commit or yes. The facts `counted NAME` and `acknowledging NAME` track the progress of each participant.
+/// `seen NAME ZXID` gives the last zxid that a participant had seen when it began to acknowledge.
 #[derive(Debug)]
 pub struct TwoPhaseScenario;
 
@@ -113,11 +114,10 @@ impl RecipeScenario for TwoPhaseScenario {
 
     fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         let mut states = BTreeMap::new();
-        // The history has no zxids, so an acknowledgement at any time in the run allows the removal of a vote.
-        let is_acknowledged = |id: &str, participant: &str| {
-            history.facts(&subject(id)).any(|fact| fact.strip_prefix("acknowledging ") == Some(participant))
-        };
-        commits.replay(|tree| require(votes::check_step(tree, PATH, &mut states, is_acknowledged)))?;
+        commits.replay(|tree| {
+            let is_acknowledged = |id: &str, name: &str| may_have_acknowledged(history, id, name, tree.last_zxid().0);
+            require(votes::check_step(tree, PATH, &mut states, is_acknowledged))
+        })?;
         for (id, reported) in history.facts(DECIDED).filter_map(|fact| fact.split_once(' ')) {
             let stored = states.get(id).map(|transaction| &transaction.state);
             ensure!(stored == Some(&reported.replacen(": ", " ", 1)), "{id} is {stored:?}, but reported as {reported}");
@@ -137,6 +137,12 @@ fn subject(id: &str) -> String {
 /// Returns whether any actor has recorded that the participant reached `stage` in transaction `id`.
 fn has_reached(actor: &RecipeScenarioActor, stage: &str, id: &str, participant: &str) -> bool {
     actor.journal.has_fact(&subject(id), format!("{stage} {participant}"))
+}
+
+/// Returns whether the participant may have begun to acknowledge transaction `id` before `zxid` was committed.
+fn may_have_acknowledged(history: &RecipeHistory, id: &str, participant: &str, zxid: i64) -> bool {
+    let (subject, prefix) = (subject(id), format!("seen {participant} "));
+    history.facts(&subject).filter_map(|fact| fact.strip_prefix(&prefix)?.parse::<i64>().ok()).any(|seen| seen < zxid)
 }
 
 /// Returns the vote of a participant. It depends only on the arguments, because several actors can act as the same
@@ -243,6 +249,7 @@ async fn acknowledge(actor: &RecipeScenarioActor, participant: &TwoPhaseParticip
     }
     record_decision(actor, id, &tolerate_no_node(result)?);
     actor.journal.record_fact(&subject(id), format!("acknowledging {name}"));
+    actor.journal.record_fact(&subject(id), format!("seen {name} {}", actor.client.last_zxid().0));
     tolerate_no_node(participant.done().await)
 }
 
@@ -258,6 +265,14 @@ mod tests {
     fn conflicting_decisions_are_found() {
         assert_eq!(check("a two-phase/x found 0 1, b two-phase/x found 0 1, b two-phase/y found 0 0"), Ok(2));
         assert!(check("a two-phase/x found 0 1, b two-phase/x found 0 0").is_err());
+    }
+
+    #[test]
+    fn an_acknowledgement_does_not_allow_an_earlier_removal() {
+        let history = history_of("a two-phase/x fact seen bank 5, b two-phase/x fact seen bank 9");
+        assert!(may_have_acknowledged(&history, "x", "bank", 6));
+        assert!(!may_have_acknowledged(&history, "x", "bank", 5));
+        assert!(!may_have_acknowledged(&history, "x", "mill", 6));
     }
 
     #[test]
