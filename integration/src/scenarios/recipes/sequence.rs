@@ -1,6 +1,7 @@
-//! Sequential names: numbers are unique and increasing, and only a failed or cancelled call leaves a gap.
+//! Sequential names: numbers are unique and increasing, and only a call that fails, is cancelled or loses its session
+//! leaves a gap.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use menagerie_core::wire::txn::Txn;
 use menagerie_recipes::Sequence;
@@ -32,14 +33,15 @@ impl RecipeScenario for SequenceScenario {
     }
 
     fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
-        let created: Vec<i64> = commits.log.iter().filter_map(|record| sequence_number(&record.txn)).collect();
-        let (distinct, calls) = (created.iter().collect::<BTreeSet<_>>(), calls::of(history, NAME));
-        ensure!(distinct.len() == created.len(), "a number was created twice: {created:?}");
-        ensure!(created.len() <= calls.len(), "{} calls consumed {} numbers", calls.len(), created.len());
-        for (line, number) in calls.values().filter_map(|call| call.done) {
-            ensure!(distinct.contains(&number), "`{line}` returned a number that was never created");
+        let mut creators = BTreeMap::new();
+        for record in commits.log {
+            let Some(number) = sequence_number(&record.txn) else { continue };
+            ensure!(number == creators.len() as i64, "number {number} was created instead of {}", creators.len());
+            creators.insert(number, record.header.client_id);
         }
-        Ok(())
+        let calls = calls::of(history, NAME).len();
+        ensure!(creators.len() <= calls, "{calls} calls consumed {} numbers", creators.len());
+        check_gaps(history, &creators)
     }
 
     fn lasting_paths(&self) -> Vec<String> {
@@ -48,7 +50,41 @@ impl RecipeScenario for SequenceScenario {
     }
 }
 
+/// Checks that, between two successful calls of an actor, the session of the second one skipped at most one number per
+/// unsuccessful call. `creators` maps each number to the session that created it.
+fn check_gaps(history: &RecipeHistory, creators: &BTreeMap<i64, i64>) -> ScenarioResult {
+    let mut actors: BTreeMap<&str, (i64, usize)> = BTreeMap::new();
+    for call in calls::of(history, NAME).into_values() {
+        let (previous, unsuccessful) = actors.entry(call.invoked.client.as_str()).or_insert((-1, 0));
+        let Some((line, number)) = call.done else {
+            *unsuccessful += 1;
+            continue;
+        };
+        let session = creators.get(&number);
+        ensure!(session.is_some(), "`{line}` returned a number that was never created");
+        let skipped = (*previous + 1..number).filter(|between| creators.get(between) == session).count();
+        ensure!(skipped <= *unsuccessful, "`{line}` skipped {skipped} numbers after {unsuccessful} unsuccessful calls");
+        (*previous, *unsuccessful) = (number, 0);
+    }
+    Ok(())
+}
+
 fn sequence_number(txn: &Txn) -> Option<i64> {
     let Txn::Create(_, created) = txn else { return None };
     created.path.strip_prefix("/sequence/")?.rsplit_once("-name-")?.1.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_needs_an_unsuccessful_call_or_a_lost_session() {
+        let passes = |lines: &str, session| check_gaps(&history_of(lines), &[(0, 7), (1, session)].into()).is_ok();
+        let call = "a sequence asked 2 0, a sequence done 2 1";
+        assert!(passes(call, 8), "a new session");
+        assert!(passes(&format!("a sequence asked 1 0, {call}"), 7), "a cancelled call");
+        assert!(!passes(&format!("b sequence asked 1 0, {call}"), 7), "another actor's cancelled call");
+        assert!(!passes(&format!("{call}, a sequence asked 3 0"), 7), "a later cancelled call");
+    }
 }
