@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::Version;
+use menagerie_core::wire::txn::Txn;
 use menagerie_recipes::HandlerError;
 use menagerie_recipes::master_worker::{CompletedTask, Master, TaskClient, TaskHandle, Worker};
 
@@ -17,8 +18,8 @@ const KIND: &str = "echo";
 const SUBMIT: &str = "master-worker-submit";
 /// The history subject that maps each task to its input, as seen by its submitter and in its result.
 const INPUT: &str = "master-worker-input";
-/// The history subject that lists the tasks that an actor has waited for. They do not count as lost, because a
-/// cancelled wait may have consumed the result without recording it.
+/// The history subject that lists the tasks that an actor has waited for. A cancelled wait may have consumed the result
+/// without recording it, so only the transaction log shows whether such a task was lost.
 const AWAIT: &str = "master-worker-wait";
 /// The history subject that maps each dead letter to the task that replaced it.
 const REQUEUE: &str = "master-worker-requeue";
@@ -136,6 +137,23 @@ impl RecipeScenario for MasterWorkerScenario {
             }
         }
         Ok(results.len())
+    }
+
+    /// Checks that an outcome was stored for every submitted task.
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+        let mut finished = BTreeSet::new();
+        for record in commits.log {
+            let txns = if let Txn::Multi(txns) = &record.txn { txns } else { std::slice::from_ref(&record.txn) };
+            for txn in txns {
+                if let Txn::Create(_, created) = txn {
+                    finished.extend(created.path.strip_suffix("/status").map(task_number));
+                }
+            }
+        }
+        for (line, task) in calls::of(history, SUBMIT).into_values().filter_map(|call| call.done) {
+            ensure!(finished.contains(&task), "`{line}` submitted a task that never got an outcome");
+        }
+        Ok(())
     }
 
     fn lasting_paths(&self) -> Vec<String> {
@@ -264,6 +282,9 @@ async fn await_twice(actor: &RecipeScenarioActor, task: TaskHandle<Bytes>) -> Sc
     if let (Ok(first), Ok(second)) = (&first, &second) {
         ensure!(first == second, "one task has two results: {first:?} and {second:?}");
     }
+    // No other handle collects the task, and its result does not expire.
+    let is_lost = matches!((&first, &second), (Err(Error::TaskNotFound { .. }), Err(Error::TaskNotFound { .. })));
+    ensure!(!is_lost, "{task:?} was deleted before its outcome was read");
     let is_recorded = tolerate(record_outcome(actor, task.name(), first))?.is_some();
     let second = record_outcome(actor, task.name(), second);
     if is_recorded { tolerate(second).map(drop) } else { second }
