@@ -40,6 +40,8 @@ const BEHAVIORS: [&str; 8] =
 
 /// The attempt limit of a task that always fails. Other tasks have no limit.
 const MAX_ATTEMPTS: u32 = 2;
+/// The number of worker deaths beside other tasks that do not count against a task's attempt limit.
+const MAX_UNCOUNTED_DEATHS: u32 = 4;
 const TIMEOUT: Duration = Duration::from_millis(200);
 const BACKOFF: Duration = Duration::from_millis(20);
 /// The value that the history records for a cancelled task. It cannot be mistaken for the id of an execution, which is
@@ -139,7 +141,7 @@ impl RecipeScenario for MasterWorkerScenario {
         Ok(results.len())
     }
 
-    /// Checks that an outcome was stored for every submitted task.
+    /// Checks that an outcome was stored for every submitted task, and that no task was retried after its last attempt.
     fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         let mut finished = BTreeSet::new();
         for record in commits.log {
@@ -147,6 +149,9 @@ impl RecipeScenario for MasterWorkerScenario {
             for txn in txns {
                 if let Txn::Create(_, created) = txn {
                     finished.extend(created.path.strip_suffix("/status").map(task_number));
+                } else if let Txn::SetData { path, data: Some(data), .. } = txn {
+                    let task = String::from_utf8_lossy(data);
+                    ensure!(!is_exhausted(&task), "{path} was retried after its last attempt: {task}");
                 }
             }
         }
@@ -171,6 +176,12 @@ fn task_number(name: &str) -> i64 {
         return -2 - key.parse::<i64>().unwrap_or(-1);
     }
     name.rsplit('-').next().and_then(|number| number.parse().ok()).unwrap_or(-1)
+}
+
+/// Returns whether `data` is the znode data of a task that has used all its attempts.
+fn is_exhausted(data: &str) -> bool {
+    let failures = data.split(' ').find_map(|field| field.strip_prefix("failures=")?.parse::<u32>().ok());
+    data.ends_with(FAILS_ALWAYS) && failures >= Some(MAX_ATTEMPTS)
 }
 
 async fn run_master(actor: &RecipeScenarioActor) -> ScenarioResult {
@@ -315,6 +326,8 @@ fn record_outcome(
             let (behavior, execution) = message.split_once(':').unwrap_or_default();
             let is_final = behavior == FAILS_PERMANENTLY || attempts >= MAX_ATTEMPTS;
             ensure!(is_final, "{task} failed after only {attempts} attempts: {message}");
+            let is_within_limit = behavior != FAILS_ALWAYS || attempts <= MAX_ATTEMPTS + MAX_UNCOUNTED_DEATHS;
+            ensure!(is_within_limit, "{task} exceeded its limit with {attempts} attempts: {message}");
             actor.journal.record_fact(FAILED, task);
             decimal(execution.as_bytes()).unwrap_or(CANCELLED_OUTCOME - i64::from(attempts))
         }
