@@ -256,7 +256,14 @@ impl StorageStartupContext<'_> {
                 marks.epochs = Some((accepted, current));
             }
             LocalHistoryIntegrity::Unconfirmed => marks.epochs = Some((0, 0)),
-            _ => {}
+            // A former member runs standalone. If the recorded epochs stayed behind the epoch files, every start would
+            // ignore the last watermark. The files have not been validated, so they never lower the recorded epochs.
+            _ => {
+                if let Some((accepted, current)) = &mut marks.epochs {
+                    *accepted = EpochFile::accepted(self.snap_dir).read_or_zero(disk)?.max(*accepted);
+                    *current = EpochFile::current(self.snap_dir).read_or_zero(disk)?.min(*accepted).max(*current);
+                }
+            }
         }
         // The member is about to report these transactions to its peers, whether or not it has acknowledged them.
         data.report.epoch_ends.iter().for_each(|end| marks.raise(*end));

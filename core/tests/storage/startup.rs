@@ -300,6 +300,23 @@ fn lost_log_is_detected_after_a_sync_and_a_power_failure() {
     assert!(is_lost(&mem));
 }
 
+/// Regression test: a standalone server kept the epochs that the watermarks had before ZooKeeper ran. Every start then
+/// ignored the last watermark, and missed the loss of the newest log.
+#[test]
+fn standalone_server_detects_a_lost_log_after_zookeeper_advanced_the_epochs() {
+    let standalone = StorageStartOptions { is_member: false, ..options() };
+    for accepted in [3, 4] {
+        let (mem, mut history) = member();
+        start(&mem).store.set_accepted_epoch(accepted).unwrap();
+        snap_sync_as_zookeeper(&mem, &mut history, 4);
+        let mut store = start_with(&mem, &standalone).unwrap().store;
+        let entry = next_entry(&mut history);
+        store.append(history.zxid, &entry).and_then(|()| store.sync()).unwrap();
+        remove(&mem, "/logs/log.400000003");
+        assert!(matches!(start_with(&mem, &standalone), Err(Error::LostTail { .. })), "{accepted}");
+    }
+}
+
 /// Regression test: after ZooKeeper had run, epoch 3 had no watermark. A power failure during a purge restored the log
 /// of epoch 2 but not that of epoch 3, and a DIFF sync skipped epoch 3.
 #[test]
