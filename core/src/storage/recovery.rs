@@ -427,8 +427,9 @@ fn try_snapshot(
     file: &SnapshotFile,
     options: &StorageRecoveryOptions,
 ) -> Result<LoadedSnapshotImage, Error> {
-    if !snapshot::appears_complete(disk, file)? {
-        let length = disk.len(&file.path).map_err(Error::io("read", &file.path))?;
+    let length = disk.len(&file.path).map_err(Error::io("read", &file.path))?;
+    // `snapshot::read` has a more specific error for an empty file.
+    if length > 0 && !snapshot::appears_complete(disk, file)? {
         return Err(Error::corrupt(&file.path, length, "it was not written to its end"));
     }
     let image = snapshot::read(disk, file, options.max_entry_bytes, options.seed)?;

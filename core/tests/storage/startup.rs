@@ -205,6 +205,17 @@ fn older_snapshot_under_a_newer_name_is_skipped() {
     assert_eq!((data.report.skipped_snapshots.len(), data.sessions), (1, history.sessions));
 }
 
+/// Regression test: the error for an empty snapshot file did not say that the file was empty.
+#[test]
+fn empty_snapshot_file_is_reported_as_empty() {
+    for path in ["/data/snapshot.300000004", "/data/snapshot.300000004.gz"] {
+        let (mem, _) = member();
+        mem.insert_file(Path::new(path), b"");
+        let skipped = start(&mem).data.report.skipped_snapshots;
+        assert!(skipped[0].1.contains("the file is empty"), "{skipped:?}");
+    }
+}
+
 #[test]
 fn decreased_or_unreadable_epoch_is_detected() {
     for (path, text) in

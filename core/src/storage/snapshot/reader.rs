@@ -52,7 +52,12 @@ impl SnapshotReader {
             reader = BufReader::with_capacity(READ_BUFFER_BYTES, format.decoder(reader));
         }
         let mut input = JuteStreamDecoder::new(BufferedChecksumReader::new(reader), max_length);
-        read_header(&mut input).map_err(|failure| to_storage_error(failure, &path))?;
+        read_header(&mut input).map_err(|failure| match (&failure, disk.len(&path)) {
+            (StreamDecodeError::Format { .. }, Ok(0)) => {
+                Error::corrupt(&path, 0, "the file is empty, for example after a crash or on a full disk")
+            }
+            _ => to_storage_error(failure, &path),
+        })?;
         Ok(SnapshotReader { input, body: SnapshotBodyDecoder::new(), path, digest: None, at_end: false })
     }
 
