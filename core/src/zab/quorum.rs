@@ -195,7 +195,7 @@ mod tests {
             }
             let sets = [one, two].map(|bits| move |id: ServerId| bits >> id & 1 == 1);
             if quorum.is_met(sets[0]) && quorum.is_met(sets[1]) {
-                prop_assert!(one & two != 0);
+                prop_assert!((0..weights.len() as i64).any(|id| sets[0](id) && sets[1](id)));
             }
         }
     }

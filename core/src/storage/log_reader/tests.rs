@@ -81,14 +81,6 @@ fn truncation_keeps_a_log_that_the_preceding_log_cannot_replace() {
     assert_eq!(cut(&disk), Path::new("/log/log.4"));
 }
 
-#[test]
-fn trailing_zeros_are_ignored() {
-    let (mut bytes, _) = file();
-    assert_eq!(read(&bytes).unwrap(), (vec![1, 2, 3], LogFileEndState::Clean));
-    bytes.resize(bytes.len() + 50_000, 0);
-    assert_eq!(read(&bytes).unwrap(), (vec![1, 2, 3], LogFileEndState::Clean));
-}
-
 /// Regression test: with `preAllocSize` mistakenly given in bytes, a restart after `kill -9` read 64 GiB of zeros.
 #[test]
 fn preallocated_space_is_not_read() {

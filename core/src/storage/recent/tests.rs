@@ -159,7 +159,7 @@ fn entries_start_after_corruption_or_a_torn_tail() {
     assert_eq!(all(&disk, Zxid(9)), (Zxid(6), one[6..].to_vec()));
     // An empty log file left by a crash has no effect.
     mem.insert_file(&path, &bytes);
-    mem.insert_file(&Path::new(LOG).join("log.9"), b"");
+    mem.insert_file(&Path::new(LOG).join("log.5"), b"");
     assert_eq!(all(&disk, Zxid(6)), (Zxid(0), one[..6].to_vec()));
     // An entry that exceeds the size limit counts as corruption too.
     let found = recent_entries(&disk, Path::new(SNAP), Path::new(LOG), Zxid(6), 9, 999, 8).unwrap();
@@ -228,7 +228,7 @@ fn range_returns_all_entries_or_fails() {
     // It cannot supply the transactions after a zxid from a divergent history.
     assert_eq!(range(&disk, Zxid::new(1, 9), last), (false, vec![], false));
     assert_eq!(range(&disk, first, Zxid::new(2, 9)), (true, both[1..].to_vec(), false));
-    let (_, gap) = disk_with(&[&old, &new], &[Zxid::new(2, 0)]);
+    let (_, gap) = disk_with(&[&old, &new], &[Zxid::new(1, 4), Zxid::new(2, 0)]);
     assert_eq!(range(&gap, first, last), (true, old[1..].to_vec(), false));
 }
 

@@ -94,7 +94,7 @@ fn quorum_waits_finalize_wait_for_a_better_vote() {
     two.receive(5, 1, &notification_from(L, 2, 1, 5));
     assert_eq!((two.winner(204), two.winner(205)), (None, Some(2)));
     two.receive(100, 3, &notification_from(L, 3, 1, 9));
-    assert_eq!(two.winner(205), None, "it has a better vote now, and no quorum for it");
+    assert_eq!(two.winner(205), None, "a better vote restarts the wait");
     two.receive(101, 1, &notification_from(L, 3, 1, 9));
     assert_eq!(two.winner(101), Some(3));
 }

@@ -111,6 +111,7 @@ fn close_deletes_applied_and_pending_ephemerals() {
     }
     pending.begin();
     assert_eq!(pending.stage_close(&tree, Zxid(6), 7), ["/a", "/d"]);
+    assert_eq!(["/a", "/c", "/d"].map(|path| pending.node(&tree, path).is_some()), [false, true, false]);
     for (header, txn) in &proposals[2..] {
         tree.apply(header, txn, &mut Vec::new());
     }
