@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use menagerie_core::server::{self, ServerConfig, ServerError};
@@ -13,16 +12,13 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
 use crate::logging::{self, LogFormat};
-use crate::signals::SignalReceiver;
+use crate::signals::{SIGNAL_DEBOUNCE, SignalReceiver};
 use crate::{accept_loss, backup, bench, image, migrate, offline, shell, status, top};
 
 /// Exit code for an unexpected failure, such as being unable to start the runtime.
 const EXIT_UNEXPECTED: u8 = 1;
 /// Exit code for invalid arguments or configuration.
 const EXIT_CONFIGURATION: u8 = 2;
-
-/// Signals within this interval count as one.
-const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(200);
 
 #[derive(Parser)]
 #[command(name = "menagerie", version, about = ABOUT, after_help = AFTER_HELP)]

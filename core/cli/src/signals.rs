@@ -6,6 +6,9 @@ use std::{future, io};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
+/// Signals within this interval count as one.
+pub(crate) const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(200);
+
 /// Receives and counts SIGINT and SIGTERM. The default value has no handlers and never receives a signal.
 #[derive(Default)]
 pub(crate) struct SignalReceiver {

@@ -1,4 +1,4 @@
-//! Tests signal handling in `menagerie server`, `menagerie backup` and `menagerie top`.
+//! Tests signal handling in `menagerie server`, `menagerie backup`, `menagerie restore` and `menagerie top`.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::io::{Read, Write};
@@ -126,4 +126,22 @@ fn sighup_leaves_no_temporary_backup_file() {
     drop(connection);
     assert_eq!(backup.wait().unwrap().code(), Some(1));
     assert_eq!(home.path().read_dir().unwrap().count(), 0);
+}
+
+/// Regression test: `restore` ignored signals while it asked the members to delete the staged backup, which took 20
+/// seconds for each member that did not respond.
+#[test]
+fn signal_ends_the_cleanup_of_a_failed_restore() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let urls = format!("http://{0},http://{0}", silent.local_addr().unwrap());
+    let mut command = menagerie();
+    command.env_remove("MENAGERIE_AUTH").args(["restore", "unread", "--server", &urls]);
+    let mut restore = command.stderr(Stdio::null()).spawn().unwrap();
+    // Fail the `status` step, and leave the first `abort` step unanswered.
+    drop(silent.accept().unwrap());
+    let _abort = silent.accept().unwrap();
+    send_signal(&restore, Signal::INT);
+    assert_eq!(restore.wait().unwrap().code(), Some(1));
+    silent.set_nonblocking(true).unwrap();
+    assert!(silent.accept().is_err(), "the cleanup continued with the second member");
 }
