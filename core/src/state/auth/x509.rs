@@ -1,9 +1,12 @@
 //! The `x509` ACL scheme. An id is a certificate's subject name or a URI that identifies its owner.
 
-/// Returns whether `id` is a URI of the form `scheme://…`, or a distinguished name: attributes such as `CN=alice` or
-/// `1.2.3=#0c01`, separated by `,`, `;` or `+`.
+/// Returns whether `id` is a URI of the form `scheme://…` or `urn:…`, or a distinguished name: attributes such as
+/// `CN=alice` or `1.2.3=#0c01`, separated by `,`, `;` or `+`.
+///
+/// Other URIs are rejected, because mistakes such as `user:password` and `x509:CN=alice` have the same syntax.
 pub(super) fn is_valid(id: &str) -> bool {
-    let is_uri = id.split_once("://").is_some_and(|(scheme, rest)| is_word(scheme) && !rest.is_empty());
+    let is_uri = id.split_once("://").is_some_and(|(scheme, rest)| is_word(scheme) && !rest.is_empty())
+        || id.split_once(':').is_some_and(|(scheme, rest)| scheme.eq_ignore_ascii_case("urn") && !rest.is_empty());
     is_uri || parts(id).iter().all(|part| part.split_once('=').is_some_and(|(kind, _)| is_attribute_type(kind.trim())))
 }
 
@@ -38,6 +41,18 @@ fn is_word(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Regression test: a client could authenticate with a certificate whose URI is a URN, but an ACL that named this
+    /// identity was rejected.
+    #[test]
+    fn urn_is_a_valid_id() {
+        for id in ["urn:example:app", "URN:example:app:1"] {
+            assert!(is_valid(id), "{id}");
+        }
+        for id in ["urn:", "alice:secret", "x509:CN=alice"] {
+            assert!(!is_valid(id), "{id}");
+        }
+    }
 
     #[test]
     fn valid_id_is_a_distinguished_name_or_a_uri() {
