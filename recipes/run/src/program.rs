@@ -288,6 +288,21 @@ mod tests {
         }
     }
 
+    /// Regression test: `submit` consumed its whole standard input before it rejected an invalid kind or key.
+    #[test]
+    fn invalid_task_kinds_and_keys_are_usage_errors() {
+        let error = |kind: &str, key: &str| {
+            Cli::try_parse_from(["run", "submit", kind, "--key", key]).err().map(|error| error.kind())
+        };
+        for kind in ["", "..", "a/b", "a b", "a,b", "a=b"] {
+            assert_eq!(error(kind, "key"), Some(ErrorKind::ValueValidation), "{kind:?}");
+        }
+        for length in [0, 257] {
+            assert_eq!(error("resize", &"k".repeat(length)), Some(ErrorKind::ValueValidation), "{length}");
+        }
+        assert_eq!(error("resize", &"a/ =".repeat(64)), None);
+    }
+
     /// Regression test: zero was accepted where it cannot work. For example, `cron --timeout 0` stopped every run at
     /// once.
     #[test]

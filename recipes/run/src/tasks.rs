@@ -33,6 +33,7 @@ impl MasterWorkerRootOptions {
 #[derive(Debug, clap::Args)]
 pub(crate) struct SubmitCliOptions {
     /// The kind of task
+    #[arg(value_parser = values::task_kind)]
     kind: String,
 
     /// Submit one task for each line of the input
@@ -44,7 +45,7 @@ pub(crate) struct SubmitCliOptions {
     wait: bool,
 
     /// An idempotency key: while a task with this key exists, no second one is submitted
-    #[arg(long, conflicts_with = "lines")]
+    #[arg(long, conflicts_with = "lines", value_parser = values::task_key)]
     key: Option<String>,
 
     /// The time limit of each attempt

@@ -50,6 +50,17 @@ pub(crate) fn znode_name(text: &str) -> Result<String, &'static str> {
     Ok(text.to_owned())
 }
 
+/// Parses a task kind by the rule of `TaskClient`, which can check it only after the task's input has been read.
+pub(crate) fn task_kind(text: &str) -> Result<String, &'static str> {
+    let is_word = !text.contains(|c: char| c.is_whitespace() || ",=".contains(c));
+    znode_name(text).ok().filter(|_| is_word).ok_or("expected one word without '/', ',' or '='")
+}
+
+/// Parses an idempotency key, with the length limit of `SubmitTaskBuilder::key`.
+pub(crate) fn task_key(text: &str) -> Result<String, &'static str> {
+    if (1..=256).contains(&text.len()) { Ok(text.to_owned()) } else { Err("expected 1 to 256 bytes") }
+}
+
 pub(crate) fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
