@@ -303,11 +303,12 @@ impl PreSessionConnection<'_> {
         };
         let Ok(first) = first_frame else {
             self.context.metrics.sessionless_expired.add(1);
-            tracing::info!(
-                remote = %self.handle.remote,
-                timeout = ?timeout,
-                "no connect request in time; closing connection"
-            );
+            let remote = handle.remote;
+            if handle.stats().received == 0 {
+                tracing::info!(%remote, ?timeout, "no connect request in time; closing connection");
+            } else {
+                tracing::info!(%remote, ?timeout, "timed out answering a four-letter word; closing connection");
+            }
             return Err(ConnectionCloseInitiator::Server);
         };
         let Some(frame) = first? else { return Err(ConnectionCloseInitiator::Server) };
