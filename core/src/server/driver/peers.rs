@@ -320,9 +320,9 @@ impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
             tracing::warn!(
                 link,
                 path,
-                "the leader's snapshot conflicts with this member's committed data at this znode; their histories \
-                 have diverged. A member with intact data now rejects the snapshot and logs an error with the remedy; \
-                 one that has already reported data loss installs it"
+                "the leader's snapshot conflicts with a znode that this member has committed; rejecting the snapshot, \
+                 unless this member has already reported data loss. If it is rejected, see the next error for what \
+                 to do"
             );
             let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
         }

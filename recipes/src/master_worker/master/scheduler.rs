@@ -400,9 +400,8 @@ impl<'a> MasterTaskScheduler<'a> {
                 } else {
                     warn!(
                         limit,
-                        "a write of the master cannot be split and is probably too large for jute.maxbuffer or the \
-                         client's request limit; retrying in case the network was at fault. If this repeats, raise \
-                         the limit"
+                        "the master's write failed, probably because it is too large; retrying. If this repeats, raise \
+                         jute.maxbuffer on the servers and the request size limit of the master's client"
                     );
                     tokio::time::sleep(TICK).await;
                 }
