@@ -68,6 +68,9 @@ impl SessionTracker {
     /// Sets the session's timeout to one that another member negotiated with the client, and then calls
     /// [`SessionTracker::touch`].
     ///
+    /// Unlike ZooKeeper's `ExpiryQueue.update`, this never moves the deadline earlier. The timeout may come from a late
+    /// report about a previous connection, while the client relies on the current deadline.
+    ///
     /// # Errors
     /// [`SessionTouchError`] if the session is unknown or closing.
     pub fn touch_with_timeout(&mut self, id: i64, timeout_ms: u64, at_ms: u64) -> Result<(), SessionTouchError> {
