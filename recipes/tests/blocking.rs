@@ -5,7 +5,8 @@ use std::thread;
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT, eventually, expire_and_wait,
+    LONG_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT, block_past_session_timeout, eventually,
+    expire_and_wait, soon,
 };
 use menagerie_core::client::Client;
 use menagerie_recipes::blocking::BlockingRuntime;
@@ -44,15 +45,13 @@ fn dropped_guards_are_released_while_the_thread_blocks() -> TestResult {
 
 #[test]
 fn heartbeats_and_lease_timers_run_while_the_thread_blocks() -> TestResult {
-    let (_server_runtime, service) = start()?;
-    let settings =
-        Client::builder().hosts(service.hosts()).session_timeout(SHORT_SESSION_TIMEOUT).connect_timeout(WAIT_TIMEOUT);
-    let runtime = BlockingRuntime::connect_with(settings)?;
+    let (server_runtime, service) = start()?;
+    let runtime = connect(&service)?;
     let guard = runtime.wait(Lock::acquire(service.path("lock")))?;
     let lease = runtime.wait(Lock::acquire(service.path("lease")).lease(Duration::from_millis(100)))?;
-    thread::sleep(runtime.client().negotiated_timeout() * 3 / 2);
+    assert_eq!(server_runtime.block_on(soon("the lease ends", lease.lost()))?, GuardLossReason::LeaseEnded);
+    block_past_session_timeout(&runtime.client())?;
     assert!(guard.is_valid(), "lost: {:?}", guard.lost().loss());
-    assert_eq!(lease.lost().loss(), Some(GuardLossReason::LeaseEnded));
     runtime.wait(guard.release())?;
     Ok(())
 }

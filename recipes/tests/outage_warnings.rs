@@ -12,20 +12,22 @@ use menagerie_recipes::{Election, Error, Lock, MissingParentPolicy, Queue};
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT, eventually,
-    expire_while_partitioned,
+    FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT, eventually, expire_while_partitioned,
+    skip_past_session_timeout, skip_time, soon,
 };
 
+/// The session timeout of clients that wait for a warning in real time. The first warning comes after one timeout.
+const SHORT_SESSION_TIMEOUT: Duration = Duration::from_secs(4);
+
 async fn start(port: u16) -> TestResult<Server> {
-    Ok(Server::builder().port(port).tick_time(SHORT_SESSION_TIMEOUT / 2).start().await?)
+    Ok(Server::builder().port(port).max_session_timeout(LONG_SESSION_TIMEOUT).start().await?)
 }
 
-/// Connects with a short session timeout, because the first warning is logged after one session timeout.
-async fn connect(hosts: &str) -> TestResult<Client> {
+async fn connect(hosts: &str, session_timeout: Duration) -> TestResult<Client> {
     Ok(Client::builder()
         .dedicated_thread(false)
         .hosts(hosts)
-        .session_timeout(SHORT_SESSION_TIMEOUT)
+        .session_timeout(session_timeout)
         .connect_timeout(WAIT_TIMEOUT)
         .connect()
         .await?)
@@ -45,7 +47,7 @@ async fn warning_names_the_recipes_that_wait_for_a_server() -> TestResult {
     let _guard = set_subscriber(lines.clone());
     let server = start(0).await?;
     let hosts = server.connect_string();
-    let (holder, client) = (connect(&hosts).await?, connect(&hosts).await?);
+    let (holder, client) = (connect(&hosts, LONG_SESSION_TIMEOUT).await?, connect(&hosts, LONG_SESSION_TIMEOUT).await?);
     let held = Lock::acquire("/lock").on(&holder).await?;
     let leadership = Election::campaign("/leader", "first").on(&holder).await?;
     let second =
@@ -64,6 +66,8 @@ async fn warning_names_the_recipes_that_wait_for_a_server() -> TestResult {
         // Wait until the recipes are queued.
         while client.get_children("/leader").await?.len() < 2 || client.exists("/jobs").await?.is_none() {}
         server.stop().await;
+        soon("the connection is refused", client.all_hosts_refused()).await?;
+        skip_time(LONG_SESSION_TIMEOUT).await?;
         let parts = [
             "cannot connect to any server",
             "connection refused",
@@ -95,7 +99,8 @@ async fn warning_distinguishes_data_loss_from_an_outage() -> TestResult {
     let _guard = set_subscriber(lines.clone());
     let server = start(0).await?;
     let (hosts, port) = (server.connect_string(), server.address().port());
-    let client = connect(&hosts).await?;
+    // An early expiry is harmless: the next session inherits the last zxid, so the empty server rejects it too.
+    let client = connect(&hosts, SHORT_SESSION_TIMEOUT).await?;
     let held = Lock::acquire("/lock").on(&client).await?;
     server.stop().await;
     let _empty = start(port).await?;
@@ -105,7 +110,7 @@ async fn warning_distinguishes_data_loss_from_an_outage() -> TestResult {
         _ = next.into_future() => return Err("acquired a lock in a rejected session".into()),
         logged = wait_for_log_line(&lines, &["is behind this client", "waiting_for=\"lock /lock\""]) => logged?,
     }
-    let other = connect(&hosts).await?;
+    let other = connect(&hosts, LONG_SESSION_TIMEOUT).await?;
     Lock::acquire("/lock").on(&other).await?.release().await?;
     Ok(())
 }
@@ -115,10 +120,11 @@ async fn missing_chroot_is_named_in_the_error_and_the_log() -> TestResult {
     let lines = LogCapture::default();
     let _guard = set_subscriber(lines.clone());
     let server = start(0).await?;
-    let client = connect(&format!("{}/app", server.connect_string())).await?;
+    let client = connect(&format!("{}/app", server.connect_string()), LONG_SESSION_TIMEOUT).await?;
     let refused = Lock::acquire("/lock").on(&client).parents(MissingParentPolicy::Require).await;
     let error = refused.err().ok_or("acquired a lock under a missing chroot")?.to_string();
     assert!(error.ends_with("NONODE: the chroot /app does not exist"), "{error}");
+    skip_past_session_timeout(&client).await?;
     wait_for_log_line(&lines, &["chroot=\"/app\"", "does not exist"]).await?;
     // A recipe that creates its parent znodes also creates the chroot.
     Lock::acquire("/lock").on(&client).await?.release().await?;
@@ -131,10 +137,12 @@ async fn missing_chroot_is_named_in_the_error_and_the_log() -> TestResult {
 async fn waiting_for_a_new_session_logs_the_reason() -> TestResult {
     let lines = LogCapture::default();
     let _guard = set_subscriber(lines.clone());
-    let server = start(0).await?;
+    // The server makes the first session long. The second one reaches no server, so it keeps the requested timeout.
+    let server = Server::builder().min_session_timeout(LONG_SESSION_TIMEOUT).max_session_timeout(LONG_SESSION_TIMEOUT);
+    let server = server.start().await?;
     let service = TestService::external(server.connect_string());
     let proxy = FaultProxy::start(service.hosts()).await?;
-    let client = connect(&proxy.hosts()).await?;
+    let client = connect(&proxy.hosts(), SHORT_SESSION_TIMEOUT).await?;
     let session = client.bind_session();
     expire_while_partitioned(&service, &session, &proxy).await?;
     session.states().ended().await;

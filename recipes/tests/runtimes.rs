@@ -2,9 +2,7 @@
 //! wait for abandoned znodes, and a blocked thread does not lose the session.
 #![allow(clippy::disallowed_methods, reason = "a test blocks its thread as an application does")]
 
-use crate::support::{
-    LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT, eventually, soon,
-};
+use crate::support::{LONG_SESSION_TIMEOUT, TestResult, TestService, block_past_session_timeout, eventually, soon};
 use menagerie_core::client::Client;
 use menagerie_recipes::cache::CacheBuilder;
 use menagerie_recipes::codec::TextCodec;
@@ -103,13 +101,10 @@ fn promise_03_blocked_thread_does_not_expire_the_session() -> TestResult {
     let service = runtime.block_on(TestService::start())?;
     let blocked = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     blocked.block_on(async {
-        let client = Client::builder()
-            .hosts(service.hosts())
-            .session_timeout(SHORT_SESSION_TIMEOUT)
-            .connect_timeout(WAIT_TIMEOUT);
+        let client = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
         let client = client.connect().await?;
         let guard = Lock::acquire(service.path("lock")).on(&client).await?;
-        std::thread::sleep(client.negotiated_timeout() * 3 / 2);
+        block_past_session_timeout(&client)?;
         assert!(guard.is_valid(), "lost: {:?}", guard.lost().loss());
         guard.fenced().commit().await?;
         Ok(())

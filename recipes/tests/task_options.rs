@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 
 use crate::support::task_cluster::{MasterWorkerFixture, completed, failure, number};
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, SHORT_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT,
-    eventually, lock_ignoring_poison, skip_time, soon, wait_for_fault,
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, block_past_session_timeout, eventually,
+    lock_ignoring_poison, skip_time, soon, wait_for_fault,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
 use menagerie_core::client::{Client, SessionState, Version};
 use menagerie_core::embedded::Server;
-use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_core::wire::OpCode;
 use menagerie_recipes::master_worker::{Master, TaskContext, TaskKind, TaskStatus, Worker, WorkerEvent};
 use menagerie_recipes::{Error, HandlerError};
 use serde::{Deserialize, Serialize};
@@ -654,10 +654,8 @@ fn handlers_that_block_every_runtime_thread_start_once() -> TestResult {
     let (outside, starved) = (runtime()?, runtime()?);
     let outcome = outside.block_on(async {
         let cluster = MasterWorkerFixture::start().await?;
-        let hosts = cluster.service.hosts().to_owned();
-        let builder =
-            Client::builder().hosts(&hosts).session_timeout(SHORT_SESSION_TIMEOUT).connect_timeout(WAIT_TIMEOUT);
-        let client = starved.spawn(builder.clone().connect()).await??;
+        let builder = Client::builder().hosts(cluster.service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
+        let client = starved.spawn(builder.connect()).await??;
         let (starts, gate, session) = (Arc::new(AtomicUsize::new(0)), Arc::new(Semaphore::new(0)), client.session_id());
         let (counter, is_open, (started, mut starting)) =
             (Arc::clone(&starts), Arc::clone(&gate), mpsc::unbounded_channel());
@@ -675,13 +673,7 @@ fn handlers_that_block_every_runtime_thread_start_once() -> TestResult {
         starved.spawn(Master::new().on(&client).root(&cluster.root).run());
         let starvation = async {
             soon("both handlers start", async { (starting.recv().await, starting.recv().await) }).await?;
-            // Partition a second session that has the same timeout. Once it expires, the handlers have blocked the
-            // runtime for longer than the session timeout.
-            let proxy = FaultProxy::start(&hosts).await?;
-            let silent = builder.hosts(proxy.hosts()).connect().await?;
-            silent.create(&cluster.path("workers/silent"), "slots=0", CreateMode::Ephemeral).await?;
-            proxy.partition().await;
-            cluster.wait_for_children("workers", 1).await
+            block_past_session_timeout(&client)
         };
         let starvation = starvation.await;
         gate.close();

@@ -99,7 +99,8 @@ mod tests {
     /// had been lost. The znode was not cleaned up, and blocked the queue until its session ended.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn caller_arriving_after_the_sync_gets_a_new_listing() -> Result<(), Box<dyn std::error::Error>> {
-        let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).limits(150).start().await?;
+        let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).limits(150);
+        let ensemble = ensemble.max_session_timeout(Duration::from_mins(1)).start().await?;
         let leader = ensemble.leader().await;
         let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
         let [address, other] = [follower, leader].map(|member| ensemble.address(member));

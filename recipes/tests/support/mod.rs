@@ -23,10 +23,6 @@ pub(crate) use menagerie_recipes::testing::{
 };
 pub(crate) use preloaded::PreloadedZnode;
 
-/// The session timeout for tests that must wait it out in real time. It leaves a busy machine enough time to send its
-/// pings. Other tests use [`LONG_SESSION_TIMEOUT`] and [`TestService::expire`].
-pub(crate) const SHORT_SESSION_TIMEOUT: Duration = Duration::from_secs(4);
-
 /// Serializes the tests that set the process-wide ambient client, which all tests in this binary share.
 pub(crate) static AMBIENT_CLIENT_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
@@ -106,6 +102,30 @@ pub(crate) async fn skip_time(time: Duration) -> TestResult {
     let clock = PausedClockGuard::stop()?;
     clock.advance(time).await;
     Ok(())
+}
+
+/// Moves the client-side clock well past the session timeout, one ping interval at a time. After each step, waits until
+/// the server has renewed the session. Must run in the same runtime as the client's session.
+pub(crate) async fn skip_past_session_timeout(client: &Client) -> TestResult {
+    let (session, timeout) = (client.bind_session(), client.negotiated_timeout());
+    for _ in 0..5 {
+        // Only the reply to a ping or request that is sent after the step extends the session this far.
+        let renewed = (tokio::time::Instant::now() + timeout + timeout / 4).into_std();
+        skip_time(timeout / 3).await?;
+        let is_renewed = || std::future::ready(Ok(session.valid_until() > Some(renewed)));
+        eventually("a ping renews the session", is_renewed, |is_renewed: &bool| *is_renewed).await?;
+    }
+    Ok(())
+}
+
+/// Blocks this thread while the client's dedicated thread runs [`skip_past_session_timeout`].
+pub(crate) fn block_past_session_timeout(client: &Client) -> TestResult {
+    let ((sender, outcome), session) = (std::sync::mpsc::channel(), client.clone());
+    client.spawn_on_session_thread(async move {
+        let skipped = skip_past_session_timeout(&session).await;
+        drop(sender.send(skipped));
+    });
+    outcome.recv_timeout(LONG_SESSION_TIMEOUT).map_err(|_| "the session's thread makes no progress")?
 }
 
 /// Locks a mutex and ignores poisoning, so that a test fails with the original panic rather than here.
