@@ -94,7 +94,19 @@ pub(crate) fn total_requests(proxy: &FaultProxy) -> usize {
 
 /// Waits until `path` has exactly `count` children, and returns their sorted names.
 pub(crate) async fn wait_for_children(service: &TestService, path: &str, count: usize) -> TestResult<Vec<String>> {
-    eventually(&format!("{path} has {count} children"), || service.children(path), |names| names.len() == count).await
+    // `TestService::children` would open and close a session for each probe, which costs two fsyncs.
+    let client = service.client().await?;
+    let list = || async {
+        client.sync(path).await?;
+        match client.get_children(path).await {
+            Err(error) if error.is_no_node() => Ok(Vec::new()),
+            names => TestResult::Ok(names?),
+        }
+    };
+    let mut names = eventually(&format!("{path} has {count} children"), list, |names| names.len() == count).await?;
+    names.sort_unstable();
+    client.close().await?;
+    Ok(names)
 }
 
 /// Moves the client-side clock forward by `time` and lets it keep running. Needs a `current_thread` runtime.

@@ -15,7 +15,7 @@ use menagerie_recipes::{Error, HandlerError};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use super::{FaultProxy, TestResult, TestService, eventually, soon};
+use super::{FaultProxy, TestResult, TestService, soon, wait_for_children};
 
 pub(crate) struct MasterWorkerFixture {
     pub(crate) service: TestService,
@@ -156,8 +156,7 @@ impl MasterWorkerFixture {
 
     /// Waits until a znode under the cluster root has `count` children.
     pub(crate) async fn wait_for_children(&self, relative_path: &str, count: usize) -> TestResult<Vec<String>> {
-        let description = format!("{relative_path} has {count} children");
-        eventually(&description, || self.children(relative_path), |names| names.len() == count).await
+        wait_for_children(&self.service, &self.path(relative_path), count).await
     }
 
     /// Returns the names of the tasks assigned to all workers.
