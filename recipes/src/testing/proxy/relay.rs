@@ -12,6 +12,9 @@ use tokio::task::JoinSet;
 
 use super::{FaultProxyState, ProxyFault};
 
+/// The minimum free buffer space for each read from a socket.
+const MIN_READ_BYTES: usize = 16 << 10;
+
 pub(super) async fn accept(listener: TcpListener, state: Arc<FaultProxyState>) {
     let mut connections = JoinSet::new();
     let mut first = 0;
@@ -83,16 +86,23 @@ async fn forward_frames(
     mut to: OwnedWriteHalf,
     mut should_forward: impl FnMut(&[u8]) -> bool,
 ) -> std::io::Result<()> {
-    let mut frame = Vec::new();
-    // The connect request and its response have no header, so forward the first frame unchecked.
-    read_frame(&mut from, &mut frame).await?;
-    to.write_all(&frame).await?;
+    let (mut buffer, mut is_first) = (Vec::<u8>::new(), true);
     loop {
-        read_frame(&mut from, &mut frame).await?;
-        if !should_forward(&frame) {
+        // Do not reserve a frame's announced length, which is arbitrary if the peer speaks another protocol.
+        buffer.reserve(MIN_READ_BYTES);
+        if from.read_buf(&mut buffer).await? == 0 {
             return Ok(());
         }
-        to.write_all(&frame).await?;
+        let mut end = 0;
+        while let Some(frame) = first_frame(&buffer[end..]) {
+            // The connect request and its response have no header, so forward the first frame unchecked.
+            if !std::mem::take(&mut is_first) && !should_forward(frame) {
+                return to.write_all(&buffer[..end]).await;
+            }
+            end += frame.len();
+        }
+        to.write_all(&buffer[..end]).await?;
+        buffer.drain(..end);
     }
 }
 
@@ -121,16 +131,10 @@ fn inspect_reply(frame: &[u8], state: &FaultProxyState, dropped_xid: &Mutex<Opti
     xid.is_none() || xid != int_at(frame, 4)
 }
 
-/// Reads one frame into `frame`, including its length prefix.
-///
-/// The buffer grows with the bytes that arrive. Filling it for the announced length would block the test's runtime if
-/// the peer speaks another protocol.
-async fn read_frame(from: &mut OwnedReadHalf, frame: &mut Vec<u8>) -> std::io::Result<()> {
-    let length = from.read_u32().await?;
-    frame.clear();
-    frame.extend_from_slice(&length.to_be_bytes());
-    let received = from.take(length.into()).read_to_end(frame).await?;
-    if received == length as usize { Ok(()) } else { Err(std::io::ErrorKind::UnexpectedEof.into()) }
+/// Returns the first frame of `bytes` with its length prefix, or `None` if that frame is incomplete.
+fn first_frame(bytes: &[u8]) -> Option<&[u8]> {
+    let length = int_at(bytes, 0)?.cast_unsigned() as usize;
+    bytes.get(..length.checked_add(4)?)
 }
 
 fn int_at(frame: &[u8], at: usize) -> Option<i32> {
