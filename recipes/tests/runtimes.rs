@@ -1,6 +1,5 @@
 //! Tests for guards whose client's Tokio runtime shuts down or is blocked. Holders are notified, other clients do not
 //! wait for abandoned znodes, and a blocked thread does not lose the session.
-#![allow(clippy::disallowed_methods, reason = "a test blocks its thread as an application does")]
 
 use crate::support::{LONG_SESSION_TIMEOUT, TestResult, TestService, block_past_session_timeout, eventually, soon};
 use menagerie_core::client::Client;
