@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, Error};
 use menagerie_core::embedded::Server;
 use menagerie_recipes::SharedValue;
 use menagerie_recipes::queue::{Queue, QueueLayout};
@@ -53,16 +53,32 @@ impl Drop for ChildProcess {
     }
 }
 
-/// Starts a server with short timeouts, so that the session of a killed process expires quickly.
+/// Starts a server whose sessions outlast a stall of the machine.
 fn server(runtime: &Runtime) -> Server {
-    let builder = Server::builder().tick_time(Duration::from_millis(200)).max_session_timeout(Duration::from_secs(5));
+    let builder = Server::builder().min_session_timeout(TEST_TIMEOUT).max_session_timeout(TEST_TIMEOUT);
     runtime.block_on(builder.start()).unwrap()
+}
+
+/// Deletes the ephemeral znodes under `/orders` of the session that owns `path`, as its expiry would.
+async fn delete_ephemerals_of_owner(hosts: &str, path: &str) {
+    let client = Client::connect(hosts).await.unwrap();
+    let owner = client.exists(path).await.unwrap().unwrap().ephemeral_owner;
+    let mut walk = client.walk("/orders");
+    while let Some(node) = walk.next().await.transpose().unwrap() {
+        if node.stat.ephemeral_owner == owner {
+            // The owner's last request may have deleted the znode in the meantime.
+            let deleted = client.delete(&node.path, -1).await;
+            assert!(deleted.as_ref().err().is_none_or(Error::is_no_node), "{deleted:?}");
+        }
+    }
 }
 
 #[test]
 fn singleton_job_resumes_after_its_leader_dies() {
     let runtime = Runtime::new().unwrap();
-    let server = server(&runtime);
+    // The killed leader's session must expire quickly. If a live process loses its session too, it campaigns again.
+    let builder = Server::builder().tick_time(Duration::from_millis(200)).max_session_timeout(Duration::from_secs(5));
+    let server = runtime.block_on(builder.start()).unwrap();
     let program = env!("CARGO_BIN_EXE_singleton_job");
     let first = ChildProcess::start(program, &server.connect_string(), &["first"]);
     first.wait_for_line("step 3");
@@ -125,6 +141,7 @@ fn consumers_divide_the_shards_and_are_discoverable() {
         }
     }
     drop(second);
+    runtime.block_on(delete_ephemerals_of_owner(&hosts, "/orders/consumers/members/second"));
     for _ in 0..2 {
         first.wait_for_line("first owns");
     }
