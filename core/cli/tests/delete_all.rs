@@ -71,6 +71,7 @@ async fn recursive_set_acl_tolerates_concurrent_deletes() {
     let before_op = async move { other.delete("/t/a", -1).await.unwrap() };
     tokio::spawn(proxy(listener, server.connect_string(), OpCode::SetAcl, "/t/a", before_op));
     run_ok(menagerie().args(["cli", "--server", &address, "setAcl", "-R", "/t", "world:anyone:cdrwa,ip:10.0.0.7:r"]));
+    assert!(client.exists("/t/a").await.unwrap().is_none(), "the concurrent delete did not run");
     let (acl, _) = client.get_acl("/t/b").await.unwrap();
     assert!(acl.contains(&Acl::ip(Perms::READ, "10.0.0.7")), "{acl:?}");
 }

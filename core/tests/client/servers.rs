@@ -10,7 +10,7 @@ use menagerie_core::client::{Client, SessionCredentials, SessionState, Version, 
 use menagerie_core::wire::proto::{PathOnlyMessage, StatResponse};
 use menagerie_core::wire::{AddWatchMode, OpCode, Zxid};
 
-use crate::scripted::{ScriptedServer, TIMEOUT_MS, data};
+use crate::scripted::{ScriptedServer, TEST_TIMEOUT, TIMEOUT_MS, data};
 
 const NOT_READ_ONLY: i32 = -119;
 
@@ -117,6 +117,12 @@ async fn status_counts_queued_and_outstanding_requests() {
     drop(connection);
     client.states().wait_for(|state| state == SessionState::Suspended).await;
     let waiting = client.get_data("/b");
+    let queued = async {
+        while client.status().queued != 1 {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, queued).await.unwrap();
     assert_eq!(client.status().server, None);
     drop((waiting, watch));
 }

@@ -200,6 +200,7 @@ async fn snap_sync_under_load_yields_an_identical_tree() {
         ensemble.kill(behind).await;
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+    assert!(load.try_join_next().is_none(), "a write failed, so the syncs ran without load");
     load.shutdown().await;
     ensemble.stop().await;
 }

@@ -17,8 +17,10 @@ use menagerie_core::wire::{Acl, AddWatchMode, ErrorCode, OpCode, Perms, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Upper bound for any reply, generous enough for a slow machine.
-const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
+/// The longest session timeout that an embedded server grants by default. A raw connection sends no pings.
+const SESSION_TIMEOUT_MS: i32 = 40_000;
+/// Upper bound for any reply. It is below the session timeout, so that an expiry is not mistaken for an expected close.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct RawConnection {
     stream: TcpStream,
@@ -37,7 +39,8 @@ impl RawConnection {
     }
 
     async fn open(server: &Server) -> RawConnection {
-        let request = ConnectRequest { timeout_ms: 10_000, read_only: Some(false), ..ConnectRequest::default() };
+        let request =
+            ConnectRequest { timeout_ms: SESSION_TIMEOUT_MS, read_only: Some(false), ..ConnectRequest::default() };
         RawConnection::connect(server, request).await
     }
 
@@ -92,9 +95,9 @@ fn get(xid: i32, path: &str, watch: bool) -> Bytes {
 #[tokio::test]
 async fn old_clients_get_a_response_without_the_read_only_byte() {
     let server = Server::start().await.unwrap();
-    let old = ConnectRequest { timeout_ms: 10_000, ..ConnectRequest::default() };
+    let old = ConnectRequest { timeout_ms: SESSION_TIMEOUT_MS, ..ConnectRequest::default() };
     let old = RawConnection::connect(&server, old).await;
-    assert_eq!((old.session.read_only, old.session.timeout_ms), (None, 10_000));
+    assert_eq!((old.session.read_only, old.session.timeout_ms), (None, SESSION_TIMEOUT_MS));
     assert_eq!(RawConnection::open(&server).await.session.read_only, Some(false));
     server.stop().await;
 }
@@ -107,7 +110,7 @@ async fn abandoned_connection_does_not_take_over_the_session() {
     let server = Server::start().await.unwrap();
     let mut connection = RawConnection::open(&server).await;
     let ConnectResponse { session_id, password, .. } = connection.session.clone();
-    let resume = ConnectRequest { timeout_ms: 10_000, session_id, password, ..ConnectRequest::default() };
+    let resume = ConnectRequest { timeout_ms: SESSION_TIMEOUT_MS, session_id, password, ..ConnectRequest::default() };
     for xid in 1..5 {
         // `TCP_CORK` holds the request back until the close, so that the request and the FIN arrive in one segment.
         let mut abandoned = std::net::TcpStream::connect(server.address()).unwrap();
@@ -341,7 +344,7 @@ async fn acknowledged_writes_and_sessions_survive_a_restart() {
     server.stop().await;
     let server = Server::builder().data_dir(directory.path()).start().await.unwrap();
     let resume = ConnectRequest {
-        timeout_ms: 10_000,
+        timeout_ms: SESSION_TIMEOUT_MS,
         session_id: session.session_id,
         password: session.password,
         ..ConnectRequest::default()

@@ -113,7 +113,7 @@ fn every_zookeeper_snapshot_recovers_to_the_same_tree() {
         assert_serves(&recovered.tree, &expected());
         assert_eq!(recovered.report.snapshot.as_ref().unwrap().zxid, file.zxid);
         assert_eq!(recovered.report.digests.mismatched, 0);
-        assert!(recovered.report.txns_replayed > replayed || replayed == 0);
+        assert!(recovered.report.txns_replayed > replayed);
         replayed = recovered.report.txns_replayed;
         mem.remove(&file.path).unwrap();
     }
