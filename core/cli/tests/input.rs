@@ -1,7 +1,7 @@
 //! Tests how `menagerie cli` handles invalid or unreadable input, and commands that need no server.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
-use crate::program::{menagerie, run_ok, stderr};
+use crate::program::{cli, menagerie, run_ok, stderr};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{ErrorKind, Write};
@@ -13,12 +13,6 @@ use menagerie_core::embedded::Server;
 
 /// A local address with no listener.
 const CLOSED_ADDRESS: &str = "127.0.0.1:1";
-
-fn cli(server: &str) -> Command {
-    let mut command = menagerie();
-    command.args(["cli", "--server", server]);
-    command
-}
 
 fn run_with_input(mut command: Command, input: &[u8]) -> Output {
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

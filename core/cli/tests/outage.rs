@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::io::{BufRead, BufReader, ErrorKind, Write};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use menagerie_core::embedded::{Server, port};
@@ -12,25 +12,20 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::delete_all::proxy;
-use crate::program::{menagerie, stderr};
+use crate::program::{cli, menagerie, stderr};
 
-/// The session timeout that the shell requests. It is the minimum that the servers in these tests allow.
-const TIMEOUT_MS: &str = "1000";
-
+/// Starts an empty server on `port`. Its sessions survive a stall, whichever timeout the shell requests.
 async fn start(port: u16) -> Server {
-    Server::builder().port(port).tick_time(Duration::from_millis(500)).start().await.unwrap()
-}
-
-fn cli(hosts: &str) -> Command {
-    let mut command = menagerie();
-    command.args(["cli", "--timeout", TIMEOUT_MS, "--server", hosts]);
-    command
+    Server::builder().port(port).min_session_timeout(Duration::from_secs(30)).start().await.unwrap()
 }
 
 /// Starts a shell that reads a script from stdin. Runs a few commands and leaves stdin open.
-fn script(hosts: &str, flags: &[&str]) -> Child {
-    let mut child =
-        cli(hosts).args(flags).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+///
+/// The shell exits after 5 s without a connection. A shorter timeout could expire during the test's setup.
+fn script(hosts: &str) -> Child {
+    let mut command = cli(hosts);
+    command.args(["--timeout", "5000"]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().unwrap();
     child.stdin.as_mut().unwrap().write_all(b"create /a 1\nset /a 2\nget /a\n").unwrap();
     let mut out = BufReader::new(child.stdout.as_mut().unwrap()).lines();
     assert_eq!((out.next().unwrap().unwrap(), out.next().unwrap().unwrap()), ("Created /a".to_owned(), "2".to_owned()));
@@ -40,7 +35,7 @@ fn script(hosts: &str, flags: &[&str]) -> Child {
 /// Regression test: when the servers went down during a script, the shell waited forever and printed nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn script_exits_with_the_cause_when_servers_are_down() {
-    let server = start(0).await;
+    let server = Server::start().await.unwrap();
     let listener = TcpListener::bind(("127.0.0.1", port::free().unwrap())).await.unwrap();
     let (hosts, address) = (listener.local_addr().unwrap().to_string(), server.address());
     let forward = tokio::spawn(async move {
@@ -53,7 +48,7 @@ async fn script_exits_with_the_cause_when_servers_are_down() {
             let _ = tokio::io::copy(&mut shell, &mut tokio::io::sink()).await;
         }
     });
-    let mut child = script(&hosts, &[]);
+    let mut child = script(&hosts);
     server.stop().await;
     // Wait until the shell has closed its end. An earlier command would fail with a connection loss instead of waiting.
     forward.await.unwrap();
@@ -64,15 +59,15 @@ async fn script_exits_with_the_cause_when_servers_are_down() {
     drop(input);
     assert_eq!(output.status.code(), Some(3), "{output:?}");
     let message = stderr(&output);
-    assert!(message.starts_with("error: no connection for 1.0 s: no server available: "), "{message}");
+    assert!(message.starts_with("error: no connection for 5.0 s: no server available: "), "{message}");
     assert!(message.contains(&format!("{hosts}: connection refused\n  hint: is a server running there?")), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn script_exits_with_the_cause_when_servers_lost_their_data() {
-    let server = start(0).await;
+    let server = Server::start().await.unwrap();
     let (hosts, port) = (server.connect_string(), server.address().port());
-    let mut child = script(&hosts, &[]);
+    let mut child = script(&hosts);
     let input = child.stdin.take().unwrap();
     server.stop().await;
     // Restart on the same port with an empty data directory.
@@ -86,11 +81,10 @@ async fn script_exits_with_the_cause_when_servers_lost_their_data() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waitforconnection_reports_the_cause_and_continues() {
-    let server = start(0).await;
-    let (hosts, port) = (server.connect_string(), server.address().port());
-    server.stop().await;
+    let port = port::free().unwrap();
+    let hosts = format!("127.0.0.1:{port}");
     let mut command = cli(&hosts);
-    command.args(["--waitforconnection", "ls", "/"]).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.args(["--timeout", "1000", "--waitforconnection", "ls", "/"]).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
     let first_line = tokio::task::spawn_blocking(move || lines.next().unwrap().unwrap()).await.unwrap();
@@ -102,7 +96,7 @@ async fn waitforconnection_reports_the_cause_and_continues() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_chroot_is_named_in_the_error() {
-    let server = start(0).await;
+    let server = Server::start().await.unwrap();
     let hosts = format!("{}/app", server.connect_string());
     for words in [&["get", "/a"][..], &["ls", "/"], &["stat", "/"], &["create", "/a"], &["set", "/a", "x"]] {
         let output = cli(&hosts).args(words).output().unwrap();

@@ -28,6 +28,13 @@ pub(crate) fn menagerie() -> Command {
     command
 }
 
+/// Returns a `Command` for a shell that connects to `server`.
+pub(crate) fn cli(server: &str) -> Command {
+    let mut command = menagerie();
+    command.args(["cli", "--server", server]);
+    command
+}
+
 /// Runs `command`, asserts that it succeeds, and returns its output.
 #[track_caller]
 pub(crate) fn run_ok(command: &mut Command) -> Output {

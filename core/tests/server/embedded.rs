@@ -23,11 +23,11 @@ async fn bounds(builder: ServerBuilder) -> (Duration, Duration) {
 
 #[tokio::test]
 async fn session_timeout_bounds_follow_tick_time_unless_set() {
-    let (tick, second) = (Duration::from_millis(500), Duration::from_secs(1));
-    assert_eq!(bounds(Server::builder().tick_time(tick)).await, (second, 10 * second));
+    let (tick, second) = (Duration::from_secs(10), Duration::from_secs(1));
+    assert_eq!(bounds(Server::builder().tick_time(tick)).await, (2 * tick, 20 * tick));
     // Explicit bounds apply whether they are set before or after the tick time.
-    let both = Server::builder().min_session_timeout(3 * second).tick_time(tick).max_session_timeout(60 * second);
-    assert_eq!(bounds(both).await, (3 * second, 60 * second));
+    let both = Server::builder().min_session_timeout(30 * second).tick_time(tick).max_session_timeout(60 * second);
+    assert_eq!(bounds(both).await, (30 * second, 60 * second));
 }
 
 #[tokio::test]
