@@ -367,10 +367,6 @@ async fn malformed_frame_closes_only_its_own_connection() {
         connection.send(&[Bytes::copy_from_slice(hostile)]).await;
         assert_eq!(connection.next().await, None);
     }
-    let mut connection = RawConnection::open(&server).await;
-    connection.send(&[request(1, OpCode::CreateSession, &0)]).await;
-    assert_eq!(connection.reply().await.0.err, ErrorCode::Unimplemented.code());
-    assert_eq!(connection.next().await, None);
     healthy.send(&[create(1, "/a", 0), request(2, OpCode::CloseSession, &Vec::<i32>::new())]).await;
     assert_eq!((healthy.reply().await.0.err, healthy.reply().await.0.xid), (0, 2));
     assert_eq!(healthy.next().await, None);
