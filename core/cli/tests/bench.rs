@@ -297,13 +297,9 @@ async fn interrupt_while_connecting_exits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn second_interrupt_stops_waiting_for_a_stopped_server() {
     let server = Server::start().await.unwrap();
-    let client = Client::connect(server.connect_string()).await.unwrap();
     let args = "get --connections 1 --depth 1 --keys 1 --seconds 3600 --warmup 0 --json";
     let running = BenchProcess::start(&server.connect_string(), args);
-    wait_for_bench_znodes(&client).await;
-    drop(client);
-    // After this the benchmark is normally measuring. If not, it fails during setup. It must exit in both cases.
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    wait_for_packets(&server, 500).await;
     // `stop` waits until all connections are closed, so the benchmark is disconnected before the interrupt.
     server.stop().await;
     let output = running.wait_for_exit(BenchProcess::interrupt).await;
