@@ -13,7 +13,7 @@ fn backup_replaces_only_a_regular_file() {
     std::os::unix::fs::symlink(&file, &link).unwrap();
     for (target, code, expected) in [(&link, 2, "regular file"), (&file, 1, "no answer")] {
         let mut command = menagerie();
-        command.env_remove("MENAGERIE_AUTH").args(["backup", "--server", "http://127.0.0.1:1"]);
+        command.args(["backup", "--server", "http://127.0.0.1:1"]);
         let output = command.arg(target).output().unwrap();
         assert!(output.status.code() == Some(code) && stderr(&output).contains(expected), "{output:?}");
     }
@@ -24,7 +24,7 @@ fn backup_replaces_only_a_regular_file() {
 fn invalid_port_is_refused() {
     let home = tempfile::tempdir().unwrap();
     let args = ["backup", "--timeout", "5", "--server", "http://127.0.0.1:80800"];
-    let output = menagerie().env_remove("MENAGERIE_AUTH").args(args).arg(home.path().join("b")).output().unwrap();
+    let output = menagerie().args(args).arg(home.path().join("b")).output().unwrap();
     assert_eq!(output.status.code(), Some(2), "{output:?}");
 }
 

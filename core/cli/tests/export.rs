@@ -109,10 +109,8 @@ async fn export_of_a_deleted_root_keeps_the_previous_file() {
 /// Regression test: `import` wrote the masked digest `bob:x` into ACLs and reported success, which locked out `bob`.
 #[tokio::test(flavor = "multi_thread")]
 async fn import_never_writes_a_masked_digest() {
-    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
-    std::fs::write(home.path().join("bob"), "bob:secret\n").unwrap();
+    let (server, home) = start_with_protected_znode().await;
     for (args, code) in [
-        ("--auth-file bob create /a old auth::cdrwa,world:anyone:r", 0),
         // This session has no admin permission, so the server masks the digest.
         ("export /a a.jsonl", 0),
         ("import a.jsonl", 0),

@@ -306,8 +306,7 @@ fn compressed_snapshot_may_have_any_name() {
     let written = snapshot::write(&RealDisk, home.path(), cursor, &BTreeMap::new(), &options, |visit| visit(&tree));
     let backup = home.path().join("zk.backup.gz");
     fs::rename(written.unwrap().path, &backup).unwrap();
-    let output = menagerie().args(["snapshot", "verify"]).arg(&backup).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(menagerie().args(["snapshot", "verify"]).arg(&backup));
 }
 
 /// Regression test: `snapshot verify` did not check the digest of a backup. It suggested `--replay`, which refuses a
@@ -364,8 +363,7 @@ fn switch_to_the_owner_keeps_the_groups_of_that_user() {
     fs::set_permissions(home.path(), fs::Permissions::from_mode(0o750)).unwrap();
     let mut command = menagerie();
     command.args(["log", "fix-checksums", "--output"]).arg(&fixed).arg(data.path().join("whole/log.4d"));
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(&mut command);
 }
 
 /// Regression test: `fix-checksums` silently left out a last record that it could not read.

@@ -8,8 +8,9 @@ use menagerie::shell::{PasswordLoginOptions, ShellOptions};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Environment variables that are removed before the program starts, because they affect its behavior or output.
-const VARIABLES: [&str; 7] = [
+const VARIABLES: [&str; 8] = [
     "COLUMNS",
+    "MENAGERIE_AUTH",
     "MENAGERIE_CONNECT",
     "MENAGERIE_HISTORY",
     "MENAGERIE_LOG",

@@ -119,7 +119,7 @@ fn sighup_leaves_no_temporary_backup_file() {
     let (home, silent) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     let url = format!("http://{}", silent.local_addr().unwrap());
     let mut command = menagerie();
-    command.env_remove("MENAGERIE_AUTH").args(["backup", "--server", &url]).arg(home.path().join("b"));
+    command.args(["backup", "--server", &url]).arg(home.path().join("b"));
     let mut backup = command.stderr(Stdio::null()).spawn().unwrap();
     let connection = silent.accept().unwrap();
     send_signal(&backup, Signal::HUP);

@@ -5,9 +5,9 @@ use std::fs;
 use std::process::{Child, Stdio};
 
 use menagerie_core::embedded::port;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
-use crate::program::{menagerie, read_until, stderr_lines};
+use crate::program::{menagerie, read_until, send_signal, stderr_lines};
 
 /// A server process that is killed on drop.
 struct ServerProcess(Child);
@@ -59,7 +59,7 @@ fn restore_refuses_a_running_server_whose_data_was_moved() {
     read_until(&mut log, "serving clients");
     fs::copy(data.join("version-2/snapshot.0"), &backup).unwrap();
     // A paused server keeps its locks and its port, but does not write to the directory that `restore` creates.
-    kill_process(Pid::from_child(&server.0), Signal::STOP).unwrap();
+    send_signal(&server.0, Signal::STOP);
     for (moved, expected) in [(data.join("version-2"), "in use by a running server"), (data, "a server is listening")] {
         fs::rename(&moved, moved.with_extension("old")).unwrap();
         let restore = menagerie().args(["restore", "--allow-fuzzy"]).args([&backup, &file]).output().unwrap();

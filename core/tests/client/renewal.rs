@@ -304,9 +304,7 @@ async fn zxid_of_an_event_is_passed_to_a_resumed_or_new_session() {
     connection.reply(xid::NOTIFICATION, 5, 0, &menagerie_core::wire::jute::Encode::to_bytes(&created)).await;
     assert_eq!(watch.changed().await.kind, WatchedEventKind::NodeCreated);
     assert_eq!(client.session().unwrap().last_zxid, Zxid(5));
-
-    drop(connection);
-    server.accept().await.0.grant(0).await;
+    expire(&server, connection).await;
     let (_connection, request) = server.accept().await;
     assert_eq!((request.session_id, request.last_zxid_seen), (0, Zxid(5)));
 }

@@ -80,7 +80,7 @@ async fn session_expiry_reaches_calls_watches_and_state_streams() {
 async fn client_skips_a_lagging_server() {
     let (one, other) = (ScriptedServer::start().await, ScriptedServer::start().await);
     let hosts = format!("{},{}", one.listener.local_addr().unwrap(), other.listener.local_addr().unwrap());
-    let (client, connection) =
+    let (client, mut connection) =
         tokio::join!(Client::builder().hosts(hosts).connect_timeout(TEST_TIMEOUT).connect(), async {
             // A server whose last zxid is behind the client's closes the connection without a response. The client
             // shuffles the hosts, so the first server that it tries plays that role.
@@ -96,7 +96,6 @@ async fn client_skips_a_lagging_server() {
             }
         });
     let client = client.unwrap();
-    let mut connection = connection;
     let call = client.get_data("/a");
     let request = connection.expect(OpCode::GetData).await;
     connection.answer(&request, 5, &data("x")).await;
@@ -336,7 +335,7 @@ async fn extensions_are_one_per_session() {
 #[test]
 fn runtime_shutdown_fails_pending_calls() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let (client, mut connection, call) = runtime.block_on(async {
+    let (client, _connection, call) = runtime.block_on(async {
         let server = ScriptedServer::start().await;
         let (client, mut connection) = server.connect().await;
         let call = client.delete("/a", Version::Any);
@@ -348,7 +347,6 @@ fn runtime_shutdown_fails_pending_calls() {
     let error = other.block_on(call).unwrap_err();
     assert!(error.is_connection_loss() && error.may_have_applied(), "{error}");
     assert_eq!(client.state(), SessionState::Closed);
-    connection.input.clear();
 }
 
 /// Regression test: `getEphemerals` matches by string prefix, so a client with chroot `/app` also received ephemeral
