@@ -1,4 +1,4 @@
-//! Integration tests of the crate, built as one test binary. The shared helper modules are listed first.
+//! Integration tests of the crate, built as one test binary.
 
 mod required;
 #[cfg(feature = "client")]

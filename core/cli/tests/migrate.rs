@@ -1,5 +1,5 @@
-//! Tests how `menagerie migrate --apply` handles unusable files, and a signal in the middle of a step. The ensemble is
-//! a stub that only answers four-letter words.
+//! Tests the checks of `menagerie migrate`, and how `--apply` handles failures and signals. The ensemble is a stub that
+//! only answers four-letter words.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::collections::BTreeMap;

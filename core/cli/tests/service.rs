@@ -1,4 +1,4 @@
-//! Tests `menagerie` under a service manager: readiness notification, `status`, `health`, and waiting on a full disk.
+//! Tests `menagerie server` as a service: readiness, startup checks, TLS stores, a full disk, `status` and `health`.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::fs;
@@ -241,7 +241,7 @@ fn member_does_not_start_without_the_other_voters() {
     // An ensemble of one has no other history, so it may become standalone.
     let mut service = SdNotifyServerProcess::start(&alone);
     assert!(service.restart(&standalone).contains(SERVING));
-    // The second file is absent from a copy of `version-2`.
+    // Removing either file allows a standalone start. A copy of only `version-2` has no `myid`.
     for file in ["version-2/ensembleMember", "myid"] {
         assert!(service.restart(&three).contains(LISTENING));
         for settings in [&standalone, &alone, &dynamic] {

@@ -2,7 +2,7 @@
 //! same bytes.
 #![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-#![allow(clippy::disallowed_methods, reason = "a test reads and writes files, and waits")]
+#![allow(clippy::disallowed_methods, reason = "the tests read the test vectors")]
 
 use std::collections::BTreeMap;
 use std::fs;

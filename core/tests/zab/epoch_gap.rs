@@ -13,8 +13,8 @@ use super::network::{InMemoryZabNetwork, TestMember};
 const SEEDS: u64 = 20;
 const MAX_TIMERS: usize = 1_000;
 
-// The leader stepped down for this voter, but the next epoch was chosen before the voter had connected again. Each
-// election added one to the epoch, so closing a gap of 10,000 took more than an hour of elections.
+/// Regression test: the leader stepped down for a voter with a higher `acceptedEpoch`, but the next epoch was chosen
+/// before that voter had reconnected. Each election added one to the epoch, so a gap of 10,000 took over an hour.
 #[test]
 fn voter_with_an_older_history_costs_few_elections() {
     let (damaged, empty) = (Epochs::new(10_003, 1).unwrap().with_history_lost(), Epochs::new(10_003, 0).unwrap());
@@ -27,7 +27,7 @@ fn voter_with_an_older_history_costs_few_elections() {
     }
 }
 
-// A damaged voter forced the same elections if it had had a newer history, although it cannot win one.
+/// Regression test: a damaged voter that once had a newer history forced repeated elections, which it cannot win.
 #[test]
 fn damaged_voter_with_a_newer_history_costs_no_election() {
     for seed in 0..SEEDS {
