@@ -82,8 +82,10 @@ async fn wait_for_bench_znodes(client: &Client) {
 /// Waits until the server has received `packets` more packets, which shows that a measurement is running.
 async fn wait_for_packets(server: &Server, packets: u64) {
     let enough = async {
-        let before = packets_received(server).await;
-        while packets_received(server).await < before + packets {
+        let mut target = packets_received(server).await + packets;
+        while packets_received(server).await <= target {
+            // The server also counts each `mntr` query as a packet.
+            target += 1;
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
