@@ -279,8 +279,6 @@ async fn dropping_the_last_clone_still_delivers_pending_replies() {
     drop(client);
     let request = connection.expect(OpCode::SetData).await;
     connection.expect(OpCode::CloseSession).await;
-    // Give the session task time to notice that its request channel is closed.
-    tokio::time::sleep(Duration::from_millis(50)).await;
     connection.answer(&request, 5, &StatResponse::default()).await;
     call.await.unwrap();
 }
