@@ -318,6 +318,7 @@ fn watch_fires_once_with_the_zxid_of_the_write() {
     let exists = WatchableReadRequest { path: "/a".into(), watch: true };
     assert_eq!(err(&member.read(session, OpCode::Exists, &exists)), ErrorCode::NoNode);
     let reply = member.call(session, OpCode::Create, &create("/a", 0));
+    member.call(session, OpCode::SetData, &SetDataRequest { path: "/a".into(), data: None, version: -1 });
     let recorded = std::mem::take(&mut *member.recorded.0.lock().unwrap());
     let (header, event) = split(&recorded[0].1);
     let event = WatcherEvent::from_bytes(&event).unwrap();

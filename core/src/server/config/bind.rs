@@ -62,7 +62,8 @@ mod tests {
         let has_v6 = std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
         assert_eq!(reached(Ipv6Addr::LOCALHOST.into()), has_v6);
         // A specific address binds only that address.
-        let port = listen("127.0.0.1:0".parse().unwrap(), 8).unwrap().local_addr().unwrap().port();
+        let specific = listen("127.0.0.1:0".parse().unwrap(), 8).unwrap();
+        let port = specific.local_addr().unwrap().port();
         assert!(TcpStream::connect((Ipv4Addr::new(127, 0, 0, 2), port)).is_err());
     }
 }

@@ -173,11 +173,10 @@ mod tests {
     #[test]
     fn a_wake_before_the_wait_is_not_lost() {
         let outbox = ConnectionOutbox::new();
-        outbox.wake();
-        let mut next = pin!(outbox.next());
-        assert_eq!(poll(next.as_mut()), Poll::Pending);
         outbox.push(7);
         outbox.wake();
-        assert_eq!(poll(next), Poll::Ready(7));
+        assert_eq!(poll(pin!(outbox.next())), Poll::Ready(7));
+        outbox.wake();
+        assert_eq!(poll(pin!(outbox.next())), Poll::Pending);
     }
 }

@@ -144,9 +144,11 @@ fn handshake_timeout_grows_when_all_hosts_are_slow() {
     harness.accept();
     harness.fail_connection();
     simulate(&mut harness, &[FakeServerBehavior::Hangs; 3], SECOND * 8);
-    let log = harness.log();
-    assert!(log.is_empty(), "{log:?}");
-    assert_eq!(harness.session.poll_timeout().map(|due| due > harness.now), Some(true));
+    harness.advance_until_connecting();
+    harness.open();
+    // The first round allowed each host 800 ms.
+    harness.advance(SECOND * 2);
+    assert_eq!(harness.log(), Vec::<String>::new());
     harness.grant(TIMEOUT, false);
     assert_eq!(harness.state(), SessionState::Connected, "the last handshake did not time out");
 }

@@ -141,9 +141,8 @@ fn stale_probe_result_is_ignored() {
     let mut harness = read_only(2);
     harness.advance(SECOND);
     harness.fail_connection();
-    harness.log();
     harness.session.on_writable_probe(harness.now, true);
-    assert_eq!(harness.log(), Vec::<String>::new());
+    assert!(harness.session.preferred.is_none() && harness.session.switch_deadline.is_none());
     harness.open();
     harness.grant(TIMEOUT, false);
     harness.session.on_writable_probe(harness.now, true);

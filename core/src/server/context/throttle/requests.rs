@@ -228,7 +228,8 @@ mod tests {
     #[test]
     fn permits_are_immediate_without_a_limit() {
         let mut waiter = WriteThrottle::new(&ThrottleConfig::default()).waiter();
-        assert!((0..10_000).all(|_| waiter.try_acquire(1).is_some()));
+        let held: Vec<_> = (0..10_000).map_while(|_| waiter.try_acquire(1)).collect();
+        assert_eq!(held.len(), 10_000);
     }
 
     /// Regression test: 200 clients that each wrote 1 MB made the leader drop both followers.

@@ -156,9 +156,9 @@ fn reader_thread_exits_when_stopped() {
     fixture.readers.read(LINK, request(5, None));
     assert!(fixture.next_chunk().is_some());
     fixture.readers.stop(LINK);
-    let LearnerLogReaderFixture { readers, events, .. } = fixture;
-    drop(readers);
-    assert!(events.recv_timeout(RECV_TIMEOUT).is_err_and(|error| error == mpsc::RecvTimeoutError::Disconnected));
+    // Leave the thread with the only sender. Dropping `readers` would end the thread even without `stop`.
+    fixture.readers.events = crate::server::mailbox::open().0;
+    assert_eq!(fixture.events.recv_timeout(RECV_TIMEOUT).err(), Some(mpsc::RecvTimeoutError::Disconnected));
 }
 
 /// Zab would take a late reply for the reply to its next request.
