@@ -87,9 +87,9 @@ mod tests {
     use super::*;
     use crate::client::{Client, ClientBuilder};
 
-    /// A `ConnectResponse` frame: length, protocol version, 10 s timeout, session ID and 16-byte password. The
+    /// A `ConnectResponse` frame: length, protocol version, 30 min timeout, session ID and 16-byte password. The
     /// read-only flag is appended separately.
-    const CONNECT_RESPONSE: [u32; 10] = [37, 0, 10_000, 0, 7, 16, 0, 0, 0, 0];
+    const CONNECT_RESPONSE: [u32; 10] = [37, 0, 1_800_000, 0, 7, 16, 0, 0, 0, 0];
 
     /// Accepts the next connection and grants it a session.
     async fn grant(listener: &TcpListener) -> io::Result<TcpStream> {
@@ -118,7 +118,7 @@ mod tests {
         assert!(!is_valid());
         // The next call wakes the session task, which sees an hour without server traffic and reconnects.
         let _call = client.exists("/");
-        let _connection = grant(&listener).await?;
+        let _connection = tokio::time::timeout(Duration::from_mins(2), grant(&listener)).await??;
         Ok(())
     }
 

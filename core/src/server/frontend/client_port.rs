@@ -305,7 +305,7 @@ mod tests {
         let mut port = ClientPortListener::open(unused_address(), None, configured).unwrap();
         let mut address = port.address();
         let old = *address.borrow();
-        let occupied = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let occupied = std::net::TcpListener::bind(unused_address()).unwrap();
         let new = occupied.local_addr().unwrap();
         rebind_once(&mut port, host_port(new)).await;
         assert!(*address.borrow() == old && is_open(old).await);
