@@ -375,15 +375,6 @@ mod tests {
     }
 
     #[test]
-    fn failed_multi_reports_the_code_of_its_failed_operation() {
-        let codes = [ErrorCode::Ok, ErrorCode::BadVersion];
-        let error = Error::new(ClientErrorCause::Multi { index: 1, code: ErrorCode::BadVersion, codes: codes.into() });
-        assert!(error.is_bad_version());
-        assert_eq!(error.multi_failure(), Some((1, ErrorCode::BadVersion)));
-        assert_eq!(error.multi_codes(), Some(&codes[..]));
-    }
-
-    #[test]
     fn a_message_names_the_operation_and_the_path() {
         let cause = ClientErrorCause::Code { code: ErrorCode::NoNode, write: false };
         assert_eq!(Error::for_call(cause, OpCode::GetData, "/a").to_string(), "GetData /a: NONODE");

@@ -374,7 +374,7 @@ mod tests {
         assert_eq!(error.multi_failure(), Some((1, ErrorCode::BadVersion)));
         let codes = [ErrorCode::Ok, ErrorCode::BadVersion, ErrorCode::RuntimeInconsistency];
         assert_eq!(error.multi_codes(), Some(&codes[..]));
-        assert!(!error.may_have_applied());
+        assert!(error.is_bad_version() && !error.may_have_applied());
         let expected = "SetData /SetData: BADVERSION, in operation 1 of a multi, counted from 0: none was applied";
         assert_eq!((error.to_string().as_str(), error.path()), (expected, Some("/SetData")));
     }

@@ -100,9 +100,4 @@ mod tests {
         }
         assert_eq!(paths, (0..300).map(|n| path(n).to_string()).collect::<Vec<_>>());
     }
-
-    #[test]
-    fn no_request_is_sent_without_watches() {
-        assert!(frames(Vec::new(), Zxid(7)).is_empty());
-    }
 }

@@ -426,9 +426,8 @@ fn error_reply_does_not_overtake_earlier_writes() {
 /// logged, so the server stopped, and did so again after every restart.
 #[test]
 fn close_of_a_session_with_many_ephemerals_fits_in_the_log() {
-    let mut member = TestReplica::new();
+    let (mut member, session) = TestReplica::connected();
     member.replica.config.max_txn_bytes = 400;
-    let session = member.connect(CONN, 0, None).session_id;
     for number in 0..20 {
         member.call(session, OpCode::Create, &create(&format!("/{number:060}"), 1));
     }
@@ -482,9 +481,8 @@ fn close_of_a_session_with_many_ephemerals_replays_over_a_fuzzy_snapshot() {
 /// A write is rejected if its log entry, including the header and digest, would exceed `max_txn_bytes`.
 #[test]
 fn no_write_is_proposed_that_the_log_cannot_hold() {
-    let mut member = TestReplica::new();
+    let (mut member, session) = TestReplica::connected();
     member.replica.config.max_txn_bytes = 300;
-    let session = member.connect(CONN, 0, None).session_id;
     let mut codes = BTreeSet::new();
     for length in 100..300 {
         let data = Some(Bytes::from(vec![0; length]));
@@ -646,9 +644,8 @@ fn set_data_answers_with_the_new_stat() {
 #[test]
 fn standalone_reconfig_error_depends_on_reconfig_enabled() {
     for (enabled, expected) in [(false, ErrorCode::ReconfigDisabled), (true, ErrorCode::Unimplemented)] {
-        let mut member = TestReplica::new();
+        let (mut member, session) = TestReplica::connected();
         member.replica.config.reconfig_enabled = enabled;
-        let session = member.connect(CONN, 0, None).session_id;
         let refused = member.call(session, OpCode::Reconfig, &ReconfigRequest::default());
         assert_eq!((err(&refused), refused.0.zxid), (expected, Zxid(2)));
         let malformed = member.call(session, OpCode::Reconfig, &0);
@@ -719,9 +716,8 @@ fn quota_counts_in_a_multi_share_one_limit() {
 /// exhaust memory.
 #[test]
 fn acls_in_a_multi_share_one_size_limit() {
-    let mut member = TestReplica::new();
+    let (mut member, session) = TestReplica::connected();
     member.replica.config.max_txn_bytes = 10_000;
-    let session = member.connect(CONN, 0, None).session_id;
     let ids: Arc<[Id]> = (0..50).map(|user| Id::new("digest", format!("user{user:04}:{}", "x".repeat(32)))).collect();
     let mut results = Vec::new();
     for creates in [3, 5] {
@@ -745,9 +741,8 @@ fn acls_in_a_multi_share_one_size_limit() {
 #[test]
 fn hard_quota_rejects_writes_only_when_enforced() {
     for (enforced, expected) in [(true, ErrorCode::QuotaExceeded), (false, ErrorCode::Ok)] {
-        let mut member = TestReplica::new();
+        let (mut member, session) = TestReplica::connected();
         member.replica.config.enforce_quota = enforced;
-        let session = member.connect(CONN, 0, None).session_id;
         let mut make = |path: &str, data: &'static str| {
             let request = CreateRequest { data: Some(data.into()), ..create(path, 0) };
             err(&member.call(session, OpCode::Create, &request))
@@ -771,9 +766,8 @@ fn hard_quota_rejects_writes_only_when_enforced() {
 #[test]
 fn close_session_txn_lists_ephemerals_only_when_enabled() {
     for enabled in [true, false] {
-        let mut member = TestReplica::new();
+        let (mut member, session) = TestReplica::connected();
         member.replica.config.close_session_txn_enabled = enabled;
-        let session = member.connect(CONN, 0, None).session_id;
         member.call(session, OpCode::Create, &create("/e", 1));
         member.send(CONN, session, OpCode::CloseSession, &0);
         let outputs = member.run_until_idle();

@@ -102,9 +102,7 @@ fn trusted_peer_cannot_act_as_a_ca() {
 #[test]
 fn chain_must_be_complete() {
     let root = authority("root");
-    let mut params = params("between");
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let intermediate = TestCa::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
+    let intermediate = TestCa::signed_by(ca_params("between", 1), KeyPair::generate().unwrap(), &root).unwrap();
     let leaf = signed(&intermediate, |_| {});
     let trust = trusting(&[root.der()]);
     assert_eq!(verify(&trust, &leaf), Err(CertificateError::UnknownIssuer));
@@ -192,8 +190,7 @@ fn rejection_of_an_unsupported_certificate_names_the_cause() {
     let message = explain(trust.verify(&leaf, &[], TlsExtendedKeyUsage::Client, now()));
     assert!(message.contains("critical extension"), "{message}");
 
-    let mut params = params("servers");
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let mut params = ca_params("servers", 1);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let issuer = TestCa::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
     let leaf = signed(&issuer, |_| {});

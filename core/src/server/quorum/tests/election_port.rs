@@ -11,7 +11,7 @@ async fn dial(network: &str, id: u8) -> TcpStream {
     TcpStream::connect(format!("{network}.{id}:{ELECTION_PORT}")).await.unwrap()
 }
 
-fn greeting(network: &str, id: i64) -> bytes::Bytes {
+pub(super) fn greeting(network: &str, id: i64) -> bytes::Bytes {
     let address = HostPort { host: format!("{network}.{id}"), port: ELECTION_PORT };
     ElectionGreeting { server_id: id, addresses: vec![address], multi_address: false }.to_bytes()
 }

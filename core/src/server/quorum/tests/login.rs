@@ -6,9 +6,7 @@ use super::*;
 use crate::security::sasl::DigestLogin;
 use crate::server::config::QuorumAuthMechanism;
 use crate::server::quorum::security::PeerStream;
-use crate::wire::HostPort;
-use crate::wire::jute::Encode;
-use crate::wire::quorum::{ElectionGreeting, QUORUM_AUTH_MAGIC};
+use crate::wire::quorum::QUORUM_AUTH_MAGIC;
 
 /// A member's step in the rolling upgrade to SASL: disabled, enabled, used on outgoing connections, or required.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
@@ -145,8 +143,7 @@ async fn login_wire_format_matches_zookeeper() {
         "secret",
     ))
     .await;
-    let address = HostPort { host: format!("{network}.9"), port: ELECTION_PORT };
-    let greeting = ElectionGreeting { server_id: 9, addresses: vec![address], multi_address: false }.to_bytes();
+    let greeting = super::election_port::greeting(&network, 9);
     for (port, before) in [(ELECTION_PORT, greeting), (QUORUM_PORT, bytes::Bytes::new())] {
         let mut stream = TcpStream::connect(format!("{network}.1:{port}")).await.unwrap();
         stream.write_all(&before).await.unwrap();

@@ -289,7 +289,7 @@ async fn promoted_observer_listens_on_its_new_address() {
         }
     };
     tokio::time::timeout(TEST_TIMEOUT, dial).await.unwrap();
-    member.until(|input| matches!(input, ZabInput::Accepted { .. }).then_some(())).await;
+    member.until_accepted().await;
     // The old listener has its own task, which may close it after the new listener has accepted a connection.
     let closed = async {
         while TcpStream::connect(format!("{network}.1:{ELECTION_PORT}")).await.is_ok() {
