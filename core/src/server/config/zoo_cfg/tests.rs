@@ -255,7 +255,7 @@ fn bad_value_error_names_file_line_key_and_allowed_values() {
         ("group.1=a", "ids of servers between colons"),
         ("weight.1=-1", "a number from 0"),
         ("groups.1=1", "group.N or weight.N"),
-        // Regression: these two used to start a standalone server with only a warning.
+        // Regression cases: the next two used to start a standalone server with only a warning.
         ("server1=a:1:2", "zoo.cfg:2: server1=a:1:2 is not allowed: expected `server.1` as the key, with a dot"),
         ("Server.12=a:1:2", "`server.12` as the key"),
         ("a=\\u12", "zoo.cfg:2: \\u must be followed by four"),

@@ -220,7 +220,7 @@ mod tests {
         assert!(first.try_acquire(1).is_some());
     }
 
-    /// Polls briefly for a permit.
+    /// Joins the wait queue, which `try_acquire` alone does not do. Returns `None` if no permit is available.
     async fn poll_briefly(waiter: &mut WritePermitWaiter) -> Option<()> {
         tokio::time::timeout(std::time::Duration::from_millis(1), waiter.ready()).await.ok()
     }

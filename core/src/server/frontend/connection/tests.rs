@@ -279,6 +279,7 @@ async fn expensive_read_waits_at_the_gate_while_pings_and_other_clients_are_serv
     let (mut other, _, second) = spawn_connection(Arc::clone(&context)).await;
     other.write_all(&read_request(3)).await.unwrap();
     assert_eq!(receive_xid(&mut other).await, 3);
+    // A ping overtakes only a read that has waited for `STALL_MS`.
     tokio::time::sleep(std::time::Duration::from_millis(110)).await;
     waiting.write_all(&request(-2, OpCode::Ping, b"")).await.unwrap();
     assert_eq!(receive_xid(&mut waiting).await, -2);

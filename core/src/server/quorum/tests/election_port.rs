@@ -84,8 +84,8 @@ async fn removed_server_keeps_its_address() {
     removed.until_input(ZabInput::ElectionLinkUp { peer: 9 }).await;
 }
 
-/// Regression test: the first address to answer was used. Votes arrived from a leader that a test had partitioned, and
-/// could have arrived from a former server with the same id.
+/// Regression test: a member connected to a peer's listed or advertised address, whichever answered first. Votes could
+/// then bypass a proxy at the listed address, or come from a former server with the same id.
 #[tokio::test]
 async fn listed_address_is_preferred_over_advertised_address() {
     let network = network();
