@@ -97,6 +97,15 @@ impl ServerProcess {
         self.process.log_tail(30)
     }
 
+    /// Waits up to a minute for the log to contain `text`. Menagerie writes its log on a separate thread, so a line can
+    /// appear after the client has seen the event that it describes.
+    pub fn wait_for_log(&self, text: &str) -> io::Result<()> {
+        if wait::until(Duration::from_mins(1), || self.log().contains(text)) {
+            return Ok(());
+        }
+        Err(io::Error::other(format!("the server did not log `{text}`; end of its log:\n{}", self.log_tail())))
+    }
+
     /// Kills the process with `SIGKILL`.
     pub fn kill(&mut self) -> io::Result<()> {
         self.process.kill()

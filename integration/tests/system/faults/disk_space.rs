@@ -151,8 +151,7 @@ async fn writes_wait_for_free_inodes() -> TestResult {
         // The last files do not fit.
         let _ = std::fs::write(ballast.path().join(name.to_string()), "");
     }
-    let is_paused = || server.log().contains("the disk is almost full");
-    assert!(wait::until(3 * WRITE_TIMEOUT, is_paused), "{}", server.log_tail());
+    server.wait_for_log("the disk is almost full")?;
     ballast.close()?;
     connect(&server).await?.create("/node", "", CreateMode::Persistent).await?;
     Ok(())

@@ -46,11 +46,7 @@ fn menagerie_logs_the_address_of_a_hostile_client() -> TestResult {
         let port = hostile.stream().local_addr()?.port();
         hostile.send_bytes(bytes)?;
         hostile.wait_for_hang_up().map_err(|error| format!("{label}: {error}"))?;
-        let log = server.log();
-        assert!(
-            log.lines().any(|line| line.contains(&format!("127.0.0.1:{port}"))),
-            "{label}: the log does not mention the client's address:\n{log}"
-        );
+        server.wait_for_log(&format!("127.0.0.1:{port}")).map_err(|error| format!("{label}: {error}"))?;
     }
     Ok(())
 }

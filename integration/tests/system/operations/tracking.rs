@@ -186,6 +186,7 @@ async fn slow_fsync_is_reported_while_it_runs_and_logged_afterwards() -> TestRes
     let is_logged = |line: &str| {
         line.contains("slow request") && line.contains(&format!("path=\"{path}\"")) && line.contains("fsync_ms=")
     };
+    server.wait_for_log(&format!("path=\"{path}\""))?;
     assert!(server.log().lines().any(is_logged), "{}", server.log_tail());
     Ok(())
 }

@@ -86,7 +86,7 @@ fn clients_cannot_take_the_descriptors_of_files_and_probes() -> TestResult {
         assert_eq!(reply.err, 0);
     }
     assert_eq!(four_letter::send(server.port(), "ruok")?, "imok");
-    assert!(server.log().contains("the limit on open files allows no more clients"), "{}", server.log_tail());
+    server.wait_for_log("the limit on open files allows no more clients")?;
     Ok(())
 }
 

@@ -60,7 +60,8 @@ async fn leader_answers_only_a_listed_id_with_the_certificate_of_its_host() -> T
         let answer = tokio::time::timeout(TIMEOUT, stream.read_u8()).await?;
         assert_eq!(answer.is_ok(), is_answered, "server {server_id}: {}", ensemble.log_tails());
     }
-    assert!(ensemble.member(leader).log().contains("claims to be server 4"), "{}", ensemble.log_tails());
+    ensemble
+        .wait("no refusal was logged", |it| it.member(leader).log().contains("claims to be server 4").then_some(()))?;
     Ok(())
 }
 

@@ -149,7 +149,7 @@ fn rejection_names_the_setting_on_both_ends() -> TestResult {
         let mut command = shell(&kdc, &server, jaas, more)?;
         command.arg("whoami");
         InteractiveProcess::start(command)?.expect(client_message)?;
-        assert!(server.log().contains(server_message), "{server_message}: {}", server.log_tail());
+        server.wait_for_log(server_message)?;
     }
     let jaas = kdc.write("keyless.conf", &kdc.jaas_section("Server", "alice", "zookeeper/localhost"))?;
     let error = ServerProcess::start_with(menagerie_with_kerberos(&kdc), &[(JAAS_CONFIG_KEY, &jaas)])

@@ -309,7 +309,8 @@ async fn rejection_names_the_setting_on_both_ends() -> TestResult {
     {
         let error =
             builder.connect_lazily()?.exists("/").await.err().ok_or("the request succeeded unexpectedly")?.to_string();
-        assert!(error.contains(setting) && server.log().contains(setting), "{error}\n{}", server.log_tail());
+        assert!(error.contains(setting), "{error}");
+        server.wait_for_log(setting)?;
     }
     assert!(!server.log().contains("-secret"), "{}", server.log());
     Ok(())

@@ -165,7 +165,7 @@ async fn certificates_are_reloaded_without_a_restart() -> TestResult {
     let tls = TlsConfig::trusting(next.trust_store()?).identity(next.key_store("alice")?);
     let late = secured.connect(tls).await?;
     assert!(late.exists("/a").await?.is_some() && client.exists("/a").await?.is_some());
-    assert!(secured.server.log().contains("reloaded TLS certificates"));
+    secured.server.wait_for_log("reloaded TLS certificates")?;
     Ok(())
 }
 
@@ -248,8 +248,7 @@ async fn rejection_names_the_setting_on_both_ends() -> TestResult {
         let builder = Client::builder().hosts(secured.hosts()).tls(tls).connect_timeout(Duration::from_secs(3));
         let error = builder.connect().await.err().ok_or("the client connected unexpectedly")?.to_string();
         assert!(error.contains(client_message), "{error}");
-        let log = secured.server.log();
-        assert!(log.contains(server_message), "{server_message}: {log}");
+        secured.server.wait_for_log(server_message)?;
     }
     let plain = Client::builder().hosts(secured.hosts());
     let encrypted = Client::builder().hosts(secured.server.connect_string()).tls(secured.client_config("c")?);
