@@ -74,6 +74,23 @@ impl TlsTestServer {
         Client::builder().hosts(self.hosts()).tls(tls).connect_timeout(Duration::from_secs(30)).connect().await
     }
 
+    /// Checks that connecting with `tls` fails with a message that contains `expected`, and returns the message.
+    ///
+    /// A client retries a failed handshake until its connect timeout, so this starts with a short timeout. The longer
+    /// ones are for a machine that is too slow to finish a handshake in that time.
+    pub async fn expect_connect_error(&self, tls: TlsConfig, expected: &str) -> TestResult<String> {
+        let builder = Client::builder().hosts(self.hosts()).tls(tls);
+        let mut message = String::new();
+        for timeout in [1, 4, 30].map(Duration::from_secs) {
+            let result = builder.clone().connect_timeout(timeout).connect().await;
+            message = result.err().ok_or("the client connected unexpectedly")?.to_string();
+            if message.contains(expected) {
+                return Ok(message);
+            }
+        }
+        Err(format!("the connect error lacks `{expected}`: {message}").into())
+    }
+
     /// Returns a rustls configuration for tests that use TLS directly. It has a client certificate, offers only
     /// AES-128-GCM, and disables session resumption.
     pub fn rustls_config(&self, version: &'static SupportedProtocolVersion) -> TestResult<Arc<ClientConfig>> {

@@ -65,11 +65,10 @@ async fn audit_log_lines_match_the_book() -> TestResult {
 async fn tls_handshake_errors_match_the_book() -> TestResult {
     let (secured, unknown_ca) =
         (TlsTestServer::start(ServerSoftware::menagerie()?, &[])?, CertificateAuthority::new()?);
-    let untrusted = secured.connect(TlsConfig::trusting(unknown_ca.trust_store()?)).await;
-    let error =
-        untrusted.err().ok_or("the client trusted the server unexpectedly")?.to_string().replace("localhost", "zk1");
+    let untrusted = TlsConfig::trusting(unknown_ca.trust_store()?);
+    let error = secured.expect_connect_error(untrusted, "trustStore").await?.replace("localhost", "zk1");
     check_quote("operating/encryption.md", "no session within", || error.clone())?;
-    assert!(secured.connect(TlsConfig::trusting(secured.authority.trust_store()?)).await.is_err());
+    secured.expect_connect_error(TlsConfig::trusting(secured.authority.trust_store()?), "keyStore").await?;
     check_quote("operating/encryption.md", "WARN", || secured.server.log())
 }
 

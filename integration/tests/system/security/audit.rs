@@ -109,7 +109,7 @@ fn wrong_ensemble_name_is_audited_as_a_failed_login() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn present_and_missing_certificates_are_audited_as_logins() -> TestResult {
     let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("audit.enable", "true")])?;
-    assert!(secured.connect(TlsConfig::trusting(secured.authority.trust_store()?)).await.is_err());
+    secured.expect_connect_error(TlsConfig::trusting(secured.authority.trust_store()?), "keyStore").await?;
     let _alice = secured.connect(secured.client_config("alice")?).await?;
     for login in ["identity=x509: result=failure error=AUTHFAILED", "identity=x509:CN=alice,O=Menagerie result=success"]
     {

@@ -62,12 +62,7 @@ async fn check_identities(software: ServerSoftware) -> TestResult {
     let odd = secured.connect(secured.client_config("other")?.identity_pem(odd.pem())).await?;
     assert_eq!(names(&odd).await?[1], "x509:OU=\\ Ops\\, \\\"one\\\" \\+ é\\#1\\ ,CN=odd,O=Menagerie");
     // A client without a certificate is rejected, and its error names the setting to fix.
-    let anonymous = secured
-        .connect(TlsConfig::trusting(secured.authority.trust_store()?))
-        .await
-        .err()
-        .ok_or("the client connected unexpectedly")?;
-    assert!(anonymous.to_string().contains("keyStore"), "{anonymous}");
+    secured.expect_connect_error(TlsConfig::trusting(secured.authority.trust_store()?), "keyStore").await?;
     Ok(())
 }
 
@@ -245,9 +240,7 @@ async fn rejection_names_the_setting_on_both_ends() -> TestResult {
         (TlsConfig::trusting(&trust_store), "keyStore", "presented no certificate"),
         (old, "enabledProtocols", "enabledProtocols"),
     ] {
-        let builder = Client::builder().hosts(secured.hosts()).tls(tls).connect_timeout(Duration::from_secs(3));
-        let error = builder.connect().await.err().ok_or("the client connected unexpectedly")?.to_string();
-        assert!(error.contains(client_message), "{error}");
+        secured.expect_connect_error(tls, client_message).await?;
         secured.server.wait_for_log(server_message)?;
     }
     let plain = Client::builder().hosts(secured.hosts());
