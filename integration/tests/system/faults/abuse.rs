@@ -53,7 +53,10 @@ impl AbusiveClientFixture {
             .collect();
         let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
         let healthy = WellBehavedBackgroundClient::start(server.connect_string(), "healthy");
-        std::thread::sleep(Duration::from_millis(200));
+        // Take the baseline only once the healthy client is writing. It creates 50 znodes.
+        let is_writing = |mntr: String| four_letter::counter(&mntr, "znode_count").is_ok_and(|count| count > 50);
+        let has_started = || four_letter::send(server.port(), "mntr").is_ok_and(is_writing);
+        assert!(wait::until(Duration::from_mins(1), has_started), "{}", server.log_tail());
         let before_kib = process::rss_kib(server.pid().ok_or("the server is not running")?)?;
         Ok(Self { server, healthy, before_kib })
     }

@@ -102,9 +102,7 @@ async fn briefly_absent_member_syncs_with_a_diff() -> TestResult {
     let (mut ensemble, client) = start_three().await?;
     let victim = kill_follower(&mut ensemble)?;
     create_znodes(&client, 50).await?;
-    restart_and_sync(&mut ensemble, victim)?;
-    let leader = ensemble.wait_for_leader()?;
-    assert!(ensemble.member(leader).log().contains("plan=Diff"), "{}", ensemble.log_tails());
+    restart_and_expect_plan(&mut ensemble, victim, "plan=Diff")?;
     assert_eq!(count(&client).await?, 50);
     Ok(())
 }
@@ -129,9 +127,7 @@ async fn member_behind_the_retained_logs_syncs_with_a_snapshot() -> TestResult {
         ensemble.wait_until_serving(id)?;
         ensemble.wait("the oldest log was not purged", |_| (!oldest.exists()).then_some(()))?;
     }
-    restart_and_sync(&mut ensemble, victim)?;
-    let leader = ensemble.wait_for_leader()?;
-    assert!(ensemble.member(leader).log().contains("plan=Snap"), "{}", ensemble.log_tails());
+    restart_and_expect_plan(&mut ensemble, victim, "plan=Snap")?;
     assert_eq!(count(&client).await?, 50 + fills * BEYOND_DIFF_WINDOW);
     Ok(())
 }
@@ -290,6 +286,15 @@ fn restart_and_sync(ensemble: &mut ProcessEnsemble, victim: i64) -> TestResult {
     ensemble.rejoin(victim)?;
     ensemble.wait_until_consistent()?;
     Ok(())
+}
+
+/// Like [`restart_and_sync`], and checks that the leader logs `plan` for this sync. Earlier syncs do not count.
+fn restart_and_expect_plan(ensemble: &mut ProcessEnsemble, victim: i64, plan: &str) -> TestResult {
+    let leader = ensemble.wait_until_all_serve()?;
+    let before = ensemble.member(leader).log().len();
+    restart_and_sync(ensemble, victim)?;
+    let is_logged = |it: &ProcessEnsemble| it.member(leader).log()[before..].contains(plan).then_some(());
+    Ok(ensemble.wait(&format!("the leader did not log {plan}"), is_logged)?)
 }
 
 /// Adds `znodes` children of 1 kB each to `/all`, and repeats any creates that a connection loss prevented.

@@ -20,6 +20,7 @@ use menagerie_integration::harness::{four_letter, wait};
 const SETTINGS: [(&str, &str); 1] = [("maxSessionTimeout", "600000")];
 
 /// Runs `work` while another client sends one small write at a time to `port`, and checks that no such write fails.
+/// `work` must return an error instead of panicking, or the other client never stops.
 fn beside_a_polite_client<T>(port: u16, work: impl FnOnce() -> TestResult<T>) -> TestResult<T> {
     let is_done = AtomicBool::new(false);
     let (result, writes) = thread::scope(|scope| {
@@ -55,7 +56,10 @@ fn huge_writes_on_a_follower_are_delayed_for_a_client_of_the_leader_and_complete
         let check = MultiOp::Check(PathVersionRequest { path: "/".into(), version: -1 });
         let multi = MultiRequest { ops: vec![check; 12_000] };
         for xid in 1..100 {
-            assert_eq!(greedy.request(xid, OpCode::Multi, &multi)?.0.err, 0);
+            let code = greedy.request(xid, OpCode::Multi, &multi)?.0.err;
+            if code != 0 {
+                return Err(format!("multi {xid} failed with {code}").into());
+            }
             if follower.log().contains("delaying a client's huge requests") {
                 return Ok(());
             }

@@ -8,6 +8,10 @@ use menagerie_integration::harness::raw::RawConnection;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 
+/// Timeouts that outlast the tests, so that only the malformed input can make the server close a connection.
+const SETTINGS: &[(&str, &str)] = &[("maxSessionTimeout", "600000"), ("nio.sessionlessCnxnTimeout", "600000")];
+const SESSION_TIMEOUT_MS: i32 = 600_000;
+
 /// Labelled inputs that must make a server close the connection, whether they replace the connect request or follow it.
 const HOSTILE_INPUTS: &[(&str, &[u8])] = &[
     ("a negative length", &[0xff, 0xff, 0xff, 0xfe]),
@@ -28,21 +32,21 @@ const MALFORMED_CONNECT: &[u8] = &[
 
 #[test]
 fn menagerie_closes_only_connections_that_send_hostile_frames() -> TestResult {
-    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, SETTINGS)?;
     check_hostile_frames(&server)
 }
 
 #[test]
 fn zookeeper_closes_only_connections_that_send_hostile_frames() -> TestResult {
     let Some(software) = ServerSoftware::zookeeper()? else { return Ok(()) };
-    check_hostile_frames(&ServerProcess::start(software)?)
+    check_hostile_frames(&ServerProcess::start_with(software, SETTINGS)?)
 }
 
 #[test]
 fn menagerie_logs_the_address_of_a_hostile_client() -> TestResult {
-    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, SETTINGS)?;
     for (label, bytes) in HOSTILE_INPUTS {
-        let mut hostile = RawConnection::with_session(server.port(), 10_000)?;
+        let mut hostile = RawConnection::with_session(server.port(), SESSION_TIMEOUT_MS)?;
         let port = hostile.stream().local_addr()?.port();
         hostile.send_bytes(bytes)?;
         hostile.wait_for_hang_up().map_err(|error| format!("{label}: {error}"))?;
@@ -53,7 +57,7 @@ fn menagerie_logs_the_address_of_a_hostile_client() -> TestResult {
 
 fn check_hostile_frames(server: &ServerProcess) -> TestResult {
     let mut healthy = RawConnection::open(server.port())?;
-    let session = healthy.open_session(10_000)?;
+    let session = healthy.open_session(SESSION_TIMEOUT_MS)?;
     assert_ne!(session.session_id, 0);
     let mut xid = 0;
     let mut still_served = |label: &str| -> TestResult {
@@ -67,14 +71,14 @@ fn check_hostile_frames(server: &ServerProcess) -> TestResult {
     };
     still_served("no hostile input")?;
 
-    for (label, bytes) in HOSTILE_INPUTS.iter().chain(&[("noise", MALFORMED_CONNECT)]) {
+    for (label, bytes) in HOSTILE_INPUTS.iter().chain(&[("an overlong password", MALFORMED_CONNECT)]) {
         let mut first = RawConnection::open(server.port())?;
         first.send_bytes(bytes)?;
         first.wait_for_hang_up().map_err(|error| format!("{label} instead of a connect request: {error}"))?;
         still_served(label)?;
     }
     for (label, bytes) in HOSTILE_INPUTS {
-        let mut later = RawConnection::with_session(server.port(), 10_000)?;
+        let mut later = RawConnection::with_session(server.port(), SESSION_TIMEOUT_MS)?;
         later.send_bytes(bytes)?;
         later.wait_for_hang_up().map_err(|error| format!("{label} in a session: {error}"))?;
         still_served(label)?;
@@ -83,7 +87,7 @@ fn check_hostile_frames(server: &ServerProcess) -> TestResult {
     // A partial frame is valid, because the rest may still arrive. It must not block other connections.
     let mut halves = Vec::new();
     for length in 0..20_u8 {
-        let mut half = RawConnection::with_session(server.port(), 10_000)?;
+        let mut half = RawConnection::with_session(server.port(), SESSION_TIMEOUT_MS)?;
         half.send_bytes(&[0, 0, 0, 200])?;
         half.send_bytes(&vec![0; usize::from(length)])?;
         halves.push(half);
@@ -91,6 +95,6 @@ fn check_hostile_frames(server: &ServerProcess) -> TestResult {
     still_served("twenty partial frames")?;
     drop(halves);
     still_served("twenty connections closed in the middle of a frame")?;
-    RawConnection::open(server.port())?.open_session(10_000)?;
+    RawConnection::open(server.port())?.open_session(SESSION_TIMEOUT_MS)?;
     Ok(())
 }

@@ -9,6 +9,7 @@ use menagerie_integration::TestResult;
 use menagerie_integration::harness::interactive::InteractiveProcess;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::{four_letter, wait};
 
 const PROCESSES: usize = 8;
 const ROUNDS: usize = 50;
@@ -70,6 +71,9 @@ fn kill_holder(software: ServerSoftware) -> TestResult {
     let mut holder = hold()?;
     holder.expect("held for session timeout 10000 ms\n")?;
     let mut next = hold()?;
+    let is_queued = |mntr: String| four_letter::metric(&mntr, "ephemerals_count") == Some("2");
+    assert!(wait::until(Duration::from_mins(1), || four_letter::send(server.port(), "mntr").is_ok_and(is_queued)));
+    // Give the second process time to print its line, if the lock were broken.
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(next.transcript(), "", "the second process must not acquire a held lock");
 

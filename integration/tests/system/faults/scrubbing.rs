@@ -140,7 +140,8 @@ async fn concurrent_appends_snapshots_and_purges_are_not_damage() -> TestResult 
         (metric(ensemble, "passes") >= 30 && snapshots >= 20).then_some(())
     })?;
     writers.stop().await?;
-    assert_eq!(metric(&ensemble, "damage_found"), 0, "{}", ensemble.log_tails());
+    let damage_found = ensemble.member(1).metric("menagerie_scrub_damage_found")?;
+    assert_eq!(damage_found.as_deref(), Some("0"), "{}", ensemble.log_tails());
     Ok(())
 }
 

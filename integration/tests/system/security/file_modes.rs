@@ -39,6 +39,7 @@ fn data_and_audit_files_are_closed_to_other_users_but_not_to_the_group() -> Test
             assert_eq!(mode(file)?, expected, "{}", file.display());
         }
     }
+    assert!(Path::new(&file).is_file(), "no audit file was written");
     Ok(())
 }
 

@@ -155,6 +155,7 @@ async fn certificates_are_reloaded_without_a_restart() -> TestResult {
     secured.authority.write("server.pem", "half written")?;
     tokio::time::sleep(Duration::from_millis(1500)).await;
     secured.connect(secured.client_config("alice")?).await?;
+    secured.server.wait_for_log("cannot reload changed TLS certificates")?;
     secured.authority.write("trust.pem", &next.pem())?;
     secured.authority.write("server.pem", &next.sign("server", |_| {})?.pem())?;
     let tls = TlsConfig::trusting(next.trust_store()?).identity(next.key_store("alice")?);
