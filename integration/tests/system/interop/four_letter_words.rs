@@ -186,8 +186,7 @@ impl FourLetterFixture {
         Ok(())
     }
 
-    /// Checks that `mntr` reports the process's open-file limit. The servers are not compared, because the JVM raises
-    /// its soft limit to the hard limit.
+    /// Checks that `mntr` reports the process's open-file limit.
     fn check_open_file_limit(&self) -> TestResult {
         let answer = self.send_word("mntr")?;
         let limit = process::max_open_files(self.server.pid().ok_or("the server is not running")?)?;

@@ -27,7 +27,7 @@ async fn backup_under_load_is_consistent_and_its_restore_survives_kill_9() -> Te
     load.shutdown().await;
     let last = old.wait_until_in_sync()?;
     old.kill_members(&[1, 2, 3])?;
-    // The leader's log has the tree digest after each successful transaction.
+    // A member's log has the tree digest after each successful transaction.
     let log = offline::run_json(&["log", "dump"], &[&old.member(3).data_dir()])?;
     for BackupFile { zxid, digest, .. } in &backups[..] {
         let logged = log.iter().rev().skip_while(|txn| txn["zxid"] != *zxid).find_map(|txn| txn["digest"].as_str());

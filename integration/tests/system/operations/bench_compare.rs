@@ -3,8 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
@@ -12,7 +10,7 @@ use std::time::Duration;
 use clap::Args;
 use menagerie_core::embedded::Server;
 use menagerie_integration::bench::compare::BenchCompareOptions;
-use menagerie_integration::harness::wait;
+use menagerie_integration::harness::{four_letter, wait};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -140,11 +138,8 @@ fn interrupt_does_not_wait_for_the_leader_kill() {
 
 /// Returns whether the benchmark has started to create its keys.
 fn has_keys(port: &str) -> bool {
-    let Ok(mut stream) = TcpStream::connect(format!("127.0.0.1:{port}")) else { return false };
-    let mut answer = String::new();
-    let is_answered = stream.write_all(b"srvr").is_ok() && stream.read_to_string(&mut answer).is_ok();
-    let count = answer.lines().find_map(|line| line.strip_prefix("Node count: "));
-    is_answered && count.is_some_and(|count| count.parse::<u32>().unwrap() > 100)
+    let srvr = four_letter::send(port.parse().unwrap(), "srvr").unwrap_or_default();
+    four_letter::SrvrStatus::parse(&srvr).is_some_and(|status| status.znodes > 100)
 }
 
 /// Runs `harness compare` with `load`, and sends it SIGTERM once `is_ready` returns true for the server's port. Checks

@@ -35,11 +35,10 @@ async fn lose_and_recover_members(software: &ServerSoftware) -> TestResult {
     create_with_retry(&client, "/b").await?;
     ensemble.member(second).pause()?;
     ensemble.member_mut(first).start()?;
-    let third = ensemble.wait("no new leader was elected", |it| it.leader().filter(|id| *id != second))?;
+    ensemble.wait("no new leader was elected", |it| it.leader().filter(|id| *id != second))?;
     create_with_retry(&client, "/c").await?;
     ensemble.member(second).resume()?;
     ensemble.wait_until_all_serve()?;
-    assert_ne!(second, third);
 
     let follower = (1..=3).find(|id| Some(*id) != ensemble.leader()).ok_or("the ensemble has no follower")?;
     assert!(ensemble.member_mut(follower).terminate()?.is_some());

@@ -258,10 +258,8 @@ fn start_with_client_names(names: &Path, entries: &str) -> TestResult<ProcessEns
     set_up_loopback()?;
     fs::write(names, entries)?;
     mount_hosts_file(names)?;
-    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.prepare()?;
-    ensemble.start_all()?;
-    block_in_place(|| ensemble.wait_until_all_serve())?;
-    Ok(ensemble)
+    let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?;
+    Ok(block_in_place(|| builder.start())?)
 }
 
 fn mount_hosts_file(names: &Path) -> TestResult {

@@ -9,7 +9,7 @@ use menagerie_core::wire::{Acl, CreateMode, Id, Perms};
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::{ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::http::{AdminHttpClient, SUPER_USER};
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::{TestResult, port};
 use regex_lite::Regex;
@@ -70,7 +70,7 @@ async fn console_shows_members_that_accept_only_tls_and_hides_unreadable_paths()
     let (http, secure) = (AdminHttpClient(port::free()?), [port::free()?, port::free()?, port::free()?]);
     let (keys, trust) = (authority.key_store("member")?, authority.trust_store()?);
     let (keys_text, trust_text) = (keys.display().to_string(), trust.display().to_string());
-    let mut builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(&[
+    let mut builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(QUORUM_SASL).set_all(&[
         ("4lw.commands.whitelist", "srvr"),
         ("secureClientPortAddress", "127.0.0.1"),
         ("ssl.keyStore.location", &keys_text),
@@ -80,9 +80,6 @@ async fn console_shows_members_that_accept_only_tls_and_hides_unreadable_paths()
         ("ssl.quorum.trustStore.location", &trust_text),
         (JAAS_CONFIG_KEY, jaas.path()),
         SASL_PROVIDER,
-        ("quorum.auth.enableSasl", "true"),
-        ("quorum.auth.learnerRequireSasl", "true"),
-        ("quorum.auth.serverRequireSasl", "true"),
     ]);
     for (port, id) in secure.iter().zip(1..) {
         builder = builder.set_for(id, "secureClientPort", &port.to_string());

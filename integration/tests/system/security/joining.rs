@@ -18,6 +18,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::block_in_place;
 
+use super::tls_members::with_quorum_tls;
+
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Regression test: any server with a certificate from the members' CA could join as an observer and copy all data.
@@ -85,10 +87,7 @@ fn tls_only_server_logs_its_port_once() -> TestResult {
 }
 
 fn three_with_tls(authority: &CertificateAuthority) -> TestResult<ProcessEnsembleBuilder> {
-    Ok(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?
-        .set("sslQuorum", "true")
-        .set("ssl.quorum.keyStore.location", &authority.key_store("member")?.display().to_string())
-        .set("ssl.quorum.trustStore.location", &authority.trust_store()?.display().to_string()))
+    with_quorum_tls(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?, authority)
 }
 
 /// Starts an unlisted observer, adds it with `reconfig` as the book describes, and removes it again.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::interactive::InteractiveProcess;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::kdc::Kdc;
 use menagerie_integration::harness::process::combined_output;
 use menagerie_integration::harness::server::ServerProcess;
@@ -170,8 +170,7 @@ fn ensemble_builder(kdc: &Kdc, members: &[ServerSoftware]) -> TestResult<Process
     let builder = ProcessEnsembleBuilder::new(members)?
         .set(JAAS_CONFIG_KEY, &member_jaas(kdc, "127.0.0.1")?)
         .set(KRB5_CONF, &kdc.file("krb5.conf"));
-    let switches = ["enableSasl", "learnerRequireSasl", "serverRequireSasl"];
-    Ok(switches.iter().fold(builder, |builder, switch| builder.set(&format!("quorum.auth.{switch}"), "true")))
+    Ok(builder.set_all(QUORUM_SASL))
 }
 
 /// A Menagerie member and a ZooKeeper member can only form a quorum by authenticating each other with Kerberos. The

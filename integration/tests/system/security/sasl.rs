@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, CreateOptions, SessionState, Version};
 use menagerie_core::wire::proto::{CreateRequest, WatchableReadRequest};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, ServerSoftwarePair};
 use menagerie_integration::harness::probe::{ReplyComparisonScript, compare};
 use menagerie_integration::harness::process::combined_output;
@@ -205,18 +205,13 @@ async fn client_logs_in_again_after_reconnecting() -> TestResult {
     Ok(())
 }
 
-/// The settings that enable SASL between members, in the order of a rolling upgrade: accept it, use it, then require
-/// it.
-const QUORUM_SASL_STEPS: [&str; 3] =
-    ["quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl", "quorum.auth.serverRequireSasl"];
-
 /// A client's SASL identity must reach the leader when a follower of the other implementation forwards its writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn mixed_members_authenticate_each_other() -> TestResult {
     let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
     let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     for layout in &MIXED_LAYOUTS[..4] {
-        let builder = QUORUM_SASL_STEPS.iter().fold(layout.builder(&pair)?, |builder, key| builder.set(key, "true"));
+        let builder = layout.builder(&pair)?.set_all(QUORUM_SASL);
         let builder = builder.set(JAAS_CONFIG_KEY, jaas.path()).set(SASL_PROVIDER.0, SASL_PROVIDER.1);
         let ensemble = block_in_place(|| layout.start(builder))?;
         let follower_hosts = ensemble.member(layout.client_member(&ensemble)?).connect_string();

@@ -175,7 +175,7 @@ async fn server(identity: &CertificateAndKey, trusted: &str, folder: &tempfile::
 }
 
 /// Connects with `tls`, and returns the TLS failure that prevents a session. Returns `None` once a session is
-/// established, and also if the client cannot be built.
+/// established.
 async fn outcome(hosts: &str, tls: TlsConfig) -> TestResult<Option<TlsHandshakeFailureReason>> {
     let client = Client::builder().hosts(hosts).tls(tls).connect_lazily()?;
     let mut states = client.states();

@@ -22,7 +22,7 @@ fn text(path: &Path) -> String {
 }
 
 /// Enables quorum TLS in `builder`, with one certificate shared by all members.
-fn with_quorum_tls(
+pub(super) fn with_quorum_tls(
     builder: ProcessEnsembleBuilder,
     authority: &CertificateAuthority,
 ) -> TestResult<ProcessEnsembleBuilder> {
