@@ -45,7 +45,7 @@ fn quickstart_lock_survives_leader_loss_and_passes_on_when_its_holder_dies() -> 
     terminal.run(kill_holder)?;
     let transcript = terminal.0.transcript();
     assert!(matches!(terminal.tokens()[..], [first, second] if first < second), "{transcript}");
-    assert!(!transcript.contains("stopped in the middle"), "{transcript}");
+    assert!(!transcript.contains("lost the lock"), "{transcript}");
     terminal.run(stop)
 }
 
