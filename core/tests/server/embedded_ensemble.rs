@@ -73,8 +73,9 @@ async fn partitioned_leader_acknowledges_nothing_and_rejoins_after_healing() {
     let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).start().await.unwrap();
     let leader = ensemble.leader().await;
     let others: Vec<i64> = ensemble.ids().into_iter().filter(|id| *id != leader).collect();
-    let isolated = client(ensemble.address(leader).unwrap().to_string()).await;
+    // Read the epoch first. If a stall replaces the leader during the connect, the partition starts no further epoch.
     let old_epoch = epoch(&ensemble, leader);
+    let isolated = client(ensemble.address(leader).unwrap().to_string()).await;
     ensemble.partition(&[leader]);
     assert!(isolated.create("/alone", "", CreateMode::Persistent).await.is_err(), "a minority must not commit");
     let hosts: Vec<String> = others.iter().map(|id| ensemble.address(*id).unwrap().to_string()).collect();
