@@ -17,7 +17,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// Upper bound for any step, generous enough for a slow machine.
 pub const TEST_TIMEOUT: Duration = Duration::from_mins(1);
-pub const TIMEOUT_MS: i32 = 20_000;
+/// The granted session timeout. It gives a client with one host the maximum handshake timeout, 10 s, for a reconnect.
+pub const TIMEOUT_MS: i32 = 60_000;
 
 pub struct ScriptedServer {
     pub listener: TcpListener,
@@ -45,10 +46,7 @@ impl ScriptedServer {
     }
 
     pub async fn accept(&self) -> (ScriptedConnection, ConnectRequest) {
-        let (stream, _) = tokio::time::timeout(TEST_TIMEOUT, self.listener.accept()).await.unwrap().unwrap();
-        let mut connection = ScriptedConnection { stream, input: BytesMut::new() };
-        let connect_request = ConnectRequest::from_bytes(&connection.frame().await.unwrap()).unwrap();
-        (connection, connect_request)
+        self.accept_with_isro("rw").await
     }
 
     /// Accepts a connection and grants session id 7.
@@ -63,7 +61,11 @@ impl ScriptedServer {
         loop {
             let (mut stream, _) = tokio::time::timeout(TEST_TIMEOUT, self.listener.accept()).await.unwrap().unwrap();
             let mut first = [0; 4];
-            stream.read_exact(&mut first).await.unwrap();
+            let read = tokio::time::timeout(TEST_TIMEOUT, stream.read_exact(&mut first)).await.unwrap();
+            // After a stall, the client may close a parallel connection attempt unused, or probe the server's state.
+            if read.is_err() || &first == b"srvr" {
+                continue;
+            }
             if &first == b"isro" {
                 stream.write_all(isro.as_bytes()).await.unwrap();
                 continue;
@@ -87,11 +89,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedConnection<S> {
             if let Some(frame) = frame::take(&mut self.input, 1 << 20).unwrap() {
                 return Some(frame);
             }
-            let read = tokio::time::timeout(TEST_TIMEOUT, self.stream.read_buf(&mut self.input)).await.unwrap();
-            if read.unwrap_or(0) == 0 {
+            if !self.receive().await {
                 return None;
             }
         }
+    }
+
+    /// Waits for more bytes and buffers them. Returns `false` if the client closed the connection instead.
+    pub async fn receive(&mut self) -> bool {
+        let read = tokio::time::timeout(TEST_TIMEOUT, self.stream.read_buf(&mut self.input)).await.unwrap();
+        read.is_ok_and(|bytes| bytes > 0)
     }
 
     /// Returns the next request, answering any pings that precede it.

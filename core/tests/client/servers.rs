@@ -54,12 +54,15 @@ async fn read_only_client_moves_to_a_read_write_server() {
                 (mut connection, connect_request) = writer.accept_with_isro("rw") => {
                     assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (0, Zxid(1)));
                     connection.grant_as(6, TIMEOUT_MS, false).await;
-                    break connection;
+                    // With two hosts, the handshake times out after a stall of 3 s, and the client connects again.
+                    if connection.receive().await {
+                        break connection;
+                    }
                 }
             }
         }
     };
-    let mut connection = serve.await;
+    let mut connection = tokio::time::timeout(TEST_TIMEOUT, serve).await.unwrap();
     let rewatch = connection.expect(OpCode::SetWatches2).await;
     connection.reply(rewatch.xid, 2, 0, &[]).await;
     states.wait_for(|state| state == SessionState::Connected).await;

@@ -80,26 +80,33 @@ async fn session_expiry_reaches_calls_watches_and_state_streams() {
 async fn client_skips_a_lagging_server() {
     let (one, other) = (ScriptedServer::start().await, ScriptedServer::start().await);
     let hosts = format!("{},{}", one.listener.local_addr().unwrap(), other.listener.local_addr().unwrap());
-    let (client, mut connection) =
-        tokio::join!(Client::builder().hosts(hosts).connect_timeout(TEST_TIMEOUT).connect(), async {
-            // A server whose last zxid is behind the client's closes the connection without a response. The client
-            // shuffles the hosts, so the first server that it tries plays that role.
-            let (lagging, current) = tokio::select! {
-                _closed = one.accept() => (&one, &other),
-                _closed = other.accept() => (&other, &one),
-            };
-            loop {
-                tokio::select! {
-                    (connection, _) = lagging.accept() => drop(connection),
-                    (connection, _) = current.accept_session() => break connection,
+    let read = async {
+        let client = Client::builder().hosts(hosts).connect_timeout(TEST_TIMEOUT).connect().await.unwrap();
+        client.get_data("/a").await.unwrap();
+    };
+    let serve = async {
+        // A server whose last zxid is behind the client's closes the connection without a response. The client shuffles
+        // the hosts, so the first server that it tries plays that role.
+        let (lagging, current) = tokio::select! {
+            _closed = one.accept() => (&one, &other),
+            _closed = other.accept() => (&other, &one),
+        };
+        let mut connection = loop {
+            tokio::select! {
+                (connection, _) = lagging.accept() => drop(connection),
+                (mut connection, _) = current.accept_session() => {
+                    // With two hosts, the handshake times out after a stall of 3 s, and the client connects again.
+                    if connection.receive().await {
+                        break connection;
+                    }
                 }
             }
-        });
-    let client = client.unwrap();
-    let call = client.get_data("/a");
-    let request = connection.expect(OpCode::GetData).await;
-    connection.answer(&request, 5, &data("x")).await;
-    call.await.unwrap();
+        };
+        let request = connection.expect(OpCode::GetData).await;
+        connection.answer(&request, 5, &data("x")).await;
+        connection
+    };
+    let ((), _connection) = tokio::join!(read, serve);
 }
 
 #[tokio::test]
