@@ -191,13 +191,13 @@ impl Connect for SourceAddressConnector {
     }
 }
 
-/// Hundreds of stalled TLS handshakes from one IP address must not block a client at another address.
-#[tokio::test(flavor = "multi_thread")]
-async fn stalled_handshakes_do_not_block_other_addresses() -> TestResult {
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("nio.sessionlessCnxnTimeout", "2000")])?;
+/// Starts a server that allows four concurrent handshakes, and opens `count` connections that never finish theirs.
+async fn start_with_stalled_handshakes(count: usize, timeout_ms: &str) -> TestResult<(TlsTestServer, Vec<TcpStream>)> {
+    let settings = [("netty.server.outstandingHandshake.limit", "4"), ("nio.sessionlessCnxnTimeout", timeout_ms)];
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &settings)?;
     let address = secured.address();
     let mut stalled_connections = Vec::new();
-    for number in 0..500 {
+    for number in 0..count {
         let mut stranger = TcpStream::connect(address).await?;
         if number % 2 == 0 {
             // Send only the first bytes of a `ClientHello`.
@@ -205,11 +205,26 @@ async fn stalled_handshakes_do_not_block_other_addresses() -> TestResult {
         }
         stalled_connections.push(stranger);
     }
+    Ok((secured, stalled_connections))
+}
+
+/// Hundreds of stalled TLS handshakes from one IP address must not block a client at another address.
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_handshakes_do_not_block_other_addresses() -> TestResult {
+    // The server preempts a handshake after two seconds. A client that queued behind all 250 partial handshakes would
+    // wait two minutes, which exceeds its connect timeout.
+    let (secured, _stalled_connections) = start_with_stalled_handshakes(500, "600000").await?;
+    block_in_place(|| secured.server.wait_for_log("too many TLS handshakes are in progress"))?;
     let from = Arc::new(SourceAddressConnector(SocketAddr::from(([127, 0, 0, 2], 0))));
     let builder = Client::builder().hosts(secured.hosts()).tls(secured.client_config("alice")?).connector(from);
-    let client = builder.connect().await?;
+    let client = builder.connect_timeout(Duration::from_mins(1)).connect().await?;
     assert!(client.exists("/").await?.is_some());
-    // Each stalled handshake times out. After that, clients from the same address can connect again.
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_handshakes_time_out_and_release_their_permits() -> TestResult {
+    let (secured, stalled_connections) = start_with_stalled_handshakes(20, "2000").await?;
     for mut stranger in stalled_connections {
         let _ = stranger.read_to_end(&mut Vec::new()).await;
     }
