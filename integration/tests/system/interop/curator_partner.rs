@@ -11,6 +11,7 @@ use menagerie_core::client::Client;
 use menagerie_integration::harness::interactive::InteractiveProcess;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::{four_letter, wait};
 use menagerie_integration::interop::frameworks::CuratorInstall;
 use menagerie_integration::{LONG_SESSION, TestResult};
 use menagerie_recipes::codec::TextCodec;
@@ -25,7 +26,7 @@ use tokio::task::block_in_place;
 struct CuratorFixture {
     client: Client,
     java: InteractiveProcess,
-    _server: ServerProcess,
+    server: ServerProcess,
 }
 
 impl CuratorFixture {
@@ -37,7 +38,7 @@ impl CuratorFixture {
         let mut command = curator.interactive_peer()?;
         command.arg(server.connect_string());
         let client = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION).connect().await?;
-        Ok(Some(CuratorFixture { client, java: InteractiveProcess::start(command)?, _server: server }))
+        Ok(Some(CuratorFixture { client, java: InteractiveProcess::start(command)?, server }))
     }
 
     /// Sends a command to the Curator process without waiting for its result.
@@ -74,11 +75,18 @@ async fn barriers_block_both_sides() -> TestResult {
     assert_eq!(fixture.run("lift /barrier")?, "done");
     waits.await??;
 
+    // Use a new path, so that any watch on it is Curator's.
+    let barrier = Barrier::at("/second").on(&fixture.client);
     barrier.raise().await?;
-    fixture.begin("wait /barrier")?;
-    // If Curator has already checked the barrier, lifting it must trigger Curator's watch.
+    fixture.begin("wait /second")?;
+    let port = fixture.server.port();
+    let is_watched = || four_letter::send(port, "wchp").is_ok_and(|paths| paths.contains("/second\n"));
+    assert!(block_in_place(|| wait::until(Duration::from_mins(1), is_watched)), "{}", fixture.java.transcript());
+    // Replies arrive in order, so after this command Curator has also received the state of the second barrier.
+    assert_eq!(fixture.run("raise /barrier")?, "done");
+    assert!(!fixture.java.transcript().contains("wait /second: "), "Curator passed a raised barrier");
     assert!(barrier.lift().await?);
-    assert_eq!(fixture.result("wait /barrier")?, "done");
+    assert_eq!(fixture.result("wait /second")?, "done");
 
     // Curator and Menagerie both enter and leave the double barrier. The recipe's own tests show that `DoubleBarrier`
     // waits for the other participants.
