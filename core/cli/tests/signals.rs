@@ -47,8 +47,10 @@ fn two_simultaneous_signals_cause_one_graceful_shutdown() {
     let mut server = menagerie().args(["server", "0"]).arg(home.path()).stderr(Stdio::piped()).spawn().unwrap();
     let mut log = stderr_lines(&mut server);
     read_until(&mut log, "serving clients");
-    send_signal(&server, Signal::TERM);
-    send_signal(&server, Signal::INT);
+    // Pause the server, so that it cannot exit between the signals. Two pending signals of one kind would be merged.
+    for signal in [Signal::STOP, Signal::TERM, Signal::INT, Signal::CONT] {
+        send_signal(&server, signal);
+    }
     let rest: Vec<_> = log.collect();
     assert_eq!(server.wait().unwrap().code(), Some(0), "{rest:?}");
 }

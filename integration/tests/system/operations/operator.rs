@@ -3,12 +3,10 @@
 
 use std::fs;
 use std::process::Stdio;
-use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::process::signal;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{binary, offline};
@@ -60,16 +58,5 @@ async fn corrupt_log_error_names_file_and_offset() -> TestResult {
     let refused = tokio::task::block_in_place(|| server.start_again());
     let message = refused.err().ok_or("the server started on a corrupt log")?.to_string();
     assert!(message.contains(&damaged) && message.contains("damaged at byte "), "{message}");
-    Ok(())
-}
-
-/// A second SIGTERM arrives while the server is already shutting down, and must have no effect.
-#[test]
-fn second_sigterm_does_not_abort_a_clean_shutdown() -> TestResult {
-    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
-    signal(server.pid().ok_or("the server is not running")?, "TERM")?;
-    std::thread::sleep(Duration::from_millis(5));
-    let status = server.stop()?;
-    assert_eq!(status.and_then(|status| status.code()), Some(0), "{}", server.log_tail());
     Ok(())
 }
