@@ -182,9 +182,14 @@ fn follower_of_a_zookeeper_leader_returns_to_its_passwords() -> TestResult {
     let mut ensemble = pair.builder("ooo")?.set("digest.enabled", "false").start()?;
     let (_, opened) = open(port(&ensemble, 1))?;
     assert!(!is_guessable(&opened));
-    ensemble.wait_until_in_sync()?;
+    // A member can apply a transaction before it has written it to its own log.
+    let last = ensemble.wait_until_in_sync()?.to_string();
+    ensemble.wait("member 3 did not log the last transaction", |ensemble| {
+        let log = offline::run_json(&["log", "dump"], &[&ensemble.member(3).data_dir()]).ok()?;
+        log.iter().any(|txn| txn["zxid"] == last).then_some(())
+    })?;
     ensemble.kill_members(&[1, 2, 3])?;
-    // With equal histories, the higher id wins the election.
+    // Member 3 has the whole history and the higher id, so it wins the election.
     ensemble.member_mut(3).set_software(pair.zookeeper.clone());
     ensemble.member(3).set(&[("digest.enabled".to_owned(), "true".to_owned())])?;
     ensemble.start_members(&[1, 3])?;
