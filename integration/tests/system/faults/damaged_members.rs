@@ -30,15 +30,13 @@ async fn wiped_follower_resyncs() -> TestResult {
     Ok(())
 }
 
-/// Checks that a wiped member cannot vote until it has synced. `letters` has one letter per member: `o` for Menagerie,
-/// `t` for ZooKeeper.
+/// Checks that a wiped member cannot vote until it has synced.
 ///
 /// Regression test: with `db.autocreate=false`, a wiped member refused to start, and the error advised creating a file
 /// that restored its vote at once. The member could then elect a leader that lacked committed transactions, which were
 /// truncated. Also, a Menagerie leader disconnected a wiped ZooKeeper member instead of syncing it.
-async fn check_wiped_member_has_no_vote(letters: &str) -> TestResult {
-    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
-    let mut ensemble = pair.builder(letters)?.set("db.autocreate", "false").prepare()?;
+async fn check_wiped_member_has_no_vote(builder: ProcessEnsembleBuilder) -> TestResult {
+    let mut ensemble = builder.set("db.autocreate", "false").prepare()?;
     for member in ensemble.members() {
         fs::write(member.data_dir().join("initialize"), "")?;
     }
@@ -69,17 +67,19 @@ async fn check_wiped_member_has_no_vote(letters: &str) -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_member_has_no_vote_until_it_has_synced() -> TestResult {
-    check_wiped_member_has_no_vote("ooo").await
+    check_wiped_member_has_no_vote(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_zookeeper_member_syncs_from_a_menagerie_leader() -> TestResult {
-    check_wiped_member_has_no_vote("too").await
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
+    check_wiped_member_has_no_vote(pair.builder("too")?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_menagerie_member_syncs_from_a_zookeeper_leader() -> TestResult {
-    check_wiped_member_has_no_vote("ott").await
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
+    check_wiped_member_has_no_vote(pair.builder("ott")?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
