@@ -182,6 +182,14 @@ impl<'a> ClientHistoryChecker<'a> {
     ) -> Result<(), HistoryViolation> {
         match self.replay.writes.get(&(self.session, xid)) {
             Some((at, expected)) if *at == zxid && expected == response => Ok(()),
+            // Closing a local session needs no transaction.
+            None if (request, response) == (&ModelRequest::Close, &ModelResponse::Done)
+                && self.replay.is_local(self.session) =>
+            {
+                let mut writes = self.replay.writes.range((self.session, 0)..=(self.session, i32::MAX));
+                let Some((_, (at, _))) = writes.find(|(_, (at, _))| *at > zxid) else { return Ok(()) };
+                self.violation("sessions end once", &format!("{at} was committed after the close at {zxid}"))
+            }
             None => self
                 .violation("acknowledged writes are durable", &format!("{request:?}, acknowledged at {zxid}, is lost")),
             Some((at, expected)) => {

@@ -11,6 +11,8 @@ pub struct ConsistencyCheckHistory {
     pub clients: Vec<ClientHistory>,
     /// All committed transactions in zxid order, starting with the first.
     pub committed: Vec<TxnRecord>,
+    /// True if each session is local to its member until a `createSession` transaction upgrades it.
+    pub has_local_sessions: bool,
 }
 
 /// The requests, replies and events of one client, which may use several sessions in sequence.

@@ -25,6 +25,16 @@ pub struct ModelReplayResult {
     pub changes: BTreeMap<String, Vec<(Zxid, WatchEventType)>>,
     /// The zxid at which each closed session ended.
     pub session_ends: BTreeMap<i64, Zxid>,
+    has_local_sessions: bool,
+    /// The sessions that have a `createSession` transaction, including closed ones.
+    global_sessions: BTreeSet<i64>,
+}
+
+impl ModelReplayResult {
+    /// Returns whether `session` is a local session that no replayed transaction has upgraded.
+    pub(super) fn is_local(&self, session: i64) -> bool {
+        self.has_local_sessions && !self.global_sessions.contains(&session)
+    }
 }
 
 #[derive(Debug)]
@@ -70,6 +80,7 @@ pub fn replay(history: &ConsistencyCheckHistory) -> Result<ModelReplayResult, Hi
     let (requests, reads) = collect_requests(history);
     let recorded_sessions: BTreeSet<i64> = requests.keys().map(|(session, _)| *session).collect();
     let mut replay = ModelTxnReplayer { requests, recorded_sessions, ..ModelTxnReplayer::default() };
+    replay.result.has_local_sessions = history.has_local_sessions;
     let mut reads = reads.into_iter().peekable();
     let mut last = Zxid::ZERO;
     for record in &history.committed {
@@ -131,6 +142,7 @@ impl ModelTxnReplayer<'_> {
                 return Ok(());
             }
             Txn::CreateSession { .. } => {
+                self.result.global_sessions.insert(session);
                 if !self.alive.insert(session) {
                     return violation("sessions are unique", format!("{name} was created a second time at {zxid}"));
                 }
@@ -153,7 +165,8 @@ impl ModelTxnReplayer<'_> {
             return Ok(());
         }
         let is_open = self.alive.contains(&session) && !self.closing.contains(&session);
-        if session != 0 && !is_open && !matches!(record.txn, Txn::Error { .. }) {
+        let is_local_write = self.result.is_local(session) && !creates_ephemeral(&record.txn);
+        if session != 0 && !is_open && !is_local_write && !matches!(record.txn, Txn::Error { .. }) {
             return violation("sessions end once", format!("{name} committed {zxid} while it was not open"));
         }
         if session == 0 || !self.recorded_sessions.contains(&session) {
@@ -198,6 +211,14 @@ impl ModelTxnReplayer<'_> {
         if cxid != 0 && matches!(self.requests.get(&(session, cxid)), Some(ModelRequest::Close)) {
             self.result.writes.insert((session, cxid), (zxid, ModelResponse::Done));
         }
+    }
+}
+
+fn creates_ephemeral(txn: &Txn) -> bool {
+    match txn {
+        Txn::Create(_, create) => create.ephemeral,
+        Txn::Multi(txns) => txns.iter().any(creates_ephemeral),
+        _ => false,
     }
 }
 

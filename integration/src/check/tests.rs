@@ -87,7 +87,8 @@ fn valid_history() -> ConsistencyCheckHistory {
         record(3, SESSION_1, 1, created("/a", false)),
         record(4, SESSION_1, 2, set("/a", 1)),
     ];
-    ConsistencyCheckHistory { clients: vec![log("one", first), log("two", second)], committed }
+    let clients = vec![log("one", first), log("two", second)];
+    ConsistencyCheckHistory { clients, committed, has_local_sessions: false }
 }
 
 #[track_caller]

@@ -131,7 +131,8 @@ fn run_with_faults(
     let committed = std::mem::take(&mut cluster.logs).finish(&mut cluster.ensemble)?;
     let recipes =
         scenarios::check::RecipeHistory { lines: RecipeHistoryFileReader::open(folder.path())?.next_lines()? };
-    let mut history = SoakHistory { service: check::ConsistencyCheckHistory { clients, committed }, recipes };
+    let service = check::ConsistencyCheckHistory { clients, committed, has_local_sessions: false };
+    let mut history = SoakHistory { service, recipes };
     for stall in &stalls {
         history.record_stall(stall);
         let seconds = Duration::from_nanos(stall.end.abs_diff(stall.start)).as_secs();

@@ -123,7 +123,7 @@ fn check_history(
     committed: Vec<TxnRecord>,
     guarantee: ExpectedSyncGuarantee,
 ) -> TestResult<CheckedHistoryOpCounts> {
-    let history = ConsistencyCheckHistory { clients, committed };
+    let history = ConsistencyCheckHistory { clients, committed, has_local_sessions: false };
     let summary = check::check_with(&history, guarantee)?;
     println!("{} transactions, {summary:?}: no violation found", history.committed.len());
     if summary.writes < 100 || summary.reads < 100 || summary.syncs < 10 {

@@ -42,6 +42,7 @@ struct SimClientLink {
 
 /// A simulated client.
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct SimClient {
     protocol: SansIoRecordingClient,
     timeout_ms: u64,
@@ -55,6 +56,7 @@ struct SimClient {
     wrote_after_faults: bool,
     /// True once the client has sent its final reads.
     sent_final_reads: bool,
+    has_local_sessions: bool,
     /// The zxid in the latest reply to a request.
     last_reply_zxid: Zxid,
     /// Once [`UNKNOWN_REQUEST`] is sent on this connection, the number of earlier requests that are still unanswered.
@@ -65,7 +67,8 @@ impl SimClient {
     /// Checks the reply to a regular request against the ordering rules that the history checker does not cover.
     fn check_reply_order(&mut self, now_ms: u64, request: &ModelRequest, zxid: Zxid) -> Result<(), SimViolation> {
         let previous = std::mem::replace(&mut self.last_reply_zxid, zxid);
-        if request.is_write() && zxid <= previous {
+        let may_lack_txn = self.has_local_sessions && *request == ModelRequest::Close;
+        if request.is_write() && !may_lack_txn && zxid <= previous {
             let detail = format!("{request:?} was committed as {zxid}, but an earlier request already saw {previous}");
             return violated(now_ms, "a read sees no later write", detail);
         }
@@ -152,6 +155,7 @@ impl ServerSimWorld {
             has_crashed: false,
             wrote_after_faults: false,
             sent_final_reads: false,
+            has_local_sessions: self.options.has_local_sessions(),
             last_reply_zxid: Zxid::ZERO,
             ahead_of_unknown: None,
         });
@@ -475,6 +479,15 @@ impl ServerSimWorld {
         }
     }
 
+    /// Checks the expiry of a local session, which has no transaction, when member `at` closes its connection.
+    pub(super) fn check_local_expiry(&mut self, at: SimMemberIndex, conn: ConnId) -> Result<(), SimViolation> {
+        let running = self.members[at].running.as_ref().filter(|_| self.options.has_local_sessions());
+        let Some(running) = running.filter(|it| it.replica.role() != ZabRole::Looking) else { return Ok(()) };
+        let session = running.connections.get(&conn).map(SimConnection::session);
+        let ended = session.filter(|id| !running.shared.has_session(*id));
+        ended.map_or(Ok(()), |id| self.check_expiry(id))
+    }
+
     /// Checks that every live client is served, and that every session without a live client has expired.
     pub(super) fn check_clients_recovered(&self) -> Result<(), SimViolation> {
         let at_ms = self.now_ms;
@@ -490,8 +503,13 @@ impl ServerSimWorld {
             );
             return violated(at_ms, "clients are served", detail);
         }
-        let abandoned =
-            self.oracle.sessions().keys().find(|id| !live_clients().any(|client| client.protocol.session() == **id));
+        let mut sessions: Vec<i64> = self.oracle.sessions().keys().copied().collect();
+        // A client that has just moved to another member may have left a local session that is not due yet.
+        if live_clients().all(|client| client.since_ms + 4_000 < at_ms) {
+            let running = self.members.iter().filter_map(|member| member.running.as_ref());
+            sessions.extend(running.flat_map(|it| it.replica.local_session_buckets()).flat_map(|(_, ids)| ids));
+        }
+        let abandoned = sessions.iter().find(|id| !live_clients().any(|client| client.protocol.session() == **id));
         match abandoned {
             Some(session) => violated(at_ms, "abandoned sessions expire", format!("0x{session:x} has no live client")),
             None => Ok(()),

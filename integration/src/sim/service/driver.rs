@@ -337,6 +337,7 @@ impl ServerSimWorld {
             ReplicaOutput::Close { conn } => {
                 self.record_trace(&("close", at, conn));
                 self.operator_disconnected(conn);
+                self.check_local_expiry(at, conn)?;
                 self.close_connection(at, conn, true);
             }
             ReplicaOutput::ReadOnly(_) => {}

@@ -37,6 +37,7 @@ pub struct SimMemberPersistentState {
     started_ms: u64,
     /// The replica's work budget per iteration. It is usually tiny, so that operations are often interrupted.
     work_per_iteration: u64,
+    pub(super) has_local_sessions: bool,
     /// The offset of the member's wall clock, in milliseconds.
     pub wall_offset_ms: i64,
     /// The serialized tree, possibly fuzzy or corrupt, that the member's state is rebuilt from. If `None`, the state is
@@ -81,6 +82,7 @@ impl SimMemberPersistentState {
             next_damage: None,
             started_ms: 0,
             work_per_iteration,
+            has_local_sessions: options.has_local_sessions(),
             wall_offset_ms: 0,
             image: None,
         }
@@ -139,6 +141,8 @@ impl ServerSimMember {
         let config = ReplicaConfig {
             session_secret: has_secret.then(|| format!("{} {now_ms}", self.id).into()),
             work_per_iteration: self.machine.work_per_iteration,
+            local_sessions_enabled: self.machine.has_local_sessions,
+            local_sessions_upgrading_enabled: self.machine.has_local_sessions,
             ..config(u8::try_from(self.id).unwrap_or(u8::MAX))
         };
         let now = self.time(now_ms);

@@ -170,7 +170,8 @@ impl SimulatedSystem for ServerSimState {
 impl ServerSimWorld {
     /// Returns the clients' logs and the committed transactions.
     pub fn history(&self) -> ConsistencyCheckHistory {
-        ConsistencyCheckHistory { clients: self.model.clients.logs(), committed: self.oracle.records().to_vec() }
+        let (clients, committed) = (self.model.clients.logs(), self.oracle.records().to_vec());
+        ConsistencyCheckHistory { clients, committed, has_local_sessions: self.options.has_local_sessions() }
     }
 
     /// Checks the client history, and returns the statistics of the run.

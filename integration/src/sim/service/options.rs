@@ -143,6 +143,12 @@ impl ServerSimOptions {
         self.seed % 8 == 6 || self.planted_bug == Some(ServerSimBug::RecoveryNotSynced)
     }
 
+    /// Returns true if sessions are local until they create an ephemeral znode. The recipe simulation has only external
+    /// clients, and always uses global sessions.
+    pub(super) fn has_local_sessions(&self) -> bool {
+        self.seed % 5 == 4 && self.planted_bug.is_none() && self.clients > 0
+    }
+
     /// Returns the members' `db.autocreate`. It is off in runs with reconfigurations, in which the empty members of
     /// some later configuration could take themselves for a new ensemble.
     pub(super) fn autocreates(&self) -> bool {

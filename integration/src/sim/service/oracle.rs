@@ -9,7 +9,7 @@ use menagerie_core::state::tree::DataTree;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::txn::{Txn, TxnRecord};
-use menagerie_core::zab::QuorumVerifier;
+use menagerie_core::zab::{QuorumVerifier, ZabRole};
 
 use super::SimViolation;
 use super::member::ServerSimMember;
@@ -98,10 +98,23 @@ impl ServerSimOracle {
             return violated(at_ms, "sessions are unique", format!("member {id} reused session id 0x{session:x}"));
         }
         let is_open = member.running.as_ref().is_some_and(|running| running.shared.sessions().contains_key(&session));
-        if is_open {
+        if is_open || self.may_accept_as_local(member, session) {
             return Ok(());
         }
         violated(at_ms, "sessions end once", format!("member {id} accepted closed session 0x{session:x}"))
+    }
+
+    /// Returns whether `member` may accept `session` without having applied a `createSession` transaction for it.
+    fn may_accept_as_local(&self, member: &ServerSimMember, session: i64) -> bool {
+        let Some(running) = member.running.as_ref().filter(|_| member.machine.has_local_sessions) else { return false };
+        let mut applied = self.records.iter().take(running.applied().len());
+        let was_upgraded =
+            applied.any(|it| it.header.client_id == session && matches!(it.txn, Txn::CreateSession { .. }));
+        let is_own = session >> 56 == member.id && running.shared.has_session(session);
+        // A leader tracks a session as soon as it has proposed the upgrade.
+        let is_upgrading = running.replica.session_buckets().iter().any(|(_, ids)| ids.contains(&session));
+        // The step that accepted the session may also have ended the member's role, and so its local sessions.
+        !was_upgraded && (is_own || is_upgrading || running.replica.role() == ZabRole::Looking)
     }
 
     /// Checks that member `at` has applied a prefix of the committed sequence, and that its tree matches that prefix.
