@@ -51,7 +51,7 @@ async fn serve() -> Result<(), BoxError> {
         tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
         drop(stop_job);
         registration.unregister().await?;
-        // Keep serving until callers have seen the change. A second signal ends the wait.
+        // Keep serving while callers learn that this instance is unregistered. A second signal ends the wait.
         tokio::select! {
             () = tokio::time::sleep(grace_period) => {}
             _ = interrupt.recv() => {}

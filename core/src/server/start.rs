@@ -562,7 +562,8 @@ fn start_write_path(
         if let Err(error) = disk.run_thread() {
             tracing::error!(%error, "disk operation failed; stopping the server");
         }
-        // Cancel `failed` first, because a snapshot can take long on a failing disk.
+        // Dropping this guard signals that the server can no longer write. Do that before waiting for the snapshot
+        // thread, because a snapshot can take long on a failing disk.
         drop(disk_failed);
         snapshotter.shutdown();
         drop(locks);

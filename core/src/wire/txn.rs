@@ -149,7 +149,8 @@ pub enum Txn {
     Check {
         /// Path of the znode.
         path: String,
-        /// The znode's version plus one for a `check`, and -1 for the other operations.
+        /// For a `check`, the znode's version plus one, to match ZooKeeper's `PrepRequestProcessor`. For an extension
+        /// operation such as `createIfNotExists`, -1. Applying the transaction ignores this field.
         version: i32,
     },
     /// Applies several transactions atomically. If any of them is a [`Txn::Error`], none is applied.

@@ -22,7 +22,7 @@ pub(super) enum RoleExitReason {
     /// The elected server started a new election before it proposed an epoch.
     #[error("the elected server started a new election")]
     LeaderGaveUp,
-    /// Another candidate's turn began before the elected server had a quorum.
+    /// A voter moved on to another election round or candidate before the elected server had a quorum.
     #[error("another candidate's turn has begun")]
     Superseded,
     /// This member has copied a more recent history from a learner.

@@ -4,7 +4,7 @@
 //! In a partial partition, the only member that a quorum can reach may have an older log than one of its learners. It
 //! must not lead with that log. The two then swap roles on their connection: the learner, called the donor, sends its
 //! log and `currentEpoch` as a leader would, but commits nothing. Afterwards both start a new election, in which the
-//! recipient keeps its turn if the copy made any progress.
+//! recipient outranks the other candidates if the copy made any progress.
 //!
 //! The copy is safe for the same reason as an election: a history that ranks higher by `currentEpoch` and last zxid
 //! contains every committed transaction of one that ranks lower.
@@ -15,8 +15,8 @@ use super::learner::Learner;
 use super::peer::{ZabPeer, ZabRoleState};
 use super::{RoleExitReason, ZabOutput};
 
-/// Once another candidate's turn has begun, a learner gives the elected server the join timeout divided by this number
-/// to confirm that it leads.
+/// Once a voter has moved on to another election round or candidate, a learner gives the elected server the join
+/// timeout divided by this number to confirm that it leads.
 const QUERY_TIMEOUT_DIVISOR: u64 = 16;
 
 impl ZabPeer {
@@ -49,8 +49,8 @@ impl ZabPeer {
         }
     }
 
-    /// Handles the start of another candidate's turn, which may need this member. Ends the role of a winner that lacks
-    /// a quorum, and of a learner that has not reached the winner.
+    /// Handles a voter moving on to another election round or candidate, which may need this member's vote. Ends the
+    /// role of a winner that lacks a quorum, and of a learner that has not reached the winner.
     pub(super) fn on_superseded(&mut self, now_ms: u64) {
         let is_stuck = match &self.state {
             ZabRoleState::Looking => false,

@@ -1,6 +1,6 @@
 //! The faults that simulations inject, and their probabilities.
 //!
-//! Each `draw_*` function returns a delay in milliseconds and the next fault.
+//! Each public `draw_*` function returns a delay in milliseconds and the next fault.
 
 use super::network::SimMemberIndex;
 

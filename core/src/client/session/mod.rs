@@ -189,8 +189,8 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     last_event_zxid: Zxid,
     /// Time until which the session is known to be valid, based on the last acknowledged request.
     valid_until: Option<ClientSessionElapsedTime>,
-    /// Number of connection attempts in the current round of hosts. Reset when a round ends, when a server answers a
-    /// request, and when the client switches servers on purpose.
+    /// Number of connection attempts in the current round of hosts. Reset when a round ends, when a server answers with
+    /// all watches restored, on a host list update or a deliberate switch, and when a closing session is disconnected.
     attempts: usize,
     /// When the current round of attempts began.
     round_began: ClientSessionElapsedTime,

@@ -38,7 +38,8 @@ const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The initial and maximum backoff after an attempt that did not free the space that it should have.
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_mins(1);
-/// The number of consecutive failed attempts after which a tree that lags behind the log counts as stuck.
+/// The number of consecutive failed attempts to free disk space after which logged but unapplied transactions, if any,
+/// count as the cause. No snapshot contains them, so their log files cannot be purged.
 const MAX_FAILURES_WHILE_LAGGING: u32 = 3;
 /// The size ratio of a snapshot without compression, in thousandths.
 const UNCOMPRESSED_PERMILLE: u64 = 1000;

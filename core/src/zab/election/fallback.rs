@@ -6,7 +6,7 @@
 //! member whose claim failed *yields* for one round, which gives a turn to a ZooKeeper member, which cannot claim.
 //!
 //! A turn only helps if the candidate's neighbours are free during it. So no member starts a round before the current
-//! turn is over, and a new round interrupts the members that still wait for the previous winner (see `join.rs`).
+//! turn is over, and a new round makes members stop waiting for the previous winner (see `join.rs`).
 //!
 //! A *plain* vote is one that neither claims nor yields. Any other vote is a *fallback* vote.
 //!
@@ -86,7 +86,7 @@ pub(super) struct FailedElectionTracker {
     /// `initLimit`, the upper bound of all timeouts, in milliseconds.
     max_timeout_ms: u64,
     finalize_ms: u64,
-    /// The number of turns that produced no leader.
+    /// The number of turns (one candidate's attempt to become leader) that produced no leader.
     failed_turns: u32,
     stall: Option<ElectionStallPeriod>,
     /// The voters whose last notification in this round said LOOKING.
@@ -101,7 +101,8 @@ pub(super) struct FailedElectionTracker {
     /// How often this member has retried as the winner of a fallback election, after its learners' sync was
     /// interrupted. Reset when it gives up and lets another candidate try.
     sync_retries: u32,
-    /// Whether the best vote of the previous round was a fallback vote.
+    /// Whether the best vote of the last abandoned round had its rank raised or lowered to let another candidate win,
+    /// instead of being ranked by its log alone. See [`ElectionVote::is_fallback`].
     was_fallback_round: bool,
 }
 

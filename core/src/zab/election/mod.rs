@@ -499,7 +499,8 @@ impl FastLeaderElection {
     }
 
     /// Handles a FOLLOWING or LEADING notification. Joins a server that reports LEADING if a quorum supports it, if
-    /// this server voted for it in the round that it won, or if it won this or a later round with a fallback vote.
+    /// this server voted for it in the round that it won, or if it won this or a later round with a vote whose rank was
+    /// adjusted after failed elections (see `fallback.rs`).
     fn on_established_vote(&mut self, now_ms: u64, from: ServerId, received: ReceivedVote) {
         let ReceivedVote { vote, version, state } = received;
         if self.avoided.is_some_and(|(failed, until_ms)| {
@@ -524,7 +525,8 @@ impl FastLeaderElection {
             && self.leads(&self.settled_votes, &vote);
         // In a partial partition, only the winner may receive the votes of a quorum.
         let has_won = (state, from, vote.round) == (ServerState::Leading, self.vote.leader, self.round);
-        // A fallback winner may need this server, even if this server was busy while the others voted.
+        // After failed elections, the winner may need this server for its quorum, even if this server was busy while
+        // the others voted.
         let has_turn = (state, from) == (ServerState::Leading, vote.leader)
             && vote.is_fallback()
             && vote.round >= self.round
@@ -569,7 +571,8 @@ impl FastLeaderElection {
             return Some((self.not_before_ms, joined));
         }
         let Some(since) = self.quorum_since_ms else { return self.unsupported_leader() };
-        // A fallback candidate may not receive the votes that this server has. Wait until it reports LEADING.
+        // Failed elections suggest a partial partition, so the candidate may not receive the votes that this server
+        // has. Wait until it reports LEADING.
         if self.vote.is_fallback() && self.vote.leader != self.me {
             return None;
         }
@@ -686,8 +689,8 @@ impl FastLeaderElection {
 
 /// Methods for the phase between the end of an election and the establishment of its winner as leader.
 impl FastLeaderElection {
-    /// Sends LEADING to the voters if this server has won with a fallback vote. They do not join such a winner until it
-    /// reports LEADING.
+    /// Sends LEADING to the voters if this server has won with a vote whose rank was adjusted after failed elections
+    /// (see `fallback.rs`). They do not join such a winner until it reports LEADING.
     pub(super) fn announce_victory(&self, out: &mut VecDeque<ZabOutput>) {
         if self.vote.leader == self.me && self.vote.is_fallback() {
             tracing::warn!("earlier elections produced no leader; trying to lead. Check the network between members");
@@ -733,15 +736,15 @@ impl FastLeaderElection {
         self.avoided = Some((self.vote, until_ms));
     }
 
-    /// Returns whether a notification shows that the turn of the elected server is over: a voter has begun a new round
-    /// of the fallback, or has a better claim in the same round.
+    /// Returns whether a notification shows that a voter has given up on the elected server: it has begun a new round,
+    /// or backs a higher-ranked candidate in the same round. Applies only after failed elections (see `fallback.rs`).
     pub(super) fn is_superseded_by(&self, from: ServerId, incoming: &VoteNotification) -> bool {
         let vote = ElectionVote::from(incoming);
         let is_candidacy = matches!(incoming.state, ServerState::Looking | ServerState::Leading)
             && incoming.zxid != NO_HISTORY
             && self.quorums.is_voter(from)
             && self.quorums.is_voter(vote.leader);
-        // Comparing with `highest_round` lets each round interrupt this server only once.
+        // Compare with `highest_round`, so that a round counts as new only once, however often its votes are resent.
         let is_new_round = vote.round > self.highest_round && (vote.is_fallback() || self.vote.is_fallback());
         let is_same_round = vote.round == self.round && vote.round >= self.highest_round;
         is_candidacy && (is_new_round || (is_same_round && vote.is_claim() && self.beats(&vote, &self.vote)))
@@ -754,7 +757,7 @@ impl FastLeaderElection {
     }
 
     /// Records that this server's role ended before the leader was established. If this server was the winner, decides
-    /// whether it keeps its turn or counts as failed.
+    /// whether it gets priority in the next round or counts as failed.
     pub(super) fn on_role_failed(&mut self, progress: Option<FailedLeaderStartupProgress>, is_superseded: bool) {
         if self.vote.leader != self.me {
             return;
@@ -763,7 +766,8 @@ impl FastLeaderElection {
             // The next round must supersede any that the other members have begun meanwhile.
             self.round = self.missed.values().map(|(_, incoming)| incoming.round).fold(self.round, i64::max);
         } else if !is_superseded {
-            // A superseded turn fails only if it has lasted long enough, which `abandon_round` decides.
+            // If the voters moved on to another candidate instead, `abandon_round` decides whether this server had
+            // enough time for its attempt to count as failed.
             self.fallback.on_own_failure(&self.vote);
         }
     }

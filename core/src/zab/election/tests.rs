@@ -297,8 +297,8 @@ fn claim(plain: VoteNotification) -> VoteNotification {
     VoteNotification { peer_epoch: (1 << 62) + plain.peer_epoch, ..plain }
 }
 
-/// If one round could interrupt a member repeatedly, a member that cannot reach an established leader could keep
-/// another member from ever joining it.
+/// A vote from a new election round makes server 1 stop waiting for the elected server 3, but only once per round.
+/// Otherwise server 2, if it cannot reach server 3 and keeps resending its vote, could keep server 1 from ever joining.
 #[test]
 fn each_round_supersedes_a_winner_only_once() {
     let mut one = looking(1);

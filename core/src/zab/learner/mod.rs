@@ -79,8 +79,9 @@ pub(super) struct Learner {
     link: Option<LinkId>,
     stage: LearnerStage,
     connect_attempts: u32,
-    /// Whether the leader won a fallback election, in which case this learner keeps reconnecting until the join
-    /// timeout. Giving up earlier would start a new election round, which would end that leader's turn.
+    /// Whether the leader won with a rank that was adjusted after failed elections (see `election/fallback.rs`). If so,
+    /// this learner keeps reconnecting until the join timeout. Giving up earlier would start a new election round,
+    /// which would end that leader's attempt to form a quorum.
     waits_for_turn: bool,
     serving: bool,
     /// The epoch in the vote for the leader. The leader's `currentEpoch` is at least as high.

@@ -90,8 +90,8 @@ impl Master {
         self
     }
 
-    /// Sets how long an uncollected outcome is kept, unless its task has [its own
-    /// limit](super::SubmitTaskBuilder::result_ttl). The default is one day.
+    /// Sets how long an outcome is kept if no client [collects](crate::master_worker::TaskHandle::result) it, unless
+    /// its task has [its own limit](super::SubmitTaskBuilder::result_ttl). The default is one day.
     ///
     /// This is also the longest outage after which a submitter can still resolve a lost reply.
     pub fn result_ttl(mut self, ttl: Duration) -> Self {

@@ -35,7 +35,7 @@ pub(super) struct TaskBatcherHandle {
     reads: mpsc::UnboundedSender<TaskOutcomeReadRequest>,
     deletes: mpsc::UnboundedSender<TaskDeleteRequest>,
     /// Set on drop and shared with the background task, so that the client stays open until that task has deleted its
-    /// receipts and the collected tasks.
+    /// receipts and the tasks whose results have been read.
     close_delay: Arc<OnceLock<ClientCloseDelayGuard>>,
 }
 

@@ -24,7 +24,7 @@ pub(super) const DECODE_RAW: TaskOutputDecodeFn<Bytes> = |output| Ok(output.clon
 /// A handle to a submitted task whose output has the type `O`. It continues across session expiries.
 ///
 /// Dropping the handle does not cancel the task. Its outcome stays available through
-/// [`TaskClient::attach`](super::TaskClient::attach) until it is collected or expires.
+/// [`TaskClient::attach`](super::TaskClient::attach) until [`TaskHandle::result`] deletes it or it expires.
 ///
 /// Until [`TaskHandle::result`] has read the outcome, the handle refers to its task by name. If the task expires before
 /// then and its [idempotency key](super::SubmitTaskBuilder::key) is reused, the handle refers to the new task.
@@ -116,7 +116,7 @@ impl<O> TaskHandle<O> {
         };
         let (record, watch) = match read.await {
             Ok(read) => read,
-            // A clone may have collected the task in the meantime.
+            // A clone may have read the result and deleted the task in the meantime.
             Err(error) => (self.outcome.get().ok_or(error)?.clone(), None),
         };
         let is_first = self.outcome.set(record.clone()).is_ok();

@@ -140,7 +140,7 @@ impl TaskClient {
         Ok(TaskResults::new(self.synced_driver().await?, names, DECODE_RAW, None))
     }
 
-    /// Returns the name and status of every task that has not been collected, in submission order. Reads every task.
+    /// Returns the name and status of every task that has not been deleted, in submission order. Reads every task.
     pub async fn list(&self) -> Result<Vec<(String, TaskStatus)>, Error> {
         Ok(self.list_with_kinds().await?.into_iter().map(|(name, _, status)| (name, status)).collect())
     }

@@ -171,9 +171,11 @@ pub(super) async fn find_tasks(
     Ok(found)
 }
 
-/// Chooses the numbers for one step of a search: both ends of `range`, and evenly spaced numbers in between.
+/// Chooses the sequence numbers of the task znodes that one step of [`find_tasks`] reads: several at each end of
+/// `range`, and evenly spaced ones in between.
 ///
-/// The ends guarantee progress where all tasks have been collected, and the others narrow the range where some remain.
+/// An existing task's czxid narrows the range as in a binary search, but a deleted task gives no information. Reading
+/// the ends lets each step remove them from the range, even if every task that it reads has been deleted.
 fn probes(range: &Range<u32>) -> BTreeSet<u32> {
     let (low, high) = (EDGE_PROBES.0 as usize, EDGE_PROBES.1 as usize);
     let step = range.len().div_ceil(MAX_READ_ITEMS - low - high);

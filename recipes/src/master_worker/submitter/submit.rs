@@ -154,8 +154,8 @@ impl<O> SubmitTaskBuilder<O> {
     /// Sets an idempotency key of at most 256 bytes. If a task of this kind with this key exists, the submit returns a
     /// handle to that task, and its own input and options are ignored.
     ///
-    /// Collecting does not delete such a task, so all its submitters get the same outcome, even a failure. The key
-    /// becomes free when the outcome [expires](SubmitTaskBuilder::result_ttl).
+    /// Reading the result does not delete such a task, so all its submitters get the same outcome, even a failure. The
+    /// key becomes free when the outcome [expires](SubmitTaskBuilder::result_ttl).
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.key = Some(key.into());
         self
