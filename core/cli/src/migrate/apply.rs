@@ -12,7 +12,7 @@ use menagerie_core::wire::Zxid;
 use tokio::task::spawn_blocking;
 
 use super::checks;
-use super::collect::{MigrationSurveyTargets, collect_survey};
+use super::collect::{MigrationMembersToInspect, collect_survey};
 use super::finding::{FindingSeverity, MigrationFinding};
 use super::interrupt::{InterruptListener, InterruptedOrFailed};
 use super::options::MigrateOptions;
@@ -33,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Returns the reason why the migration stopped.
 pub(super) async fn apply(
     options: &MigrateOptions,
-    targets: &MigrationSurveyTargets,
+    targets: &MigrationMembersToInspect,
     goal: ServerImplementation,
     reporter: &MigrationReporter,
 ) -> Result<(), EnsembleMigrationError> {
@@ -149,7 +149,7 @@ struct MemberMigrationRunner<'a> {
     local: Option<&'a ServerConfig>,
     goal: ServerImplementation,
     options: &'a MigrateOptions,
-    targets: &'a MigrationSurveyTargets,
+    targets: &'a MigrationMembersToInspect,
     reporter: &'a MigrationReporter,
 }
 

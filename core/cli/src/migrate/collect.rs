@@ -21,7 +21,7 @@ use crate::owner::DirectoryUserAndGroup;
 
 /// The configuration files and addresses to survey, from the command line.
 #[derive(Clone, Debug)]
-pub(super) struct MigrationSurveyTargets {
+pub(super) struct MigrationMembersToInspect {
     pub(super) client: FourLetterClient,
     /// Configuration files of the members on this host.
     pub(super) files: Vec<PathBuf>,
@@ -30,7 +30,7 @@ pub(super) struct MigrationSurveyTargets {
 }
 
 /// Reads the configuration files and queries each member once.
-pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> EnsembleSurvey {
+pub(super) async fn collect_survey(targets: &MigrationMembersToInspect) -> EnsembleSurvey {
     let (local, invalid_files) = read_files(&targets.files);
     let tls = targets.client.uses_tls();
     let mut responses = Vec::new();

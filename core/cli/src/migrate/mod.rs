@@ -35,7 +35,7 @@ mod survey;
 mod tests;
 mod text;
 
-use collect::MigrationSurveyTargets;
+use collect::MigrationMembersToInspect;
 use menagerie_core::server::FourLetterClient;
 use reporter::MigrationReporter;
 use server_info::ServerImplementation;
@@ -74,7 +74,8 @@ pub async fn run(options: MigrateOptions) -> u8 {
             return exit_code::USAGE;
         }
     };
-    let targets = MigrationSurveyTargets { client, files: options.files.clone(), addresses: options.connect.clone() };
+    let targets =
+        MigrationMembersToInspect { client, files: options.files.clone(), addresses: options.connect.clone() };
     if options.apply {
         return run_apply(&options, &targets, goal).await;
     }
@@ -103,7 +104,7 @@ pub async fn run(options: MigrateOptions) -> u8 {
     }
 }
 
-async fn run_apply(options: &MigrateOptions, targets: &MigrationSurveyTargets, goal: ServerImplementation) -> u8 {
+async fn run_apply(options: &MigrateOptions, targets: &MigrationMembersToInspect, goal: ServerImplementation) -> u8 {
     let reporter = if options.json { MigrationReporter::Json } else { MigrationReporter::Text };
     match apply::apply(options, targets, goal, &reporter).await {
         Ok(()) => exit_code::OK,
