@@ -137,7 +137,7 @@ fn signal_ends_the_cleanup_of_a_failed_restore() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let urls = format!("http://{0},http://{0}", silent.local_addr().unwrap());
     let mut command = menagerie();
-    command.env_remove("MENAGERIE_AUTH").args(["restore", "unread", "--server", &urls]);
+    command.args(["restore", "unread", "--server", &urls]);
     let mut restore = command.stderr(Stdio::null()).spawn().unwrap();
     // Fail the `status` step, and leave the first `abort` step unanswered.
     drop(silent.accept().unwrap());

@@ -143,7 +143,7 @@ async fn login_wire_format_matches_zookeeper() {
         "secret",
     ))
     .await;
-    let greeting = super::election_port::greeting(&network, 9);
+    let greeting = election_port::greeting(&network, 9);
     for (port, before) in [(ELECTION_PORT, greeting), (QUORUM_PORT, bytes::Bytes::new())] {
         let mut stream = TcpStream::connect(format!("{network}.1:{port}")).await.unwrap();
         stream.write_all(&before).await.unwrap();
