@@ -296,6 +296,8 @@ mod tests {
         };
         for kind in ["", "..", "a/b", "a b", "a,b", "a=b"] {
             assert_eq!(error(kind, "key"), Some(ErrorKind::ValueValidation), "{kind:?}");
+            let worker = Cli::try_parse_from(["run", "worker", kind, "--", "true"]);
+            assert!(worker.is_err_and(|error| error.kind() == ErrorKind::ValueValidation), "{kind:?}");
         }
         for length in [0, 257] {
             assert_eq!(error("resize", &"k".repeat(length)), Some(ErrorKind::ValueValidation), "{length}");

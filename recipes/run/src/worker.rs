@@ -32,6 +32,7 @@ const EXIT_PERMANENT_FAILURE: u8 = 65;
 #[derive(Debug, clap::Args)]
 pub(crate) struct TaskWorkerCliOptions {
     /// The kind of task to execute
+    #[arg(value_parser = values::task_kind)]
     kind: String,
 
     /// The number of commands to run at a time
