@@ -224,7 +224,11 @@ impl ServerSimWorld {
     ) -> Result<(), SimViolation> {
         let now = self.members[at].time(self.now_ms);
         if let Some(running) = &mut self.members[at].running {
-            running.replica.handle_all(now, inputs);
+            running.replica.enqueue(now, inputs);
+            // Deferred work makes the member's timer due at once, so it runs after the other inputs of this instant.
+            if !self.options.defers_work() || self.rng.bool() {
+                running.replica.run_pending();
+            }
         }
         self.process_outputs(at)
     }

@@ -149,6 +149,11 @@ impl ServerSimOptions {
         self.seed % 5 == 4 && self.planted_bug.is_none() && self.clients > 0
     }
 
+    /// Returns true if members sometimes take further inputs before they apply commits, as a busy server does.
+    pub(super) fn defers_work(&self) -> bool {
+        self.seed % 7 == 3 && self.planted_bug.is_none() && self.clients > 0
+    }
+
     /// Returns the members' `db.autocreate`. It is off in runs with reconfigurations, in which the empty members of
     /// some later configuration could take themselves for a new ensemble.
     pub(super) fn autocreates(&self) -> bool {
