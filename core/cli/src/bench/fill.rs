@@ -1,7 +1,7 @@
 //! `--znodes N`: measures server memory per znode by creating N znodes and comparing the RSS before and after.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -52,8 +52,8 @@ pub(super) async fn run(
 
 /// Creates znodes on all clients until the target is reached, a request fails, or Ctrl-C is pressed.
 ///
-/// Waits for the workers to finish their claimed znodes, so that their creates do not race with the cleanup. A second
-/// Ctrl-C skips that wait, and a worker whose request failed does not wait for its other requests.
+/// Waits for the workers' outstanding creates, so that they do not race with the cleanup. A second Ctrl-C skips that
+/// wait, and a worker whose request failed does not wait for its other requests.
 async fn create_znodes(
     options: &BenchOptions,
     bench_root: &Arc<BenchRootZnode>,
@@ -68,6 +68,7 @@ async fn create_znodes(
         depth: options.depth() as usize,
         znodes,
         claimed: AtomicU64::new(0),
+        is_stopped: AtomicBool::new(false),
     });
     let mut workers = JoinSet::new();
     for client in clients {
@@ -106,12 +107,13 @@ struct BenchZnodeCreationState {
     znodes: u64,
     /// Number of znodes claimed so far.
     claimed: AtomicU64,
+    is_stopped: AtomicBool,
 }
 
 impl BenchZnodeCreationState {
-    /// Prevents the tasks from claiming more znodes.
+    /// Prevents the tasks from creating more znodes.
     fn stop(&self) {
-        self.claimed.store(self.znodes, Ordering::Relaxed);
+        self.is_stopped.store(true, Ordering::Relaxed);
     }
 
     async fn run_worker(self: Arc<Self>, client: Client) -> Result<(), Error> {
@@ -119,16 +121,51 @@ impl BenchZnodeCreationState {
         loop {
             let first = self.claimed.fetch_add(ZNODES_PER_PARENT, Ordering::Relaxed);
             let width = ZNODES_PER_PARENT.min(self.znodes.saturating_sub(first));
-            if width == 0 {
+            if width == 0 || self.is_stopped.load(Ordering::Relaxed) {
                 return pipeline.finish().await;
             }
             let directory = self.bench_root.directory(&format!("d{}", first / ZNODES_PER_PARENT));
             self.bench_root.record_directory(directory.clone(), width);
             pipeline.push(client.create(&directory, "", CreateOptions::default())).await?;
             for number in 0..width {
+                if self.is_stopped.load(Ordering::Relaxed) {
+                    self.bench_root.record_directory(directory, number);
+                    return pipeline.finish().await;
+                }
                 let path = format!("{directory}/n{number}");
                 pipeline.push(client.create(&path, self.data.clone(), CreateOptions::default())).await?;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use menagerie_core::embedded::Server;
+
+    use super::*;
+
+    /// Regression test: after Ctrl-C, each connection still created up to 1,000 znodes, only to delete them again.
+    #[tokio::test]
+    async fn stopped_worker_creates_no_further_znodes() {
+        let server = Server::start().await.unwrap();
+        let client = Client::builder().hosts(server.connect_string()).dedicated_thread(false).connect().await.unwrap();
+        let root = Arc::new(BenchRootZnode::new(&client));
+        root.create(&client).await.unwrap();
+        let work = Arc::new(BenchZnodeCreationState {
+            bench_root: Arc::clone(&root),
+            data: Bytes::new(),
+            depth: 3,
+            znodes: 5_000,
+            claimed: AtomicU64::new(0),
+            is_stopped: AtomicBool::new(false),
+        });
+        // The worker fills its pipeline before the client, which runs on this thread, can send anything.
+        let (result, ()) = tokio::join!(biased; Arc::clone(&work).run_worker(client.clone()), async { work.stop() });
+        result.unwrap();
+        assert_eq!(client.get_children(&root.directory("d0")).await.unwrap().len(), 3);
+        root.remove(&client).await.unwrap();
+        assert_eq!(root.removed(), 4, "three znodes and their parent");
     }
 }
