@@ -87,11 +87,11 @@ impl ZabPeer {
             // A server that reports LEADING may need time for its disk, and notifies its voters if it gives up.
             ZabRoleState::Learning(learner) if learner.link().is_some() && self.election.is_leader_confirmed() => None,
             ZabRoleState::Learning(learner) => learner.awaits_leader_info().then_some(self.role_started_ms),
-        };
+        }?;
         let timeout_ms = self.election.join_timeout_ms();
         let reply_deadline_ms = (self.superseded_ms.filter(|_| matches!(self.state, ZabRoleState::Learning(_))))
             .map_or(u64::MAX, |asked_ms| asked_ms + timeout_ms / QUERY_TIMEOUT_DIVISOR);
-        Some(reply_deadline_ms.min(since_ms? + timeout_ms))
+        Some(reply_deadline_ms.min(since_ms + timeout_ms))
     }
 
     /// Returns when to ask the elected server whether it leads, if it has not proposed an epoch by then.
