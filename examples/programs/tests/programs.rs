@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
@@ -42,6 +42,12 @@ impl ChildProcess {
                 return line;
             }
         }
+    }
+
+    /// Waits for the process to exit without printing another line.
+    fn wait_for_exit(&mut self) -> ExitStatus {
+        assert_eq!(self.lines.recv_timeout(TEST_TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
+        self.child.wait().unwrap()
     }
 }
 
@@ -116,6 +122,9 @@ fn jobs_are_retried_or_dead_lettered() {
         "will retry: flaky print",
     ];
     assert_eq!(printed, expected);
+    // The worker prints an outcome before it records it. It has recorded all of them once it takes another job.
+    run(&["put", "last"]);
+    worker.wait_for_line("done: last");
     assert_eq!(run(&["dead"]), "Some(\"broken scanner\") after 1 attempts: rejected: there is no scanner\n");
     run(&["revive"]);
     worker.wait_for_line("rejected: broken scanner");
@@ -152,7 +161,12 @@ fn nightly_job_runs_on_exactly_one_host() {
     let runtime = Runtime::new().unwrap();
     let server = server(&runtime);
     let start = || ChildProcess::start(env!("CARGO_BIN_EXE_nightly_job"), &server.connect_string(), &["monday"]);
-    let mut printed = [start(), start(), start()].map(|process| process.wait_for_line("monday: "));
+    let mut printed = [start(), start(), start()].map(|mut process| {
+        let line = process.wait_for_line("monday: ");
+        // The job prints while it holds the lock. Killing it now would block the others until its session expires.
+        assert!(process.wait_for_exit().success());
+        line
+    });
     printed.sort();
     assert_eq!(
         printed,
@@ -211,8 +225,7 @@ async fn singleton_job_exits_after_a_permanent_error() {
     SharedValue::open("/job/progress", "not a number".to_owned()).on(&client).await.unwrap();
     let mut job = ChildProcess::start(env!("CARGO_BIN_EXE_singleton_job"), &server.connect_string(), &["first"]);
     job.wait_for_line("first is the leader");
-    assert_eq!(job.lines.recv_timeout(TEST_TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
-    assert!(!job.child.wait().unwrap().success());
+    assert!(!job.wait_for_exit().success());
 }
 
 /// Regression test: without a date, `nightly_job` ran once, and reported every later night as already done.
