@@ -23,8 +23,8 @@ pub(super) struct ZabPeerCore {
     pub(super) config: ZabConfig,
     pub(super) members: MembershipState,
     pub(super) epochs: Epochs,
-    /// The next epoch that this member leads must be above this one, which a voter has accepted. It is not persisted,
-    /// because forgetting it only costs another election.
+    /// The next epoch that this member leads must be above this one, which a learner has accepted. It is not
+    /// persisted, because forgetting it only costs another election.
     pub(super) epoch_to_exceed: u32,
     pub(super) log: InMemoryTxnLogTail,
     /// The zxid of the oldest snapshot on disk. The log cannot be truncated below it.

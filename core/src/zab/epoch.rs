@@ -11,8 +11,8 @@ pub(super) const MAX_EPOCH: u32 = i32::MAX as u32;
 /// size takes decades. Without the limit, a corrupt file or a malicious member could exhaust all epochs with one
 /// packet.
 const MAX_EPOCH_JUMP: u32 = 1 << 24;
-/// How far one voter can raise the next epoch by making a leader step down. It is well below `MAX_EPOCH_JUMP`, so that
-/// the other members still find that epoch plausible.
+/// How far one learner can raise the next epoch by making a leader step down. It is well below `MAX_EPOCH_JUMP`, so
+/// that the other members still find that epoch plausible.
 pub(super) const MAX_EPOCH_SKIP: u32 = MAX_EPOCH_JUMP / 4;
 
 /// The last zxid reported by a member that may have lost its data. Its votes and ACKEPOCHs are not counted, because it

@@ -58,12 +58,12 @@ pub(super) enum RoleExitReason {
     /// The epoch's 32-bit zxid counter is exhausted.
     #[error("the epoch's zxid counter is exhausted")]
     CounterExhausted,
-    /// A voter has already accepted a higher epoch than this leader's.
-    #[error("a voter has accepted epoch {accepted}, which is above this leader's epoch {epoch}")]
+    /// A learner has already accepted a higher epoch than this leader's.
+    #[error("a learner has accepted epoch {accepted}, which is above this leader's epoch {epoch}")]
     EpochSurpassed {
         /// The leader's epoch.
         epoch: u32,
-        /// The voter's `acceptedEpoch`.
+        /// The learner's `acceptedEpoch`.
         accepted: u32,
     },
     /// The leader's epoch is below this member's `acceptedEpoch`.

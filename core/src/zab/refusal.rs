@@ -31,11 +31,17 @@ impl ZabPeer {
     pub(super) fn note_refusal(&mut self, now_ms: u64, reason: RoleExitReason) {
         let ZabRoleState::Learning(learner) = &self.state else { return };
         let (leader, config, epochs) = (learner.leader(), &self.core.config, self.core.epochs);
+        let is_voter = self.core.members.quorums().is_voter(config.server_id);
         let (first_backoff_ms, is_reported) = match reason {
             RoleExitReason::LeaderBehind { .. } => (config.tick_ms, self.refusals.count >= QUIET_REFUSALS),
             // The leader does not step down for a damaged member that has had a newer history.
             RoleExitReason::StaleLeader { proposed, .. } if !epochs.has_history() && proposed < epochs.current() => {
                 (config.tick_ms, self.refusals.count >= QUIET_REFUSALS)
+            }
+            // Nor does it step down for a non-voter. A leader that has been replaced may take `syncLimit` to notice, so
+            // the unreported refusals must take longer than that.
+            RoleExitReason::StaleLeader { proposed, .. } if !is_voter && proposed < epochs.current() => {
+                (config.sync_ms() / 2, self.refusals.count >= QUIET_REFUSALS)
             }
             RoleExitReason::WouldLoseCommitted { .. }
             | RoleExitReason::DifferentTransaction(_)

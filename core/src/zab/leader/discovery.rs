@@ -40,8 +40,8 @@ impl Leader {
         // promotes it. It persists the new epoch and initial history just as a follower does, so it can be counted.
         let is_voter = core.members.quorums().is_voter(info.server_id);
         let decided = !matches!(self.phase, LeaderPhase::Discovery { .. });
-        if decided && is_voter && accepted > self.epoch {
-            self.on_higher_epoch(core, accepted, info.protocol_version)?;
+        if decided && accepted > self.epoch {
+            self.on_higher_epoch(core, accepted, info.protocol_version, is_voter)?;
         }
         self.replace_older_link(core, link, info.server_id);
         self.defectors.remove(&info.server_id);
@@ -71,17 +71,23 @@ impl Leader {
         Ok(Ok(()))
     }
 
-    /// Handles a voter that can never follow this leader, because it has accepted a higher epoch. Fails if the leader
-    /// must step down. `flags` is the voter's protocol version.
-    fn on_higher_epoch(&self, core: &mut ZabPeerCore, accepted: u32, flags: i32) -> Result<(), RoleExitReason> {
+    /// Handles a learner that can never follow this leader, because it has accepted a higher epoch. Fails if the leader
+    /// must step down. `flags` is the learner's protocol version.
+    fn on_higher_epoch(
+        &self,
+        core: &mut ZabPeerCore,
+        accepted: u32,
+        flags: i32,
+        is_voter: bool,
+    ) -> Result<(), RoleExitReason> {
         // Skipping epochs makes this leader's history outrank every history in the gap, such as a restored one. So
-        // skip only if the voter has no such history. Otherwise it must be able to win a later election.
+        // skip only if the learner has no such history. A voter that has one must be able to win a later election.
         if flags & version_flags::NO_NEWER_HISTORY != 0 {
-            // The voter may not connect again before the next epoch is chosen.
+            // The learner may not connect again before the next epoch is chosen.
             let limit = self.epoch.saturating_add(MAX_EPOCH_SKIP);
             core.epoch_to_exceed = core.epoch_to_exceed.max(accepted.min(limit));
-        } else if flags & version_flags::HISTORY_LOST != 0 {
-            // This voter cannot win, so an election would not help. It will refuse LEADERINFO.
+        } else if !is_voter || flags & version_flags::HISTORY_LOST != 0 {
+            // This learner cannot win, so an election would not help. It will refuse LEADERINFO.
             return Ok(());
         }
         Err(RoleExitReason::EpochSurpassed { epoch: self.epoch, accepted })
