@@ -316,6 +316,34 @@ async fn second_interrupt_stops_waiting_for_a_stopped_server() {
     }
 }
 
+/// Regression test: `--znodes` and `watch` ignored a second Ctrl-C while they closed their sessions on a hung server.
+#[tokio::test(flavor = "multi_thread")]
+async fn second_interrupt_stops_closing_sessions() {
+    /// The time after which the benchmark stops closing sessions even without an interrupt.
+    const CLEANUP_STALL_TIMEOUT: Duration = Duration::from_secs(30);
+    for is_watch in [false, true] {
+        let server = scripted::ScriptedServer::start().await;
+        let args = if is_watch { "watch --connections 1 --warmup 3600" } else { "--znodes 1 --connections 1" };
+        let running = BenchProcess::start(&server.listener.local_addr().unwrap().to_string(), args);
+        let (mut preparing, _) = server.accept_session().await;
+        let paths: &[&str] = if is_watch { &["/bench", "/bench/k0"] } else { &["/bench"] };
+        for &path in paths {
+            let create = preparing.expect(OpCode::Create2).await;
+            preparing.answer(&create, 1, &Create2Response { path: path.to_owned(), stat: Stat::default() }).await;
+        }
+        let (mut working, _) = server.accept_session().await;
+        let first = working.request().await;
+        if is_watch {
+            working.reply(first.xid, 1, 0, &[0; 4]).await;
+            preparing.expect(OpCode::SetData).await;
+        }
+        let began = tokio::time::Instant::now();
+        let output = running.wait_for_exit(BenchProcess::interrupt).await;
+        assert!(began.elapsed() < CLEANUP_STALL_TIMEOUT, "{args}: {output:?}");
+        assert_eq!(output.status.code(), Some(130), "{args}: {output:?}");
+    }
+}
+
 /// Regression test: if the ACL denied the benchmark's root znode, the error gave only `NOAUTH`, asked whether a server
 /// is running, and advised deleting a znode that did not exist.
 #[tokio::test(flavor = "multi_thread")]

@@ -39,7 +39,7 @@ pub(super) async fn run(
     let began = Instant::now();
     let result = create_znodes(options, bench_root, znodes, &clients, interrupt).await;
     let elapsed = began.elapsed();
-    sessions::close(clients).await;
+    sessions::close_unless_interrupted(clients, interrupt).await;
     result?;
     tokio::time::sleep(MEMORY_SETTLE_TIME).await;
     let after = server.and_then(|server| server.usage().ok());

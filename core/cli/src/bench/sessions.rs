@@ -7,6 +7,7 @@ use hdrhistogram::Histogram;
 use menagerie_core::client::Client;
 use tokio::task::JoinSet;
 
+use super::interrupt::InterruptCounter;
 use super::load::histogram;
 use super::options::BenchOptions;
 use super::process::MonitoredProcesses;
@@ -67,8 +68,16 @@ async fn open(
     Ok(clients)
 }
 
+/// Like [`close`], but also gives up on a second interrupt.
+pub(super) async fn close_unless_interrupted(clients: Vec<Client>, interrupt: &mut InterruptCounter) {
+    tokio::select! {
+        () = close(clients) => {}
+        () = interrupt.wait_for_count(2) => {}
+    }
+}
+
 /// Closes all sessions. Gives up after a timeout, in which case the remaining sessions expire.
-pub(super) async fn close(clients: Vec<Client>) {
+async fn close(clients: Vec<Client>) {
     let closed = async {
         let mut closing = JoinSet::new();
         for client in clients {

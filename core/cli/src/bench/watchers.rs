@@ -19,13 +19,10 @@ use super::options::BenchOptions;
 use super::process::MonitoredProcesses;
 use super::report::BenchReport;
 use super::window::{BenchWindowStats, MeasurementWindow};
-use super::{BenchError, connect, server_error};
+use super::{BenchError, connect, server_error, sessions};
 
 /// Delay before the next change after a failed one.
 const ERROR_BACKOFF: Duration = Duration::from_millis(10);
-
-/// Time limit for closing a watcher's session.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type BenchErrorCounts = BTreeMap<String, u64>;
 
@@ -39,6 +36,7 @@ pub(super) async fn run(
 ) -> Result<BenchReport, BenchError> {
     let data = Bytes::from(vec![b'x'; options.size]);
     let watchers = interrupt.run_until_interrupted(prepare(options, client, bench_root, &data)).await?;
+    let clients = watchers.iter().map(|watcher| watcher.client.clone()).collect();
     let tracker = Arc::new(WatchDeliveryCountdown::new(watchers.len()));
     let (window, mut controller) = MeasurementWindow::new(options, server);
     let events = Arc::new(AtomicU64::new(0));
@@ -52,6 +50,7 @@ pub(super) async fn run(
         change(client, &path, data, &tracker, window.clone()),
     );
     let results = tasks.join_all().await;
+    sessions::close_unless_interrupted(clients, interrupt).await;
     let BenchWindowStats { elapsed, cost, .. } = measured.ok_or(BenchError::Interrupted)?;
     let mut report = BenchReport::new(options, "watch", histogram()?, elapsed, cost);
     report.operations = events.load(Ordering::Relaxed);
@@ -203,8 +202,6 @@ impl BenchWatcherClient {
                 latencies.saturating_record(changed_at.elapsed().as_nanos() as u64);
             }
         }
-        // If the server is down, give up and let the session expire.
-        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.client.close()).await;
         (latencies, errors)
     }
 }
