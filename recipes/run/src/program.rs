@@ -305,6 +305,18 @@ mod tests {
         assert_eq!(error("resize", &"a/ =".repeat(64)), None);
     }
 
+    /// Regression test: `worker` rejected an invalid `--name` only after it had connected.
+    #[test]
+    fn invalid_worker_names_are_usage_errors() {
+        let error = |name: &str| {
+            Cli::try_parse_from(["run", "worker", "k", "--name", name, "--", "true"]).err().map(|error| error.kind())
+        };
+        for name in ["", "..", "a/b", "a b", "a,b", "a=b"] {
+            assert_eq!(error(name), Some(ErrorKind::ValueValidation), "{name:?}");
+        }
+        assert_eq!(error("web-1.example:80"), None);
+    }
+
     /// Regression test: zero was accepted where it cannot work. For example, `cron --timeout 0` stopped every run at
     /// once.
     #[test]

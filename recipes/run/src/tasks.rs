@@ -33,7 +33,7 @@ impl MasterWorkerRootOptions {
 #[derive(Debug, clap::Args)]
 pub(crate) struct SubmitCliOptions {
     /// The kind of task
-    #[arg(value_parser = values::task_kind)]
+    #[arg(value_parser = values::word)]
     kind: String,
 
     /// Submit one task for each line of the input

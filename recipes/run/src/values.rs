@@ -50,8 +50,8 @@ pub(crate) fn znode_name(text: &str) -> Result<String, &'static str> {
     Ok(text.to_owned())
 }
 
-/// Parses a task kind by the rule of `TaskClient`, which can check it only after the task's input has been read.
-pub(crate) fn task_kind(text: &str) -> Result<String, &'static str> {
+/// Parses a task kind or a worker name by the rule of `TaskClient` and `Worker`, which run only after connecting.
+pub(crate) fn word(text: &str) -> Result<String, &'static str> {
     let is_word = !text.contains(|c: char| c.is_whitespace() || ",=".contains(c));
     znode_name(text).ok().filter(|_| is_word).ok_or("expected one word without '/', ',' or '='")
 }

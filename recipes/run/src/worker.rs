@@ -32,7 +32,7 @@ const EXIT_PERMANENT_FAILURE: u8 = 65;
 #[derive(Debug, clap::Args)]
 pub(crate) struct TaskWorkerCliOptions {
     /// The kind of task to execute
-    #[arg(value_parser = values::task_kind)]
+    #[arg(value_parser = values::word)]
     kind: String,
 
     /// The number of commands to run at a time
@@ -40,7 +40,7 @@ pub(crate) struct TaskWorkerCliOptions {
     concurrency: NonZeroUsize,
 
     /// The worker's name; the default consists of the host name, the process id and a random suffix
-    #[arg(long)]
+    #[arg(long, value_parser = values::word)]
     name: Option<String>,
 
     /// How long running commands may take to finish after a shutdown signal
