@@ -523,6 +523,32 @@ async fn result_is_returned_even_if_the_task_cannot_be_deleted() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a worker never retried a denied update of its registration, so the master kept the old slot count.
+#[tokio::test]
+async fn denied_registration_update_is_retried() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let cluster = MasterWorkerFixture::start().await?;
+    let (tasks, _master) = (cluster.tasks().await?, cluster.master("m1").await?);
+    let grace_period = Duration::from_hours(1);
+    let mut worker = cluster.worker_with(|worker| worker.name("w1").concurrency(2).grace_period(grace_period)).await?;
+    let (_hang, square) = (tasks.submit_raw("hang", "").await?, tasks.submit_raw("square", "5").await?);
+    worker.started().await?;
+    worker.started().await?;
+    cluster.set_permissions("workers/w1", "cdra").await?;
+    worker.request_shutdown();
+    let is_warning = |line: &String| line.contains("cannot update the worker's registration");
+    eventually("the worker logs a warning", async || Ok(lines.take()), |logged| logged.iter().any(is_warning)).await?;
+    // The denied update must not block task outcomes.
+    cluster.allow_completions(1);
+    assert_eq!(completed(&square).await?.output, "25");
+    cluster.set_permissions("workers/w1", "cdrwa").await?;
+    let (operator, path) = (cluster.service.client().await?, cluster.path("workers/w1"));
+    let read = async || Ok(operator.get_data(&path).await?.0);
+    eventually("the worker advertises no slots", read, |record| record.starts_with(b"slots=0 ")).await?;
+    Ok(())
+}
+
 /// Regression test: a finished task remained without a warning if the request to delete it was too large.
 #[tokio::test]
 async fn oversized_delete_of_a_finished_task_is_logged() -> TestResult {

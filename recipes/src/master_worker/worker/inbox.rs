@@ -56,6 +56,8 @@ pub(super) struct WorkerTaskInbox<'a> {
     stale: BTreeSet<String>,
     /// The tasks to leave alone until `retry_at`, because a request for them was denied.
     deferred: BTreeSet<String>,
+    /// Whether updates of the registration wait until `retry_at`, because one was denied.
+    is_registration_deferred: bool,
     retry_at: Option<Instant>,
     backoff: Backoff,
     handlers: JoinSet<Option<TaskHandlerResult>>,
@@ -175,6 +177,7 @@ impl<'a> WorkerTaskInbox<'a> {
             entries: BTreeMap::new(),
             stale: BTreeSet::new(),
             deferred: BTreeSet::new(),
+            is_registration_deferred: false,
             retry_at: None,
             backoff: Backoff::new(),
             handlers: JoinSet::new(),
@@ -190,6 +193,7 @@ impl<'a> WorkerTaskInbox<'a> {
     /// Schedules a listing and a write of the registration, because `run` may have been dropped during a write.
     fn forget_request_in_flight(&mut self) {
         (self.needs_listing, self.advertised) = (true, None);
+        self.is_registration_deferred = false;
     }
 
     fn wanted_slots(&self) -> usize {
@@ -252,6 +256,7 @@ impl<'a> WorkerTaskInbox<'a> {
     async fn read_stale(&mut self) -> Result<(), client::Error> {
         if self.retry_at.take_if(|at| *at <= Instant::now()).is_some() {
             self.stale.append(&mut self.deferred);
+            self.is_registration_deferred = false;
         }
         if self.stale.is_empty() {
             return Ok(());
@@ -411,7 +416,7 @@ impl<'a> WorkerTaskInbox<'a> {
         // The master must see the new capacity no later than the slots that this multi frees.
         let wanted = (self.wanted_slots(), self.is_draining);
         let mut prefix = Vec::new();
-        if self.advertised != Some(wanted) {
+        if self.advertised != Some(wanted) && !self.is_registration_deferred {
             let record = self.worker.record(wanted.0, wanted.1);
             prefix.push(MasterWorkerMultiOp::Set(paths.worker(&self.worker.name), record.encode(), Version::Any));
         }
@@ -427,7 +432,9 @@ impl<'a> WorkerTaskInbox<'a> {
         let mut tasks: Vec<String> = pending.iter().take(batch.len()).map(|(task, ..)| (*task).clone()).collect();
         match self.writer.commit(client, &prefix, &batch).await? {
             MasterWorkerMultiOutcome::Committed(_) => {
-                self.advertised = Some(wanted);
+                if !prefix.is_empty() {
+                    self.advertised = Some(wanted);
+                }
                 for task in tasks {
                     self.on_committed(task);
                 }
@@ -440,10 +447,7 @@ impl<'a> WorkerTaskInbox<'a> {
             MasterWorkerMultiOutcome::PrefixRejected { error, .. } if error.is_no_node() => {
                 return Err(Error::lost(paths.worker(&self.worker.name), GuardLossReason::NodeDeleted));
             }
-            MasterWorkerMultiOutcome::PrefixRejected { error, .. } => {
-                warn!(%error, "cannot update the worker's registration; the master keeps the old slot count");
-                self.advertised = Some(wanted);
-            }
+            MasterWorkerMultiOutcome::PrefixRejected { error, .. } => self.defer_registration(&error),
             MasterWorkerMultiOutcome::Rejected { item, error, .. } => {
                 let task = tasks.swap_remove(item);
                 if is_obsolete(paths, &error) {
@@ -485,9 +489,21 @@ impl<'a> WorkerTaskInbox<'a> {
         if self.backoff.is_initial() {
             warn!(task, %error, "server rejected a request for a task; retrying until it succeeds");
         }
+        self.schedule_retry();
+        self.deferred.insert(task);
+    }
+
+    fn defer_registration(&mut self, error: &client::Error) {
+        if self.backoff.is_initial() {
+            warn!(%error, "cannot update the worker's registration; retrying until it succeeds");
+        }
+        self.schedule_retry();
+        self.is_registration_deferred = true;
+    }
+
+    fn schedule_retry(&mut self) {
         if self.retry_at.is_none() {
             self.retry_at = Some(Instant::now() + self.backoff.next_delay());
         }
-        self.deferred.insert(task);
     }
 }
