@@ -290,10 +290,14 @@ fn restart_and_sync(ensemble: &mut ProcessEnsemble, victim: i64) -> TestResult {
 
 /// Like [`restart_and_sync`], and checks that the leader logs `plan` for this sync. Earlier syncs do not count.
 fn restart_and_expect_plan(ensemble: &mut ProcessEnsemble, victim: i64, plan: &str) -> TestResult {
-    let leader = ensemble.wait_until_all_serve()?;
-    let before = ensemble.member(leader).log().len();
+    ensemble.wait_until_all_serve()?;
+    // A stall can change the leader, so search the logs of all other members.
+    let offsets: Vec<(i64, usize)> = ensemble.running().map(|it| (it.spec().id, it.log().len())).collect();
     restart_and_sync(ensemble, victim)?;
-    let is_logged = |it: &ProcessEnsemble| it.member(leader).log()[before..].contains(plan).then_some(());
+    let learner = format!("learner={victim} ");
+    let has_plan = |log: &str| log.lines().any(|line| line.contains(&learner) && line.contains(plan));
+    let is_logged =
+        |it: &ProcessEnsemble| offsets.iter().any(|&(id, start)| has_plan(&it.member(id).log()[start..])).then_some(());
     Ok(ensemble.wait(&format!("the leader did not log {plan}"), is_logged)?)
 }
 
