@@ -288,10 +288,14 @@ fn signals_are_forwarded_and_a_waiter_exits_on_them() -> TestResult {
 
 #[test]
 fn process_group_dies_with_the_runner_and_with_the_command() -> TestResult {
+    // `timeout` leaves the watchdog's process group. The runner sends the command's id to the watchdog only after the
+    // command has started, but before it forwards a signal, so the command first waits for a forwarded SIGUSR1.
     let script = r#"
+        echo 'go=; trap go=1 USR1; kill -USR1 $PPID; until [ "$go" ]; do sleep 0.05; done' >supervised
+        echo 'trap "" USR1; exec "$@"' >>supervised
         child='sleep 600 & echo $! >new; mv new pid'
         for wrapper in env 'timeout 600'; do
-            menagerie-run lock /x --shared -- $wrapper sh -c "$child; wait" &
+            menagerie-run lock /x --shared -- sh supervised $wrapper sh -c "$child; wait" &
             await pid; kill -KILL $!; gone $(cat pid); rm pid; echo dead
         done
         menagerie-run lock /y -- sh -c "$child"; gone $(cat pid); echo dead"#;
