@@ -119,6 +119,8 @@ async fn ensemble_without_a_safe_quorum_says_why_until_the_loss_is_accepted() ->
     ensemble.start_members(&[1, 2])?;
     wait_for_no_vote(&mut ensemble)?;
     ensemble.wait("the reason was not logged", |it| it.member(2).log().contains("no safe quorum").then_some(()))?;
+    // Member 2's log does not show that member 1 has opened its HTTP port or received member 2's vote.
+    admin.wait("/readyz", |reply| reply.text().contains("members [3] do not respond"))?;
     let status = offline::run(&["status"], &[&ensemble.member(1).config_path()])?;
     let ready = admin.get("/readyz")?;
     assert_eq!((status.code, ready.status, ensemble.leader()), (1, 503, None));

@@ -180,6 +180,10 @@ fn assert_refuses(ensemble: &mut ProcessEnsemble) -> TestResult {
     }
     ensemble.wait_until_serving(2)?;
     assert_eq!(ensemble.member(1).health(), None);
+    // The member logs the refusal before it publishes the reason that `status` reads.
+    ensemble.wait("member 1 does not report its refusal", |ensemble| {
+        ensemble.member(1).four_letter_word("srvr").ok().filter(|srvr| srvr.contains("refuses the leader"))
+    })?;
     let status = offline::run(&["status"], &[&ensemble.member(1).config_path()])?;
     assert!(status.stderr.contains("refuses the leader"), "{status:?}");
     Ok(())
