@@ -140,8 +140,9 @@ async fn concurrent_appends_snapshots_and_purges_are_not_damage() -> TestResult 
         (metric(ensemble, "passes") >= 30 && snapshots >= 20).then_some(())
     })?;
     writers.stop().await?;
-    let damage_found = ensemble.member(1).metric("menagerie_scrub_damage_found")?;
-    assert_eq!(damage_found.as_deref(), Some("0"), "{}", ensemble.log_tails());
+    let damage_found =
+        ensemble.wait("no damage metric", |it| it.member(1).metric("menagerie_scrub_damage_found").ok().flatten())?;
+    assert_eq!(damage_found, "0", "{}", ensemble.log_tails());
     Ok(())
 }
 
