@@ -65,13 +65,22 @@ async fn script_exits_with_the_cause_when_servers_are_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn script_exits_with_the_cause_when_servers_lost_their_data() {
-    let server = Server::start().await.unwrap();
-    let (hosts, port) = (server.connect_string(), server.address().port());
+    // The shell probes for the cause only once, 2 s into the outage. A restart can take longer on a slow disk, so the
+    // empty server starts in advance, and a proxy falls back to it.
+    let (server, empty) = (Server::start().await.unwrap(), Server::start().await.unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (hosts, addresses) = (listener.local_addr().unwrap().to_string(), [server.address(), empty.address()]);
+    tokio::spawn(async move {
+        while let Ok((mut shell, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let mut upstream = TcpStream::connect(addresses.as_slice()).await?;
+                tokio::io::copy_bidirectional(&mut shell, &mut upstream).await
+            });
+        }
+    });
     let mut child = script(&hosts);
     let input = child.stdin.take().unwrap();
     server.stop().await;
-    // Restart on the same port with an empty data directory.
-    let _empty = start(port).await;
     let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await.unwrap().unwrap();
     drop(input);
     assert_eq!(output.status.code(), Some(3), "{output:?}");
