@@ -1,8 +1,10 @@
 //! The watchdog: a second process that kills the command if the runner dies, even by SIGKILL.
 //!
-//! The watchdog starts first and leads the process group that the command then joins, so the command is never
-//! unsupervised. Its standard input is a pipe from the runner, which the kernel closes when the runner dies. Linux's
+//! The watchdog starts first and leads the process group that the command then joins, so it supervises the command
+//! from the start. Its standard input is a pipe from the runner, which the kernel closes when the runner dies. Linux's
 //! parent-death signal cannot replace it, because that signal does not reach the command's own children.
+//!
+//! A command that moves to its own process group is covered only once [`ProcessGroupWatchdog::add`] has run.
 
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
