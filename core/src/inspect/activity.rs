@@ -189,7 +189,7 @@ pub struct LatencyStats {
     pub p50_ms: f64,
     /// The 99th percentile, in milliseconds.
     pub p99_ms: f64,
-    /// The maximum, in milliseconds.
+    /// The highest latency, in milliseconds.
     pub max_ms: f64,
 }
 

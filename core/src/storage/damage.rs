@@ -85,8 +85,8 @@ pub fn forget_history(disk: &dyn Disk, snap_dir: &Path) -> Result<(), Error> {
     clear(disk, snap_dir)
 }
 
-/// Durably marks the logs and snapshots as damaged. They count as intact again once recovery reaches `required`, or the
-/// zxid of an earlier record if that is higher.
+/// Durably writes the `damaged` file, which marks the logs and snapshots as damaged until recovery reaches `required`.
+/// If the file already exists and requires a higher zxid, that zxid is kept.
 pub(super) fn record(disk: &dyn Disk, snap_dir: &Path, required: Zxid, reason: &str) -> Result<(), Error> {
     let text = format!("{:x}\n{reason}", required.max(required_zxid(disk, snap_dir)?).0);
     disk::write_text_atomically(disk, &snap_dir.join(DAMAGED_FILE), &text)

@@ -114,7 +114,7 @@ pub enum ZabOutput {
     SendSnapshot {
         /// The learner's link.
         link: LinkId,
-        /// The last zxid included in the snapshot.
+        /// The zxid up to which the snapshot is complete. It may also contain parts of later transactions.
         zxid: Zxid,
     },
     /// Leader: reply with [`super::ZabInput::Flushed`] once all data queued on this link so far, including any

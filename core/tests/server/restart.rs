@@ -119,7 +119,8 @@ async fn a_server_restarted_often_still_writes_snapshots() {
 async fn log_from_before_a_restart_counts_toward_the_size_limit() {
     let directory = tempfile::tempdir().unwrap();
     let config = ServerConfig { snap_size_limit_kb: Some(100), ..config(directory.path()) };
-    // Each run writes less than half of the limit, and the last one starts with more than the limit.
+    // Each run logs 40 kB, less than half of `snapSizeLimitInKb`, so no run triggers a snapshot on its own. The last
+    // run replays 120 kB of log at startup, which exceeds that limit.
     for number in 0..4 {
         let (server, client) = start(config.clone()).await;
         client.create(&format!("/n{number}"), vec![b'x'; 40_000], CreateMode::Persistent).await.unwrap();

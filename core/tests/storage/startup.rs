@@ -522,8 +522,9 @@ fn standalone_salvage_updates_the_epoch_files_at_every_crash_point() {
     }
 }
 
-/// Regression test: a power failure could undo the removal of a log but keep that of the next one. A DIFF sync then
-/// skipped the missing transactions, if they were at the end of an epoch that ZooKeeper had logged.
+/// Regression test: after a power failure, a deleted log file could reappear while the next one stayed deleted. If the
+/// gap was at the end of an epoch that ZooKeeper had logged, the zxids did not reveal it, and a DIFF sync skipped the
+/// missing transactions.
 #[test]
 fn reordered_removals_leave_no_gap_in_the_log() {
     let ((full, history), snap, log) = (member(), Path::new(SNAP), Path::new(LOG));

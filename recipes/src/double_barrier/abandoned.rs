@@ -23,7 +23,8 @@ struct AbandonedBarrierMembers(Mutex<BTreeSet<(String, String)>>);
 pub(super) struct DoubleBarrierEntryDropGuard {
     client: Client,
     key: (String, String),
-    /// The result of the znode's cleanup, or `None` once the member has been admitted.
+    /// Resolves to the result of the member znode's background delete. `None` once the barrier has opened for this
+    /// member.
     removal: Option<BoxFuture<'static, BackgroundDeleteResult>>,
 }
 

@@ -134,7 +134,8 @@ impl NodeReconciler {
             }
             if data != self.spec.data {
                 if let Err(error) = self.write(&stat).await {
-                    // The takeover of an existing znode was refused, so that znode must not be deleted.
+                    // If `setData` failed on a persistent znode that this keeper has neither created nor maintained
+                    // before, the znode is not the keeper's, and the cleanup must not delete it.
                     let is_takeover = ![self.established, self.created].contains(&Some(stat.czxid));
                     if is_takeover && !self.is_ephemeral() && !error.is_session_over() {
                         self.disarm_cleanup();

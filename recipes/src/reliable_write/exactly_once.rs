@@ -21,7 +21,8 @@ pub(crate) const FIRST_OP_INDEX: usize = 1;
 /// The outcomes of the caller's operations, or `None` if they were applied but the reply was lost.
 pub(crate) type ExactlyOnceWriteResults = Option<Vec<MultiOpOutcome>>;
 
-/// A single exactly-once write. Dropping it deletes the receipt in the background.
+/// A single exactly-once write. Its multi also creates a receipt: an ephemeral znode from which a retry detects that
+/// the write was applied. Dropping this value deletes the receipt in the background.
 pub(crate) struct ExactlyOnceWrite<'a> {
     client: &'a Client,
     receipt: String,

@@ -28,12 +28,12 @@ use crate::common::error::Error;
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum SchemaCreateModeConstraint {
-    /// The property is required.
+    /// A new znode must have the property, such as being ephemeral.
     Must,
-    /// The property is optional.
+    /// A new znode may have the property, such as being ephemeral.
     #[default]
     May,
-    /// The property is forbidden.
+    /// A new znode must not have the property, such as being ephemeral.
     MustNot,
 }
 

@@ -90,7 +90,7 @@ impl BenchRootZnode {
         self.directories.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Deletes all recorded znodes and the root.
+    /// Deletes the benchmark's znodes, including its root. Does nothing if creating the root definitely failed.
     pub(super) async fn remove(&self, client: &Client) -> Result<(), Error> {
         if self.is_rejected.load(Ordering::Relaxed) {
             return Ok(());

@@ -144,8 +144,11 @@ fn load(
     Ok(config)
 }
 
-/// Fails if an existing `zoo.cfg` would make the server ignore a member list or a security setting in the variables.
-/// A different member list is accepted, including its secure port, because `reconfig` changes it.
+/// Fails if an existing `zoo.cfg`, which overrides the environment variables, does not apply one of their security
+/// settings, or configures a standalone server although they list several members.
+///
+/// The file may list other members than the variables do, and its dynamic configuration may set another secure client
+/// port, because `reconfig` changes both.
 fn check_existing_file(
     file: &Path,
     entries: &[PropertyEntry],

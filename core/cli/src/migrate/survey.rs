@@ -54,7 +54,7 @@ pub(super) struct LocalMemberConfigAndDisk {
     pub(super) bom_files: Vec<PathBuf>,
 }
 
-/// The inaccessible files, the free space and the largest snapshot in a member's directories.
+/// The inaccessible files, the free space and the size of the largest snapshot in a member's directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct DataDirAccessAndSpace {
     /// Files and directories that cannot be read, each with the error.

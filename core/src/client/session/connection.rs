@@ -34,8 +34,9 @@ const MAX_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout doubles each time all hosts have timed out. Otherwise the client could never connect to an overloaded
 /// ensemble.
 const NEW_SESSION_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Total time that a reconnecting session may initially lose to hung hosts. It is divided by the size of the largest
-/// minority of the hosts to give the handshake timeout per host.
+/// Total time that a reconnecting session may lose to a minority of hung hosts in its first pass over the hosts. It is
+/// divided by the size of the largest minority (2 of 5 hosts) to give the handshake timeout per host. That timeout
+/// doubles, up to a limit, each time all hosts have timed out.
 const RECONNECT_HANDSHAKE_BUDGET: Duration = Duration::from_millis(800);
 
 impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {

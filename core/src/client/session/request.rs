@@ -62,7 +62,8 @@ pub(crate) struct UnsentRequest<T, W> {
     pub(crate) frame: BytesMut,
     /// Whether the request changes the tree. If so, a lost reply leaves its outcome unknown.
     pub(crate) write: bool,
-    /// The kind of special handling that the request needs, or `None` for an ordinary request.
+    /// Marks credentials, a watch removal, the chroot check or `closeSession`, for which the session has separate rules
+    /// on a reply or a disconnect. `None` for all other requests.
     pub(crate) special: Option<SessionControlRequestKind>,
     /// Receives the result. `None` for the session's internal requests.
     pub(crate) responder: Option<T>,

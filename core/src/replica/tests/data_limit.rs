@@ -101,8 +101,8 @@ fn reserved_znodes_are_exempt_from_quotas_and_the_data_limit() {
     assert_eq!((HashedSessionIdentity::recorded(&member.shared, session), is_limited), (Some(identity), true));
 }
 
-/// Regression test: in a multi with a recursive delete, the error was reported for a `createIfNotExists` that created
-/// nothing.
+/// Regression test: when a multi with a recursive delete exceeded the data limit, the error was reported for a
+/// `createIfNotExists` that created nothing, instead of for the operation that added the data.
 #[test]
 fn refused_multi_with_a_recursive_delete_reports_the_write() {
     let (mut member, session) = TestReplica::connected();

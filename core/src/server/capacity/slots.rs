@@ -118,7 +118,8 @@ impl ConnectionEvictionTable {
         })
     }
 
-    /// Applies `change` to the evictable connections of the source of `address`, and updates the count and the ranking.
+    /// Applies `change` to the evictable connections from `address`, or from its /64 network for IPv6. Then updates
+    /// `evictable_count` and that group's position in `ranking`, the eviction order.
     fn update<T>(&mut self, address: IpAddr, change: impl FnOnce(&mut EvictableConnections) -> T) -> T {
         let source = source_of(address);
         let rank = |connections: &EvictableConnections| {

@@ -216,7 +216,7 @@ impl ConnectionHandle {
         outgoing
     }
 
-    /// Waits until a message is queued. Only the connection's task may call this.
+    /// Waits until a message is queued. Only the connection's task may call this, because the outbox stores one waker.
     pub(crate) fn has_output(&self) -> impl Future<Output = ()> {
         self.outbox.non_empty()
     }

@@ -41,7 +41,7 @@ impl CommittedZxidRecorder {
         Ok(CommittedZxidRecorder { snapshot_dir, recorded, next_write, is_leaders_copy: false, has_history })
     }
 
-    /// Returns whether `RECORD_INTERVAL` has passed since the last attempt to update `committedZxid`.
+    /// Returns whether `RECORD_INTERVAL` has passed since the last attempt to update the file `committedZxid`.
     pub(super) fn is_due(&self) -> bool {
         Instant::now() >= self.next_write
     }

@@ -205,7 +205,8 @@ impl DiskWriter {
         Err(Error::Io { action: "continue the log in", path: self.space.gauge.log_dir.clone(), source })
     }
 
-    /// Rolls the log. Checks the files first, because only an open log file is checked.
+    /// Rolls the log, after checking for deleted or replaced data files and directories. The check comes first because
+    /// it covers the current log file only while that file is open.
     fn roll(&mut self) -> Result<(), Error> {
         self.require_directories()?;
         self.timed(|writer| writer.store.roll())

@@ -37,7 +37,8 @@ pub(super) struct MembershipState {
     reported_version: i64,
     /// Whether a configuration was activated since the member's role was last checked.
     changed: bool,
-    /// The peers and addresses last reported in `ZabOutput::Reachable`.
+    /// The servers that may need to be contacted, whether up or down, as last reported in `ZabOutput::Reachable`. Kept
+    /// so that only changes are reported.
     reachable: EnsembleConfig,
 }
 

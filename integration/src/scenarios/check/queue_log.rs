@@ -20,7 +20,8 @@ pub struct QueueObservations {
     pub acknowledged: BTreeSet<QueueScenarioItemId>,
     /// The items whose acknowledgement has an unknown outcome.
     pub maybe_acknowledged: BTreeSet<QueueScenarioItemId>,
-    /// For each put, the number of items removed by id, and whether a removal had an unknown outcome.
+    /// By put id: the number of items that `Queue::remove` reported as removed, and whether any such call had an
+    /// unknown outcome.
     pub removed: BTreeMap<i64, (usize, bool)>,
 }
 

@@ -143,8 +143,8 @@ impl ServerSimOptions {
         self.seed % 8 == 6 || self.planted_bug == Some(ServerSimBug::RecoveryNotSynced)
     }
 
-    /// Returns true if sessions are local until they create an ephemeral znode. The recipe simulation has only external
-    /// clients, and always uses global sessions.
+    /// Returns true if sessions are local until they create an ephemeral znode. Always false in the recipe simulation,
+    /// which runs its own clients and sets `clients` to 0.
     pub(super) fn has_local_sessions(&self) -> bool {
         self.seed % 5 == 4 && self.planted_bug.is_none() && self.clients > 0
     }

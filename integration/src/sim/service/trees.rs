@@ -27,7 +27,8 @@ const CORRUPTED_PATH: &str = "/zookeeper";
 /// the next snapshot, whether it has spread to all voters, and how often each member has discarded its tree.
 #[derive(Debug, Default)]
 pub struct SimSnapshotAndDigestState {
-    /// For each link, the sender of a snapshot and its position and sessions when the transfer began.
+    /// The snapshot transfer in progress on each link: the sender, a cursor at the start of its tree, and its session
+    /// timeouts by session id. The cursor and the timeouts are captured when the transfer begins.
     sending: BTreeMap<LinkId, (SimMemberIndex, SnapshotCursor, BTreeMap<i64, i32>)>,
     received: BTreeMap<LinkId, SimTreeSnapshot>,
     /// The additional delay of the next message, which is a snapshot, in milliseconds.

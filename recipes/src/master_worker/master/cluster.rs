@@ -338,7 +338,8 @@ impl MasterSchedulingState {
         self.repairs.insert(Arc::clone(task), TaskCleanupWrite::EndAssignment(Box::new(transition)));
     }
 
-    /// Applies a read of a worker. `inbox` is `None` if the worker has no inbox.
+    /// Replaces the cached registration and assignments of `worker` with values read from the server. `inbox` is
+    /// `None` if the worker's inbox, the znode with one child per assigned task, does not exist.
     pub(super) fn on_worker_read(
         &mut self,
         worker: &WorkerName,

@@ -183,7 +183,8 @@ impl<O> TaskSubmitTemplate<O> {
         SubmitAllTasksBuilder { template: self, payloads }
     }
 
-    /// Validates the options, selects the client and opens the span.
+    /// Validates the task's kind and options, and opens its tracing span. Returns the span and the batcher that will
+    /// submit the task, on the caller's client or else the ambient client.
     async fn begin(&mut self) -> Result<(Arc<TaskBatcherHandle>, Option<Arc<TaskSubmitTracingSpan>>), Error> {
         check_word("task kind", &self.record.kind)?;
         if self.record.options.retry.max_attempts == 0 {

@@ -23,8 +23,9 @@ const CACHE_TIME_FACTOR: u64 = 19;
 pub(super) const MAX_RESULTS: usize = 10_000;
 /// Maximum number of subtrees in each ranking.
 const MAX_RANKED: usize = 500;
-/// Number of children sampled to detect a recipe, and the maximum size of a sampled child's data in bytes.
+/// Number of children sampled to detect a recipe.
 const SAMPLE_CHILDREN: usize = 16;
+/// Maximum size of a child's data that is examined to detect a recipe, in bytes. Larger data is treated as empty.
 const MAX_SAMPLE_BYTES: usize = 4096;
 
 /// The latest scan and its monotonic expiry time in milliseconds.

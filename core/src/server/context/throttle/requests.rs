@@ -1,7 +1,8 @@
 //! Limits the number and total size of in-flight writes, and decides whether a write that waited too long still runs.
 //!
 //! Permits are granted in FIFO order and released when the write is answered or its connection closes. A heavy writer
-//! therefore gets backpressure, and the leader never buffers more than the sum of all members' shares.
+//! therefore gets backpressure. Each member may use an equal part of `MAX_INFLIGHT_BYTES`, which bounds the bytes that
+//! the leader buffers for the whole ensemble.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

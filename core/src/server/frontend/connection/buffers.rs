@@ -36,7 +36,8 @@ pub(super) fn release(slot: &mut BytesMut) {
 mod tests {
     use super::*;
 
-    /// Returns true if a buffer is pooled again after carrying `bytes` bytes, which may still be referenced.
+    /// Fills a buffer with `bytes` bytes, releases it, and returns whether it went back to the pool. If `is_referenced`
+    /// is true, a reference to the contents is held during the release.
     fn is_pooled(bytes: usize, is_referenced: bool) -> bool {
         let mut slot = BytesMut::new();
         acquire(&mut slot);

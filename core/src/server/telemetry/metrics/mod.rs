@@ -112,7 +112,8 @@ pub(crate) struct ServerMetrics {
     pub(crate) replica_queue: AtomicUsize,
     /// Whether writes are paused for lack of disk space.
     pub(crate) disk_is_full: AtomicBool,
-    /// The free space and the size of the fullest data file system. The size is 0 if it is unknown.
+    /// The free bytes and the size of the snapshot or the log file system: the one with less than `ALERT_FREE_PERCENT`
+    /// free or, if that is both or neither, the one with fewer free bytes. The size is 0 if it is unknown.
     pub(crate) disk_free_bytes: AtomicU64,
     pub(crate) disk_total_bytes: AtomicU64,
     /// The earliest expiry of the certificates in use, in seconds since the Unix epoch. 0 without TLS.
@@ -141,7 +142,7 @@ pub(crate) struct ScrubMetrics {
 }
 
 impl ServerMetrics {
-    /// Returns the free bytes and the size of the fullest data file system, if they are known.
+    /// Returns `disk_free_bytes` and `disk_total_bytes`, if they are known.
     pub(crate) fn disk_space(&self) -> Option<(u64, u64)> {
         let total_bytes = self.disk_total_bytes.load(Ordering::Relaxed);
         (total_bytes > 0).then(|| (self.disk_free_bytes.load(Ordering::Relaxed), total_bytes))

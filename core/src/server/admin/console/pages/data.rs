@@ -74,7 +74,8 @@ fn is_text(data: &[u8]) -> bool {
         && data.iter().all(|byte| !byte.is_ascii_control() || byte.is_ascii_whitespace())
 }
 
-/// Decompresses `data` to at most `MAX_SHOWN_BYTES + 1` bytes. Returns `None` if it is not valid gzip.
+/// Decompresses `data` to at most `MAX_SHOWN_BYTES + 1` bytes; the extra byte lets the caller detect truncation.
+/// Returns `None` if `data` is not valid gzip.
 fn gunzip(data: &[u8]) -> Option<Vec<u8>> {
     let mut unpacked = Vec::new();
     MultiGzDecoder::new(data).take(MAX_SHOWN_BYTES as u64 + 1).read_to_end(&mut unpacked).ok().map(|_| unpacked)
