@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use menagerie_integration::tidy::cycles;
-use menagerie_integration::tidy::layers::{ModuleImportRules, SourceFile};
+use menagerie_integration::tidy::layers::{ModuleImportRules, RustSourceFile};
 use menagerie_integration::{TestResult, workspace};
 
 /// For each crate: its name, its source directory, and the first header cell of its table in `ARCHITECTURE.md`.
@@ -14,11 +14,11 @@ const CRATES: [(&str, &str, &str); 4] = [
     ("menagerie_integration", "integration/src", "integration module"),
 ];
 
-fn sources(source_dir: &str) -> TestResult<Vec<SourceFile>> {
+fn sources(source_dir: &str) -> TestResult<Vec<RustSourceFile>> {
     let mut sources = Vec::new();
     for file in workspace::files(source_dir, "rs")? {
         let path = file.strip_prefix(Path::new(source_dir))?.to_string_lossy().into_owned();
-        sources.push(SourceFile { path, text: workspace::read(&file)? });
+        sources.push(RustSourceFile { path, text: workspace::read(&file)? });
     }
     Ok(sources)
 }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::layers::{SourceFile, without_comments};
+use super::layers::{RustSourceFile, without_comments};
 
 /// The segments of a module or item path, starting at the crate root. The root's path is empty.
 type RustItemPath = Vec<String>;
@@ -15,7 +15,7 @@ type RustItemPath = Vec<String>;
 const MAX_REEXPORT_DEPTH: usize = 12;
 
 /// Returns the groups of sibling modules that import each other, directly or indirectly, as paths like `client::call`.
-pub fn find(crate_name: &str, sources: &[SourceFile]) -> Vec<Vec<String>> {
+pub fn find(crate_name: &str, sources: &[RustSourceFile]) -> Vec<Vec<String>> {
     let modules =
         sources.iter().map(|source| (module_of(&source.path), ModuleSymbolTable::read(&source.text))).collect();
     let graph = ModuleGraph { crate_name, modules };
@@ -203,7 +203,8 @@ mod tests {
     use super::*;
 
     fn cycles(files: &[(&str, &str)]) -> Vec<Vec<String>> {
-        let source = |(path, text): &(&str, &str)| SourceFile { path: (*path).to_owned(), text: (*text).to_owned() };
+        let source =
+            |(path, text): &(&str, &str)| RustSourceFile { path: (*path).to_owned(), text: (*text).to_owned() };
         find("menagerie_core", &files.iter().map(source).collect::<Vec<_>>())
     }
 

@@ -14,7 +14,7 @@ pub struct ModuleImportRules {
 
 /// The path and the text of a source file.
 #[derive(Debug)]
-pub struct SourceFile {
+pub struct RustSourceFile {
     /// The path relative to the crate's `src`, with `/` as the separator.
     pub path: String,
     /// The contents of the file.
@@ -53,7 +53,7 @@ impl ModuleImportRules {
     }
 
     /// Returns one line for each forbidden import, each module without a row, and each row without a module.
-    pub fn violations(&self, crate_name: &str, sources: &[SourceFile]) -> Vec<String> {
+    pub fn violations(&self, crate_name: &str, sources: &[RustSourceFile]) -> Vec<String> {
         let mut found = Vec::new();
         let mut seen = BTreeSet::new();
         let mut reexports = root_reexports(sources);
@@ -80,7 +80,7 @@ impl ModuleImportRules {
 }
 
 /// Maps each name that `lib.rs` re-exports to the first segment of its path: `Lock` to `lock` for `pub use lock::Lock`.
-fn root_reexports(sources: &[SourceFile]) -> BTreeMap<String, String> {
+fn root_reexports(sources: &[RustSourceFile]) -> BTreeMap<String, String> {
     let mut reexports = BTreeMap::new();
     let Some(root) = sources.iter().find(|source| source.path == "lib.rs") else { return reexports };
     let code = without_comments(&root.text);
@@ -119,7 +119,7 @@ fn backticked(cell: &str) -> impl Iterator<Item = String> {
 
 /// Returns the top-level modules that a file names through `crate::`, `super::` or the crate's own name (as binaries
 /// do), with line numbers.
-fn imports(crate_name: &str, source: &SourceFile) -> Vec<(usize, String)> {
+fn imports(crate_name: &str, source: &RustSourceFile) -> Vec<(usize, String)> {
     let code = without_comments(&source.text);
     let mut found = Vec::new();
     for root in ["crate::", &format!("{crate_name}::")] {
@@ -203,7 +203,7 @@ pub(crate) fn without_comments(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::{ModuleImportRules, SourceFile};
+    use super::{ModuleImportRules, RustSourceFile};
 
     const TABLE: &str = "# A\n\n| module | what it is | may import | notes |\n| --- | --- | --- | --- |\n\
         | `jute` | primitives | – | znodes |\n| `wire` | records | `jute` | sockets |\n\
@@ -213,8 +213,8 @@ mod tests {
     fn violations(files: &[(&str, &str)]) -> Vec<String> {
         let whole = [("jute.rs", ""), ("wire/mod.rs", ""), ("tree/mod.rs", ""), ("watch/mod.rs", "")];
         let whole = whole.iter().chain(&[("client/mod.rs", ""), ("server/mod.rs", "")]).chain(files);
-        let sources: Vec<SourceFile> =
-            whole.map(|(path, text)| SourceFile { path: (*path).to_owned(), text: (*text).to_owned() }).collect();
+        let sources: Vec<RustSourceFile> =
+            whole.map(|(path, text)| RustSourceFile { path: (*path).to_owned(), text: (*text).to_owned() }).collect();
         ModuleImportRules::parse(TABLE, "module").unwrap().violations("menagerie_core", &sources)
     }
 
@@ -237,7 +237,7 @@ mod tests {
         let rules = ModuleImportRules::parse(&document, "layer").unwrap();
         // A module with the same name in another crate is not subject to this table.
         let planted = "use menagerie_core::state::session::Config;\nuse crate::session::ambient;\n";
-        let source = SourceFile { path: "base/error.rs".to_owned(), text: planted.to_owned() };
+        let source = RustSourceFile { path: "base/error.rs".to_owned(), text: planted.to_owned() };
         let found = rules.violations("menagerie_recipes", &[source]);
         assert_eq!(found.first().unwrap(), "base/error.rs:2: `base` may not import `session`");
         assert_eq!(found.iter().filter(|line| line.contains("may not import")).count(), 1);

@@ -12,7 +12,7 @@ use menagerie_recipes::{
 
 use crate::error::{EXIT_NOT_ACQUIRED, MenagerieRunError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, ChildCommandOutcome, PATH_VARIABLE, RunningCommand, TOKEN_VARIABLE};
-use crate::session::CommandRunnerSession;
+use crate::session::MenagerieRunSession;
 use crate::signals::ForwardedSignals;
 use crate::values;
 
@@ -103,7 +103,7 @@ impl LockCliOptions {
 
 pub(crate) async fn lock(
     options: &LockCliOptions,
-    session: &CommandRunnerSession,
+    session: &MenagerieRunSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let guard = match signals.unless_interrupted(Box::pin(options.acquire(&session.client))).await? {
@@ -126,7 +126,7 @@ pub(crate) async fn lock(
 
 pub(crate) async fn leader(
     options: &RunAsLeaderCliOptions,
-    session: &CommandRunnerSession,
+    session: &MenagerieRunSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let id = options.id.clone().unwrap_or_else(values::process_name);
@@ -148,7 +148,7 @@ pub(crate) async fn leader(
 
 /// Resigns a lost leadership. Fails if its znode remains, because all candidates would wait behind that znode until the
 /// session ends.
-async fn resign(guard: LeadershipGuard, session: &CommandRunnerSession) -> Result<(), Error> {
+async fn resign(guard: LeadershipGuard, session: &MenagerieRunSession) -> Result<(), Error> {
     // The server checks the ACL first, so it can refuse to delete a znode that no longer exists.
     let may_exist = guard.lost().loss() != Some(GuardLossReason::NodeDeleted);
     let resigned = guard.resign();
@@ -165,7 +165,7 @@ async fn run_holding(
     held: &HeldResource,
     path: &str,
     command: &ChildCommandLine,
-    session: &CommandRunnerSession,
+    session: &MenagerieRunSession,
     signals: &mut ForwardedSignals,
 ) -> Result<ChildCommandOutcome, MenagerieRunError> {
     let confirmed = async {

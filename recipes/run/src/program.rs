@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use tracing_subscriber::EnvFilter;
 
 use crate::error::{MenagerieRunError, SubcommandResult};
-use crate::session::{CommandRunnerSession, ConnectCliOptions};
+use crate::session::{ConnectCliOptions, MenagerieRunSession};
 use crate::signals::ForwardedSignals;
 use crate::{cron, lock, register, tasks, watch, watchdog, worker};
 
@@ -203,7 +203,7 @@ async fn connect_and_serve(
         LongRunningSubcommand::Worker(options) => options.command.check_executable()?,
         _ => {}
     }
-    let session: &CommandRunnerSession = &signals.unless_interrupted(connect.connect()).await??;
+    let session: &MenagerieRunSession = &signals.unless_interrupted(connect.connect()).await??;
     // `lock` logs nothing by default: it shares standard error with a short command, and reports each failure itself.
     if !matches!(command, LongRunningSubcommand::Lock(_)) {
         start_logging(EnvFilter::new("warn"));

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, RunningCommand, STOP_TIMEOUT};
-use crate::session::CommandRunnerSession;
+use crate::session::MenagerieRunSession;
 use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::values;
 
@@ -60,7 +60,7 @@ pub(crate) struct RegisterServiceOptions {
 }
 
 impl RegisterServiceOptions {
-    async fn register(&self, session: &CommandRunnerSession) -> Result<ServiceRegistrationGuard<()>, Error> {
+    async fn register(&self, session: &MenagerieRunSession) -> Result<ServiceRegistrationGuard<()>, Error> {
         let address = self.address.clone().unwrap_or_else(values::host_name);
         if !self.no_probe && timeout(PROBE_NOTICE_DELAY, wait_for_port(&address, self.port)).await.is_err() {
             note!("not registered yet: {address}:{} accepts no connection; check --address and --port", self.port);
@@ -97,7 +97,7 @@ async fn is_port_open(host: &str, port: u16) -> bool {
 
 pub(crate) async fn register(
     options: &RegisterServiceOptions,
-    session: &CommandRunnerSession,
+    session: &MenagerieRunSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let mut job = RunningCommand::start(options.command.build()).await?;

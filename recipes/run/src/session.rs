@@ -81,7 +81,7 @@ impl ConnectCliOptions {
         SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.client_configuration.as_deref())
     }
 
-    pub(crate) async fn connect(&self) -> Result<CommandRunnerSession, MenagerieRunError> {
+    pub(crate) async fn connect(&self) -> Result<MenagerieRunSession, MenagerieRunError> {
         let properties = self.client_configuration.as_deref();
         let builder = Client::builder().hosts(&self.server).session_timeout(self.session_timeout);
         let builder = match self.connect_timeout {
@@ -105,7 +105,7 @@ impl ConnectCliOptions {
             }
         })?;
         client.spawn(keep_syncing(client.downgrade(), sender));
-        let session = CommandRunnerSession { client, confirmed };
+        let session = MenagerieRunSession { client, confirmed };
         if let Err(error) = self.check_acl(&session.client).await {
             session.close().await;
             return Err(error);
@@ -158,13 +158,13 @@ pub(crate) struct CommandStopDeadline {
 }
 
 #[derive(Clone)]
-pub(crate) struct CommandRunnerSession {
+pub(crate) struct MenagerieRunSession {
     pub(crate) client: Client,
     /// The send time of the last answered sync.
     confirmed: watch::Receiver<Instant>,
 }
 
-impl CommandRunnerSession {
+impl MenagerieRunSession {
     /// Returns the time at which the last answered sync is `percent` of the session timeout old.
     fn deadline(&self, percent: u32) -> Instant {
         *self.confirmed.borrow() + self.client.negotiated_timeout() * percent / 100

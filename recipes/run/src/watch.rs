@@ -10,7 +10,7 @@ use menagerie_recipes::{Bytes, Error};
 
 use crate::error::{MenagerieRunError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, PATH_VARIABLE, RunningCommand, feed_until};
-use crate::session::CommandRunnerSession;
+use crate::session::MenagerieRunSession;
 use crate::signals::ForwardedSignals;
 use crate::values;
 
@@ -31,7 +31,7 @@ pub(crate) struct WatchCliOptions {
 
 pub(crate) async fn watch(
     options: &WatchCliOptions,
-    session: &CommandRunnerSession,
+    session: &MenagerieRunSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let builder = CacheBuilder::<Bytes>::new(&options.path, RawCodec).on(&session.client);

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::error::{MenagerieRunError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, OUTPUT_TIMEOUT, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until};
-use crate::session::CommandRunnerSession;
+use crate::session::MenagerieRunSession;
 use crate::signals::ForwardedSignals;
 use crate::tasks::MasterWorkerRootOptions;
 use crate::values;
@@ -56,7 +56,7 @@ pub(crate) struct TaskWorkerCliOptions {
 
 pub(crate) async fn master(
     cluster: &MasterWorkerRootOptions,
-    session: &CommandRunnerSession,
+    session: &MenagerieRunSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let (shutdown, requested) = oneshot::channel();
@@ -66,7 +66,7 @@ pub(crate) async fn master(
 
 pub(crate) async fn worker(
     options: &TaskWorkerCliOptions,
-    session: &CommandRunnerSession,
+    session: &MenagerieRunSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let mut worker = Worker::new().on(&session.client).root(&options.cluster.root);
@@ -123,7 +123,7 @@ async fn run_until_signal(
 #[derive(Clone)]
 struct TaskCommandRunner {
     command: ChildCommandLine,
-    session: CommandRunnerSession,
+    session: MenagerieRunSession,
     /// Reports that the command cannot be started. Each running command keeps a clone of this sender, so the channel
     /// stays open until the last command has ended.
     failures: mpsc::Sender<MenagerieRunError>,
@@ -206,7 +206,7 @@ async fn wait_or_stop(
 async fn run_job(
     mut job: RunningCommand,
     input: Bytes,
-    session: &CommandRunnerSession,
+    session: &MenagerieRunSession,
     cancelled: watch::Receiver<()>,
 ) -> Result<Option<Bytes>, HandlerError> {
     let (running, ended) = oneshot::channel();

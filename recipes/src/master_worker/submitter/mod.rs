@@ -22,7 +22,7 @@ pub use self::handle::{CompletedTask, TaskHandle};
 use self::handle::{DECODE_RAW, TaskOutputDecodeFn};
 pub use self::results::TaskResults;
 pub use self::status::TaskStatus;
-use self::submit::TaskSubmitTemplate;
+use self::submit::SharedTaskSubmitSettings;
 pub use self::submit::{SubmitAllTasksBuilder, SubmitTaskBuilder};
 use super::batch::optional;
 #[cfg(feature = "json")]
@@ -79,7 +79,7 @@ impl TaskClient {
     #[cfg(feature = "json")]
     #[expect(clippy::needless_pass_by_value, reason = "a task is usually constructed in the call")]
     pub fn submit<T: TaskKind>(&self, task: T) -> SubmitTaskBuilder<T::Output> {
-        TaskSubmitTemplate::new(self, T::NAME, kind::decode).one(kind::encode(&task))
+        SharedTaskSubmitSettings::new(self, T::NAME, kind::decode).one(kind::encode(&task))
     }
 
     /// Prepares to submit many tasks and to stream their outcomes. See [`SubmitAllTasksBuilder`].
@@ -88,13 +88,13 @@ impl TaskClient {
         &self,
         tasks: impl IntoIterator<Item = T, IntoIter: Send + 'a>,
     ) -> SubmitAllTasksBuilder<'a, T::Output> {
-        TaskSubmitTemplate::new(self, T::NAME, kind::decode)
+        SharedTaskSubmitSettings::new(self, T::NAME, kind::decode)
             .many(Box::new(tasks.into_iter().map(|task| kind::encode(&task))))
     }
 
     /// Like [`TaskClient::submit`], but the input and the output are bytes.
     pub fn submit_raw(&self, kind: impl Into<String>, payload: impl Into<Bytes>) -> SubmitTaskBuilder<Bytes> {
-        TaskSubmitTemplate::new(self, kind, DECODE_RAW).one(Ok(payload.into()))
+        SharedTaskSubmitSettings::new(self, kind, DECODE_RAW).one(Ok(payload.into()))
     }
 
     /// Like [`TaskClient::submit_all`], but the inputs and the outputs are bytes.
@@ -103,7 +103,7 @@ impl TaskClient {
         kind: impl Into<String>,
         payloads: impl IntoIterator<Item: Into<Bytes>, IntoIter: Send + 'a>,
     ) -> SubmitAllTasksBuilder<'a, Bytes> {
-        TaskSubmitTemplate::new(self, kind, DECODE_RAW)
+        SharedTaskSubmitSettings::new(self, kind, DECODE_RAW)
             .many(Box::new(payloads.into_iter().map(|payload| Ok(payload.into()))))
     }
 

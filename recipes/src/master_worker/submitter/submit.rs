@@ -56,7 +56,7 @@ pub(super) type EncodedTaskInputs<'a> = Box<dyn Iterator<Item = Result<Bytes, Co
 /// ```
 #[must_use = "a task is not submitted until this is awaited"]
 pub struct SubmitTaskBuilder<O> {
-    template: TaskSubmitTemplate<O>,
+    settings: SharedTaskSubmitSettings<O>,
     payload: Result<Bytes, CodecError>,
     key: Option<String>,
 }
@@ -83,12 +83,12 @@ pub struct SubmitTaskBuilder<O> {
 /// ```
 #[must_use = "no task is submitted until this is awaited"]
 pub struct SubmitAllTasksBuilder<'a, O> {
-    template: TaskSubmitTemplate<O>,
+    settings: SharedTaskSubmitSettings<O>,
     payloads: EncodedTaskInputs<'a>,
 }
 
 /// The parts of a submit that all its tasks share: the client, the kind, the options and the output decoder.
-pub(super) struct TaskSubmitTemplate<O> {
+pub(super) struct SharedTaskSubmitSettings<O> {
     tasks: TaskClient,
     record: TaskRecord,
     decode: TaskOutputDecodeFn<O>,
@@ -99,7 +99,7 @@ macro_rules! task_options {
     () => {
         /// Limits the run time of each attempt, counted from the start of its handler. There is no limit by default.
         pub fn timeout(mut self, timeout: Duration) -> Self {
-            self.template.record.options.timeout = Some(timeout);
+            self.settings.record.options.timeout = Some(timeout);
             self
         }
 
@@ -107,14 +107,14 @@ macro_rules! task_options {
         ///
         /// An error, a panic, a timeout and [some worker deaths](crate::master_worker#attempts) count as failures.
         pub fn max_attempts(mut self, attempts: u32) -> Self {
-            self.template.record.options.retry.max_attempts = attempts;
+            self.settings.record.options.retry.max_attempts = attempts;
             self
         }
 
         /// Sets the backoff after the first failure, which doubles with each further failure up to `max`. The defaults
         /// are one second and five minutes. Each delay is chosen at random between half of the backoff and all of it.
         pub fn backoff(mut self, first: Duration, max: Duration) -> Self {
-            let retry = &mut self.template.record.options.retry;
+            let retry = &mut self.settings.record.options.retry;
             (retry.backoff, retry.max_backoff) = (first, max);
             self
         }
@@ -122,27 +122,27 @@ macro_rules! task_options {
         /// Sets the priority. Tasks with a higher one are assigned first, and equal ones in submission order. The
         /// default is 0.
         pub fn priority(mut self, priority: i32) -> Self {
-            self.template.record.options.priority = priority;
+            self.settings.record.options.priority = priority;
             self
         }
 
         /// Delays the first attempt. The delay runs on the server's clock, so the clocks of clients do not matter.
         pub fn delay(mut self, delay: Duration) -> Self {
-            self.template.record.options.delay = delay;
+            self.settings.record.options.delay = delay;
             self
         }
 
         /// Sets how long the outcome is kept if it is not collected. The default is the
         /// [master's](crate::master_worker::Master::result_ttl).
         pub fn result_ttl(mut self, ttl: Duration) -> Self {
-            self.template.record.options.result_ttl = Some(ttl);
+            self.settings.record.options.result_ttl = Some(ttl);
             self
         }
 
         /// Attaches a distributed trace's context, such as a W3C `traceparent` value. The worker records it in the
         /// task's span and passes it to the [handler](crate::master_worker::TaskContext::trace_context).
         pub fn trace_context(mut self, context: impl Into<String>) -> Self {
-            self.template.record.options.trace_context = Some(context.into());
+            self.settings.record.options.trace_context = Some(context.into());
             self
         }
     };
@@ -166,9 +166,9 @@ impl<O> SubmitAllTasksBuilder<'_, O> {
     task_options!();
 }
 
-impl<O> TaskSubmitTemplate<O> {
+impl<O> SharedTaskSubmitSettings<O> {
     pub(super) fn new(tasks: &TaskClient, kind: impl Into<String>, decode: TaskOutputDecodeFn<O>) -> Self {
-        TaskSubmitTemplate {
+        SharedTaskSubmitSettings {
             tasks: tasks.clone(),
             record: TaskRecord { kind: kind.into(), ..TaskRecord::default() },
             decode,
@@ -176,11 +176,11 @@ impl<O> TaskSubmitTemplate<O> {
     }
 
     pub(super) fn one(self, payload: Result<Bytes, CodecError>) -> SubmitTaskBuilder<O> {
-        SubmitTaskBuilder { template: self, payload, key: None }
+        SubmitTaskBuilder { settings: self, payload, key: None }
     }
 
     pub(super) fn many(self, payloads: EncodedTaskInputs<'_>) -> SubmitAllTasksBuilder<'_, O> {
-        SubmitAllTasksBuilder { template: self, payloads }
+        SubmitAllTasksBuilder { settings: self, payloads }
     }
 
     /// Validates the task's kind and options, and opens its tracing span. Returns the span and the batcher that will
@@ -206,20 +206,20 @@ impl<O: 'static> IntoFuture for SubmitTaskBuilder<O> {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let SubmitTaskBuilder { mut template, payload, key } = self;
+        let SubmitTaskBuilder { mut settings, payload, key } = self;
         Box::pin(async move {
             if key.as_ref().is_some_and(|key| key.is_empty() || key.len() > MAX_KEY_BYTES) {
                 return Err(Error::Invalid(format!("an idempotency key must have 1 to {MAX_KEY_BYTES} bytes")));
             }
             let payload = payload?;
-            let (driver, span) = template.begin().await?;
-            template.record.id = key.is_some().then(random::guid);
-            let name = key.map(|key| keyed_name(&template.record.kind, &key));
-            let name = driver.create(template.encode(payload), name, Vec::new(), CopiedAcl::default()).await?;
+            let (driver, span) = settings.begin().await?;
+            settings.record.id = key.is_some().then(random::guid);
+            let name = key.map(|key| keyed_name(&settings.record.kind, &key));
+            let name = driver.create(settings.encode(payload), name, Vec::new(), CopiedAcl::default()).await?;
             if let Some(span) = &span {
                 span.record_task(&name);
             }
-            Ok(TaskHandle::new(driver, name, template.decode, span))
+            Ok(TaskHandle::new(driver, name, settings.decode, span))
         })
     }
 }
@@ -229,16 +229,16 @@ impl<'a, O: 'static> IntoFuture for SubmitAllTasksBuilder<'a, O> {
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let SubmitAllTasksBuilder { mut template, mut payloads } = self;
+        let SubmitAllTasksBuilder { mut settings, mut payloads } = self;
         Box::pin(async move {
-            let (driver, span) = template.begin().await?;
+            let (driver, span) = settings.begin().await?;
             let (mut pending, mut submitted) = (VecDeque::new(), Vec::new());
             let mut is_exhausted = false;
             loop {
                 while !is_exhausted && pending.len() < MAX_PENDING_SUBMITS {
                     match payloads.next() {
                         Some(Ok(payload)) => {
-                            let data = template.encode(payload);
+                            let data = settings.encode(payload);
                             let created = driver.create(data, None, Vec::new(), CopiedAcl::default());
                             pending.push_back(Either::Left(created));
                         }
@@ -249,19 +249,19 @@ impl<'a, O: 'static> IntoFuture for SubmitAllTasksBuilder<'a, O> {
                 let Some(oldest) = pending.pop_front() else { break };
                 submitted.push(oldest.await);
             }
-            Ok(TaskResults::new(driver, submitted, template.decode, span))
+            Ok(TaskResults::new(driver, submitted, settings.decode, span))
         })
     }
 }
 
 impl<O> fmt::Debug for SubmitTaskBuilder<O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SubmitTaskBuilder").field("kind", &self.template.record.kind).finish_non_exhaustive()
+        f.debug_struct("SubmitTaskBuilder").field("kind", &self.settings.record.kind).finish_non_exhaustive()
     }
 }
 
 impl<O> fmt::Debug for SubmitAllTasksBuilder<'_, O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SubmitAllTasksBuilder").field("kind", &self.template.record.kind).finish_non_exhaustive()
+        f.debug_struct("SubmitAllTasksBuilder").field("kind", &self.settings.record.kind).finish_non_exhaustive()
     }
 }

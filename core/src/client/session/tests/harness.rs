@@ -334,7 +334,7 @@ impl SessionHarness {
         self.submit(UnsentRequest::new(
             OpCode::Auth,
             false,
-            Some(crate::client::session::request::SessionControlRequestKind::Auth),
+            Some(crate::client::session::request::SpeciallyHandledRequestKind::Auth),
             &EmptyRecord,
         ))
     }
