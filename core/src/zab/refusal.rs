@@ -38,8 +38,8 @@ impl ZabPeer {
             RoleExitReason::StaleLeader { proposed, .. } if !epochs.has_history() && proposed < epochs.current() => {
                 (config.tick_ms, self.refusals.count >= QUIET_REFUSALS)
             }
-            // Nor does it step down for a non-voter. A leader that has been replaced may take `syncLimit` to notice, so
-            // the unreported refusals must take longer than that.
+            // The leader does not step down for a non-voter with a newer history either. A replaced leader can run for
+            // another `syncLimit`, so the backoffs before the first error report must add up to more than that.
             RoleExitReason::StaleLeader { proposed, .. } if !is_voter && proposed < epochs.current() => {
                 (config.sync_ms() / 2, self.refusals.count >= QUIET_REFUSALS)
             }
