@@ -197,7 +197,7 @@ impl DiskWriter {
 
     /// Checks the files before a write that creates one. Fails if a data directory is unusable, because a file in the
     /// wrong directory would be missing at the next start.
-    fn require_directories(&mut self) -> Result<(), Error> {
+    fn require_data_files(&mut self) -> Result<(), Error> {
         if self.check_files()? {
             return Ok(());
         }
@@ -208,7 +208,7 @@ impl DiskWriter {
     /// Rolls the log, after checking for deleted or replaced data files and directories. The check comes first because
     /// it covers the current log file only while that file is open.
     fn roll(&mut self) -> Result<(), Error> {
-        self.require_directories()?;
+        self.require_data_files()?;
         self.timed(|writer| writer.store.roll())
     }
 
@@ -350,7 +350,7 @@ impl DiskWriter {
         let Some(through) = batches.last().map(|batch| batch.through) else { return Ok(()) };
         if self.store.file_bytes() == 0 {
             // A new log file is about to be created.
-            self.require_directories()?;
+            self.require_data_files()?;
         }
         let started_ms = self.clock.monotonic_ms();
         self.metrics.in_log_write.begin(started_ms);
@@ -375,7 +375,7 @@ impl DiskWriter {
     /// Performs a disk operation. For a snapshot install, returns the snapshot's state, because rereading it from disk
     /// would keep the leader waiting.
     fn perform(&mut self, operation: NonAppendDiskOperation) -> Result<Option<TreeAndSessions>, Error> {
-        self.require_directories()?;
+        self.require_data_files()?;
         self.prepare_for(&operation);
         match operation {
             NonAppendDiskOperation::AcceptedEpoch(epoch) => {
