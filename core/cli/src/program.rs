@@ -12,7 +12,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
 use crate::logging::{self, LogFormat};
-use crate::signals::{SIGNAL_DEBOUNCE, SignalReceiver};
+use crate::signals::SignalReceiver;
 use crate::{accept_loss, backup, bench, image, migrate, offline, shell, status, top};
 
 /// Exit code for an unexpected failure, such as being unable to start the runtime.
@@ -195,7 +195,7 @@ async fn serve(is_development: bool, config: ServerConfig, log_format: LogFormat
     let outcome = tokio::select! {
         outcome = server::run(config, || notify(NotifyState::Ready), shutdown) => outcome,
         never = log_hangups(hangups) => match never {},
-        () = second.wait_for_count(2, SIGNAL_DEBOUNCE) => {
+        () = second.wait_for_count(2) => {
             // Exiting now is as safe as a crash: acknowledged writes are already in the transaction log.
             error!("second signal received; exiting without a clean shutdown");
             return EXIT_UNEXPECTED;

@@ -6,8 +6,8 @@ use std::{future, io};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
-/// Signals within this interval count as one.
-pub(crate) const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(200);
+/// Signals within this interval count as one, because `timeout(1)` signals both the process and its process group.
+const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(200);
 
 /// Receives and counts SIGINT and SIGTERM. The default value has no handlers and never receives a signal.
 #[derive(Default)]
@@ -53,14 +53,18 @@ impl SignalReceiver {
 
     /// Waits until `count` signals have been counted in total. Cancel safe.
     ///
-    /// Signals within `debounce` count as one, because `timeout(1)` signals both the process and its process group.
-    pub(crate) async fn wait_for_count(&mut self, count: u32, debounce: Duration) {
+    /// Signals within `SIGNAL_DEBOUNCE` count as one.
+    pub(crate) async fn wait_for_count(&mut self, count: u32) {
         while self.count < count {
             self.recv().await;
-            if self.last_counted.is_none_or(|last| last.elapsed() >= debounce) {
-                self.count += 1;
-                self.last_counted = Some(Instant::now());
-            }
+            self.record_signal(Instant::now());
+        }
+    }
+
+    fn record_signal(&mut self, now: Instant) {
+        if self.last_counted.is_none_or(|last| now >= last + SIGNAL_DEBOUNCE) {
+            self.count += 1;
+            self.last_counted = Some(now);
         }
     }
 
@@ -75,4 +79,18 @@ impl SignalReceiver {
 pub(crate) fn ignore_hangups() {
     // The handler stays installed after its receiver is dropped. If it cannot be installed, nothing changes.
     drop(signal(SignalKind::hangup()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn debounce_interval_starts_at_the_last_counted_signal() {
+        let (mut signals, began) = (SignalReceiver::default(), Instant::now());
+        for (after_ms, count) in [(0, 1), (0, 1), (199, 1), (200, 2), (399, 2), (400, 3)] {
+            signals.record_signal(began + Duration::from_millis(after_ms));
+            assert_eq!(signals.count(), count, "after {after_ms} ms");
+        }
+    }
 }

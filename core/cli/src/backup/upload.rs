@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 use super::error::BackupCommandError;
 use super::http::{self, AdminHttpClientOptions, HttpKeepAliveHandle};
 use super::{RestoreSessionAndEpochOptions, describe, read_backup};
-use crate::signals::{SIGNAL_DEBOUNCE, SignalReceiver, ignore_hangups};
+use crate::signals::{SignalReceiver, ignore_hangups};
 use crate::text::positive;
 
 /// Timeout for the restore steps that do not upload the backup: `status`, `commit` and `abort`.
@@ -76,7 +76,7 @@ pub(super) async fn run(
     let mut signals = SignalReceiver::install().unwrap_or_default();
     let staged = tokio::select! {
         staged = options.stage(file, history) => staged,
-        () = signals.wait_for_count(1, SIGNAL_DEBOUNCE) => Err(BackupCommandError::Interrupted),
+        () = signals.wait_for_count(1) => Err(BackupCommandError::Interrupted),
     };
     let (zxid, summary) = match staged {
         Ok(staged) => staged,
@@ -84,7 +84,7 @@ pub(super) async fn run(
             let next_signal = signals.count() + 1;
             tokio::select! {
                 () = options.abort() => {}
-                () = signals.wait_for_count(next_signal, SIGNAL_DEBOUNCE) => {}
+                () = signals.wait_for_count(next_signal) => {}
             }
             return Err(error);
         }

@@ -1,12 +1,7 @@
 //! Counts SIGINT and SIGTERM. The first signal ends the benchmark early and cleans up; the second skips the cleanup.
 
-use std::time::Duration;
-
 use super::BenchError;
 use crate::signals::SignalReceiver;
-
-/// Signals within this interval count as one.
-const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(50);
 
 /// A counter of SIGINT and SIGTERM. Once it has been created, these signals no longer terminate the process.
 ///
@@ -27,7 +22,7 @@ impl InterruptCounter {
 
     /// Waits until `times` signals have been received in total. Cancel safe.
     pub(super) async fn wait_for_count(&mut self, times: u32) {
-        self.0.wait_for_count(times, SIGNAL_DEBOUNCE).await;
+        self.0.wait_for_count(times).await;
     }
 
     /// Runs `work`, and cancels it if a signal has arrived or arrives before it completes.
