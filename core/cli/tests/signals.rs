@@ -5,14 +5,14 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use menagerie_core::embedded::port;
 use rustix::process::Signal;
 
-use crate::program::{menagerie, read_until, send_signal, stderr_lines};
+use crate::program::{menagerie, read_until, run_ok, send_signal, stderr_lines};
 
 /// Regression test: the server ignored SIGTERM during startup. As PID 1 in a container, it ran until it was killed.
 #[test]
@@ -43,16 +43,49 @@ fn sigterm_aborts_startup() {
 /// request for immediate exit and returned a failure code.
 #[test]
 fn two_simultaneous_signals_cause_one_graceful_shutdown() {
+    for _ in 0..5 {
+        let home = tempfile::tempdir().unwrap();
+        let mut server = menagerie().args(["server", "0"]).arg(home.path()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut log = stderr_lines(&mut server);
+        read_until(&mut log, "serving clients");
+        let began = Instant::now();
+        // Pause the server, so that it cannot exit between the signals. Pending signals of one kind would be merged.
+        for signal in [Signal::STOP, Signal::TERM, Signal::INT, Signal::CONT] {
+            send_signal(&server, signal);
+        }
+        let rest: Vec<_> = log.collect();
+        if server.wait().unwrap().success() {
+            return;
+        }
+        // If a stall separated the signals by the server's debounce interval, a forced exit is correct.
+        let is_forced = rest.iter().any(|line| line.contains("second signal received"));
+        assert!(is_forced && began.elapsed() >= Duration::from_millis(200), "{rest:?}");
+    }
+    panic!("the signals never counted as one");
+}
+
+#[test]
+fn later_second_signal_ends_a_blocked_shutdown() {
     let home = tempfile::tempdir().unwrap();
     let mut server = menagerie().args(["server", "0"]).arg(home.path()).stderr(Stdio::piped()).spawn().unwrap();
     let mut log = stderr_lines(&mut server);
     read_until(&mut log, "serving clients");
-    // Pause the server, so that it cannot exit between the signals. Two pending signals of one kind would be merged.
-    for signal in [Signal::STOP, Signal::TERM, Signal::INT, Signal::CONT] {
-        send_signal(&server, signal);
-    }
+    // A graceful shutdown replaces a missing snapshot. Opening its temporary file blocks if that file is a FIFO.
+    let data = home.path().join("version-2");
+    run_ok(Command::new("mkfifo").arg(data.join("tmp.snapshot.0")));
+    std::fs::remove_file(data.join("snapshot.0")).unwrap();
+    send_signal(&server, Signal::TERM);
+    read_until(&mut log, "shutting down");
+    // Repeat the signal, because the server ignores it during the debounce interval.
+    let has_exited = (0..600).any(|_| {
+        send_signal(&server, Signal::TERM);
+        sleep(Duration::from_millis(100));
+        server.try_wait().unwrap().is_some()
+    });
+    server.kill().unwrap();
     let rest: Vec<_> = log.collect();
-    assert_eq!(server.wait().unwrap().code(), Some(0), "{rest:?}");
+    assert_eq!((has_exited, server.wait().unwrap().code()), (true, Some(1)), "{rest:?}");
+    assert!(rest.iter().any(|line| line.contains("second signal received")), "{rest:?}");
 }
 
 /// Regression test: SIGHUP killed the server, and systemd counted that as a clean exit and did not restart it.
