@@ -101,6 +101,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedConnection<S> {
         read.is_ok_and(|bytes| bytes > 0)
     }
 
+    /// Closes the connection, and waits until the client has detected that and closed its end.
+    pub async fn disconnect(mut self) {
+        // An error means that the client has already reset the connection.
+        let _ = self.stream.shutdown().await;
+        while self.receive().await {}
+    }
+
     /// Returns the next request, answering any pings that precede it.
     pub async fn request(&mut self) -> ScriptedServerRequest {
         loop {

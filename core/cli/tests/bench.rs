@@ -7,7 +7,7 @@ use std::process::{Child, Output, Stdio};
 use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
-use menagerie_core::embedded::Server;
+use menagerie_core::embedded::{Server, port};
 use menagerie_core::wire::proto::Create2Response;
 use menagerie_core::wire::{Acl, OpCode, Perms, Stat};
 use rustix::process::Signal;
@@ -107,6 +107,19 @@ async fn mntr_value(server: &Server, name: &str) -> u64 {
     number.unwrap_or_else(|| panic!("no {name} in {text}"))
 }
 
+/// Serves the setup of a `get` workload with one key and one connection, and waits for its first read. Returns the
+/// connections of both sessions.
+async fn accept_get_workload(server: &scripted::ScriptedServer) -> [scripted::ScriptedConnection; 2] {
+    let (mut preparing, _) = server.accept_session().await;
+    for path in ["/bench", "/bench/k0"] {
+        let create = preparing.expect(OpCode::Create2).await;
+        preparing.answer(&create, 1, &Create2Response { path: path.to_owned(), stat: Stat::default() }).await;
+    }
+    let (mut reading, _) = server.accept_session().await;
+    reading.expect(OpCode::GetData).await;
+    [preparing, reading]
+}
+
 async fn root_children(server: &Server) -> Vec<String> {
     Client::connect(server.connect_string()).await.unwrap().get_children("/").await.unwrap()
 }
@@ -174,13 +187,7 @@ async fn a_stall_counts_for_every_request_that_was_due() {
     let hosts = server.listener.local_addr().unwrap().to_string();
     let args = "get --connections 1 --depth 1 --keys 1 --rate 1000 --seconds 3600 --warmup 0 --json";
     let running = BenchProcess::start(&hosts, args);
-    let (mut preparing, _) = server.accept_session().await;
-    for path in ["/bench", "/bench/k0"] {
-        let create = preparing.expect(OpCode::Create2).await;
-        preparing.answer(&create, 1, &Create2Response { path: path.to_owned(), stat: Stat::default() }).await;
-    }
-    let (mut reading, _) = server.accept_session().await;
-    reading.expect(OpCode::GetData).await;
+    let _connections = accept_get_workload(&server).await;
     // Stall for long enough that more than 1,000 requests become due.
     tokio::time::sleep(Duration::from_millis(1500)).await;
     let output = running.wait_for_exit(BenchProcess::interrupt).await;
@@ -298,12 +305,17 @@ async fn interrupt_while_connecting_exits() {
 /// Regression test: if the server stopped during a measurement, the benchmark waited for it forever and ignored Ctrl-C.
 #[tokio::test(flavor = "multi_thread")]
 async fn second_interrupt_stops_waiting_for_a_stopped_server() {
-    let server = Server::start().await.unwrap();
+    // No other test can take this port after the listener is closed.
+    let hosts = format!("127.0.0.1:{}", port::free().unwrap());
+    let server = scripted::ScriptedServer { listener: tokio::net::TcpListener::bind(&hosts).await.unwrap() };
     let args = "get --connections 1 --depth 1 --keys 1 --seconds 3600 --warmup 0 --json";
-    let running = BenchProcess::start(&server.connect_string(), args);
-    wait_for_packets(&server, 500).await;
-    // `stop` waits until all connections are closed, so the benchmark is disconnected before the interrupt.
-    server.stop().await;
+    let running = BenchProcess::start(&hosts, args);
+    let connections = accept_get_workload(&server).await;
+    drop(server);
+    // Until the benchmark detects the disconnect, its cleanup would fail with a connection loss instead of waiting.
+    for connection in connections {
+        connection.disconnect().await;
+    }
     let output = running.wait_for_exit(BenchProcess::interrupt).await;
     let code = output.status.code();
     // Exit code 0 means that the interrupt ended the measurement before any operation failed.

@@ -2,7 +2,7 @@
 //! cause, and a script must exit.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
-use std::io::{BufRead, BufReader, ErrorKind, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::delete_all::proxy;
 use crate::program::{cli, menagerie, stderr};
+use crate::scripted::ScriptedServer;
 
 /// Starts an empty server on `port`. Its sessions survive a stall, whichever timeout the shell requests.
 async fn start(port: u16) -> Server {
@@ -119,29 +120,22 @@ async fn missing_chroot_is_named_in_the_error() {
 #[tokio::test(flavor = "multi_thread")]
 async fn diff_exits_when_the_second_ensemble_is_down() {
     let first = Server::start().await.unwrap();
-    let second = Server::builder().tick_time(Duration::from_millis(500)).max_session_timeout(Duration::from_secs(2));
-    // No other test can take this port, which is bound again below.
-    let second = second.port(port::free().unwrap()).start().await.unwrap();
-    let (hosts, address) = (second.connect_string(), second.address());
+    // No other test can take this port after the listener is closed.
+    let hosts = format!("127.0.0.1:{}", port::free().unwrap());
+    let second = ScriptedServer { listener: TcpListener::bind(&hosts).await.unwrap() };
+    // Unlike a real server, this one cannot expire the short session during a stall.
+    let session = tokio::spawn(async move {
+        let (mut connection, _) = second.accept().await;
+        drop(second);
+        connection.grant(2000).await;
+        connection
+    });
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut command = tokio::process::Command::from(menagerie());
     command.args(["cli", "--server", &listener.local_addr().unwrap().to_string(), "diff", "-to", &hosts, "/"]);
     command.kill_on_drop(true);
     // `diff` reads the first subtree's root before it sends a request to the second ensemble.
-    let stop_second = async move {
-        second.stop().await;
-        // A child that another test is spawning holds the server's listener until its `exec`.
-        let replacement = loop {
-            match TcpListener::bind(address).await {
-                Err(error) if error.kind() == ErrorKind::AddrInUse => {
-                    tokio::time::sleep(Duration::from_millis(5)).await;
-                }
-                bound => break bound.unwrap(),
-            }
-        };
-        // An attempt to reconnect shows that the shell has detected the disconnect.
-        replacement.accept().await.unwrap();
-    };
+    let stop_second = async move { session.await.unwrap().disconnect().await };
     let forward = async {
         proxy(listener, first.connect_string(), OpCode::GetAcl, "/", stop_second).await;
         std::future::pending::<std::process::Output>().await

@@ -144,10 +144,12 @@ mod tests {
         for path in ["/app", "/app/locks", "/app/queue", "/other"] {
             client.create(path, "", menagerie_core::wire::CreateMode::Persistent).await.unwrap();
         }
-        let completion = ShellCompleter { client, directory: "/app".to_owned(), runtime: Handle::current() };
-        let word = |text: &str| ShellWord { start: 0, text: text.to_owned() };
-        let complete = |typed| replacements(completion.argument(find("cd").unwrap(), &word("cd"), &word(typed)));
         tokio::task::block_in_place(|| {
+            // `Handle::block_on` does not drive the timers of this kind of runtime, so a stall cannot cause a timeout.
+            let idle = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+            let completion = ShellCompleter { client, directory: "/app".to_owned(), runtime: idle.handle().clone() };
+            let word = |text: &str| ShellWord { start: 0, text: text.to_owned() };
+            let complete = |typed| replacements(completion.argument(find("cd").unwrap(), &word("cd"), &word(typed)));
             assert_eq!(complete(""), ["locks", "queue"]);
             assert_eq!(complete("../o"), ["../other"]);
             assert_eq!(complete("/app/l"), ["/app/locks"]);

@@ -188,9 +188,18 @@ mod tests {
         options: ShellOptions,
     }
 
-    async fn failure(server: &str) -> String {
-        let line = TestShellArgsParser::parse_from(["cli", "--server", server, "--timeout", "2000"]);
+    /// Returns the shell's error once `failed_hosts` hosts have failed, or once the handshake has begun if that is 0.
+    async fn failure(server: &str, failed_hosts: usize) -> String {
+        let line = TestShellArgsParser::parse_from(["cli", "--server", server, "--timeout", "1"]);
         let client = line.options.connect_lazily().unwrap();
+        let began = std::time::Instant::now();
+        while let Some(ClientUnavailableReason::NoServer { hosts, .. }) = client.unavailable_reason()
+            && (hosts.len() < failed_hosts || client.status().connect_failure.is_none())
+        {
+            assert!(began.elapsed() < Duration::from_mins(1), "{server}: {hosts:?}");
+            // Unlike sleeping, yielding does not advance the paused clock, so no attempt can time out.
+            tokio::task::yield_now().await;
+        }
         wait_for_session(&client, &line.options, SERVER_OPTION).await.unwrap_err().to_string()
     }
 
@@ -203,7 +212,7 @@ mod tests {
 
     /// Regression test: a server without a quorum closes the connection, and the hint used to ask whether a server was
     /// running.
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn each_connect_failure_has_its_own_hint() {
         let closing = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = closing.local_addr().unwrap().to_string();
@@ -217,13 +226,11 @@ mod tests {
         let (invalid_name, two_hosts) = ("x".repeat(64), format!("127.0.0.1:1,{address}"));
         let listening = TcpListener::bind("127.0.0.1:0").unwrap();
         let hanging = listening.local_addr().unwrap().to_string();
-        let (closed, second, refused, unknown, silent) = tokio::join!(
-            failure(&address),
-            failure(&two_hosts),
-            failure("127.0.0.1:1"),
-            failure(&invalid_name),
-            failure(&hanging)
-        );
+        let closed = failure(&address, 1).await;
+        let second = failure(&two_hosts, 2).await;
+        let refused = failure("127.0.0.1:1", 1).await;
+        let unknown = failure(&invalid_name, 1).await;
+        let silent = failure(&hanging, 0).await;
         assert!(closed.contains("the server closed the connection") && closed.contains("--readonly"), "{closed}");
         assert!(second.contains("--readonly"), "a closed connection is more informative than a refused one: {second}");
         assert!(
