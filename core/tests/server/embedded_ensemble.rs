@@ -33,6 +33,19 @@ async fn write(client: &Client, path: &str) {
     tokio::time::timeout(TEST_TIMEOUT, written).await.unwrap();
 }
 
+/// Tries to create `path`, and asserts that the client's isolated member does not acknowledge the write.
+async fn assert_write_is_not_acknowledged(client: &Client, path: &str) {
+    let mut states = client.states();
+    tokio::select! {
+        biased;
+        created = client.create(path, "", CreateMode::Persistent) => {
+            assert!(created.is_err(), "a minority must not commit");
+        }
+        // After a stall, the member may already have lost its quorum. The request then waits for a connection forever.
+        _ = states.wait_for(|state| !state.is_connected()) => {}
+    }
+}
+
 /// Returns the member's current epoch, or 0 if it is stopped or in leader election.
 fn epoch(ensemble: &Ensemble, id: i64) -> u32 {
     match ensemble.role(id) {
@@ -77,7 +90,7 @@ async fn partitioned_leader_acknowledges_nothing_and_rejoins_after_healing() {
     let old_epoch = epoch(&ensemble, leader);
     let isolated = client(ensemble.address(leader).unwrap().to_string()).await;
     ensemble.partition(&[leader]);
-    assert!(isolated.create("/alone", "", CreateMode::Persistent).await.is_err(), "a minority must not commit");
+    assert_write_is_not_acknowledged(&isolated, "/alone").await;
     let hosts: Vec<String> = others.iter().map(|id| ensemble.address(*id).unwrap().to_string()).collect();
     let majority = client(hosts.join(",")).await;
     write(&majority, "/many").await;
@@ -263,7 +276,7 @@ async fn parallel_ensembles_elect_new_leaders_after_a_partition() {
             let isolated = client(ensemble.address(leader).unwrap().to_string()).await;
             ensemble.partition(&[leader]);
             // This uncommitted proposal gives the isolated leader the highest zxid.
-            assert!(isolated.create("/lonely", "", CreateMode::Persistent).await.is_err());
+            assert_write_is_not_acknowledged(&isolated, "/lonely").await;
             let left = ensemble.ids().into_iter().filter(|id| *id != leader);
             let hosts: Vec<String> = left.map(|id| ensemble.address(id).unwrap().to_string()).collect();
             write(&client(hosts.join(",")).await, "/without").await;
