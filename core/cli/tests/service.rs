@@ -183,7 +183,8 @@ fn member_does_not_start_with_voters_that_ignore_its_reconfig() {
         assert!(!log.contains(LISTENING) && log.contains("reconfigEnabled=true"), "{log}");
         assert_eq!(service.process.wait().unwrap().code(), Some(2));
     }
-    // After one start with the same voters, the list is static and may be changed by hand.
+    // Start once without `reconfigEnabled`, with the voters of the last reconfig in `zoo.cfg`. That makes the
+    // membership static, so the next start accepts a `zoo.cfg` with other voters.
     for settings in [&same, &other] {
         let log = service.restart(settings);
         assert!(log.contains(LISTENING), "{log}");

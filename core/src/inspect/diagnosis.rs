@@ -18,7 +18,8 @@ use crate::wire::path;
 const MIN_POLL_RATE: f64 = 100.0;
 /// The request rate from which a client that does not poll can count as heavy, per second.
 const MIN_HEAVY_RATE: f64 = 1000.0;
-/// Clients stand out if each sends this many times the requests of the next client.
+/// The busiest few clients are outliers if they all have at least this many times the request rate of every client
+/// outside that group.
 const OUTLIER_FACTOR: f64 = 4.0;
 /// The minimum number of watch events per second about one path that can count as a storm.
 const MIN_STORM_RATE: f64 = 500.0;

@@ -43,8 +43,9 @@ pub struct LogAndSnapshotStore {
     log: TxnLog,
     /// `None` unless the store was opened by [`start`](super::start).
     watermarks: Option<ZxidWatermarkFileWriter>,
-    /// The accepted epoch of a member whose loss is evident only from its damaged files. The loss is recorded in the
-    /// epoch files before the first epoch write or snapshot installation, which could remove that evidence.
+    /// This member's accepted epoch, if startup found that data was lost and the store has yet to record that in the
+    /// epoch files. It does so before the first epoch write or snapshot installation, because either could replace the
+    /// damaged files that are the only evidence of the data loss.
     unrecorded_loss: Option<u32>,
     retention: DiscardedHistoryRetention,
     stopped: bool,

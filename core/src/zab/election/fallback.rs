@@ -67,7 +67,8 @@ pub(in crate::zab) enum FailedLeaderStartupProgress {
     EpochAccepted,
 }
 
-/// An exception to the order in which members take turns.
+/// Lowers or raises this member's rank as a candidate for leader in a fallback election. Normally, the candidate whose
+/// attempt to become leader failed longest ago ranks highest.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum ElectionFallbackRankOverride {
     #[default]

@@ -391,8 +391,8 @@ impl Leader {
         }
     }
 
-    /// Returns whether synced and syncing members together form a quorum. If so, the leader waits for the syncs to
-    /// finish, however long the transfer takes.
+    /// Returns whether synced and syncing members together form a quorum. If so, learner activity extends the deadline
+    /// of the synchronization phase: a slow transfer may exceed `initLimit`, but a stalled one still times out.
     fn has_syncing_quorum(&self, core: &ZabPeerCore) -> bool {
         let in_sync_phase = |learner: &LearnerHandler| learner.is_syncing(true) || learner.is_syncing(false);
         let syncing: BTreeSet<ServerId> =

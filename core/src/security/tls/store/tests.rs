@@ -1,4 +1,5 @@
-//! Tests with stores created by `keytool` and OpenSSL. Every store contains the same key and certificate.
+//! Tests with stores created by `keytool` and OpenSSL. The key stores all contain the same private key and certificate.
+//! The trust stores contain only that certificate.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![allow(clippy::disallowed_methods, reason = "tests read and write store files")]
 
