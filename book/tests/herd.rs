@@ -38,7 +38,7 @@ async fn count_wakeups(waiting: usize, lock: HerdTestLockAlgorithm) -> Result<us
     let server = Server::start().await?;
     let holder = Client::connect(server.connect_string()).await?;
     holder.create("/locks", "", CreateMode::Persistent).await?;
-    let counters = Arc::new(HerdEffectCounters::default());
+    let counters = Arc::new(HerdTestWaiterCounters::default());
     let held = acquire(&holder, lock, &counters).await?;
 
     let mut processes = Vec::new();
@@ -75,13 +75,13 @@ fn expected_watches(lock: HerdTestLockAlgorithm, waiting: usize, served: usize) 
 
 /// Counters shared by the waiters. They only increase, so polling cannot miss a state.
 #[derive(Default)]
-struct HerdEffectCounters {
+struct HerdTestWaiterCounters {
     watched: AtomicUsize,
     woken: AtomicUsize,
     served: AtomicUsize,
 }
 
-impl HerdEffectCounters {
+impl HerdTestWaiterCounters {
     async fn wait_for_watches(&self, count: usize) {
         while self.watched.load(Ordering::SeqCst) < count {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -99,7 +99,7 @@ impl HerdEffectCounters {
 async fn acquire(
     client: &Client,
     lock: HerdTestLockAlgorithm,
-    counters: &HerdEffectCounters,
+    counters: &HerdTestWaiterCounters,
 ) -> std::result::Result<String, Error> {
     match lock {
         HerdTestLockAlgorithm::Naive => acquire_naive(client, counters).await,
@@ -107,7 +107,7 @@ async fn acquire(
     }
 }
 
-async fn acquire_naive(client: &Client, counters: &HerdEffectCounters) -> std::result::Result<String, Error> {
+async fn acquire_naive(client: &Client, counters: &HerdTestWaiterCounters) -> std::result::Result<String, Error> {
     loop {
         match client.create("/locks/naive", "", CreateMode::Ephemeral).await {
             Ok(created) => return Ok(created.path),
@@ -121,7 +121,7 @@ async fn acquire_naive(client: &Client, counters: &HerdEffectCounters) -> std::r
     }
 }
 
-async fn acquire_sequential(client: &Client, counters: &HerdEffectCounters) -> std::result::Result<String, Error> {
+async fn acquire_sequential(client: &Client, counters: &HerdTestWaiterCounters) -> std::result::Result<String, Error> {
     let mine = client.create("/locks/n-", "", CreateMode::EphemeralSequential).await?.path;
     loop {
         let mut queue = client.get_children("/locks").await?;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-use menagerie_core::storage::snapshot::{self, Compression, SnapshotWriteOptions};
+use menagerie_core::storage::snapshot::{self, SnapshotCompression, SnapshotWriteOptions};
 use menagerie_core::storage::{
     self, DAMAGED_FILE, Disk, LogIterator, RealDisk, StorageStartOptions, TxnLog, TxnLogOptions, WATERMARKS_FILE,
 };
@@ -301,7 +301,8 @@ fn truncate_moves_the_watermark_files_to_the_backup() {
 #[test]
 fn compressed_snapshot_may_have_any_name() {
     let (home, tree) = (tempfile::tempdir().unwrap(), DataTree::new());
-    let options = SnapshotWriteOptions { compression: Some(Compression::Gzip), ..SnapshotWriteOptions::default() };
+    let options =
+        SnapshotWriteOptions { compression: Some(SnapshotCompression::Gzip), ..SnapshotWriteOptions::default() };
     let cursor = SnapshotCursor::new(&tree);
     let written = snapshot::write(&RealDisk, home.path(), cursor, &BTreeMap::new(), &options, |visit| visit(&tree));
     let backup = home.path().join("zk.backup.gz");

@@ -60,7 +60,7 @@ use backlog::ZabOutputBacklog;
 use digests::TreeDigestCheckState;
 use extension_writes::MultiOpResultKind;
 use freshness::ReplicaStalenessTracker;
-use learner::SessionTouchTimer;
+use learner::LearnerSessionReportTimer;
 use reply::{DeferredReply, ReplyBatch};
 use role::{ReadOnlyModeState, ReplicaLeaderState, ReplicaLearnerState, SessionAndConnectionTables};
 use work::ReplicaWorkUnitCounter;
@@ -515,7 +515,7 @@ impl Replica {
             return self.expire_read_only_sessions();
         }
         if !self.is_leader() {
-            self.learning.touch_timer = SessionTouchTimer::new(now, &self.config);
+            self.learning.touch_timer = LearnerSessionReportTimer::new(now, &self.config);
             return;
         }
         for session in self.clients.sessions.take_expired(now.monotonic_ms) {

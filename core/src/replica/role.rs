@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::leader::{ContainerAndTtlReaper, RevalidationReply};
-use super::learner::{PendingRequestOnLearner, PendingRevalidations, SessionTouchTimer};
+use super::learner::{LearnerSessionReportTimer, PendingRequestOnLearner, PendingRevalidations};
 use super::local_sessions::RecentlyClosedSessions;
 use super::reply::{DeferredReply, accept_response, close_reply, error_reply};
 use super::session_protection::SessionPasswordMode;
@@ -199,7 +199,7 @@ pub(super) struct ReplicaLearnerState {
     pub(super) revalidating: PendingRevalidations,
     /// Connect requests whose password is checked again once this member has caught up with the leader.
     pub(super) catching_up: BTreeMap<ConnId, ConnectRequest>,
-    pub(super) touch_timer: SessionTouchTimer,
+    pub(super) touch_timer: LearnerSessionReportTimer,
     /// The former owners of the sessions whose connections have closed since activity was last reported to the leader.
     pub(super) disconnected: BTreeMap<i64, SessionOwner>,
 }
@@ -211,7 +211,7 @@ impl ReplicaLearnerState {
             syncs: VecDeque::new(),
             revalidating: PendingRevalidations::default(),
             catching_up: BTreeMap::new(),
-            touch_timer: SessionTouchTimer::new(now, config),
+            touch_timer: LearnerSessionReportTimer::new(now, config),
             disconnected: BTreeMap::new(),
         }
     }

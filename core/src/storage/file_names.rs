@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::snapshot::Compression;
+use super::snapshot::SnapshotCompression;
 use super::{Disk, Error};
 use crate::wire::Zxid;
 
@@ -15,7 +15,7 @@ pub struct SnapshotFile {
     /// Path of the file.
     pub path: PathBuf,
     /// The compression format indicated by the file name's suffix, if any.
-    pub compression: Option<Compression>,
+    pub compression: Option<SnapshotCompression>,
 }
 
 impl SnapshotFile {
@@ -24,7 +24,7 @@ impl SnapshotFile {
         let rest = path.file_name()?.to_str()?.strip_prefix("snapshot.")?;
         let (zxid, compression) = match rest.split_once('.') {
             None => (rest, None),
-            Some((zxid, suffix)) => (zxid, Some(Compression::from_suffix(suffix)?)),
+            Some((zxid, suffix)) => (zxid, Some(SnapshotCompression::from_suffix(suffix)?)),
         };
         Some(SnapshotFile { zxid: parse_hex_zxid(zxid)?, path: path.to_owned(), compression })
     }
@@ -68,7 +68,7 @@ pub(super) fn log_name(first: Zxid) -> String {
     format!("log.{:x}", first.0)
 }
 
-pub(super) fn snapshot_name(zxid: Zxid, compression: Option<Compression>) -> String {
+pub(super) fn snapshot_name(zxid: Zxid, compression: Option<SnapshotCompression>) -> String {
     let suffix = compression.map_or(String::new(), |format| format!(".{}", format.suffix()));
     format!("snapshot.{:x}{suffix}", zxid.0)
 }
@@ -117,7 +117,7 @@ mod tests {
         assert_eq!(logs, [9, 16]);
         let snapshots: Vec<_> =
             snapshot_files(&disk, dir).unwrap().into_iter().map(|file| (file.zxid, file.compression)).collect();
-        assert_eq!(snapshots, [(Zxid(10), None), (Zxid::new(1, 2), Some(Compression::Gzip))]);
+        assert_eq!(snapshots, [(Zxid(10), None), (Zxid::new(1, 2), Some(SnapshotCompression::Gzip))]);
         assert_eq!((log_name(Zxid(0x1f)), snapshot_name(Zxid(0), None)), ("log.1f".into(), "snapshot.0".into()));
     }
 }

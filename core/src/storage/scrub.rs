@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::aside::move_aside_in_order;
 use super::disk::exists;
 use super::file_names::{log_files, snapshot_files};
-use super::snapshot::{Compression, SnapshotReader};
+use super::snapshot::{SnapshotCompression, SnapshotReader};
 use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, LogIterator, SnapshotFile, move_aside};
 use crate::wire::Zxid;
@@ -88,7 +88,7 @@ impl ScrubDirectories {
     /// Returns the damage if the snapshot is missing or cannot be read.
     pub fn scrub_replacement(
         &self,
-        compression: Option<Compression>,
+        compression: Option<SnapshotCompression>,
         pacer: &mut impl ScrubPacer,
     ) -> Result<Option<SnapshotFile>, Box<FileDamage>> {
         self.scrub_snapshot(

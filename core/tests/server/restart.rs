@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::server::{Server, ServerConfig, ServerError};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-use menagerie_core::storage::snapshot::{self, Compression, SnapshotWriteOptions};
+use menagerie_core::storage::snapshot::{self, SnapshotCompression, SnapshotWriteOptions};
 use menagerie_core::storage::{Disk, RealDisk, accept_loss, snapshot_files};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::quorum::{ElectionGreeting, ServerState, VoteNotification};
@@ -275,17 +275,20 @@ async fn log_rolls_over_at_its_size_limit() {
 /// repair verified the damaged file instead of the new one, so it failed until the next write.
 #[tokio::test]
 async fn idle_server_repairs_a_compressed_snapshot_after_compression_is_turned_off() {
-    check_repair_after_compression_change(Some(Compression::Gzip), None).await;
+    check_repair_after_compression_change(Some(SnapshotCompression::Gzip), None).await;
 }
 
 #[tokio::test]
 async fn idle_server_repairs_an_uncompressed_snapshot_after_compression_is_turned_on() {
-    check_repair_after_compression_change(None, Some(Compression::Gzip)).await;
+    check_repair_after_compression_change(None, Some(SnapshotCompression::Gzip)).await;
 }
 
 /// Damages a snapshot that was written with the compression `before`, and checks that an idle server replaces it with
 /// one that has the compression `after`. Each is gzip or `None`.
-async fn check_repair_after_compression_change(before: Option<Compression>, after: Option<Compression>) {
+async fn check_repair_after_compression_change(
+    before: Option<SnapshotCompression>,
+    after: Option<SnapshotCompression>,
+) {
     let directory = tempfile::tempdir().unwrap();
     let config_with = |snapshot_compression| ServerConfig { snapshot_compression, ..config(directory.path()) };
     let [old_name, new_name] = [before, after].map(|gzip| if gzip.is_some() { "snapshot.0.gz" } else { "snapshot.0" });

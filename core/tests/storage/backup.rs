@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use menagerie_core::state::tree::SnapshotCursor;
-use menagerie_core::storage::snapshot::{self, Compression, SnapshotWriteOptions};
+use menagerie_core::storage::snapshot::{self, SnapshotCompression, SnapshotWriteOptions};
 use menagerie_core::storage::{
     self, Backup, BackupError, BackupRestoreOptions, Disk, MemDisk, StorageRecoveryOptions, TxnLog, TxnLogOptions,
 };
@@ -39,7 +39,8 @@ fn fuzzy_snapshot_is_accepted_only_on_request() {
     let ((disk, [dir, _]), mut history) = (disk(), TxnGenerator::new());
     let cursor = SnapshotCursor::new(&history.tree);
     history.step(&step(1));
-    let options = SnapshotWriteOptions { compression: Some(Compression::Gzip), ..SnapshotWriteOptions::default() };
+    let options =
+        SnapshotWriteOptions { compression: Some(SnapshotCompression::Gzip), ..SnapshotWriteOptions::default() };
     let file =
         snapshot::write(&disk, dir, cursor, &history.sessions, &options, |visit| visit(&history.tree)).unwrap().path;
     assert!(matches!(read(&disk, &file), Err(BackupError::Fuzzy)));

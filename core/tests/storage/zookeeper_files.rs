@@ -227,7 +227,7 @@ fn compressed_snapshots_round_trip_and_corruption_is_detected() {
     let (_, disk) = zookeeper_disk();
     let recovered = restore(&disk);
     let expected = support::dump(&recovered.tree);
-    for form in [snapshot::Compression::Gzip, snapshot::Compression::Snappy] {
+    for form in [snapshot::SnapshotCompression::Gzip, snapshot::SnapshotCompression::Snappy] {
         let options = snapshot::SnapshotWriteOptions { compression: Some(form), ..Default::default() };
         let mem = MemDisk::new();
         mem.create_dir_all(Path::new(DIR)).unwrap();

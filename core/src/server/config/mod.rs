@@ -23,7 +23,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 pub use crate::state::auth::{AuthConfig, DigestAlgorithm};
-pub use crate::storage::snapshot::Compression;
+pub use crate::storage::snapshot::SnapshotCompression;
 
 pub(crate) use server::ServerConfig;
 

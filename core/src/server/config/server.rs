@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::sasl::SaslConfig;
 use super::{
-    ActivityTrackingConfig, AdminConfig, AuditConfig, AuthConfig, Compression, ConfigError, ConfigWarning,
-    DEFAULT_CLIENT_PORT, FourLetterWhitelist, KnownProxiesConfig, PurgeInterval, QuorumProtocolConfig, ServerTlsConfig,
+    ActivityTrackingConfig, AdminConfig, AuditConfig, AuthConfig, ConfigError, ConfigWarning, DEFAULT_CLIENT_PORT,
+    FourLetterWhitelist, KnownProxiesConfig, PurgeInterval, QuorumProtocolConfig, ServerTlsConfig, SnapshotCompression,
     ThrottleConfig,
 };
 use crate::storage::DEFAULT_MAX_ENTRY_BYTES;
@@ -81,7 +81,7 @@ pub struct ServerConfig {
     pub snapshot_trust_empty: bool,
     /// `snapshot.compression.method`: compression for new snapshots. All formats can be read regardless of this
     /// setting.
-    pub snapshot_compression: Option<Compression>,
+    pub snapshot_compression: Option<SnapshotCompression>,
     /// `datadir.autocreate`: create missing data directories. If off, a missing directory is a startup error.
     pub datadir_autocreate: bool,
     /// `db.autocreate`: start with an empty tree if there is no data.

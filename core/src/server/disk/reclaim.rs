@@ -19,7 +19,7 @@ use crate::server::ServerConfig;
 use crate::server::config::directories::disk;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender};
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::storage::snapshot::{Compression, SnapshotReader};
+use crate::storage::snapshot::{SnapshotCompression, SnapshotReader};
 use crate::storage::{self, LogIterator, SnapshotFile};
 use crate::wire::Zxid;
 use crate::zab::ZabInput;
@@ -63,7 +63,7 @@ struct DiskSpaceReclaimJob {
     metrics: Arc<ServerMetrics>,
     max_entry_bytes: usize,
     /// The compression of new snapshots.
-    compression: Option<Compression>,
+    compression: Option<SnapshotCompression>,
     /// The file size of the last verified snapshot with that compression, in thousandths of its uncompressed size.
     compressed_permille: AtomicU64,
     /// The number of consecutive attempts that failed to free space.

@@ -21,7 +21,7 @@ use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, LogRollRequest};
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::storage::snapshot::Compression;
+use crate::storage::snapshot::SnapshotCompression;
 use crate::storage::{self, FileDamage, ScrubDirectories, ScrubPacer};
 use crate::wire::Zxid;
 use crate::zab::ZabRole;
@@ -50,7 +50,7 @@ pub(crate) struct DiskScrubber {
     files: ScrubDirectories,
     space: FreeDiskSpaceProbe,
     /// The compression of new snapshots, which determines the suffix of their file names.
-    compression: Option<Compression>,
+    compression: Option<SnapshotCompression>,
     interval: Duration,
     bytes_per_second: f64,
 }

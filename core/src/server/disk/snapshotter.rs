@@ -399,13 +399,13 @@ impl SnapshotPacer {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::storage::snapshot::Compression;
+    use crate::storage::snapshot::SnapshotCompression;
 
     /// Regression test: a truncated compressed snapshot counted towards `autopurge.snapRetainCount`, so a purge could
     /// delete every usable snapshot. The check for that must not run on the disk thread, where it would stall writes.
     #[test]
     fn truncated_compressed_snapshots_do_not_count_as_retained() {
-        for format in [Compression::Gzip, Compression::Snappy] {
+        for format in [SnapshotCompression::Gzip, SnapshotCompression::Snappy] {
             let home = tempfile::tempdir().unwrap();
             let config = ServerConfig {
                 data_dir: home.path().to_owned(),

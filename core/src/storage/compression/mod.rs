@@ -11,7 +11,7 @@ use snappy::{SnappyReader, SnappyWriter};
 
 /// A compression format for snapshot files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Compression {
+pub enum SnapshotCompression {
     /// The gzip format, in files named `snapshot.<zxid>.gz`.
     Gzip,
     /// The stream format of the snappy-java library, in files named `snapshot.<zxid>.snappy`. This is not the standard
@@ -19,25 +19,25 @@ pub enum Compression {
     Snappy,
 }
 
-impl Compression {
+impl SnapshotCompression {
     /// Returns the file name suffix, which is also the value of `snapshot.compression.method`.
     pub const fn suffix(self) -> &'static str {
         match self {
-            Compression::Gzip => "gz",
-            Compression::Snappy => "snappy",
+            SnapshotCompression::Gzip => "gz",
+            SnapshotCompression::Snappy => "snappy",
         }
     }
 
     /// Returns the format with the given file name suffix, if there is one.
     pub fn from_suffix(suffix: &str) -> Option<Self> {
-        [Compression::Gzip, Compression::Snappy].into_iter().find(|format| format.suffix() == suffix)
+        [SnapshotCompression::Gzip, SnapshotCompression::Snappy].into_iter().find(|format| format.suffix() == suffix)
     }
 
     /// Returns the magic bytes at the start of a file in this format.
     pub(super) const fn magic(self) -> &'static [u8] {
         match self {
-            Compression::Gzip => &[0x1f, 0x8b],
-            Compression::Snappy => &snappy::MAGIC,
+            SnapshotCompression::Gzip => &[0x1f, 0x8b],
+            SnapshotCompression::Snappy => &snappy::MAGIC,
         }
     }
 
@@ -45,8 +45,8 @@ impl Compression {
     /// stream as [`io::ErrorKind::UnexpectedEof`].
     pub(super) fn decoder(self, reader: BufReader<Box<dyn Read + Send>>) -> Box<dyn Read + Send> {
         match self {
-            Compression::Gzip => Box::new(GzipReader(MultiGzDecoder::new(reader))),
-            Compression::Snappy => Box::new(SnappyReader::new(reader)),
+            SnapshotCompression::Gzip => Box::new(GzipReader(MultiGzDecoder::new(reader))),
+            SnapshotCompression::Snappy => Box::new(SnappyReader::new(reader)),
         }
     }
 }
@@ -59,11 +59,13 @@ pub(super) enum CompressingWriter<W: Write> {
 }
 
 impl<W: Write> CompressingWriter<W> {
-    pub(super) fn new(format: Option<Compression>, out: W) -> Self {
+    pub(super) fn new(format: Option<SnapshotCompression>, out: W) -> Self {
         match format {
             None => CompressingWriter::Plain(out),
-            Some(Compression::Gzip) => CompressingWriter::Gzip(GzEncoder::new(out, flate2::Compression::default())),
-            Some(Compression::Snappy) => CompressingWriter::Snappy(SnappyWriter::new(out)),
+            Some(SnapshotCompression::Gzip) => {
+                CompressingWriter::Gzip(GzEncoder::new(out, flate2::Compression::default()))
+            }
+            Some(SnapshotCompression::Snappy) => CompressingWriter::Snappy(SnappyWriter::new(out)),
         }
     }
 

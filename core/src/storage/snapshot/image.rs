@@ -8,7 +8,7 @@ use std::path::Path;
 use super::items::{SnapshotBodyDecoder, SnapshotItem, to_storage_error};
 use super::reader::{SnapshotDigest, SnapshotReader};
 use crate::state::tree::{DataTree, TreeLoadError, TreeLoader};
-use crate::storage::compression::Compression;
+use crate::storage::compression::SnapshotCompression;
 use crate::storage::read_ahead::{BATCH_BYTES, read_ahead};
 use crate::storage::stream_decoder::{JuteStreamDecoder, UnbufferedChecksumReader};
 use crate::storage::{Disk, Error, SnapshotFile};
@@ -54,10 +54,12 @@ pub fn appears_complete(disk: &dyn Disk, file: &SnapshotFile) -> Result<bool, Er
 ///
 /// # Errors
 /// Returns [`Error::Io`] if the file cannot be read.
-pub fn detect_compression(disk: &dyn Disk, path: &Path) -> Result<Option<Compression>, Error> {
+pub fn detect_compression(disk: &dyn Disk, path: &Path) -> Result<Option<SnapshotCompression>, Error> {
     let mut start = Vec::new();
     disk.read_from(path, 0).and_then(|file| file.take(16).read_to_end(&mut start)).map_err(Error::io("read", path))?;
-    Ok([Compression::Gzip, Compression::Snappy].into_iter().find(|format| start.starts_with(format.magic())))
+    Ok([SnapshotCompression::Gzip, SnapshotCompression::Snappy]
+        .into_iter()
+        .find(|format| start.starts_with(format.magic())))
 }
 
 /// Loads a snapshot file. `max_length` is the maximum size of a string or buffer in bytes. For `seed`, see

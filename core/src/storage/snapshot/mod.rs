@@ -11,7 +11,7 @@ mod reader;
 mod receive;
 mod write;
 
-pub use super::compression::Compression;
+pub use super::compression::SnapshotCompression;
 pub use image::{LoadedSnapshotImage, appears_complete, detect_compression, read, read_stream};
 pub use items::SnapshotItem;
 pub use reader::{SnapshotDigest, SnapshotReader};

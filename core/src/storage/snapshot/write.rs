@@ -9,7 +9,7 @@ use simd_adler32::Adler32;
 
 use super::body::{END_MARKER, write_body};
 use crate::state::tree::{DataTree, SnapshotCursor};
-use crate::storage::compression::{CompressingWriter, Compression};
+use crate::storage::compression::{CompressingWriter, SnapshotCompression};
 use crate::storage::disk::{self, WritableFile};
 use crate::storage::{Disk, Error, checksum, file_names};
 use crate::wire::Zxid;
@@ -25,7 +25,7 @@ pub struct SnapshotWriteOptions {
     /// Whether to append the last zxid, which ZooKeeper 3.9 and later can read. Older versions do not expect it.
     pub last_zxid: bool,
     /// The compression format (`snapshot.compression.method`). ZooKeeper before 3.6 cannot read compressed snapshots.
-    pub compression: Option<Compression>,
+    pub compression: Option<SnapshotCompression>,
     /// Maximum number of znodes read per access to the tree. Larger batches block writers for longer; smaller batches
     /// take the lock more often.
     pub batch_nodes: usize,
@@ -170,7 +170,11 @@ const SYNC_INTERVAL_BYTES: usize = 1 << 20;
 const BUFFER_BYTES: usize = 64 << 10;
 
 impl<'a> ChecksumWriter<'a> {
-    pub(super) fn new(file: &'a mut dyn WritableFile, path: &'a Path, compression: Option<Compression>) -> Self {
+    pub(super) fn new(
+        file: &'a mut dyn WritableFile,
+        path: &'a Path,
+        compression: Option<SnapshotCompression>,
+    ) -> Self {
         let out = CompressingWriter::new(compression, PeriodicSyncWriter { out: file, bytes: 0, unsynced: 0 });
         ChecksumWriter { out, path, buffer: BytesMut::with_capacity(BUFFER_BYTES), adler: Adler32::new() }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::RealDisk;
-use menagerie_core::storage::snapshot::{self, Compression, SnapshotWriteOptions};
+use menagerie_core::storage::snapshot::{self, SnapshotCompression, SnapshotWriteOptions};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Zxid};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
@@ -50,7 +50,8 @@ async fn writes_continue_if_only_a_compressed_snapshot_fits() -> TestResult {
         tree.apply(&header, &txn, &mut Vec::new());
     }
     std::fs::create_dir(&version_dir)?;
-    let options = SnapshotWriteOptions { compression: Some(Compression::Gzip), ..SnapshotWriteOptions::default() };
+    let options =
+        SnapshotWriteOptions { compression: Some(SnapshotCompression::Gzip), ..SnapshotWriteOptions::default() };
     let cursor = SnapshotCursor::new(&tree);
     snapshot::write(&RealDisk, &version_dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree))?;
     let server = start_on(&disk, &[("snapshot.compression.method", "gz"), ("autopurge.purgeInterval", "24")])?;

@@ -20,7 +20,7 @@ use crate::server::config::{
     AuditFormat, FourLetterWhitelist, KnownProxiesConfig, PurgeInterval, QuorumProtocolConfig,
 };
 use crate::state::auth::{DigestAlgorithm, UnknownDigestAlgorithm};
-use crate::storage::snapshot::Compression;
+use crate::storage::snapshot::SnapshotCompression;
 use crate::wire::ensemble::MemberVotingRole;
 
 /// Applies one key to the draft.
@@ -147,8 +147,8 @@ const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
 ];
 
 /// Values of `snapshot.compression.method`. The empty string is ZooKeeper's default.
-const COMPRESSIONS: [(&str, Option<Compression>); 3] =
-    [("", None), ("gz", Some(Compression::Gzip)), ("snappy", Some(Compression::Snappy))];
+const COMPRESSIONS: [(&str, Option<SnapshotCompression>); 3] =
+    [("", None), ("gz", Some(SnapshotCompression::Gzip)), ("snappy", Some(SnapshotCompression::Snappy))];
 
 const ROLES: [(&str, MemberVotingRole); 2] =
     [("participant", MemberVotingRole::Participant), ("observer", MemberVotingRole::Observer)];

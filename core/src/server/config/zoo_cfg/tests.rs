@@ -11,7 +11,7 @@ use crate::security::tls::{CertificateStoreConfig, ClientAuth};
 use crate::server::config::sasl::SaslConfig;
 use crate::server::config::{CertificateIdField, FourLetterWhitelist, PurgeInterval};
 use crate::state::auth::DigestAlgorithm;
-use crate::storage::snapshot::Compression;
+use crate::storage::snapshot::SnapshotCompression;
 
 fn read_text(text: &str) -> Result<ServerConfig, ConfigError> {
     ServerConfigDraft::parse("zoo.cfg", text.as_bytes(), "")?.finish(None, None)
@@ -170,8 +170,8 @@ fn every_key_sets_its_own_field() {
         ("txnLogSizeLimitInKb=-1", |_| ()),
         ("txnLogSizeLimitInKb=5", |c| c.txn_log_size_limit_kb = Some(5)),
         ("snapshot.compression.method=", |_| ()),
-        ("snapshot.compression.method=gz", |c| c.snapshot_compression = Some(Compression::Gzip)),
-        ("snapshot.compression.method=snappy", |c| c.snapshot_compression = Some(Compression::Snappy)),
+        ("snapshot.compression.method=gz", |c| c.snapshot_compression = Some(SnapshotCompression::Gzip)),
+        ("snapshot.compression.method=snappy", |c| c.snapshot_compression = Some(SnapshotCompression::Snappy)),
         ("datadir.autocreate=false", |c| c.datadir_autocreate = false),
         ("db.autocreate=false", |c| c.db_autocreate = false),
         ("DigestAuthenticationProvider.digestAlg=SHA-256", |c| c.auth.digest = Some(DigestAlgorithm::Sha256)),
