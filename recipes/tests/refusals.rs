@@ -512,3 +512,44 @@ async fn revocation_fails_if_the_held_znode_is_unreadable() -> TestResult {
     assert!(guard.is_valid());
     Ok(())
 }
+
+/// Regression test: a client without admin permission replaced a protected znode with a copy that was open to all.
+#[tokio::test]
+async fn masked_acl_is_not_replaced_by_an_open_one() -> TestResult {
+    let (server, client) = crate::request_size::start().await?;
+    client.add_auth("digest", "ann:secret").await?;
+    let acl = vec![Acl::digest(Perms::parse("cdrw").ok_or("no permissions")?, "ann:secret")];
+    let assert_refused = |outcome: Result<(), Error>, path: &str| {
+        assert!(matches!(&outcome, Err(Error::Invalid(message)) if message.contains(path)), "{path}: {outcome:?}");
+    };
+
+    let (tasks, dead_task) = (TaskClient::new().on(&client), "/dead/task-old");
+    // The first submit creates the cluster's directories.
+    drop(tasks.submit_raw("echo", "").await?);
+    client.create(dead_task, "echo", CreateOptions::new(CreateMode::Persistent).acl(acl.clone())).await?;
+    assert_refused(Box::pin(tasks.requeue_raw("task-old")).await.map(drop), dead_task);
+    assert!(client.exists(dead_task).await?.is_some());
+
+    let open = |client: &Client| Queue::<u32>::at("/queue").on(client).layout(QueueLayout::Native);
+    let queue = open(&client);
+    queue.put(&1).await?;
+    let item = format!("/queue/items/{}", client.get_children("/queue/items").await?[0]);
+    client.set_acl(&item, acl.clone(), -1).await?;
+    assert_refused(queue.take().await?.reject("no").await, &item);
+    assert_refused(soon("the item is delivered again", queue.take()).await??.nack_after(WINDOW).await, &item);
+
+    // A client with a default ACL of its own can still move the item.
+    let builder = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION_TIMEOUT);
+    let configured = builder.dedicated_thread(false).auth("digest", "ann:secret").acl(acl).connect().await?;
+    soon("the item is delivered again", open(&configured).take()).await??.reject("no").await?;
+    let letter = queue.dead_letters().await?.remove(0);
+    assert_refused(queue.put_back(&letter).await.map(drop), &letter.path);
+
+    // An open copy exposes nothing if everyone can already read and write the item.
+    queue.put(&2).await?;
+    let item = format!("/queue/items/{}", client.get_children("/queue/items").await?[0]);
+    let public = vec![Acl::world(Perms::READ.union(Perms::WRITE)), Acl::digest(Perms::ALL, "admin:secret")];
+    client.set_acl(&item, public, -1).await?;
+    queue.take().await?.reject("no").await?;
+    Ok(())
+}

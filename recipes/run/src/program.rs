@@ -63,7 +63,7 @@ A task waits until `menagerie-run master` and a `menagerie-run worker` for its K
 const REQUEUE_HELP: &str = "\
 A dead letter is the saved input of a failed task; `menagerie-run tasks --dead` lists them. A cancelled task has none.
 Without --acl, the new task gets the dead letter's ACL. Copying digest entries needs admin permission on the dead \
-letter. Without that permission, such a task is open to everyone.";
+letter. Without that permission, the command fails rather than expose a protected input.";
 
 const WATCH_HELP: &str = "\
 The command reads the znode's data from standard input. MENAGERIE_VERSION is the znode's version, or empty if it does \

@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::batch::{MasterWorkerMultiOp, ZnodeReadResult, is_conflict, optional};
 use super::paths::{ID_PREFIX, MasterWorkerPaths, ensure_directory, relative};
 use super::record::{TaskOutcomeRecord, TaskRecord, is_keyed};
+use crate::common::error::Error as RecipeError;
 use crate::common::metrics;
 use crate::common::retry::until_answered;
 use crate::execution::error::HandlerError;
@@ -299,7 +300,8 @@ pub(super) async fn make_room_for_dead_letter(client: &Client, paths: &MasterWor
     let Some(path) = error.path() else { return false };
     let Some(task) = relative(path, &paths.dead) else { return false };
     if error.is_node_exists() && !is_keyed(task) {
-        rename_dead_letter(client, path).await.is_ok()
+        let renamed = rename_dead_letter(client, path).await;
+        renamed.inspect_err(|error| warn!(path, %error, "cannot rename an older dead letter")).is_ok()
     } else if error.is_node_exists() {
         // A dead letter that is created after the rejection belongs to a later task, and must stay.
         delete_dead_letter(client, path, client.last_zxid()).await.is_ok()
@@ -309,14 +311,15 @@ pub(super) async fn make_room_for_dead_letter(client: &Client, paths: &MasterWor
 }
 
 /// Moves the dead letter at `path`, if there is one, to a name that ends with its czxid.
-async fn rename_dead_letter(client: &Client, path: &str) -> Result<(), Error> {
+async fn rename_dead_letter(client: &Client, path: &str) -> Result<(), RecipeError> {
     // Read the data last: the dead letter may be replaced while a read waits for a reconnect.
     let options = CopiedAcl::read(client, path).await?.options(CreateMode::Persistent);
     let Some((znodes, _)) = dead_letter_znodes(client, path).await? else { return Ok(()) };
     let Some((data, stat)) = optional(until_answered(|| client.get_data(path)).await)? else { return Ok(()) };
     let delete = znodes.iter().fold(client.multi(), |multi, znode| multi.delete(znode, Version::Any));
     let renamed = format!("{path}-{:x}", stat.czxid.0);
-    optional(delete.create(&renamed, data, options).commit().await).map(drop)
+    optional(delete.create(&renamed, data, options).commit().await)?;
+    Ok(())
 }
 
 /// Deletes the dead letter at `path`, if any, unless it was created after `max_czxid` and has an ID child.

@@ -141,8 +141,8 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
     ///
     /// # Errors
     /// Fails if the client has ended, if the server rejects a request, or if the queue has items of another layout.
-    /// Returns [`Error::Invalid`] if a failed item cannot be delayed or rejected because the server no longer accepts
-    /// its ACL. The errors of handlers are not returned.
+    /// Returns [`Error::Invalid`] if a failed item cannot be delayed or rejected because its ACL
+    /// [cannot be copied](super#access-control). The errors of handlers are not returned.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the running handlers and returns their items to the queue. Their deliveries count;

@@ -221,7 +221,7 @@ impl<T> QueueDelivery<T> {
     /// # Errors
     /// - [`Error::Invalid`] if the [layout](super::QueueLayout) does not support delays. The item is returned to the
     ///   queue immediately.
-    /// - [`Error::Invalid`] if the server no longer accepts the item's ACL. The item is returned to the queue.
+    /// - [`Error::Invalid`] if the item's ACL [cannot be copied](super#access-control). The item returns to the queue.
     /// - The errors of [`QueueDelivery::ack`].
     /// - [`Error::Client`] or [`Error::Indeterminate`] if the item is [too large](Error#oversized-writes) to copy.
     pub async fn nack_after(self, delay: Duration) -> Result<(), Error> {
@@ -253,7 +253,7 @@ impl<T> QueueDelivery<T> {
     }
 
     /// Deletes the lock, and recreates the item with its previous delivery count.
-    async fn undo_delivery(&self, client: &Client) -> Result<(), client::Error> {
+    async fn undo_delivery(&self, client: &Client) -> Result<(), Error> {
         let acl = CopiedAcl::read(client, &self.item).await?;
         let (mut lock_version, mut backoff) = (self.lock_version, Backoff::new());
         loop {
@@ -262,7 +262,7 @@ impl<T> QueueDelivery<T> {
                 Err(error) if error.is_retryable() || error.multi_failure() == Some((0, ErrorCode::BadVersion)) => {
                     error
                 }
-                result => return result.map(drop),
+                result => return result.map(drop).map_err(Error::from),
             };
             request_size::probe(client, &error).await?;
             backoff.pause().await;
@@ -286,7 +286,7 @@ impl<T> QueueDelivery<T> {
     /// # Errors
     /// - [`Error::Client`] if the server refuses to create the dead letter, for example because of an ACL or a quota.
     ///   The item is then returned to the queue.
-    /// - [`Error::Invalid`] if the server no longer accepts the item's ACL. The item is returned to the queue.
+    /// - [`Error::Invalid`] if the item's ACL [cannot be copied](super#access-control). The item returns to the queue.
     /// - The errors of [`QueueDelivery::ack`].
     /// - [`Error::Client`] or [`Error::Indeterminate`] if the item is [too large](Error#oversized-writes) to copy.
     ///
@@ -318,8 +318,7 @@ impl<T> QueueDelivery<T> {
     }
 
     async fn read_acl(&self, client: &Client) -> Result<CopiedAcl, Error> {
-        let read = async { CopiedAcl::read(client, &self.item).await.map_err(Error::from) };
-        ShutdownOutageTimeout::new(client).apply(&self.item, read).await
+        ShutdownOutageTimeout::new(client).apply(&self.item, CopiedAcl::read(client, &self.item)).await
     }
 
     /// Returns the item's data for the last write of a multi, and empty data for earlier writes, to keep the request

@@ -34,7 +34,9 @@
 //!
 //! An item keeps its ACL when it is delayed, handed back, moved to the dead letters or put back. Copying an ACL with
 //! `digest` entries needs admin permission on the item. Without it, the item gets the moving client's default ACL.
-//! If the servers no longer accept the ACL, a take skips the item with a warning instead of making it a dead letter.
+//! The move fails if that default is open although the item's ACL restricts reading or writing, or if the servers no
+//! longer accept the item's ACL. A take then skips the item with a warning instead of making it a dead letter, and a
+//! delivery that is handed back stays counted.
 //!
 //! # Fencing
 //!

@@ -156,7 +156,7 @@ impl<T> QueueItemTaker<T> {
                 reserved.backlog.mark_oversized(&self.config, &reserved.name, version_and_len, &error);
                 Ok(QueueTakeOutcome::Missed)
             }
-            // The server no longer accepts the item's ACL, which its dead letter must keep.
+            // The item's ACL cannot be copied to its dead letter.
             Err(error @ Error::Invalid(_)) => {
                 warn!(item = path, %error, "cannot move queue item to dead letters; skipping it");
                 reserved.backlog.skip(&reserved.name, Instant::now() + MAX_WAIT);

@@ -113,14 +113,18 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
     }
 
     /// Recreates a znode under a unique synthetic number, and returns the new name. Returns `None` if its number is not
-    /// an overflowed one, or if another client has written or deleted it.
+    /// an overflowed one, if its ACL cannot be copied, or if another client has written or deleted it.
     async fn renumber(&self, name: &str) -> Result<Option<String>, Error> {
         let old = path::join(self.directory, name);
         let Some(stem) = (self.number)(name).and_then(|number| strip_overflowed_suffix(name, number)) else {
             return Ok(None);
         };
         let Some(original) = until_answered(|| self.client.exists(&old)).await? else { return Ok(None) };
-        let acl = CopiedAcl::read(self.client, &old).await?;
+        let acl = match CopiedAcl::read(self.client, &old).await {
+            // The append has been applied, so it must not fail because of the ACL of another producer's znode.
+            Err(Error::Invalid(_)) => return Ok(None),
+            read => read?,
+        };
         loop {
             // Read the tail first. If another client renumbers this znode and a new one reuses the name, the parent's
             // version check then fails.

@@ -179,7 +179,8 @@ impl TaskClient {
     /// idempotency key. The failed task's outcome does not change. On a read-only server, this waits for a quorum.
     ///
     /// The new task gets this client's default ACL, or the dead letter's ACL if the default is open. Copying an ACL
-    /// with `digest` entries needs admin permission on the dead letter. Without it, the task gets the open default.
+    /// with `digest` entries needs admin permission on the dead letter. Without it, this fails with [`Error::Invalid`]
+    /// if the ACL restricts reading or writing.
     ///
     /// A dead letter has the default ACL of the worker or master that wrote it. If that denies another worker read or
     /// write permission, the new task can stall there until you change its ACL. To avoid that, set a default ACL on
