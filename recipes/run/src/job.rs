@@ -16,7 +16,7 @@ use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::error::MenagerieRunError;
-use crate::processes::ProcfsProcessList;
+use crate::processes::{ProcfsProcessList, kill_groups};
 use crate::session::CommandStopDeadline;
 use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::watchdog::{ProcessGroupWatchdog, pid_of};
@@ -98,8 +98,7 @@ impl RunningCommand {
         let watchdog =
             ProcessGroupWatchdog::start().await.map_err(MenagerieRunError::io("start the watchdog process"))?;
         let program = command.as_std().get_program().to_string_lossy().into_owned();
-        let spawned = command.process_group(watchdog.pid.as_raw_pid()).spawn();
-        let child = spawned.map_err(|source| MenagerieRunError::Spawn { program, source })?;
+        let child = watchdog.spawn(&mut command).map_err(|source| MenagerieRunError::Spawn { program, source })?;
         let pid = pid_of(&child).map_err(MenagerieRunError::io("find the command's process"))?;
         let mut job = RunningCommand {
             child,
@@ -165,12 +164,11 @@ impl RunningCommand {
         }
         self.is_shutting_down |= is_shutdown(signal);
         self.is_killed = signal == Signal::KILL;
-        if is_shutdown(signal) || self.is_killed {
+        if self.is_killed {
+            kill_groups(|| self.processes(), &self.groups(), &self.nested, self.watchdog.pid);
+        } else if is_shutdown(signal) {
             // Nested groups are found through their parent processes, so list them before the signal ends the parents.
             self.nested = self.processes().nested_groups(&self.groups(), &self.nested);
-        }
-        if self.is_killed {
-            signal_groups(&self.nested, signal);
         }
         signal_groups(&self.groups(), signal);
     }

@@ -1,6 +1,40 @@
-//! Finds a command's processes in Linux's `/proc`. On other systems, it finds none.
+//! Finds a command's processes in Linux's `/proc`, and kills them. On other systems, it finds none.
 
-use rustix::process::Pid;
+use std::collections::BTreeSet;
+
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+
+/// The most times that the processes are listed before a kill. Another user's process cannot be suspended, so it could
+/// keep adding processes forever.
+const MAX_LISTINGS: usize = 8;
+
+/// Kills `groups` and their [nested groups](ProcfsProcessList::nested_groups), of which `known` were found earlier.
+/// In the group of `watchdog`, it kills only the other processes that `list` shows; the caller must kill that group.
+///
+/// A group created after the last listing would survive, so the processes are suspended until a listing shows no new
+/// ones. Killing them instead would erase the parent ids by which nested groups are found.
+pub(crate) fn kill_groups(mut list: impl FnMut() -> ProcfsProcessList, groups: &[Pid], known: &[Pid], watchdog: Pid) {
+    let (mut nested, mut suspended) = (known.to_vec(), BTreeSet::new());
+    for _ in 0..MAX_LISTINGS {
+        let (processes, count) = (list(), suspended.len());
+        nested = processes.nested_groups(groups, &nested);
+        // Suspend the outer groups first, because a shell with job control continues its script when a job stops.
+        for pid in processes.members(groups, watchdog).chain(processes.members(&nested, watchdog)) {
+            suspended.insert(pid.as_raw_pid());
+            let _ = kill_process(pid, Signal::STOP);
+        }
+        if suspended.len() == count {
+            break;
+        }
+    }
+    // Kill the inner groups first, because the kernel resumes a suspended group when its parent process dies.
+    for &group in groups.iter().chain(&nested).rev().filter(|group| **group != watchdog) {
+        let _ = kill_process_group(group, Signal::KILL);
+    }
+    for pid in suspended.into_iter().rev().filter_map(Pid::from_raw) {
+        let _ = kill_process(pid, Signal::KILL);
+    }
+}
 
 struct ProcfsProcess {
     pid: i32,
@@ -46,7 +80,26 @@ impl ProcfsProcessList {
 
     /// Returns `true` if `groups` contain a process other than `watchdog`.
     pub(crate) fn has_members(&self, groups: &[Pid], watchdog: Pid) -> bool {
-        self.0.iter().any(|process| process.pid != watchdog.as_raw_pid() && process.is_in(groups))
+        self.members(groups, watchdog).next().is_some()
+    }
+
+    fn members(&self, groups: &[Pid], watchdog: Pid) -> impl Iterator<Item = Pid> {
+        let members = self.0.iter().filter(|process| process.is_in(groups));
+        members.filter_map(|process| Pid::from_raw(process.pid)).filter(move |pid| *pid != watchdog)
+    }
+
+    /// Returns the process groups whose leader has the entry `marker` in its environment, and the groups that the
+    /// members of `watchdog`'s group may still create. `spare_daemons` limits the search to the session of `watchdog`.
+    #[expect(clippy::disallowed_methods, reason = "reads from procfs")]
+    pub(crate) fn marked_groups(&self, marker: &str, watchdog: Pid, spare_daemons: bool) -> Vec<Pid> {
+        let session = self.0.iter().find(|process| process.is_in(&[watchdog])).map(|process| process.session);
+        let is_marked = |process: &&ProcfsProcess| {
+            let environment = std::fs::read(format!("/proc/{}/environ", process.pid)).unwrap_or_default();
+            environment.split(|byte| *byte == 0).any(|entry| entry == marker.as_bytes())
+        };
+        let leaders = self.0.iter().filter(|process| process.pid == process.group);
+        let marked = leaders.filter(|process| !spare_daemons || Some(process.session) == session).filter(is_marked);
+        marked.filter_map(|process| Pid::from_raw(process.pid)).chain(self.members(&[watchdog], watchdog)).collect()
     }
 
     /// Returns the process groups that descendants of `groups` have created, as `timeout(1)` does in a script.
@@ -88,6 +141,28 @@ mod tests {
     use std::process::{Command, Stdio};
 
     use super::*;
+
+    /// Regression test: the processes were listed only once before the kill, so a group that a script created just
+    /// afterwards kept running without the lock.
+    #[test]
+    fn group_created_after_the_first_listing_is_killed() -> io::Result<()> {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", "read line; timeout 200 sh -c 'echo; sleep 100; echo survived'; echo continued"]);
+        let mut child = command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let (mut stdin, mut stdout) = (child.stdin.take(), child.stdout.take().unwrap());
+        let list = || {
+            let processes = ProcfsProcessList::all();
+            // Closing the input makes the script start `timeout`, which creates a process group.
+            if stdin.take().is_some() {
+                stdout.read_exact(&mut [0]).unwrap();
+            }
+            processes
+        };
+        kill_groups(list, &[Pid::from_child(&child)], &[], rustix::process::getpid());
+        child.wait()?;
+        assert_eq!(io::read_to_string(stdout)?, "");
+        Ok(())
+    }
 
     /// Regression test: Linux truncates a program's name to 15 bytes, even within a character. Such a process was not
     /// listed, so the process groups that it had created outlived the lock.

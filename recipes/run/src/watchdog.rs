@@ -4,8 +4,11 @@
 //! from the start. Its standard input is a pipe from the runner, which the kernel closes when the runner dies. Linux's
 //! parent-death signal cannot replace it, because that signal does not reach the command's own children.
 //!
-//! A command that moves to its own process group is covered only once [`ProcessGroupWatchdog::add`] has run.
+//! The command may move to a process group of its own, so the runner sends its id through the pipe. The runner can die
+//! before that, so on Linux the watchdog also finds groups by a marker in their leader's environment. Reporting the id
+//! from `pre_exec` would make the standard library use `execvp`, which runs an empty or invalid program as a script.
 
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -15,17 +18,21 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
 use crate::error::{MenagerieRunError, SubcommandResult};
-use crate::processes::ProcfsProcessList;
+use crate::processes::{ProcfsProcessList, kill_groups};
 use crate::signals::ForwardedSignals;
 
 /// The first argument of a watchdog process.
 pub(crate) const ARGUMENT: &str = "--watchdog";
+/// The environment variable whose value marks the processes of one command.
+const MARKER_VARIABLE: &str = "MENAGERIE_WATCHDOG";
 
 /// The runner's handle to a watchdog process. Dropping it makes the watchdog kill the process group.
 pub(crate) struct ProcessGroupWatchdog {
     process: Child,
     /// The id of the watchdog and of its process group.
     pub(crate) pid: Pid,
+    /// The value of `MARKER_VARIABLE`. It is random, because a process id could be that of an earlier watchdog.
+    marker: String,
 }
 
 impl ProcessGroupWatchdog {
@@ -37,10 +44,17 @@ impl ProcessGroupWatchdog {
         // Use a different process name, or `pkill -9 -f menagerie-run` would kill the watchdog together with the runner
         // and leave the command running.
         command.arg0("run-watchdog").arg(ARGUMENT).process_group(0);
+        let marker = format!("{:016x}", RandomState::new().hash_one(0));
+        command.env(MARKER_VARIABLE, &marker);
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
         let pid = pid_of(&process)?;
         process.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?.read_u8().await?;
-        Ok(ProcessGroupWatchdog { process, pid })
+        Ok(ProcessGroupWatchdog { process, pid, marker })
+    }
+
+    /// Starts `command` in the watchdog's process group.
+    pub(crate) fn spawn(&self, command: &mut Command) -> io::Result<Child> {
+        command.env(MARKER_VARIABLE, &self.marker).process_group(self.pid.as_raw_pid()).spawn()
     }
 
     /// Makes the watchdog also kill the process group that the process `command` may create.
@@ -68,10 +82,18 @@ pub(crate) fn run() -> SubcommandResult {
     // Block until the runner closes the pipe or dies. A read error is treated in the same way.
     let _ = io::stdin().read_to_string(&mut command);
     let command = command.parse::<i32>().ok().filter(|pid| *pid > 1).and_then(Pid::from_raw);
-    let groups: Vec<Pid> = command.into_iter().chain([process::getpid()]).collect();
-    for group in ProcfsProcessList::all().nested_groups(&groups, &[]).into_iter().chain(command) {
-        let _ = process::kill_process_group(group, Signal::KILL);
+    let watchdog = process::getpid();
+    let mut groups: Vec<Pid> = [watchdog].into_iter().chain(command).collect();
+    if let Ok(marker) = std::env::var(MARKER_VARIABLE) {
+        // Spare daemons, which have their own session, unless one of them could be the command itself.
+        let spare_daemons = command.is_some();
+        groups.extend(ProcfsProcessList::all().marked_groups(
+            &format!("{MARKER_VARIABLE}={marker}"),
+            watchdog,
+            spare_daemons,
+        ));
     }
+    kill_groups(ProcfsProcessList::all, &groups, &[], watchdog);
     process::kill_current_process_group(Signal::KILL)
         .map_err(|error| MenagerieRunError::io("kill the command")(error.into()))?;
     Ok(0)

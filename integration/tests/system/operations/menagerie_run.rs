@@ -12,7 +12,7 @@ use menagerie_integration::harness::process::KillOnDrop;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsTestServer;
-use menagerie_integration::harness::wait;
+use menagerie_integration::harness::{requirement, wait};
 use menagerie_integration::{TestResult, workspace};
 use menagerie_recipes::testing::{FaultProxy, ProxyFault};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -288,18 +288,30 @@ fn signals_are_forwarded_and_a_waiter_exits_on_them() -> TestResult {
 
 #[test]
 fn process_group_dies_with_the_runner_and_with_the_command() -> TestResult {
-    // `timeout` leaves the watchdog's process group. The runner sends the command's id to the watchdog only after the
-    // command has started, but before it forwards a signal, so the command first waits for a forwarded SIGUSR1.
+    // `timeout` leaves the watchdog's process group.
     let script = r#"
-        echo 'go=; trap go=1 USR1; kill -USR1 $PPID; until [ "$go" ]; do sleep 0.05; done' >supervised
-        echo 'trap "" USR1; exec "$@"' >>supervised
         child='sleep 600 & echo $! >new; mv new pid'
         for wrapper in env 'timeout 600'; do
-            menagerie-run lock /x --shared -- sh supervised $wrapper sh -c "$child; wait" &
+            menagerie-run lock /x --shared -- $wrapper sh -c "$child; wait" &
             await pid; kill -KILL $!; gone $(cat pid); rm pid; echo dead
         done
         menagerie-run lock /y -- sh -c "$child"; gone $(cat pid); echo dead"#;
     check(script, "dead\ndead\ndead\n")
+}
+
+/// Regression test: the runner sent the command's id to the watchdog only after starting the command. If it was killed
+/// in between, a command with its own process group kept running without the lock.
+#[test]
+fn command_dies_if_the_runner_is_killed_while_starting_it() -> TestResult {
+    if !Command::new("strace").args(["-D", "true"]).output().is_ok_and(|output| output.status.success()) {
+        return Ok(requirement::skip_or_fail("strace", "strace is not installed or not permitted")?);
+    }
+    // strace pauses the runner each time that it has created a process. With `-D`, `$!` is the runner's id.
+    let script = r"
+        strace -D -o /dev/null -e 'inject=/^(clone|v?fork):delay_exit=1s' \
+            menagerie-run lock /x --session-timeout 40 -- timeout 200 sh -c 'echo $$ >new; mv new pid; exec sleep 200' &
+        await pid; kill -KILL $!; gone $(cat pid); echo dead";
+    check(script, "dead\n")
 }
 
 #[test]
@@ -312,6 +324,22 @@ fn process_group_that_a_script_creates_is_stopped_too() -> TestResult {
             await pid; kill -$signal $!; gone $(cat pid); rm pid; ls term; echo dead
         done"#;
     check(script, "dead\nterm\ndead\n")
+}
+
+/// Regression test: SIGTERM ended the parent of a nested group. If the runner was then killed, the watchdog could no
+/// longer find that group.
+#[test]
+fn nested_group_dies_if_the_runner_is_killed_during_shutdown() -> TestResult {
+    let script = r#"
+        echo 'trap "true >term" TERM; echo $$ >new; mv new pid; while [ $((i += 1)) -lt 999 ]; do sleep 0.2; done' >inner
+        menagerie-run lock /x -- sh -c 'timeout 600 sh inner; true' &
+        await pid; kill $!; await term; kill -KILL $!; gone $(cat pid); echo dead"#;
+    check(script, "dead\n")
+}
+
+#[test]
+fn empty_program_is_not_run_as_a_script() -> TestResult {
+    check("touch empty; chmod +x empty; menagerie-run lock /x -- ./empty; echo $?", "126\n")
 }
 
 #[test]
