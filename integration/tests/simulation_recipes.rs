@@ -32,6 +32,13 @@ fn every_recipe_keeps_its_invariants() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the checker allowed only one number per call, although a call continues after a session expiry.
+#[test]
+fn sequence_may_skip_a_number_when_a_session_expires() -> TestResult {
+    run("sequence", &RecipeSimOptions::for_seed(3297)).map_err(|violation| violation.to_string())?;
+    Ok(())
+}
+
 #[test]
 #[ignore = "a slow test of the simulator itself; `just verify` runs it"]
 fn planted_bugs_are_found() {

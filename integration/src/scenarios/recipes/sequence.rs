@@ -40,7 +40,10 @@ impl RecipeScenario for SequenceScenario {
             creators.insert(number, record.header.client_id);
         }
         let calls = calls::of(history, NAME).len();
-        ensure!(creators.len() <= calls, "{calls} calls consumed {} numbers", creators.len());
+        // A call whose znode is deleted with its session takes another number in the next session.
+        let lost = commits.log.iter().filter(|record| ends_session_with_a_number(&record.txn)).count();
+        let numbers = creators.len();
+        ensure!(numbers <= calls + lost, "{calls} calls and {lost} lost sessions consumed {numbers} numbers");
         check_gaps(history, &creators)
     }
 
@@ -67,6 +70,11 @@ fn check_gaps(history: &RecipeHistory, creators: &BTreeMap<i64, i64>) -> Scenari
         (*previous, *unsuccessful) = (number, 0);
     }
     Ok(())
+}
+
+fn ends_session_with_a_number(txn: &Txn) -> bool {
+    let Txn::CloseSession { paths } = txn else { return false };
+    paths.iter().flatten().any(|path| path.starts_with("/sequence/"))
 }
 
 fn sequence_number(txn: &Txn) -> Option<i64> {
