@@ -545,7 +545,7 @@ async fn masked_acl_is_not_replaced_by_an_open_one() -> TestResult {
     let letter = queue.dead_letters().await?.remove(0);
     assert_refused(queue.put_back(&letter).await.map(drop), &letter.path);
 
-    // An open copy exposes nothing if everyone can already read and write the item.
+    // An open copy exposes no data if everyone can already read and write the item.
     queue.put(&2).await?;
     let item = format!("/queue/items/{}", client.get_children("/queue/items").await?[0]);
     let public = vec![Acl::world(Perms::READ.union(Perms::WRITE)), Acl::digest(Perms::ALL, "admin:secret")];

@@ -156,8 +156,9 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
     /// Like [`run`](Self::run), but drains the consumer and returns when `shutdown` resolves.
     ///
     /// The consumer takes no more items and releases the prefetched ones. Running handlers get the [grace
-    /// period](Self::grace_period) to finish. They are then cancelled, and their deliveries do not count. If no server
-    /// responds, this returns at most four seconds after the grace period.
+    /// period](Self::grace_period) to finish. They are then cancelled, and their deliveries do not count unless the
+    /// item's ACL [cannot be copied](super#access-control). If no server responds, this returns at most four seconds
+    /// after the grace period.
     pub async fn run_until(self, shutdown: impl Future + Send + 'static) -> Result<(), Error> {
         let QueueConsumerBuilder { consumer, handler, concurrency, timeout, retry, grace_period } = self;
         let shutdown = ShutdownSignal::from_future(shutdown.map(drop));

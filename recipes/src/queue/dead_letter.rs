@@ -256,10 +256,11 @@ pub(super) async fn put_back(
     let mut series = config.series(client, &directory);
     // Another session may have listed the dead letter, so this session's server may not have it yet.
     until_answered(|| client.sync(dead_path)).await?;
-    series.acl = CopiedAcl::read(client, dead_path).await?;
+    let acl = CopiedAcl::read(client, dead_path).await;
     if is_replaced(client, dead_path, czxid).await? {
         return Ok(false);
     }
+    series.acl = acl?;
     let mut once = ExactlyOnceWrite::new(client, &config.receipts());
     let mut tail = None;
     loop {

@@ -245,7 +245,11 @@ impl<T> QueueDelivery<T> {
     /// Returns the item to the queue without counting this delivery. If that fails, releases it as `nack` does.
     pub(super) async fn hand_back(self) -> Result<(), Error> {
         let client = self.held.client().clone();
-        if !matches!(ShutdownOutageTimeout::new(&client).run(self.undo_delivery(&client)).await, Some(Ok(()))) {
+        let undone = ShutdownOutageTimeout::new(&client).run(self.undo_delivery(&client)).await;
+        if let Some(Err(error @ Error::Invalid(_))) = &undone {
+            warn!(item = self.item, %error, "cannot restore the queue item's delivery count; this delivery counts");
+        }
+        if !matches!(undone, Some(Ok(()))) {
             return self.nack().await;
         }
         self.held.mark_released();

@@ -187,7 +187,8 @@ impl TaskClient {
     /// this client.
     ///
     /// # Errors
-    /// [`Error::DeadLetterNotFound`] if there is no such dead letter, and [`Error::Invalid`] if its kind is not `T`.
+    /// [`Error::DeadLetterNotFound`] if there is no such dead letter, and [`Error::Invalid`] if its kind is not `T` or
+    /// its ACL cannot be copied.
     /// [`Error::Client`] with `INVALIDACL` if the server no longer accepts the copied ACL; the dead letter then stays.
     /// Otherwise the same as for [`SubmitTaskBuilder`].
     ///
