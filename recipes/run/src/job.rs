@@ -84,7 +84,7 @@ pub(crate) struct RunningCommand {
     pid: Pid,
     watchdog: ProcessGroupWatchdog,
     started: Instant,
-    /// The process groups that the command's descendants have created. Updated only when the job is being stopped.
+    /// The process groups that the command's descendants have created. Updated only when the job ends or is stopped.
     nested: Vec<Pid>,
     /// The time at which the remaining processes are killed. Set when the command has exited.
     children_deadline: Option<Instant>,
@@ -149,9 +149,9 @@ impl RunningCommand {
     /// Returns a list that includes all processes of the job.
     fn processes(&self) -> ProcfsProcessList {
         if self.started.elapsed() < MAX_SHORT_RUN {
-            ProcfsProcessList::since(self.watchdog.pid)
+            ProcfsProcessList::since(self.watchdog.pid, &self.watchdog.marker)
         } else {
-            ProcfsProcessList::all()
+            ProcfsProcessList::all(&self.watchdog.marker)
         }
     }
 
@@ -167,7 +167,7 @@ impl RunningCommand {
         if self.is_killed {
             kill_groups(|| self.processes(), &self.groups(), &self.nested, self.watchdog.pid);
         } else if is_shutdown(signal) {
-            // Nested groups are found through their parent processes, so list them before the signal ends the parents.
+            // Unmarked groups are found through their parents, so list them before the signal ends the parents.
             self.nested = self.processes().nested_groups(&self.groups(), &self.nested);
         }
         signal_groups(&self.groups(), signal);
@@ -180,16 +180,20 @@ impl RunningCommand {
         if self.is_killed {
             return Ok(status);
         }
-        if self.children_deadline.is_none() && !self.nested.is_empty() {
+        let mut processes = self.processes();
+        self.nested = processes.nested_groups(&self.groups(), &self.nested);
+        if self.children_deadline.is_none() && self.is_shutting_down {
             // The nested groups were not signalled while the command ran, so that it could stop them in its own order.
-            self.nested = self.processes().nested_groups(&self.groups(), &self.nested);
             signal_groups(&self.nested, Signal::TERM);
         }
         let limit = if self.is_shutting_down { CHILDREN_TIMEOUT } else { OUTPUT_TIMEOUT };
         let deadline = *self.children_deadline.get_or_insert(Instant::now() + limit);
-        let groups = [self.groups().as_slice(), self.nested.as_slice()].concat();
-        while Instant::now() < deadline && self.processes().has_members(&groups, self.watchdog.pid) {
+        while Instant::now() < deadline
+            && processes.has_members(&[&self.groups()[..], &self.nested].concat(), self.watchdog.pid)
+        {
             sleep(CHILDREN_POLL_INTERVAL).await;
+            processes = self.processes();
+            self.nested = processes.nested_groups(&self.groups(), &self.nested);
         }
         self.signal(Signal::KILL);
         Ok(status)

@@ -1,9 +1,15 @@
 //! Finds a command's processes in Linux's `/proc`, and kills them. On other systems, it finds none.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
+/// The environment variable whose value marks the processes of one command.
+pub(crate) const MARKER_VARIABLE: &str = "MENAGERIE_WATCHDOG";
+/// How often, and at which interval, to check whether a process has finished an `exec`.
+const MAX_EXEC_POLLS: usize = 20;
+const EXEC_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The most times that the processes are listed before a kill. Another user's process cannot be suspended, so it could
 /// keep adding processes forever.
 const MAX_LISTINGS: usize = 8;
@@ -41,28 +47,35 @@ struct ProcfsProcess {
     parent: i32,
     group: i32,
     session: i32,
+    /// The start time, in clock ticks since boot.
+    started: u64,
 }
 
 /// A list of live processes.
-pub(crate) struct ProcfsProcessList(Vec<ProcfsProcess>);
+pub(crate) struct ProcfsProcessList {
+    processes: Vec<ProcfsProcess>,
+    /// The environment entry, `NAME=value`, that the command's processes inherit.
+    marker_entry: String,
+}
 
 impl ProcfsProcessList {
-    pub(crate) fn all() -> Self {
-        Self::read(0)
+    /// Lists all processes. `marker` is the command's value of [`MARKER_VARIABLE`].
+    pub(crate) fn all(marker: &str) -> Self {
+        Self::read(0, marker)
     }
 
     /// Lists at least `oldest` and the processes that started after it, which is faster than listing all.
     ///
     /// `oldest` must be so young that the process ids cannot have gone through a whole cycle since it started.
     #[expect(clippy::disallowed_methods, reason = "reads from procfs")]
-    pub(crate) fn since(oldest: Pid) -> Self {
+    pub(crate) fn since(oldest: Pid, marker: &str) -> Self {
         let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
         let newest: i32 = load.split_whitespace().nth(4).and_then(|pid| pid.parse().ok()).unwrap_or(0);
-        Self::read(if newest >= oldest.as_raw_pid() { oldest.as_raw_pid() } else { 0 })
+        Self::read(if newest >= oldest.as_raw_pid() { oldest.as_raw_pid() } else { 0 }, marker)
     }
 
     #[expect(clippy::disallowed_methods, reason = "reads from procfs")]
-    fn read(min_pid: i32) -> Self {
+    fn read(min_pid: i32, marker: &str) -> Self {
         let parse = |entry: std::fs::DirEntry| {
             let pid = entry.file_name().to_str()?.parse::<i32>().ok().filter(|pid| *pid >= min_pid)?;
             let stat = std::fs::read(entry.path().join("stat")).ok()?;
@@ -72,10 +85,13 @@ impl ProcfsProcessList {
             let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
             let state = fields.next()?;
             let mut number = || fields.next()?.parse::<i32>().ok();
-            let process = ProcfsProcess { pid, parent: number()?, group: number()?, session: number()? };
-            (state != "Z").then_some(process)
+            let (parent, group, session) = (number()?, number()?, number()?);
+            // The start time is field 22 in proc_pid_stat(5), and the session is field 6.
+            let started = fields.nth(15)?.parse().ok()?;
+            (state != "Z").then_some(ProcfsProcess { pid, parent, group, session, started })
         };
-        ProcfsProcessList(std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(parse).collect())
+        let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(parse).collect();
+        ProcfsProcessList { processes, marker_entry: format!("{MARKER_VARIABLE}={marker}") }
     }
 
     /// Returns `true` if `groups` contain a process other than `watchdog`.
@@ -84,46 +100,78 @@ impl ProcfsProcessList {
     }
 
     fn members(&self, groups: &[Pid], watchdog: Pid) -> impl Iterator<Item = Pid> {
-        let members = self.0.iter().filter(|process| process.is_in(groups));
-        members.filter_map(|process| Pid::from_raw(process.pid)).filter(move |pid| *pid != watchdog)
+        self.in_groups(groups).filter_map(|process| Pid::from_raw(process.pid)).filter(move |pid| *pid != watchdog)
     }
 
-    /// Returns the process groups whose leader has the entry `marker` in its environment, and the groups that the
-    /// members of `watchdog`'s group may still create. `spare_daemons` limits the search to the session of `watchdog`.
-    #[expect(clippy::disallowed_methods, reason = "reads from procfs")]
-    pub(crate) fn marked_groups(&self, marker: &str, watchdog: Pid, spare_daemons: bool) -> Vec<Pid> {
-        let session = self.0.iter().find(|process| process.is_in(&[watchdog])).map(|process| process.session);
-        let is_marked = |process: &&ProcfsProcess| {
-            let environment = std::fs::read(format!("/proc/{}/environ", process.pid)).unwrap_or_default();
-            environment.split(|byte| *byte == 0).any(|entry| entry == marker.as_bytes())
-        };
-        let leaders = self.0.iter().filter(|process| process.pid == process.group);
-        let marked = leaders.filter(|process| !spare_daemons || Some(process.session) == session).filter(is_marked);
-        marked.filter_map(|process| Pid::from_raw(process.pid)).chain(self.members(&[watchdog], watchdog)).collect()
+    /// Returns the processes that may be the command: the members of `watchdog`'s group, and the marked group leaders
+    /// of all sessions. Blocks briefly while a leader's environment is empty, as it is during `exec`.
+    #[expect(clippy::disallowed_methods, reason = "only the watchdog calls this, and it runs no tasks")]
+    pub(crate) fn possible_commands(&self, watchdog: Pid) -> Vec<Pid> {
+        let mut found: Vec<Pid> = self.members(&[watchdog], watchdog).collect();
+        let mut leaders = self.started_since(&[watchdog]);
+        leaders.retain(|process| process.pid == process.group);
+        for _ in 0..MAX_EXEC_POLLS {
+            leaders.retain(|process| {
+                let is_marked = self.is_marked(process);
+                found.extend(Pid::from_raw(process.pid).filter(|_| is_marked == Some(true)));
+                is_marked.is_none()
+            });
+            if leaders.is_empty() {
+                break;
+            }
+            std::thread::sleep(EXEC_POLL_INTERVAL);
+        }
+        found
     }
 
     /// Returns the process groups that descendants of `groups` have created, as `timeout(1)` does in a script.
     ///
-    /// A descendant whose parent has exited is found only if its group is `known` from an earlier call. Daemons are not
-    /// included, because they have a session of their own.
+    /// A descendant whose parent has exited is found only if it is marked, or if its group is `known` from an earlier
+    /// call. Daemons are not included, because they have a session of their own.
     pub(crate) fn nested_groups(&self, groups: &[Pid], known: &[Pid]) -> Vec<Pid> {
-        let Some(session) = self.0.iter().find(|process| process.is_in(groups)).map(|process| process.session) else {
-            return Vec::new();
+        let sessions: BTreeSet<i32> = self.in_groups(groups).map(|process| process.session).collect();
+        // If the command has created a session, it has the command's id, and can outlive the command's group.
+        let is_in_session = |process: &ProcfsProcess| {
+            sessions.contains(&process.session) || groups.iter().any(|group| group.as_raw_pid() == process.session)
         };
-        let candidates: Vec<&ProcfsProcess> = self.0.iter().filter(|process| process.session == session).collect();
+        let mut candidates = self.started_since(groups);
+        candidates.retain(|process| is_in_session(process) && !process.is_in(groups));
+        let marked = candidates.iter().filter(|process| self.is_marked(process) == Some(true));
+        let marked: BTreeSet<i32> = marked.map(|process| process.pid).collect();
         let mut nested = known.to_vec();
-        nested.retain(|group| candidates.iter().any(|process| process.group == group.as_raw_pid()));
+        nested.retain(|group| self.in_groups(&[*group]).any(is_in_session));
         loop {
-            let is_member = |process: &ProcfsProcess| process.is_in(groups) || process.is_in(&nested);
-            let is_new_leader = |process: &ProcfsProcess| {
-                process.pid == process.group
-                    && !is_member(process)
-                    && candidates.iter().any(|parent| parent.pid == process.parent && is_member(parent))
+            let members: BTreeSet<i32> =
+                self.in_groups(groups).chain(self.in_groups(&nested)).map(|process| process.pid).collect();
+            let is_descendant =
+                |process: &ProcfsProcess| marked.contains(&process.pid) || members.contains(&process.parent);
+            let new_group = |process: &&ProcfsProcess| {
+                let group =
+                    Pid::from_raw(process.group).filter(|group| !nested.contains(group) && is_descendant(process))?;
+                // A group's leader may have exited. But a descendant may also have joined an unrelated group.
+                (process.pid == process.group || self.in_groups(&[group]).all(is_descendant)).then_some(group)
             };
-            let leader = candidates.iter().find(|process| is_new_leader(process));
-            let Some(group) = leader.and_then(|process| Pid::from_raw(process.pid)) else { return nested };
+            let Some(group) = candidates.iter().find_map(new_group) else { return nested };
             nested.push(group);
         }
+    }
+
+    fn in_groups(&self, groups: &[Pid]) -> impl Iterator<Item = &ProcfsProcess> {
+        self.processes.iter().filter(|process| process.is_in(groups))
+    }
+
+    /// Returns the processes that are not older than the oldest member of `groups`.
+    fn started_since(&self, groups: &[Pid]) -> Vec<&ProcfsProcess> {
+        let oldest = self.in_groups(groups).map(|process| process.started).min().unwrap_or(u64::MAX);
+        self.processes.iter().filter(|process| process.started >= oldest).collect()
+    }
+
+    /// Returns whether the environment of `process` has the command's marker, or `None` if the environment is empty.
+    #[expect(clippy::disallowed_methods, reason = "reads from procfs")]
+    fn is_marked(&self, process: &ProcfsProcess) -> Option<bool> {
+        let Ok(environment) = std::fs::read(format!("/proc/{}/environ", process.pid)) else { return Some(false) };
+        let mut entries = environment.split(|byte| *byte == 0);
+        (!environment.is_empty()).then(|| entries.any(|entry| entry == self.marker_entry.as_bytes()))
     }
 }
 
@@ -136,6 +184,8 @@ impl ProcfsProcess {
 #[cfg(test)]
 #[cfg(target_os = "linux")]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
     use std::io::{self, Read};
     use std::os::unix::process::CommandExt;
     use std::process::{Command, Stdio};
@@ -151,7 +201,7 @@ mod tests {
         let mut child = command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let (mut stdin, mut stdout) = (child.stdin.take(), child.stdout.take().unwrap());
         let list = || {
-            let processes = ProcfsProcessList::all();
+            let processes = ProcfsProcessList::all("unused");
             // Closing the input makes the script start `timeout`, which creates a process group.
             if stdin.take().is_some() {
                 stdout.read_exact(&mut [0]).unwrap();
@@ -172,7 +222,8 @@ mod tests {
         command.args(["-c", r"printf 'a\320' > /proc/$$/comm && echo && read line"]).process_group(0);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let renamed = child.stdout.take().map(|mut stdout| stdout.read_exact(&mut [0]));
-        let is_listed = ProcfsProcessList::all().has_members(&[Pid::from_child(&child)], rustix::process::getpid());
+        let is_listed =
+            ProcfsProcessList::all("unused").has_members(&[Pid::from_child(&child)], rustix::process::getpid());
         // `wait` closes the standard input, which ends the shell.
         child.wait()?;
         assert!(matches!(renamed, Some(Ok(()))), "{renamed:?}");

@@ -5,8 +5,8 @@
 //! parent-death signal cannot replace it, because that signal does not reach the command's own children.
 //!
 //! The command may move to a process group of its own, so the runner sends its id through the pipe. The runner can die
-//! before that, so on Linux the watchdog also finds groups by a marker in their leader's environment. Reporting the id
-//! from `pre_exec` would make the standard library use `execvp`, which runs an empty or invalid program as a script.
+//! before that, so on Linux the watchdog then finds the command by a marker in its environment. Reporting the id from
+//! `pre_exec` would make the standard library use `execvp`, which runs an empty or invalid program as a script.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read, Write};
@@ -18,13 +18,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
 use crate::error::{MenagerieRunError, SubcommandResult};
-use crate::processes::{ProcfsProcessList, kill_groups};
+use crate::processes::{MARKER_VARIABLE, ProcfsProcessList, kill_groups};
 use crate::signals::ForwardedSignals;
 
 /// The first argument of a watchdog process.
 pub(crate) const ARGUMENT: &str = "--watchdog";
-/// The environment variable whose value marks the processes of one command.
-const MARKER_VARIABLE: &str = "MENAGERIE_WATCHDOG";
 
 /// The runner's handle to a watchdog process. Dropping it makes the watchdog kill the process group.
 pub(crate) struct ProcessGroupWatchdog {
@@ -32,7 +30,7 @@ pub(crate) struct ProcessGroupWatchdog {
     /// The id of the watchdog and of its process group.
     pub(crate) pid: Pid,
     /// The value of `MARKER_VARIABLE`. It is random, because a process id could be that of an earlier watchdog.
-    marker: String,
+    pub(crate) marker: String,
 }
 
 impl ProcessGroupWatchdog {
@@ -82,18 +80,10 @@ pub(crate) fn run() -> SubcommandResult {
     // Block until the runner closes the pipe or dies. A read error is treated in the same way.
     let _ = io::stdin().read_to_string(&mut command);
     let command = command.parse::<i32>().ok().filter(|pid| *pid > 1).and_then(Pid::from_raw);
-    let watchdog = process::getpid();
-    let mut groups: Vec<Pid> = [watchdog].into_iter().chain(command).collect();
-    if let Ok(marker) = std::env::var(MARKER_VARIABLE) {
-        // Spare daemons, which have their own session, unless one of them could be the command itself.
-        let spare_daemons = command.is_some();
-        groups.extend(ProcfsProcessList::all().marked_groups(
-            &format!("{MARKER_VARIABLE}={marker}"),
-            watchdog,
-            spare_daemons,
-        ));
-    }
-    kill_groups(ProcfsProcessList::all, &groups, &[], watchdog);
+    let (watchdog, marker) = (process::getpid(), std::env::var(MARKER_VARIABLE).unwrap_or_default());
+    let list = || ProcfsProcessList::all(&marker);
+    let commands = command.map_or_else(|| list().possible_commands(watchdog), |command| vec![command]);
+    kill_groups(list, &[vec![watchdog], commands].concat(), &[], watchdog);
     process::kill_current_process_group(Signal::KILL)
         .map_err(|error| MenagerieRunError::io("kill the command")(error.into()))?;
     Ok(0)

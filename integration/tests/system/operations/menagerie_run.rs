@@ -337,6 +337,36 @@ fn nested_group_dies_if_the_runner_is_killed_during_shutdown() -> TestResult {
     check(script, "dead\n")
 }
 
+/// Regression test: a nested group outlived the lock if its parent or its leader had exited, or if the command had
+/// created a session.
+#[test]
+fn detached_groups_end_with_the_command() -> TestResult {
+    let script = r#"
+        echo 'echo $$ >new; mv new pid; exec sleep 200' >inner
+        for start in '(timeout 200 sh inner &)' 'timeout 200 sh -c "sh inner &"'; do
+            for wrapper in env setsid; do
+                for end in 'kill -KILL $PPID; sleep 200' 'kill $PPID; sleep 200' true; do
+                    menagerie-run lock /x --shared -- $wrapper sh -c "$start
+                        until grep -qs ^sleep /proc/\$(cat pid)/cmdline; do sleep 0.05; done; $end"
+                    gone $(cat pid); rm pid && echo dead
+                done
+            done
+        done"#;
+    check(script, &"dead\n".repeat(12))
+}
+
+#[test]
+fn daemon_and_another_runners_groups_are_not_killed() -> TestResult {
+    let script = r#"
+        echo 'touch $1.started; until [ -e go ]; do sleep 0.05; done; touch $1.finished' >inner
+        menagerie-run lock /x -- sh -c 'setsid timeout 200 sh inner daemon & sleep 200' & first=$!
+        await daemon.started
+        menagerie-run lock /y -- sh -c '(timeout 200 sh inner other &); sleep 200' &
+        await other.started; kill $first; wait $first
+        touch go; await daemon.finished; await other.finished; kill $!; wait; echo finished"#;
+    check(script, "finished\n")
+}
+
 #[test]
 fn empty_program_is_not_run_as_a_script() -> TestResult {
     check("touch empty; chmod +x empty; menagerie-run lock /x -- ./empty; echo $?", "126\n")
