@@ -35,7 +35,7 @@ fn every_recipe_keeps_its_invariants() -> TestResult {
 /// Regression test: the checker allowed only one number per call, although a call continues after a session expiry.
 #[test]
 fn sequence_may_skip_a_number_when_a_session_expires() -> TestResult {
-    run("sequence", &RecipeSimOptions::for_seed(3297)).map_err(|violation| violation.to_string())?;
+    run("sequence", &RecipeSimOptions::for_seed(3297))?;
     Ok(())
 }
 

@@ -51,6 +51,13 @@ fn marker_transactions_do_not_count_as_expired_sessions() -> TestResult {
     Err("no run committed a marker transaction".into())
 }
 
+/// Regression test: all random writes of one client conflicted, and the checker reported that the client was stuck.
+#[test]
+fn client_whose_writes_all_conflict_is_not_stuck() -> TestResult {
+    service::run(&ServerSimOptions::for_seed(21_222).with_storage_faults())?;
+    Ok(())
+}
+
 #[test]
 fn invariants_hold_while_the_leader_is_moved() -> TestResult {
     for seed in 1..=SEEDS / 4 {

@@ -54,8 +54,8 @@ struct SimClient {
     has_crashed: bool,
     /// True once a write of this client has succeeded after the fault phase.
     wrote_after_faults: bool,
-    /// True once the client has sent its final reads.
-    sent_final_reads: bool,
+    /// True once the client has sent its final requests.
+    sent_final_requests: bool,
     has_local_sessions: bool,
     /// The zxid in the latest reply to a request.
     last_reply_zxid: Zxid,
@@ -154,7 +154,7 @@ impl ServerSimWorld {
             last_sent_ms: 0,
             has_crashed: false,
             wrote_after_faults: false,
-            sent_final_reads: false,
+            sent_final_requests: false,
             has_local_sessions: self.options.has_local_sessions(),
             last_reply_zxid: Zxid::ZERO,
             ahead_of_unknown: None,
@@ -191,15 +191,20 @@ impl ServerSimWorld {
             self.send_frame(index, frame);
         }
         if now_ms + QUIET_MS >= self.ends_ms() {
-            self.send_final_reads(index);
+            self.send_final_requests(index);
         } else if self.model.clients.all[index].protocol.in_flight() < 6 && self.rng.u8(..3) > 0 {
             self.send_random_request(index);
         }
     }
 
-    fn send_final_reads(&mut self, index: usize) {
-        if std::mem::replace(&mut self.model.clients.all[index].sent_final_reads, true) {
+    fn send_final_requests(&mut self, index: usize) {
+        if std::mem::replace(&mut self.model.clients.all[index].sent_final_requests, true) {
             return;
+        }
+        // All of a client's random writes can conflict by chance, so give it one that must succeed.
+        if !self.model.clients.all[index].wrote_after_faults {
+            let path = format!("/client-{index}");
+            self.send_request(index, ModelRequest::Create { path, data: Bytes::new(), mode: CreateMode::Persistent });
         }
         self.send_request(index, ModelRequest::Sync { path: "/a".into() });
         for path in ["/a", "/b"] {
