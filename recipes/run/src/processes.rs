@@ -1,15 +1,21 @@
 //! Finds a command's processes in Linux's `/proc`, and kills them. On other systems, it finds none.
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, Read};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 /// The environment variable whose value marks the processes of one command.
 pub(crate) const MARKER_VARIABLE: &str = "MENAGERIE_WATCHDOG";
-/// How often, and at which interval, to check whether a process has finished an `exec`.
-const MAX_EXEC_POLLS: usize = 20;
-const EXEC_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How many times one search may pause for processes that are in `exec`. This limits the delay of a kill.
+const MAX_EXEC_POLLS: usize = 50;
+const EXEC_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// The size of the first read of an environment. An `exec` between two reads would truncate the result.
+const ENVIRONMENT_READ_BYTES: usize = 128 * 1024;
+/// The number that `proc_pid_stat(5)` gives to the process state, the first field after the program's name.
+const FIRST_STAT_FIELD: usize = 3;
 /// The most times that the processes are listed before a kill. Another user's process cannot be suspended, so it could
 /// keep adding processes forever.
 const MAX_LISTINGS: usize = 8;
@@ -78,17 +84,16 @@ impl ProcfsProcessList {
     fn read(min_pid: i32, marker: &str) -> Self {
         let parse = |entry: std::fs::DirEntry| {
             let pid = entry.file_name().to_str()?.parse::<i32>().ok().filter(|pid| *pid >= min_pid)?;
-            let stat = std::fs::read(entry.path().join("stat")).ok()?;
-            // The kernel truncates the program's name to 15 bytes, which can split a UTF-8 character.
-            let stat = String::from_utf8_lossy(&stat);
-            // The fields follow the program's name, which may contain spaces and parentheses.
-            let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-            let state = fields.next()?;
-            let mut number = || fields.next()?.parse::<i32>().ok();
-            let (parent, group, session) = (number()?, number()?, number()?);
-            // The start time is field 22 in proc_pid_stat(5), and the session is field 6.
-            let started = fields.nth(15)?.parse().ok()?;
-            (state != "Z").then_some(ProcfsProcess { pid, parent, group, session, started })
+            let stat = read_stat(pid)?;
+            let field = |number: usize| stat.split_whitespace().nth(number - FIRST_STAT_FIELD);
+            let id = |number| field(number)?.parse::<i32>().ok();
+            Some(ProcfsProcess {
+                pid,
+                parent: id(4)?,
+                group: id(5)?,
+                session: id(6)?,
+                started: field(22)?.parse().ok()?,
+            })
         };
         let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(parse).collect();
         ProcfsProcessList { processes, marker_entry: format!("{MARKER_VARIABLE}={marker}") }
@@ -104,24 +109,12 @@ impl ProcfsProcessList {
     }
 
     /// Returns the processes that may be the command: the members of `watchdog`'s group, and the marked group leaders
-    /// of all sessions. Blocks briefly while a leader's environment is empty, as it is during `exec`.
-    #[expect(clippy::disallowed_methods, reason = "only the watchdog calls this, and it runs no tasks")]
+    /// of all sessions.
     pub(crate) fn possible_commands(&self, watchdog: Pid) -> Vec<Pid> {
-        let mut found: Vec<Pid> = self.members(&[watchdog], watchdog).collect();
         let mut leaders = self.started_since(&[watchdog]);
         leaders.retain(|process| process.pid == process.group);
-        for _ in 0..MAX_EXEC_POLLS {
-            leaders.retain(|process| {
-                let is_marked = self.is_marked(process);
-                found.extend(Pid::from_raw(process.pid).filter(|_| is_marked == Some(true)));
-                is_marked.is_none()
-            });
-            if leaders.is_empty() {
-                break;
-            }
-            std::thread::sleep(EXEC_POLL_INTERVAL);
-        }
-        found
+        let marked = self.marked(leaders).into_iter().filter_map(Pid::from_raw);
+        self.members(&[watchdog], watchdog).chain(marked).collect()
     }
 
     /// Returns the process groups that descendants of `groups` have created, as `timeout(1)` does in a script.
@@ -136,8 +129,8 @@ impl ProcfsProcessList {
         };
         let mut candidates = self.started_since(groups);
         candidates.retain(|process| is_in_session(process) && !process.is_in(groups));
-        let marked = candidates.iter().filter(|process| self.is_marked(process) == Some(true));
-        let marked: BTreeSet<i32> = marked.map(|process| process.pid).collect();
+        let marked = self.marked(candidates.clone());
+        let is_candidate = |process: &ProcfsProcess| candidates.iter().any(|candidate| candidate.pid == process.pid);
         let mut nested = known.to_vec();
         nested.retain(|group| self.in_groups(&[*group]).any(is_in_session));
         loop {
@@ -148,8 +141,8 @@ impl ProcfsProcessList {
             let new_group = |process: &&ProcfsProcess| {
                 let group =
                     Pid::from_raw(process.group).filter(|group| !nested.contains(group) && is_descendant(process))?;
-                // A group's leader may have exited. But a descendant may also have joined an unrelated group.
-                (process.pid == process.group || self.in_groups(&[group]).all(is_descendant)).then_some(group)
+                // A group with an older member is not the command's, although a descendant has joined it.
+                self.in_groups(&[group]).all(is_candidate).then_some(group)
             };
             let Some(group) = candidates.iter().find_map(new_group) else { return nested };
             nested.push(group);
@@ -166,19 +159,64 @@ impl ProcfsProcessList {
         self.processes.iter().filter(|process| process.started >= oldest).collect()
     }
 
-    /// Returns whether the environment of `process` has the command's marker, or `None` if the environment is empty.
-    #[expect(clippy::disallowed_methods, reason = "reads from procfs")]
-    fn is_marked(&self, process: &ProcfsProcess) -> Option<bool> {
-        let Ok(environment) = std::fs::read(format!("/proc/{}/environ", process.pid)) else { return Some(false) };
-        let mut entries = environment.split(|byte| *byte == 0);
-        (!environment.is_empty()).then(|| entries.any(|entry| entry == self.marker_entry.as_bytes()))
+    /// Returns the ids of the `processes` that have the command's marker. Blocks briefly if one of them is in `exec`.
+    #[expect(clippy::disallowed_methods, reason = "also runs in `Drop`, and the delay is bounded")]
+    fn marked(&self, mut processes: Vec<&ProcfsProcess>) -> BTreeSet<i32> {
+        let mut marked = BTreeSet::new();
+        for _ in 0..MAX_EXEC_POLLS {
+            processes.retain(|process| {
+                let Ok(environment) = process.environment() else { return false };
+                if environment.split(|byte| *byte == 0).any(|entry| entry == self.marker_entry.as_bytes()) {
+                    marked.insert(process.pid);
+                }
+                environment.is_empty() && process.was_in_exec()
+            });
+            if processes.is_empty() {
+                break;
+            }
+            std::thread::sleep(EXEC_POLL_INTERVAL);
+        }
+        marked
     }
 }
 
 impl ProcfsProcess {
+    /// Returns the environment's entries, each followed by a NUL byte. The result is empty during `exec`.
+    #[expect(clippy::disallowed_methods, reason = "reads from procfs")]
+    fn environment(&self) -> io::Result<Vec<u8>> {
+        let mut file = File::open(format!("/proc/{}/environ", self.pid))?;
+        let mut environment = vec![0; ENVIRONMENT_READ_BYTES];
+        let length = file.read(&mut environment)?;
+        environment.truncate(length);
+        if length == ENVIRONMENT_READ_BYTES {
+            file.read_to_end(&mut environment)?;
+        }
+        Ok(environment)
+    }
+
+    /// After an empty read of the environment, returns `false` if the process has exited or has no variables.
+    fn was_in_exec(&self) -> bool {
+        let Some(stat) = read_stat(self.pid) else { return false };
+        // Fields 50 and 51 are the environment's start and end addresses, which are 0 until `exec` sets them.
+        let mut addresses = stat.split_whitespace().skip(50 - FIRST_STAT_FIELD);
+        let (start, end) = (addresses.next(), addresses.next());
+        start != end || end == Some("0")
+    }
+
     fn is_in(&self, groups: &[Pid]) -> bool {
         groups.iter().any(|group| group.as_raw_pid() == self.group)
     }
+}
+
+/// Returns the fields of `/proc/PID/stat` from `FIRST_STAT_FIELD` on, or `None` if the process has exited.
+#[expect(clippy::disallowed_methods, reason = "reads from procfs")]
+fn read_stat(pid: i32) -> Option<String> {
+    let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
+    // The kernel truncates the program's name to 15 bytes, which can split a UTF-8 character.
+    let stat = String::from_utf8_lossy(&stat);
+    // The fields follow the program's name, which may contain spaces and parentheses.
+    let fields = stat.rsplit_once(") ")?.1;
+    (!fields.starts_with('Z')).then(|| fields.to_owned())
 }
 
 #[cfg(test)]
@@ -186,7 +224,6 @@ impl ProcfsProcess {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
 
-    use std::io::{self, Read};
     use std::os::unix::process::CommandExt;
     use std::process::{Command, Stdio};
 

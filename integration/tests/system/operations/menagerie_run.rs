@@ -343,7 +343,7 @@ fn nested_group_dies_if_the_runner_is_killed_during_shutdown() -> TestResult {
 fn detached_groups_end_with_the_command() -> TestResult {
     let script = r#"
         echo 'echo $$ >new; mv new pid; exec sleep 200' >inner
-        for start in '(timeout 200 sh inner &)' 'timeout 200 sh -c "sh inner &"'; do
+        for start in '(timeout 200 sh inner &)' 'timeout 200 sh -c "(env -i sh inner; true) &"'; do
             for wrapper in env setsid; do
                 for end in 'kill -KILL $PPID; sleep 200' 'kill $PPID; sleep 200' true; do
                     menagerie-run lock /x --shared -- $wrapper sh -c "$start
