@@ -357,13 +357,13 @@ fn detached_groups_end_with_the_command() -> TestResult {
 
 #[test]
 fn daemon_and_another_runners_groups_are_not_killed() -> TestResult {
-    let script = r#"
+    let script = r"
         echo 'touch $1.started; until [ -e go ]; do sleep 0.05; done; touch $1.finished' >inner
         menagerie-run lock /x -- sh -c 'setsid timeout 200 sh inner daemon & sleep 200' & first=$!
         await daemon.started
         menagerie-run lock /y -- sh -c '(timeout 200 sh inner other &); sleep 200' &
         await other.started; kill $first; wait $first
-        touch go; await daemon.finished; await other.finished; kill $!; wait; echo finished"#;
+        touch go; await daemon.finished; await other.finished; kill $!; wait; echo finished";
     check(script, "finished\n")
 }
 
