@@ -167,7 +167,7 @@ impl RunningCommand {
         if self.is_killed {
             kill_groups(|| self.processes(), &self.groups(), &self.nested, self.watchdog.pid);
         } else if is_shutdown(signal) {
-            // Unmarked groups are found through their parents, so list them before the signal ends the parents.
+            // Some nested groups can be found only through their parents, which the signal may end. So list them first.
             self.nested = self.processes().nested_groups(&self.groups(), &self.nested);
         }
         signal_groups(&self.groups(), signal);

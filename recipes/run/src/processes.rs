@@ -1,4 +1,7 @@
 //! Finds a command's processes in Linux's `/proc`, and kills them. On other systems, it finds none.
+//!
+//! A process is *marked* if its environment has the command's value of [`MARKER_VARIABLE`]. In this module, a session
+//! is a POSIX session, as created by `setsid(2)`.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -123,7 +126,7 @@ impl ProcfsProcessList {
     /// call. Daemons are not included, because they have a session of their own.
     pub(crate) fn nested_groups(&self, groups: &[Pid], known: &[Pid]) -> Vec<Pid> {
         let sessions: BTreeSet<i32> = self.in_groups(groups).map(|process| process.session).collect();
-        // If the command has created a session, it has the command's id, and can outlive the command's group.
+        // A session that the command has created has the command's process id, and can outlive the command's group.
         let is_in_session = |process: &ProcfsProcess| {
             sessions.contains(&process.session) || groups.iter().any(|group| group.as_raw_pid() == process.session)
         };
