@@ -1,6 +1,6 @@
 //! Finds a command's processes in Linux's `/proc`, and kills them. On other systems, it finds none.
 //!
-//! A process is *marked* if its environment has the command's value of [`MARKER_VARIABLE`]. In this module, a session
+//! A process is *marked* if its [`MARKER_VARIABLE`] contains the command's marker. In this module, a session
 //! is a POSIX session, as created by `setsid(2)`.
 
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-/// The environment variable whose value marks the processes of one command.
+/// The environment variable with the comma-separated markers of all enclosing commands, innermost first.
 pub(crate) const MARKER_VARIABLE: &str = "MENAGERIE_WATCHDOG";
 /// How many times one search may pause for processes that are in `exec`. This limits the delay of a kill.
 const MAX_EXEC_POLLS: usize = 50;
@@ -63,12 +63,11 @@ struct ProcfsProcess {
 /// A list of live processes.
 pub(crate) struct ProcfsProcessList {
     processes: Vec<ProcfsProcess>,
-    /// The environment entry, `NAME=value`, that the command's processes inherit.
-    marker_entry: String,
+    marker: String,
 }
 
 impl ProcfsProcessList {
-    /// Lists all processes. `marker` is the command's value of [`MARKER_VARIABLE`].
+    /// Lists all processes. `marker` is the command's entry in [`MARKER_VARIABLE`].
     pub(crate) fn all(marker: &str) -> Self {
         Self::read(0, marker)
     }
@@ -99,7 +98,7 @@ impl ProcfsProcessList {
             })
         };
         let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(parse).collect();
-        ProcfsProcessList { processes, marker_entry: format!("{MARKER_VARIABLE}={marker}") }
+        ProcfsProcessList { processes, marker: marker.to_owned() }
     }
 
     /// Returns `true` if `groups` contain a process other than `watchdog`.
@@ -169,7 +168,9 @@ impl ProcfsProcessList {
         for _ in 0..MAX_EXEC_POLLS {
             processes.retain(|process| {
                 let Ok(environment) = process.environment() else { return false };
-                if environment.split(|byte| *byte == 0).any(|entry| entry == self.marker_entry.as_bytes()) {
+                let text = String::from_utf8_lossy(&environment);
+                let value = text.split('\0').find_map(|entry| entry.strip_prefix(MARKER_VARIABLE)?.strip_prefix('='));
+                if value.is_some_and(|list| list.split(',').any(|id| id == self.marker)) {
                     marked.insert(process.pid);
                 }
                 environment.is_empty() && process.was_in_exec()

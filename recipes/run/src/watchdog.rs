@@ -23,13 +23,15 @@ use crate::signals::ForwardedSignals;
 
 /// The first argument of a watchdog process.
 pub(crate) const ARGUMENT: &str = "--watchdog";
+/// Limits the size of `MARKER_VARIABLE` for a job that keeps rescheduling itself with its environment, as with `at(1)`.
+const MAX_MARKERS: usize = 64;
 
 /// The runner's handle to a watchdog process. Dropping it makes the watchdog kill the process group.
 pub(crate) struct ProcessGroupWatchdog {
     process: Child,
     /// The id of the watchdog and of its process group.
     pub(crate) pid: Pid,
-    /// The value of `MARKER_VARIABLE`. It is random, because a process id could be that of an earlier watchdog.
+    /// The command's marker. It is random, because a process id could be that of an earlier watchdog.
     pub(crate) marker: String,
 }
 
@@ -43,7 +45,7 @@ impl ProcessGroupWatchdog {
         // and leave the command running.
         command.arg0("run-watchdog").arg(ARGUMENT).process_group(0);
         let marker = format!("{:016x}", RandomState::new().hash_one(0));
-        command.env(MARKER_VARIABLE, &marker);
+        command.env(MARKER_VARIABLE, with_inherited_markers(&marker));
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
         let pid = pid_of(&process)?;
         process.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?.read_u8().await?;
@@ -52,7 +54,7 @@ impl ProcessGroupWatchdog {
 
     /// Starts `command` in the watchdog's process group.
     pub(crate) fn spawn(&self, command: &mut Command) -> io::Result<Child> {
-        command.env(MARKER_VARIABLE, &self.marker).process_group(self.pid.as_raw_pid()).spawn()
+        command.env(MARKER_VARIABLE, with_inherited_markers(&self.marker)).process_group(self.pid.as_raw_pid()).spawn()
     }
 
     /// Makes the watchdog also kill the process group that the process `command` may create.
@@ -63,6 +65,13 @@ impl ProcessGroupWatchdog {
             let _ = pipe.write_all(command.as_raw_pid().to_string().as_bytes()).await;
         }
     }
+}
+
+/// Returns the value of `MARKER_VARIABLE` for a command. An enclosing runner kills this runner's watchdog too, so it
+/// must be able to find the command's processes by its own marker.
+fn with_inherited_markers(marker: &str) -> String {
+    let inherited = std::env::var(MARKER_VARIABLE).unwrap_or_default();
+    std::iter::once(marker).chain(inherited.split_terminator(',')).take(MAX_MARKERS).collect::<Vec<_>>().join(",")
 }
 
 pub(crate) fn pid_of(child: &Child) -> io::Result<Pid> {
@@ -80,8 +89,8 @@ pub(crate) fn run() -> SubcommandResult {
     // Block until the runner closes the pipe or dies. A read error is treated in the same way.
     let _ = io::stdin().read_to_string(&mut command);
     let command = command.parse::<i32>().ok().filter(|pid| *pid > 1).and_then(Pid::from_raw);
-    let (watchdog, marker) = (process::getpid(), std::env::var(MARKER_VARIABLE).unwrap_or_default());
-    let list = || ProcfsProcessList::all(&marker);
+    let (watchdog, markers) = (process::getpid(), std::env::var(MARKER_VARIABLE).unwrap_or_default());
+    let list = || ProcfsProcessList::all(markers.split(',').next().unwrap_or_default());
     let commands = command.map_or_else(|| list().possible_commands(watchdog), |command| vec![command]);
     kill_groups(list, &[vec![watchdog], commands].concat(), &[], watchdog);
     process::kill_current_process_group(Signal::KILL)

@@ -355,6 +355,29 @@ fn detached_groups_end_with_the_command() -> TestResult {
     check(script, &"dead\n".repeat(12))
 }
 
+/// Regression test: an inner runner replaced the outer runner's marker. Killing the outer runner also killed the inner
+/// watchdog, so the command's detached groups outlived both locks.
+#[test]
+fn detached_group_of_an_inner_runner_dies_with_the_outer_runner() -> TestResult {
+    let script = r"
+        echo 'echo $$ >new; mv new pid; exec sleep 200' >inner
+        menagerie-run lock /a -- menagerie-run lock /b -- sh -c '(timeout 200 sh inner &); touch detached; sleep 200' &
+        await detached; await pid; kill -KILL $!; gone $(cat pid); echo dead";
+    check(script, "dead\n")
+}
+
+#[test]
+fn inner_runner_does_not_kill_the_outer_commands_groups() -> TestResult {
+    let script = r#"
+        echo 'touch started; until [ -e go ]; do sleep 0.05; done; touch finished' >inner
+        export -f await
+        menagerie-run lock /a -- bash -c '
+            menagerie-run lock /b -- bash -c "touch locked; await started" &
+            await locked; (timeout 200 sh inner &); wait
+            touch go; await finished; echo finished'"#;
+    check(script, "finished\n")
+}
+
 #[test]
 fn daemon_and_another_runners_groups_are_not_killed() -> TestResult {
     let script = r"
