@@ -100,7 +100,8 @@ impl RunningCommand {
         let program = command.as_std().get_program().to_string_lossy().into_owned();
         let child = watchdog.spawn(&mut command).map_err(|source| MenagerieRunError::Spawn { program, source })?;
         let pid = pid_of(&child).map_err(MenagerieRunError::io("find the command's process"))?;
-        let mut job = RunningCommand {
+        watchdog.add(&[pid]);
+        Ok(RunningCommand {
             child,
             pid,
             watchdog,
@@ -109,9 +110,7 @@ impl RunningCommand {
             children_deadline: None,
             is_shutting_down: false,
             is_killed: false,
-        };
-        job.watchdog.add(pid).await;
-        Ok(job)
+        })
     }
 
     /// Returns a future that writes `input` to the command's piped standard input, and closes it.
@@ -165,7 +164,9 @@ impl RunningCommand {
         self.is_shutting_down |= is_shutdown(signal);
         self.is_killed = signal == Signal::KILL;
         if self.is_killed {
-            kill_groups(|| self.processes(), &self.groups(), &self.nested, self.watchdog.pid);
+            // If the runner dies during the kill, a group that the watchdog cannot find would stay suspended.
+            let report = |nested: &[Pid]| self.watchdog.add(nested);
+            kill_groups(|| self.processes(), report, &self.groups(), &self.nested, self.watchdog.pid);
         } else if is_shutdown(signal) {
             // Some nested groups can be found only through their parents, which the signal may end. So list them first.
             self.nested = self.processes().nested_groups(&self.groups(), &self.nested);

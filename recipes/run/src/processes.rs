@@ -28,11 +28,19 @@ const MAX_LISTINGS: usize = 8;
 ///
 /// A group created after the last listing would survive, so the processes are suspended until a listing shows no new
 /// ones. Killing them instead would erase the parent ids by which nested groups are found.
-pub(crate) fn kill_groups(mut list: impl FnMut() -> ProcfsProcessList, groups: &[Pid], known: &[Pid], watchdog: Pid) {
+/// `before_suspend` receives the nested groups of each listing.
+pub(crate) fn kill_groups(
+    mut list: impl FnMut() -> ProcfsProcessList,
+    before_suspend: impl Fn(&[Pid]),
+    groups: &[Pid],
+    known: &[Pid],
+    watchdog: Pid,
+) {
     let (mut nested, mut suspended) = (known.to_vec(), BTreeSet::new());
     for _ in 0..MAX_LISTINGS {
         let (processes, count) = (list(), suspended.len());
         nested = processes.nested_groups(groups, &nested);
+        before_suspend(&nested);
         // Suspend the outer groups first, because a shell with job control continues its script when a job stops.
         for pid in processes.members(groups, watchdog).chain(processes.members(&nested, watchdog)) {
             suspended.insert(pid.as_raw_pid());
@@ -249,7 +257,7 @@ mod tests {
             }
             processes
         };
-        kill_groups(list, &[Pid::from_child(&child)], &[], rustix::process::getpid());
+        kill_groups(list, |_| (), &[Pid::from_child(&child)], &[], rustix::process::getpid());
         child.wait()?;
         assert_eq!(io::read_to_string(stdout)?, "");
         Ok(())

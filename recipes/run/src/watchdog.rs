@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use rustix::process::{self, Pid, Signal};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::process::{Child, Command};
 
 use crate::error::{MenagerieRunError, SubcommandResult};
@@ -57,12 +57,14 @@ impl ProcessGroupWatchdog {
         command.env(MARKER_VARIABLE, with_inherited_markers(&self.marker)).process_group(self.pid.as_raw_pid()).spawn()
     }
 
-    /// Makes the watchdog also kill the process group that the process `command` may create.
-    pub(crate) async fn add(&mut self, command: Pid) {
-        if let Some(pipe) = &mut self.process.stdin {
-            // The write fails only if the watchdog is dead, for example because the command has killed its process
-            // group.
-            let _ = pipe.write_all(command.as_raw_pid().to_string().as_bytes()).await;
+    /// Makes the watchdog also kill `groups`. The first id that it receives must be the command's; the later ones are
+    /// nested groups.
+    pub(crate) fn add(&self, groups: &[Pid]) {
+        let Some(pipe) = &self.process.stdin else { return };
+        for group in groups {
+            // A write this short is atomic, and the pipe is non-blocking. The write fails only if the pipe is full or
+            // the watchdog is dead, for example because the command has killed its process group.
+            let _ = rustix::io::write(pipe, format!("{}\n", group.as_raw_pid()).as_bytes());
         }
     }
 }
@@ -85,14 +87,14 @@ pub(crate) fn run() -> SubcommandResult {
     }
     let _forwarded = ForwardedSignals::install()?;
     io::stdout().write_all(b"\n").map_err(MenagerieRunError::io("notify the runner"))?;
-    let mut command = String::new();
+    let mut input = String::new();
     // Block until the runner closes the pipe or dies. A read error is treated in the same way.
-    let _ = io::stdin().read_to_string(&mut command);
-    let command = command.parse::<i32>().ok().filter(|pid| *pid > 1).and_then(Pid::from_raw);
+    let _ = io::stdin().read_to_string(&mut input);
+    let mut ids = input.lines().filter_map(|line| Pid::from_raw(line.parse::<i32>().ok().filter(|pid| *pid > 1)?));
     let (watchdog, markers) = (process::getpid(), std::env::var(MARKER_VARIABLE).unwrap_or_default());
     let list = || ProcfsProcessList::all(markers.split(',').next().unwrap_or_default());
-    let commands = command.map_or_else(|| list().possible_commands(watchdog), |command| vec![command]);
-    kill_groups(list, &[vec![watchdog], commands].concat(), &[], watchdog);
+    let commands = ids.next().map_or_else(|| list().possible_commands(watchdog), |command| vec![command]);
+    kill_groups(list, |_| (), &[vec![watchdog], commands].concat(), &ids.collect::<Vec<_>>(), watchdog);
     process::kill_current_process_group(Signal::KILL)
         .map_err(|error| MenagerieRunError::io("kill the command")(error.into()))?;
     Ok(0)

@@ -56,6 +56,14 @@ fn check(script: &str, expected: &str) -> TestResult {
     check_script(&server.connect_string(), &format!("SERVER={pid}{HELPERS}{script}"), expected)
 }
 
+/// Like [`check`], for a script that needs strace.
+fn check_with_strace(script: &str, expected: &str) -> TestResult {
+    if !Command::new("strace").args(["-D", "true"]).output().is_ok_and(|output| output.status.success()) {
+        return Ok(requirement::skip_or_fail("strace", "strace is not installed or not permitted")?);
+    }
+    check(script, expected)
+}
+
 /// Runs each `bash` block in the book's recipe pages, and compares its output with the `text` block that follows it.
 fn check_transcripts(software: ServerSoftware) -> TestResult {
     let server = ServerProcess::start(software)?;
@@ -303,15 +311,27 @@ fn process_group_dies_with_the_runner_and_with_the_command() -> TestResult {
 /// in between, a command with its own process group kept running without the lock.
 #[test]
 fn command_dies_if_the_runner_is_killed_while_starting_it() -> TestResult {
-    if !Command::new("strace").args(["-D", "true"]).output().is_ok_and(|output| output.status.success()) {
-        return Ok(requirement::skip_or_fail("strace", "strace is not installed or not permitted")?);
-    }
     // strace pauses the runner each time that it has created a process. With `-D`, `$!` is the runner's id.
     let script = r"
         strace -D -o /dev/null -e 'inject=/^(clone|v?fork):delay_exit=1s' \
             menagerie-run lock /x --session-timeout 40 -- timeout 200 sh -c 'echo $$ >new; mv new pid; exec sleep 200' &
         await pid; kill -KILL $!; gone $(cat pid); echo dead";
-    check(script, "dead\n")
+    check_with_strace(script, "dead\n")
+}
+
+/// Regression test: the watchdog could not find a group without the marker whose parent had exited. If the runner died
+/// between suspending and killing that group, the group stayed suspended forever.
+#[test]
+fn suspended_group_dies_if_the_runner_is_killed_while_killing_it() -> TestResult {
+    // strace pauses the runner after each signal that it sends. SIGTERM ends only the parent of `timeout`.
+    let script = r#"
+        echo 'trap "" TERM; echo $$ >new; mv new pid; exec sleep 200' >inner
+        strace -D -o /dev/null -e inject=kill:delay_exit=200ms \
+            menagerie-run lock /x --session-timeout 40 -- sh -c 'env -i timeout 200 sh inner; true' &
+        await pid; kill $!
+        while grep -qs '^State:.[^TZ]' /proc/$(cat pid)/status; do sleep 0.05; done
+        kill -KILL $!; gone $(cat pid); echo dead"#;
+    check_with_strace(script, "dead\n")
 }
 
 #[test]
