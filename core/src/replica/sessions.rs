@@ -31,7 +31,7 @@ impl Replica {
         has_caught_up: bool,
     ) {
         let last_processed = self.applied;
-        if request.last_zxid_seen > last_processed && !self.is_start_of_known_epoch(request.last_zxid_seen) {
+        if request.last_zxid_seen > last_processed && !self.is_covered_by_earlier_epochs(request) {
             tracing::info!(
                 conn,
                 client_zxid = %request.last_zxid_seen,
@@ -66,13 +66,15 @@ impl Replica {
         }
     }
 
-    /// Returns whether `zxid` is the start of the current epoch or of an earlier one. A ZooKeeper leader reports such a
-    /// zxid until its first write. It stands for the transactions of earlier epochs, which this member has applied.
-    fn is_start_of_known_epoch(&self, zxid: Zxid) -> bool {
+    /// Returns whether the client's last zxid stands only for transactions of earlier epochs, which this member has
+    /// applied if they were committed. A ZooKeeper leader reports the start of its epoch until its first write, and a
+    /// read-only server may report a transaction that the next leader discards.
+    fn is_covered_by_earlier_epochs(&self, request: &ConnectRequest) -> bool {
+        let (zxid, allows_read_only) = (request.last_zxid_seen, request.read_only == Some(true));
         match self.role {
             ZabRole::Looking => false,
             ZabRole::Leading { epoch } | ZabRole::Following { epoch, .. } | ZabRole::Observing { epoch, .. } => {
-                zxid.counter() == 0 && zxid.epoch() <= epoch
+                (zxid.counter() == 0 && zxid.epoch() <= epoch) || (allows_read_only && zxid.epoch() < epoch)
             }
         }
     }

@@ -125,3 +125,28 @@ fn read_only_clients_are_rejected_when_the_mode_is_disabled() {
     assert!(!ensemble.members[&last].replica.serves_read_only());
     assert_eq!(ensemble.connect_as(last, CONN, 0, Some(true)), None);
 }
+
+/// Regression test: a restarted member can show read-only clients a zxid that the next leader discards. Every member
+/// then refused these clients as being ahead of it, until another client wrote.
+#[test]
+fn read_only_client_that_saw_a_discarded_zxid_gets_a_session() {
+    for is_on_leader in [true, false] {
+        let mut ensemble = TestEnsemble::new();
+        let first_leader = ensemble.leader();
+        ensemble.connect(first_leader, 1, 0).unwrap();
+        let discarded = Zxid(ensemble.member(first_leader).replica.applied.0 + 1);
+        ensemble.kill(first_leader);
+        ensemble.wait_for_election();
+        let leader = ensemble.leader();
+        let ZabRole::Leading { epoch } = ensemble.member(leader).replica.role() else { panic!("expected a leader") };
+        let id = if is_on_leader { leader } else { ensemble.follower() };
+        let cases = [(2, discarded, false, false), (3, Zxid::new(epoch, 1), true, false), (4, discarded, true, true)];
+        for (conn, last_zxid_seen, read_only, is_accepted) in cases {
+            let request = ConnectRequest { last_zxid_seen, read_only: Some(read_only), ..ConnectRequest::default() };
+            ensemble.input(id, ReplicaInput::Connect { conn, request });
+            ensemble.run_until_idle();
+            assert_eq!(ensemble.was_closed(id, conn), !is_accepted, "member {id}, connection {conn}");
+        }
+        assert_eq!(ensemble.member(id).shared.sessions().len(), 2);
+    }
+}
