@@ -279,7 +279,8 @@ impl Replica {
         if self.read_only.serving {
             return self.expiry_due_ms();
         }
-        if self.digests.is_fuzzy {
+        // The backlog belongs to the previous role, and processing it can restore the staleness limit.
+        if self.digests.is_fuzzy || !self.backlog.is_empty() {
             return u64::MAX;
         }
         let delay_ms = self.config.tick_ms.max(READ_ONLY_DELAY_MS);

@@ -150,3 +150,28 @@ fn read_only_client_that_saw_a_discarded_zxid_gets_a_session() {
         assert_eq!(ensemble.member(id).shared.sessions().len(), 2);
     }
 }
+
+/// Regression test: a slow follower entered read-only mode while its backlog still held an answer from its former
+/// leader. That answer restored the staleness limit, so the member served no reads after `syncLimit`.
+#[test]
+fn backlog_from_the_former_leader_does_not_limit_read_only_mode() {
+    let mut ensemble = TestEnsemble::with(|config| config.read_only_mode_enabled = true);
+    let follower = ensemble.follower();
+    ensemble.lagging = Some((follower, Vec::new()));
+    for _ in 0..20 {
+        ensemble.advance(100);
+    }
+    ensemble.kill(ensemble.leader());
+    let (_, mut withheld) = ensemble.lagging.take().unwrap();
+    withheld.retain(|input| matches!(input, zab::ZabInput::Packet { .. } | zab::ZabInput::LinkClosed { .. }));
+    let mut now = ensemble.now;
+    let member = ensemble.member(follower);
+    member.replica.enqueue(now, withheld.into_iter().map(ReplicaInput::Zab));
+    assert!(member.replica.backlog.has_role_change());
+    now.monotonic_ms += 2_000;
+    for _ in 0..2 {
+        member.replica.handle(now, ReplicaInput::Tick);
+    }
+    assert!(member.replica.serves_read_only());
+    assert!(member.shared.is_fresh(now.monotonic_ms + 3_600_000));
+}
