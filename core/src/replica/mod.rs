@@ -293,7 +293,7 @@ impl Replica {
         let peer = ZabPeer::new(ensemble, recovered, now.monotonic_ms)?;
         let mut replica = Replica { digests, ..Self::with_peer(peer, ZabRole::Looking, config, shared, now) };
         replica.report_recovered_digest();
-        replica.update_config_znode();
+        replica.update_config_znode(replica.peer.members());
         replica.update_read_only();
         replica.process_backlog();
         Ok(replica)

@@ -146,10 +146,9 @@ impl Replica {
         Ok(next)
     }
 
-    /// Writes the active configuration to the config znode, unless the znode already has this version or a newer one.
+    /// Writes `members` to the config znode, unless the znode already has this version or a newer one.
     /// This write is not a transaction.
-    pub(super) fn update_config_znode(&self) {
-        let members = self.peer.members();
+    pub(super) fn update_config_znode(&self, members: &EnsembleConfig) {
         if members.members.is_empty() {
             return;
         }

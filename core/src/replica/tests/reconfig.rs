@@ -292,3 +292,26 @@ fn oversized_member_list_is_rejected() {
         }
     }
 }
+
+/// Regression test: when a lagging follower applied one reconfig, it wrote Zab's newest configuration to the config
+/// znode. Clients could read that configuration before its watch event, and before the writes that preceded it.
+#[test]
+fn config_znode_is_never_ahead_of_the_applied_transactions() {
+    let mut ensemble = reconfigurable_ensemble();
+    let (leader, follower, now) = (ensemble.leader(), ensemble.follower(), ensemble.now);
+    let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
+    ensemble.lagging = Some((follower, Vec::new()));
+    for request in [joining("server.4=d:1:2:observer;2181"), leaving("4")] {
+        ensemble.call(leader, CONN, session, OpCode::Reconfig, &request);
+    }
+    assert_eq!(ensemble.reply_codes(leader), [0, 0]);
+    let (_, withheld) = ensemble.lagging.take().unwrap();
+    let replica = &mut ensemble.member(follower).replica;
+    replica.config.work_per_iteration = 1;
+    replica.enqueue(now, withheld.into_iter().map(ReplicaInput::Zab));
+    while ensemble.member(follower).replica.has_runnable_backlog() {
+        ensemble.member(follower).replica.run_pending();
+        assert!(config_znode(&ensemble, follower).1 <= ensemble.members[&follower].replica.applied);
+    }
+    assert_eq!(config_znode(&ensemble, follower), config_znode(&ensemble, leader));
+}
