@@ -70,6 +70,8 @@ pub use reconfig::decode_reconfig;
 #[cfg(feature = "server")]
 pub(crate) use reply::accept_response;
 pub use request::{ReplicaClientRequest, RequestRoute, route};
+#[cfg(feature = "server")]
+pub(crate) use sessions::is_client_ahead;
 pub use shared::{ReplicaCounters, ReplyAndWatchEventSink, SharedReplicaState, TreeIntegrityStatus};
 
 /// The id of a client connection to this member.

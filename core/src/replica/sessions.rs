@@ -16,6 +16,21 @@ use crate::wire::quorum::ForwardedRequest;
 use crate::wire::txn::{SessionPassword, Txn, TxnHeader};
 use crate::zab::{LinkId, ZabRole};
 
+/// Returns whether the client may have seen a transaction that a member in `role` has yet to apply after `applied`.
+///
+/// A member with a leader has applied all committed transactions of earlier epochs. That covers the start of an epoch,
+/// which a ZooKeeper leader reports until its first write, and a discarded zxid that a read-only server has reported.
+pub(crate) fn is_client_ahead(request: &ConnectRequest, role: ZabRole, applied: Zxid) -> bool {
+    let (zxid, allows_read_only) = (request.last_zxid_seen, request.read_only == Some(true));
+    let is_covered = match role {
+        ZabRole::Looking => false,
+        ZabRole::Leading { epoch } | ZabRole::Following { epoch, .. } | ZabRole::Observing { epoch, .. } => {
+            (zxid.counter() == 0 && zxid.epoch() <= epoch) || (allows_read_only && zxid.epoch() < epoch)
+        }
+    };
+    zxid > applied && !is_covered
+}
+
 impl Replica {
     pub(super) fn connect(&mut self, now: MonotonicAndWallTime, conn: ConnId, request: &ConnectRequest) {
         self.try_connect(now, conn, request, false);
@@ -31,7 +46,7 @@ impl Replica {
         has_caught_up: bool,
     ) {
         let last_processed = self.applied;
-        if request.last_zxid_seen > last_processed && !self.is_covered_by_earlier_epochs(request) {
+        if is_client_ahead(request, self.role, last_processed) {
             tracing::info!(
                 conn,
                 client_zxid = %request.last_zxid_seen,
@@ -63,19 +78,6 @@ impl Replica {
             self.open_global_session(session, timeout_ms, self.offer_password(session), origin);
         } else if self.check_password(conn, request, has_caught_up) {
             self.resume(now, conn, request, timeout_ms);
-        }
-    }
-
-    /// Returns whether the client's last zxid stands only for transactions of earlier epochs, which this member has
-    /// applied if they were committed. A ZooKeeper leader reports the start of its epoch until its first write, and a
-    /// read-only server may report a transaction that the next leader discards.
-    fn is_covered_by_earlier_epochs(&self, request: &ConnectRequest) -> bool {
-        let (zxid, allows_read_only) = (request.last_zxid_seen, request.read_only == Some(true));
-        match self.role {
-            ZabRole::Looking => false,
-            ZabRole::Leading { epoch } | ZabRole::Following { epoch, .. } | ZabRole::Observing { epoch, .. } => {
-                (zxid.counter() == 0 && zxid.epoch() <= epoch) || (allows_read_only && zxid.epoch() < epoch)
-            }
         }
     }
 

@@ -12,7 +12,7 @@ use bytes::{Buf, Bytes};
 use super::{ClientConnection, ConnectionCloseInitiator, MAX_UNAUTHENTICATED_FRAME_BYTES};
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
 use crate::replica::session_identity::HashedSessionIdentity;
-use crate::replica::{ReplicaClientRequest, accept_response};
+use crate::replica::{ReplicaClientRequest, accept_response, is_client_ahead};
 use crate::security::tls::ClientAuth;
 use crate::server::ServerContext;
 use crate::server::context::registry::ConnectionOutboxMessage;
@@ -128,9 +128,8 @@ pub(crate) fn check_resume(
                 Some("leader") => config.quorum.leader_serves,
                 Some(_) => true,
             };
-            // Only the replica can decide about a zxid that marks the start of an epoch.
-            let seen = request.last_zxid_seen;
-            if !is_serving || (seen.counter() != 0 && seen > context.shared.tree().last_zxid()) {
+            let role = *context.roles.borrow();
+            if !is_serving || is_client_ahead(request, role, context.shared.tree().last_zxid()) {
                 return SessionResumeAuthDecision::Refuse;
             }
             let [min, max] = [config.min_session_timeout_ms, config.max_session_timeout_ms]
@@ -302,5 +301,37 @@ impl ClientConnection {
         handle.session.store(self.host.session, Ordering::Relaxed);
         context.registry.record_activity(handle, context.clock.monotonic_ms());
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+    use crate::server::config::ThrottleConfig;
+    use crate::state::tree::DataTree;
+    use crate::wire::Zxid;
+
+    /// Regression test: a client that had seen a discarded zxid could open a local session, but could not resume it
+    /// where a login is required.
+    #[test]
+    fn read_only_client_that_saw_a_discarded_zxid_may_log_in() {
+        let (context, _events) = super::super::tests::context(&ThrottleConfig::default());
+        let mut context = std::sync::Arc::into_inner(context).unwrap();
+        context.auth.enforced_schemes.push("digest".into());
+        context.roles = tokio::sync::watch::channel(crate::zab::ZabRole::Leading { epoch: 2 }).1;
+        context.shared.replace(DataTree::new(), [(7, 4_000)].into());
+        for (epoch, read_only, may_log_in) in [(1, true, true), (1, false, false), (2, true, false)] {
+            let mut request = ConnectRequest {
+                session_id: 7,
+                password: Some(Bytes::copy_from_slice(&crate::state::session::password(7))),
+                last_zxid_seen: Zxid::new(epoch, 1),
+                read_only: Some(read_only),
+                ..ConnectRequest::default()
+            };
+            let decision = check_resume(&context, &mut request, &[]);
+            assert_eq!(matches!(decision, SessionResumeAuthDecision::AwaitLogin(_)), may_log_in, "{request:?}");
+        }
     }
 }
