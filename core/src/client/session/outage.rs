@@ -59,6 +59,10 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             self.outputs.extend(outage.to_probe.last().cloned().map(SessionOutput::ProbeState));
             // Probe again between the next warning and the one after it.
             outage.probe_at = outage.began + outage.warnings.next().max(waited) * 3 / 2;
+            if outage.to_probe.is_empty() {
+                // An idle client gets here before its first attempt has failed, and a server may still be restarting.
+                outage.probe_at = outage.probe_at.min(now + PROBE_AFTER);
+            }
         }
         if outage.warnings.take_due(waited) {
             self.outputs.push_back(SessionOutput::OutageWarning(waited));

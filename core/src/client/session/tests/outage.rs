@@ -252,6 +252,21 @@ fn host_that_closes_connections_is_probed() {
     assert_eq!(failure(&harness), ConnectFailure::Refused);
 }
 
+/// Regression test: if no host had closed a connection when the first probe was due, the first warning lacked the
+/// cause. That happened if the client had been idle for two seconds, or if the server took that long to restart.
+#[test]
+fn host_is_probed_before_the_first_warning() {
+    for (idle, down) in [(SECOND * 5 / 2, Duration::ZERO), (Duration::ZERO, SECOND * 3)] {
+        let mut harness = SessionHarness::connected(1);
+        harness.advance(idle);
+        harness.fail_connection();
+        harness.advance(Duration::ZERO);
+        simulate(&mut harness, &[FakeServerBehavior::Refuses], down);
+        simulate(&mut harness, &[FakeServerBehavior::Closes], TIMEOUT);
+        assert_eq!(harness.outage_log, ["probe 1", "outage 9.0"], "idle for {idle:?}, down for {down:?}");
+    }
+}
+
 /// Regression test: data loss on the servers looked to the client like an ordinary session timeout.
 #[test]
 fn early_expiry_is_distinguished_from_a_timeout() {
