@@ -3,90 +3,90 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::io::{BufRead, BufReader, Write};
+use std::net::SocketAddr;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use menagerie_core::embedded::{Server, port};
 use menagerie_core::wire::OpCode;
-use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::delete_all::proxy;
-use crate::program::{cli, menagerie, stderr};
-use crate::scripted::ScriptedServer;
+use crate::program::{cli, menagerie, read_until, stderr, stderr_lines};
+use crate::scripted::{ScriptedServer, data};
 
 /// Starts an empty server on `port`. Its sessions survive a stall, whichever timeout the shell requests.
 async fn start(port: u16) -> Server {
     Server::builder().port(port).min_session_timeout(Duration::from_secs(30)).start().await.unwrap()
 }
 
-/// Starts a shell that reads a script from stdin. Runs a few commands and leaves stdin open.
-///
-/// The shell exits after 5 s without a connection. A shorter timeout could expire during the test's setup.
-fn script(hosts: &str) -> Child {
-    let mut command = cli(hosts);
-    command.args(["--timeout", "5000"]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+/// Starts a shell that reads a script from stdin, runs one command, and disconnects the shell from a 5 s session. Later
+/// connections are forwarded to `replacement`, or refused without one. Returns the shell and its connect string.
+async fn disconnected_script(args: &[&str], replacement: Option<SocketAddr>) -> (Child, String) {
+    let hosts = format!("127.0.0.1:{}", port::free().unwrap());
+    let server = ScriptedServer { listener: TcpListener::bind(&hosts).await.unwrap() };
+    let mut command = cli(&hosts);
+    command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
-    child.stdin.as_mut().unwrap().write_all(b"create /a 1\nset /a 2\nget /a\n").unwrap();
-    let mut out = BufReader::new(child.stdout.as_mut().unwrap()).lines();
-    assert_eq!((out.next().unwrap().unwrap(), out.next().unwrap().unwrap()), ("Created /a".to_owned(), "2".to_owned()));
-    child
+    child.stdin.as_mut().unwrap().write_all(b"get /a\n").unwrap();
+    let (mut connection, _) = server.accept_session().await;
+    let request = connection.expect(OpCode::GetData).await;
+    connection.answer(&request, 3, &data("2")).await;
+    assert_eq!(BufReader::new(child.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap(), "2");
+    // Shorten the timeout only in the last handshake, so that a stall during the setup cannot start the outage.
+    connection.disconnect().await;
+    let (mut connection, _) = server.accept().await;
+    if let Some(address) = replacement {
+        tokio::spawn(forward_all(server.listener, address));
+    } else {
+        drop(server);
+    }
+    connection.grant(5000).await;
+    connection.disconnect().await;
+    // The shell may not have noticed so short a connection. It reads the timeout again after each line.
+    child.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
+    (child, hosts)
+}
+
+async fn forward_all(listener: TcpListener, address: SocketAddr) {
+    while let Ok((mut shell, _)) = listener.accept().await {
+        tokio::spawn(async move {
+            let mut upstream = TcpStream::connect(address).await?;
+            tokio::io::copy_bidirectional(&mut shell, &mut upstream).await
+        });
+    }
+}
+
+/// Asserts that the shell exits because of the outage, and returns its error message.
+async fn outage_message(mut child: Child) -> String {
+    // Keep stdin open, to show that the shell does not exit because of EOF.
+    let _input = child.stdin.take();
+    let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await.unwrap().unwrap();
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    let message = stderr(&output);
+    assert!(message.starts_with("error: no connection for 5.0 s: no server available: "), "{message}");
+    message
 }
 
 /// Regression test: when the servers went down during a script, the shell waited forever and printed nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn script_exits_with_the_cause_when_servers_are_down() {
-    let server = Server::start().await.unwrap();
-    let listener = TcpListener::bind(("127.0.0.1", port::free().unwrap())).await.unwrap();
-    let (hosts, address) = (listener.local_addr().unwrap().to_string(), server.address());
-    let forward = tokio::spawn(async move {
-        let (mut shell, _) = listener.accept().await.unwrap();
-        drop(listener);
-        let mut upstream = TcpStream::connect(address).await.unwrap();
-        // An error means that the server has reset the connection. Pass that on as a close too.
-        if tokio::io::copy_bidirectional(&mut shell, &mut upstream).await.is_err() {
-            let _ = shell.shutdown().await;
-            let _ = tokio::io::copy(&mut shell, &mut tokio::io::sink()).await;
-        }
-    });
-    let mut child = script(&hosts);
-    server.stop().await;
-    // Wait until the shell has closed its end. An earlier command would fail with a connection loss instead of waiting.
-    forward.await.unwrap();
-    let mut input = child.stdin.take().unwrap();
-    input.write_all(b"get /a\n").unwrap();
-    // Keep stdin open, to show that the shell does not exit because of EOF.
-    let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await.unwrap().unwrap();
-    drop(input);
-    assert_eq!(output.status.code(), Some(3), "{output:?}");
-    let message = stderr(&output);
-    assert!(message.starts_with("error: no connection for 5.0 s: no server available: "), "{message}");
+    let (mut child, hosts) = disconnected_script(&[], None).await;
+    child.stdin.as_mut().unwrap().write_all(b"get /a\n").unwrap();
+    let message = outage_message(child).await;
     assert!(message.contains(&format!("{hosts}: connection refused\n  hint: is a server running there?")), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn script_exits_with_the_cause_when_servers_lost_their_data() {
-    // The shell probes for the cause only once, 2 s into the outage. A restart can take longer on a slow disk, so the
-    // empty server starts in advance, and a proxy falls back to it.
-    let (server, empty) = (Server::start().await.unwrap(), Server::start().await.unwrap());
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (hosts, addresses) = (listener.local_addr().unwrap().to_string(), [server.address(), empty.address()]);
-    tokio::spawn(async move {
-        while let Ok((mut shell, _)) = listener.accept().await {
-            tokio::spawn(async move {
-                let mut upstream = TcpStream::connect(addresses.as_slice()).await?;
-                tokio::io::copy_bidirectional(&mut shell, &mut upstream).await
-            });
-        }
-    });
-    let mut child = script(&hosts);
-    let input = child.stdin.take().unwrap();
-    server.stop().await;
-    let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await.unwrap().unwrap();
-    drop(input);
-    assert_eq!(output.status.code(), Some(3), "{output:?}");
-    let message = stderr(&output);
-    assert!(message.contains("the server is behind this client: its last zxid is 0x0"), "{message}");
+async fn script_exits_or_reports_the_cause_when_servers_lost_their_data() {
+    let empty = Server::start().await.unwrap();
+    let (exiting, _) = disconnected_script(&[], Some(empty.address())).await;
+    // A stall can delay the probe until that shell has exited. This one repeats the same error instead of exiting.
+    let (mut waiting, _) = disconnected_script(&["--waitforconnection"], Some(empty.address())).await;
+    outage_message(exiting).await;
+    read_until(&mut stderr_lines(&mut waiting).take(8), "the server is behind this client: its last zxid is 0x0");
+    waiting.kill().unwrap();
+    waiting.wait().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
