@@ -42,6 +42,20 @@ impl ShellFixture {
         }
     }
 
+    /// Repeats `line` until it shows a client address. The shell omits the addresses if a stall makes `cons` time out.
+    async fn run_with_addresses(&mut self, line: &str) -> String {
+        let mut output = String::new();
+        for _ in 0..30 {
+            let began = tokio::time::Instant::now();
+            output = self.run(line).await;
+            // A run below the 2 s timeout has no reason to omit them.
+            if output.contains("127.0.0.1:") || began.elapsed().as_secs() < 2 {
+                break;
+            }
+        }
+        output
+    }
+
     async fn shutdown(mut self) {
         self.shell.close().await;
         self.server.stop().await;
@@ -59,7 +73,7 @@ async fn lock_view_shows_holder_waiters_addresses_and_times() {
             (&name, "", CreateMode::EphemeralSequential),
         ])
         .await;
-    let output = fixture.run("recipes /lock").await;
+    let output = fixture.run_with_addresses("recipes /lock").await;
     let lines: Vec<&str> = output.lines().collect();
     let session = format!("session 0x{:x} at 127.0.0.1:", fixture.client.session_id());
     assert_eq!(lines.len(), 3, "{output}");
@@ -71,7 +85,7 @@ async fn lock_view_shows_holder_waiters_addresses_and_times() {
     );
     assert!(lines[2].starts_with(&format!("  waits  _c_{GUID}-lock-0000000001  {session}")), "{output}");
 
-    let output = fixture.run("recipes --json /lock").await;
+    let output = fixture.run_with_addresses("recipes --json /lock").await;
     let held: serde_json::Value = serde_json::from_str(output.lines().next().unwrap()).unwrap();
     let stat = fixture.client.exists(&format!("{name}0000000000")).await.unwrap().unwrap();
     assert_eq!(held["recipe"], "lock (Curator)");
