@@ -40,7 +40,8 @@ fn stderr(output: &Output) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_started_and_a_running_server_are_compared() {
     let (running, directory) = (Server::start().await.unwrap(), TempDir::new().unwrap());
-    let loads = ["--json", "--", "--connections 1", "set --depth 1 --keys 3 --seconds 1 --warmup 0", "--znodes", "70"];
+    // Both loads have a fixed number of operations. A timed load has no metrics if a stall covers its measurement.
+    let loads = ["--json", "--", "--connections 1", "--sessions 3", "--znodes", "70"];
     let output = compare(&menagerie_command(), &running.connect_string(), &directory)
         .args(["--c", &menagerie_command()])
         .args(loads)
@@ -48,13 +49,13 @@ async fn a_started_and_a_running_server_are_compared() {
         .unwrap();
     assert!(output.status.success(), "{output:?}");
     let table: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let [set, fill] = [0, 1].map(|load| table["loads"][load]["metrics"].as_array().unwrap());
-    let names: Vec<&str> = set.iter().map(|row| row["metric"].as_str().unwrap()).collect();
+    let [sessions, fill] = [0, 1].map(|load| table["loads"][load]["metrics"].as_array().unwrap());
+    let names: Vec<&str> = sessions.iter().map(|row| row["metric"].as_str().unwrap()).collect();
     // Process metrics (memory, CPU time) are omitted, because `compare` did not start server `b` and knows only its
     // address.
     assert_eq!(names, ["ops_per_second", "latency_p50_ms", "latency_p99_ms"]);
     assert_eq!(fill.iter().map(|row| &row["metric"]).collect::<Vec<_>>(), ["ops_per_second"]);
-    for row in set.iter().chain(fill) {
+    for row in sessions.iter().chain(fill) {
         let [a, b, c] = ["a", "b", "c"].map(|side| row[side].as_array().unwrap());
         assert_eq!((a.len(), b.len(), c.len()), (2, 2, 2), "{row}");
         let ratios = [0, 1].map(|round| b[round].as_f64().unwrap() / a[round].as_f64().unwrap());
