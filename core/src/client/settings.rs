@@ -13,6 +13,7 @@ pub(super) struct SessionConfigTemplate {
     pub(super) auths: Vec<(String, Secret)>,
     pub(super) session_timeout: Duration,
     pub(super) read_only: bool,
+    pub(super) max_request_bytes: usize,
     /// The RNG seed of the next session.
     pub(super) seed: u64,
 }
@@ -26,6 +27,7 @@ impl SessionConfigTemplate {
             hosts: HostList::new(self.hosts.clone(), seed),
             session_timeout: self.session_timeout,
             read_only: self.read_only,
+            max_request_bytes: self.max_request_bytes,
             resume: None,
             auths: self.auths.clone(),
             seed,

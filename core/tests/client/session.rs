@@ -372,3 +372,32 @@ async fn get_ephemerals_omits_paths_outside_the_chroot() {
     }
     assert!(app.get_ephemerals("a").await.is_err(), "a relative prefix must be rejected");
 }
+
+/// Regression test: `setWatches` requests ignored `max_request_bytes`. A server with a `jute.maxbuffer` below 128 KiB
+/// closed every new connection, so the client kept its session but could never use it again.
+#[tokio::test]
+async fn restored_watches_respect_the_request_size_limit() {
+    const LIMIT: usize = 1024;
+    const HEADER_BYTES: usize = 8;
+    let server = ScriptedServer::start().await;
+    let (client, (mut connection, _)) =
+        tokio::join!(server.builder().max_request_bytes(LIMIT).connect(), server.accept_session());
+    let client = client.unwrap();
+    let paths: Vec<_> = (0..30).map(|n| format!("/{n:0>95}")).collect();
+    let mut calls = Vec::new();
+    for path in &paths {
+        calls.push(client.get_data_and_watch(path));
+        let request = connection.expect(OpCode::GetData).await;
+        connection.answer(&request, 5, &data("x")).await;
+    }
+    let _last = calls.pop().unwrap().await.unwrap();
+    drop(connection);
+    let (mut connection, _) = server.accept_session().await;
+    let mut restored = Vec::new();
+    while restored.len() < paths.len() {
+        let record = connection.expect(OpCode::SetWatches).await.record;
+        assert!(HEADER_BYTES + record.len() <= LIMIT, "{} bytes", record.len());
+        restored.extend(SetWatches::from_bytes(&record).unwrap().data);
+    }
+    assert_eq!(restored, paths);
+}

@@ -148,7 +148,7 @@ impl ClientBuilder {
         #[expect(clippy::disallowed_methods, reason = "the client's only source of a random seed")]
         let seed = self.seed.unwrap_or_else(|| fastrand::u64(..));
         let ClientBuilder { auths, session_timeout, read_only, resume, acl, max_request_bytes, .. } = self;
-        let mut settings = SessionConfigTemplate { hosts, auths, session_timeout, read_only, seed };
+        let mut settings = SessionConfigTemplate { hosts, auths, session_timeout, read_only, max_request_bytes, seed };
         let first = UnstartedSession::new(SessionConfig { resume, ..settings.next_config() });
         let chain = Arc::new(CrossSessionClientState::new(Arc::clone(&first.shared), settings, self.clock));
         let renewal = if self.single_session { SessionRenewalPolicy::Never } else { renewal };

@@ -289,7 +289,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             self.pending_control.auths.push_back((now, index));
         }
         let lists = self.watches.rearm();
-        for frame in rewatch::frames(lists, self.last_zxid) {
+        for frame in rewatch::frames(lists, self.last_zxid, self.max_request_bytes) {
             self.control.extend_from_slice(&frame);
             self.pending_control.rewatches.push_back(now);
         }

@@ -78,6 +78,7 @@ pub(super) struct SessionConfig {
     pub(super) hosts: HostList,
     pub(super) session_timeout: Duration,
     pub(super) read_only: bool,
+    pub(super) max_request_bytes: usize,
     pub(super) resume: Option<SessionCredentials>,
     pub(super) auths: Vec<(String, Secret)>,
     pub(super) seed: u64,
@@ -171,6 +172,7 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     /// tried, or a near read-only server would win every time.
     preferred: Option<(HostPort, Duration)>,
     read_only: bool,
+    max_request_bytes: usize,
     seed: u64,
     state: SessionState,
     connection_state: ClientConnectionPhase,
@@ -262,7 +264,17 @@ struct PendingReservedXidRequests {
 impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Creates a session and starts connecting to the first host, after the configured delay.
     pub(super) fn new(config: SessionConfig, now: ClientSessionElapsedTime) -> Self {
-        let SessionConfig { hosts, session_timeout, read_only, resume, auths, seed, last_zxid, delay } = config;
+        let SessionConfig {
+            hosts,
+            session_timeout,
+            read_only,
+            max_request_bytes,
+            resume,
+            auths,
+            seed,
+            last_zxid,
+            delay,
+        } = config;
         let auths = auths.into_iter().map(|(scheme, auth)| {
             let record = AuthPacket { kind: 0, scheme, auth: Some(auth) };
             StoredAuthRequest { frame: encode_frame(xid::AUTH, OpCode::Auth, &record).freeze(), responders: Vec::new() }
@@ -272,6 +284,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             host: None,
             preferred: None,
             read_only,
+            max_request_bytes,
             seed,
             state: SessionState::Connecting,
             connection_state: ClientConnectionPhase::Waiting { until: now + delay },

@@ -12,20 +12,27 @@ use crate::wire::{OpCode, Zxid};
 /// Target number of path bytes per request. Matches ZooKeeper's Java client and is well below the server's 1 MiB frame
 /// limit.
 const BATCH_BYTES: usize = 128 * 1024;
+/// Size of a `setWatches2` request without paths: the header, the zxid and the lengths of five lists.
+const EMPTY_REQUEST_BYTES: usize = 8 + 8 + 5 * 4;
 
-/// Returns the frames that register `watches`, each with about 128 KiB of paths. The server reports changes since the
-/// zxid `seen`.
+/// Returns the frames that register `watches`, each with up to 128 KiB of paths and within `max_request_bytes`. A path
+/// that is too long for these limits is sent alone. The server reports changes since the zxid `seen`.
 ///
 /// A batch without persistent watches uses the older `setWatches` opcode, which servers before 3.6 also support.
-pub(crate) fn frames(watches: Vec<(SetWatchesListKind, Arc<str>)>, seen: Zxid) -> Vec<BytesMut> {
+pub(crate) fn frames(
+    watches: Vec<(SetWatchesListKind, Arc<str>)>,
+    seen: Zxid,
+    max_request_bytes: usize,
+) -> Vec<BytesMut> {
+    let limit = BATCH_BYTES.min(max_request_bytes.saturating_sub(EMPTY_REQUEST_BYTES));
     let mut frames = Vec::new();
     let mut batch = SetWatchesBatch::new(seen);
     for (list, path) in watches {
-        batch.add(list, &path);
-        if batch.bytes >= BATCH_BYTES {
+        if batch.bytes > 0 && batch.bytes + path.len() + 4 > limit {
             frames.push(batch.frame());
             batch = SetWatchesBatch::new(seen);
         }
+        batch.add(list, &path);
     }
     if batch.bytes > 0 {
         frames.push(batch.frame());
@@ -80,7 +87,7 @@ mod tests {
         let watches = (0..300)
             .map(|n| (if n < 200 { SetWatchesListKind::Data } else { SetWatchesListKind::Persistent }, path(n)))
             .collect();
-        let frames = frames(watches, Zxid(7));
+        let frames = frames(watches, Zxid(7), usize::MAX);
         assert_eq!(frames.len(), 3);
         let mut paths = Vec::new();
         for frame in frames {

@@ -530,8 +530,14 @@ mod tests {
         let added = HostPort { host: "localhost".to_owned(), port: listener.local_addr().unwrap().port() };
         let hosts = vec![HostPort { host: "127.0.0.1".to_owned(), port: 1 }];
         let timeout = Duration::from_mins(1);
-        let mut settings =
-            SessionConfigTemplate { hosts, auths: Vec::new(), session_timeout: timeout, read_only: true, seed: 0 };
+        let mut settings = SessionConfigTemplate {
+            hosts,
+            auths: Vec::new(),
+            session_timeout: timeout,
+            read_only: true,
+            max_request_bytes: usize::MAX,
+            seed: 0,
+        };
         let resume = Some(SessionCredentials { id: 1, password: [0; 16], last_zxid: Zxid::ZERO });
         let first = UnstartedSession::new(SessionConfig { resume, ..settings.next_config() });
         let chain = CrossSessionClientState::new(Arc::clone(&first.shared), settings, SystemSuspendClock::system());

@@ -131,6 +131,7 @@ impl SessionHarness {
             hosts: HostList::new(hosts, 1),
             session_timeout: TIMEOUT,
             read_only: false,
+            max_request_bytes: usize::MAX,
             resume: None,
             auths: Vec::new(),
             seed: 1,
