@@ -288,6 +288,11 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             self.control.extend_from_slice(&auth.frame);
             self.pending_control.auths.push_back((now, index));
         }
+        if self.closing.is_some() && !self.pending.has_queued_application_call() {
+            // No reply is left that an event must precede. A server at its watch limit would disconnect before it reads
+            // the close request.
+            return;
+        }
         let lists = self.watches.rearm();
         for frame in rewatch::frames(lists, self.last_zxid, self.max_request_bytes) {
             self.control.extend_from_slice(&frame);

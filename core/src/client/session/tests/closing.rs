@@ -260,3 +260,25 @@ fn close_fails_if_the_server_refuses_it() {
     assert!(matches!(close_with(refusal).cause(), ClientErrorCause::Code { code, .. } if code == refusal));
     assert!(close_with(ErrorCode::SessionExpired).is_ok(), "an expired session needs no close");
 }
+
+/// Regression test: a closing client restored its watches before `closeSession`. If the server refused them, the client
+/// reconnected without backoff for the whole session timeout, and the session was renewed instead of closed.
+#[test]
+fn close_succeeds_although_the_server_refuses_the_watches() {
+    let mut harness = SessionHarness::connected(1);
+    let (_, watched, _) = harness.watch(WatchKind::Data);
+    harness.sent();
+    harness.reply(1, 1, 0);
+    harness.fail_connection();
+    harness.read();
+    let close = harness.close();
+    harness.accept();
+    let expected = [OpCode::SetWatches, OpCode::GetData, OpCode::CloseSession];
+    assert_eq!(harness.ops(), expected, "events must still precede the reply to the read");
+    harness.fail_connection();
+    harness.accept();
+    assert_eq!(harness.ops(), [OpCode::CloseSession]);
+    harness.reply(4, 2, 0);
+    assert!(close.is_ok());
+    assert_eq!(watched.take(), [WatchedEventKind::Closed]);
+}
