@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use menagerie_core::client::{Client, ClientUnavailableReason};
 use menagerie_core::embedded::Server;
-use menagerie_recipes::{Election, Error, Lock, MissingParentPolicy, Queue};
+use menagerie_core::server::ServerConfig;
+use menagerie_core::wire::{CreateMode, ErrorCode};
+use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
+use menagerie_recipes::{Election, Error, Lock, MissingParentPolicy, PersistentNodeStatus, Queue};
 
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
@@ -168,4 +171,34 @@ async fn stopped_watcher_logs_the_reason() -> TestResult {
     let _watcher = Election::at(&path).on(&client).observe().await?;
     let _held = Lock::acquire(&path).on(&client).await?;
     wait_for_log_line(&lines, &["WARN", "/leader has children from another recipe"]).await
+}
+
+/// Regression test: if a quota refused to recreate the znode of a group member, a service instance or a persistent
+/// node, the znode stayed absent after space was freed, and the default log showed nothing.
+#[tokio::test]
+async fn maintained_znode_is_recreated_once_the_quota_allows_it() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let directory = tempfile::tempdir()?;
+    let mut config = ServerConfig::default().with_tick_time_ms(3000);
+    (config.data_dir, config.data_log_dir) = (directory.path().into(), directory.path().into());
+    (config.client_address, config.pre_alloc_kb) = (Some("127.0.0.1:0".parse()?), 256);
+    config.data_size_limit_kb = Some(64);
+    let server = menagerie_core::server::Server::start(config).await?;
+    let client = connect(&server.address().to_string(), LONG_SESSION_TIMEOUT).await?;
+    let data = || vec![0_u8; 40_000];
+    let node = PersistentNode::start("/kept", PersistentNodeKind::Ephemeral, data()).on(&client).await?;
+    client.multi().delete("/kept", -1).create("/filler", data(), CreateMode::Persistent).commit().await?;
+    wait_for_log_line(&lines, &["WARN", "/kept", "cannot restore znode"]).await?;
+
+    // Updates must not wait for space. The second one follows a rejection.
+    for _ in 0..2 {
+        let refused = soon("`set` returns", node.set(data())).await?;
+        assert!(matches!(refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::QuotaExceeded)));
+    }
+    client.delete("/filler", -1).await?;
+    let mut status = node.status();
+    let present = status.wait_for(|status| matches!(status, PersistentNodeStatus::Present { .. }));
+    soon("the znode is recreated", present).await??;
+    Ok(())
 }

@@ -6,13 +6,15 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, ClientCloseDelayGuard, CreateOptions, WeakClient};
+use menagerie_core::wire::ErrorCode;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::reconcile::NodeReconciler;
 use super::spec::{NodeKeeperConfig, PersistentNodeStatus};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_channel::{DrainOnDropReceiver, request_channel};
+use crate::common::retry::Backoff;
 use crate::session::binding::next_session;
 use crate::session::outage::ShutdownOutageTimeout;
 
@@ -242,8 +244,8 @@ struct DesiredZnodeDataState {
     updates: Arc<NodeKeeperSetDataQueue>,
     /// The updates that are waiting for their data, or newer data, to be written. The last one is the desired data.
     waiting: Vec<NodeKeeperSetDataRequest>,
-    /// Set from a rejection until the next success. New updates stay queued meanwhile, so that a stream of rejected
-    /// updates cannot keep older data from being written.
+    /// Set from a rejection until the next success or quota backoff. New updates stay queued meanwhile, so that a
+    /// stream of rejected updates cannot keep older data from being written.
     is_reverting: bool,
     reverted: NodeKeeperRevertedData,
 }
@@ -348,11 +350,11 @@ async fn reconcile_forever(
     let set_status = |new: PersistentNodeStatus| {
         status.send_replace(new);
     };
-    let mut was_written = false;
+    let (mut was_written, mut quota_backoff) = (false, Backoff::new());
     loop {
         match reconciler.reconcile(|| desired.latest(), set_status).await {
             Ok(()) => {
-                was_written = true;
+                (was_written, quota_backoff) = (true, Backoff::new());
                 desired.confirm_written();
                 tokio::select! {
                     biased;
@@ -370,6 +372,16 @@ async fn reconcile_forever(
             // A server has accepted this data before, so the disconnects probably had another cause than its size.
             Err(error @ Error::Indeterminate { .. })
                 if was_written && desired.waiting.is_empty() && !error.is_session_over() => {}
+            // This data has fit before, and other clients may free the space again. No watch reports that.
+            Err(Error::Client(error))
+                if was_written && desired.waiting.is_empty() && error.code() == Some(ErrorCode::QuotaExceeded) =>
+            {
+                if quota_backoff.is_initial() {
+                    warn!(path = reconciler.path(), %error, "cannot restore znode; retrying until the quota allows it");
+                }
+                desired.is_reverting = false;
+                quota_backoff.pause().await;
+            }
             Err(error @ (Error::Client(_) | Error::Indeterminate { .. })) if !error.is_session_over() => {
                 if let Err(error) = desired.reject(error) {
                     return error;
