@@ -202,3 +202,20 @@ async fn maintained_znode_is_recreated_once_the_quota_allows_it() -> TestResult 
     soon("the znode is recreated", present).await??;
     Ok(())
 }
+
+/// Regression test: a group member, a service instance or a persistent node that was not allowed to recreate its znode
+/// stopped permanently, and the default log showed nothing.
+#[tokio::test]
+async fn stopped_node_keeper_logs_the_reason() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let service = TestService::start().await?;
+    let builder = Client::builder().dedicated_thread(false).hosts(service.hosts());
+    let client = builder.session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
+    let (directory, path) = (service.path("dir"), service.path("dir/kept"));
+    service.create_znode(&directory).await?;
+    let _node = PersistentNode::start(&path, PersistentNodeKind::Ephemeral, "here").on(&client).await?;
+    service.set_permissions(&directory, "drwa").await?;
+    client.delete(&path, -1).await?;
+    wait_for_log_line(&lines, &["WARN", "dir/kept", "no longer maintained"]).await
+}

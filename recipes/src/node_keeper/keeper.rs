@@ -384,6 +384,10 @@ async fn reconcile_forever(
             }
             Err(error @ (Error::Client(_) | Error::Indeterminate { .. })) if !error.is_session_over() => {
                 if let Err(error) = desired.reject(error) {
+                    // Before the first write, the caller that starts the recipe receives the error.
+                    if was_written {
+                        warn!(path = reconciler.path(), %error, "cannot restore znode; it is no longer maintained");
+                    }
                     return error;
                 }
             }
