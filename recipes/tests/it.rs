@@ -39,6 +39,7 @@ mod persistent_node;
 mod queue;
 mod queue_consume;
 mod queue_faults;
+mod quotas;
 mod rate_limit;
 mod refusals;
 mod request_counts;

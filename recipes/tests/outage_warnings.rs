@@ -37,7 +37,7 @@ async fn connect(hosts: &str, session_timeout: Duration) -> TestResult<Client> {
 }
 
 /// Waits for a log line that contains all of `parts`.
-async fn wait_for_log_line(lines: &LogCapture, parts: &[&str]) -> TestResult {
+pub(crate) async fn wait_for_log_line(lines: &LogCapture, parts: &[&str]) -> TestResult {
     let matches = |line: &String| parts.iter().all(|part| line.contains(part));
     let logged = async || Ok(lines.take());
     eventually("the expected line is logged", logged, |logged| logged.iter().any(matches)).await?;

@@ -255,6 +255,10 @@ impl Error {
         matches!(self, Error::Client(source) if !is_session_over(source))
     }
 
+    pub(crate) fn is_quota_exceeded(&self) -> bool {
+        matches!(self, Error::Client(source) if source.code() == Some(ErrorCode::QuotaExceeded))
+    }
+
     /// Creates the error for a lost hold or wait queue entry at `path`. Session expiry maps to `Error::SessionExpired`.
     pub(crate) fn lost(path: impl Into<String>, loss: GuardLossReason) -> Self {
         match loss {

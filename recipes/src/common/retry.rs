@@ -5,6 +5,9 @@ use std::time::Duration;
 use menagerie_core::client::{Call, Client, Error, SessionState};
 use menagerie_core::wire::ErrorCode;
 use tokio::time::Instant;
+use tracing::warn;
+
+use super::error::Error as RecipeError;
 
 /// The delay between retries, and the first delay of a `Backoff`. The client already holds requests back while it is
 /// disconnected, so this only prevents a tight loop against a server that fails requests immediately.
@@ -43,6 +46,14 @@ impl Backoff {
     pub(crate) async fn pause(&mut self) {
         tokio::time::sleep(self.next).await;
         self.next = (self.next * 2).min(MAX_BACKOFF);
+    }
+
+    /// Pauses after a write failed with `QUOTAEXCEEDED`, and logs the first failure. No watch reports free space.
+    pub(crate) async fn pause_for_quota(&mut self, error: &RecipeError) {
+        if self.is_initial() {
+            warn!(%error, "quota exceeded; retrying until there is space");
+        }
+        self.pause().await;
     }
 }
 
@@ -92,6 +103,20 @@ pub(crate) async fn await_or_retry<T>(mut in_flight: Call<T>, mut resend: impl F
             answered => return answered,
         }
         in_flight = resend();
+    }
+}
+
+/// Retries `attempt` for as long as a hard quota or the server's data size limit refuses it.
+pub(crate) async fn until_within_quota<T, F>(mut attempt: impl FnMut() -> F) -> Result<T, RecipeError>
+where
+    F: Future<Output = Result<T, RecipeError>>,
+{
+    let mut backoff = Backoff::new();
+    loop {
+        match attempt().await {
+            Err(error) if error.is_quota_exceeded() => backoff.pause_for_quota(&error).await,
+            result => return result,
+        }
     }
 }
 

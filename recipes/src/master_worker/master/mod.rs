@@ -25,7 +25,7 @@ use super::event::{MasterEvent, MasterWorkerEventCallback};
 use super::paths::MasterWorkerPaths;
 use super::record::{MAX_DURATION, check_word, default_name};
 use crate::common::error::{Error, GuardLossReason};
-use crate::common::retry::{Backoff, pause_after, until_answered};
+use crate::common::retry::{Backoff, pause_after, until_answered, until_within_quota};
 use crate::common::server_clock::ServerTimeEstimator;
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::drain::flush;
@@ -116,7 +116,7 @@ impl Master {
     ///
     /// If an ACL or a quota rejects a request for one task or one worker, the master continues with the others. It
     /// retries every second, or less often if it has too many such requests. It recreates the cluster's directories if
-    /// they are deleted.
+    /// they are deleted. If a quota refuses the master's own znode, it logs a warning and waits for space.
     ///
     /// # Errors
     /// Fails if the name or the root is invalid, if the client has ended, or if the master cannot determine the current
@@ -172,10 +172,10 @@ impl Master {
             parents: MissingParentPolicy::Require,
             counter_path: Some(paths.assign.clone()),
         };
-        let election = async {
+        let election = until_within_quota(|| async {
             paths.ensure(client).await?;
             claim.acquire(GuardLifetimeOptions::until_expiry("master")).await
-        };
+        });
         let Some(won) = shutdown.run_until_requested(election).await.transpose()? else { return Ok(()) };
         let end = self.act_as_master(client, paths, &won, shutdown).await;
         // Delete the old znode before rejoining the election. The deletion also wakes the other candidates.

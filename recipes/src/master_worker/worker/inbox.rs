@@ -23,7 +23,7 @@ use super::Worker;
 use super::context::{TaskAttempt, TaskContext, WorkerRegistrationContext};
 use super::handler::{TaskHandlerResult, execute};
 use crate::common::error::{Error, GuardLossReason};
-use crate::common::retry::{Backoff, until_answered};
+use crate::common::retry::{Backoff, until_answered, until_within_quota};
 use crate::execution::attempt::panic_error;
 use crate::execution::drain::DrainableJobConsumer;
 use crate::execution::slots::TaskHandlerLimiter;
@@ -237,7 +237,7 @@ impl<'a> WorkerTaskInbox<'a> {
         }
     }
 
-    async fn list(&mut self) -> Result<(), client::Error> {
+    async fn list(&mut self) -> Result<(), Error> {
         let (client, path) = (&self.registration.client, &self.path);
         if self.watch.is_none() {
             self.watch = Some(until_answered(|| client.watch(path, AddWatchMode::PersistentRecursive)).await?);
@@ -246,7 +246,7 @@ impl<'a> WorkerTaskInbox<'a> {
         until_answered(|| client.sync(path)).await?;
         let tasks = optional(until_answered(|| client.get_children(path)).await)?;
         if tasks.is_none() && !self.is_draining {
-            ensure_directory(client, path).await?;
+            until_within_quota(|| async { ensure_directory(client, path).await.map_err(Error::from) }).await?;
         }
         self.stale.extend(tasks.into_iter().flatten().chain(self.entries.keys().cloned()));
         self.needs_listing = false;

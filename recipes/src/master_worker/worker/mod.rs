@@ -26,7 +26,7 @@ use super::kind::{self, TaskKind};
 use super::paths::MasterWorkerPaths;
 use super::record::{WorkerRecord, check_word, default_name};
 use crate::common::error::{Error, GuardLossReason};
-use crate::common::retry::Backoff;
+use crate::common::retry::{Backoff, until_within_quota};
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::drain::{DEFAULT_GRACE_PERIOD, DrainableJobConsumer, flush, run_and_drain};
 use crate::execution::error::HandlerError;
@@ -199,6 +199,8 @@ impl Worker {
 
     /// Registers the worker and executes tasks, continuing in the client's next session after each expiry.
     ///
+    /// If a quota refuses a write, the worker logs a warning and retries until there is space.
+    ///
     /// # Errors
     /// [`Error::Invalid`] if a name is invalid or a kind has two handlers. Also fails if the client has ended, or if
     /// the server rejects a request that the worker depends on. That includes deleting the worker's znode at shutdown.
@@ -254,7 +256,8 @@ impl Worker {
     ) -> Result<(), Error> {
         let abandoned = *slots.abandoned().borrow();
         let record = self.record(self.capacity(abandoned), false);
-        let registered = shutdown.run_until_requested(self.register(client, paths, &record)).await;
+        let registered =
+            shutdown.run_until_requested(until_within_quota(|| self.register(client, paths, &record))).await;
         let Some(mut held) = registered.transpose()? else { return Ok(()) };
         info!(worker = self.name, "worker registered");
         self.listener.emit(WorkerEvent::Registered);

@@ -1,0 +1,80 @@
+//! Tests that long-running recipes survive an exhausted hard quota.
+
+use menagerie_core::client::Client;
+use menagerie_core::server::{Server, ServerConfig};
+use menagerie_core::wire::CreateMode;
+
+use crate::log_capture::LogCapture;
+use crate::outage_warnings::wait_for_log_line;
+use crate::subscriber::set_subscriber;
+use crate::support::task_cluster::{MasterWorkerFixture, completed};
+use crate::support::{TestResult, TestService};
+
+const LIMITS: &str = "/zookeeper/quota/q/zookeeper_limits";
+const UNLIMITED: i32 = -1;
+
+/// A server that enforces a quota on `/q`, which is also the root of `cluster`.
+struct QuotaFixture {
+    cluster: MasterWorkerFixture,
+    client: Client,
+    _server: Server,
+    _directory: tempfile::TempDir,
+}
+
+impl QuotaFixture {
+    async fn start() -> TestResult<Self> {
+        let directory = tempfile::tempdir()?;
+        let mut config = ServerConfig::default().with_tick_time_ms(3000);
+        (config.data_dir, config.data_log_dir) = (directory.path().into(), directory.path().into());
+        (config.client_address, config.pre_alloc_kb) = (Some("127.0.0.1:0".parse()?), 256);
+        config.enforce_quota = true;
+        let server = Server::start(config).await?;
+        let mut cluster = MasterWorkerFixture::on(TestService::external(server.address().to_string()));
+        cluster.root = "/q".into();
+        let client = cluster.service.client().await?;
+        for path in ["/q", "/zookeeper/quota/q", LIMITS, "/zookeeper/quota/q/zookeeper_stats"] {
+            client.create(path, "count=-1,bytes=-1", CreateMode::Persistent).await?;
+        }
+        Ok(QuotaFixture { cluster, client, _server: server, _directory: directory })
+    }
+
+    async fn set_limits(&self, znodes: i32, bytes: i32) -> TestResult {
+        let limits = format!("count=-1,bytes=-1=;byteHardLimit={bytes};countHardLimit={znodes}");
+        self.client.set_data(LIMITS, limits, -1).await?;
+        Ok(())
+    }
+}
+
+/// Regression test: a failover at an exhausted quota ended every standby master.
+#[tokio::test]
+async fn standby_master_waits_for_quota() -> TestResult {
+    let (lines, quota) = (LogCapture::default(), QuotaFixture::start().await?);
+    let _guard = set_subscriber(lines.clone());
+    let mut first = quota.cluster.master("first").await?;
+    first.elected().await?;
+    let mut standby = quota.cluster.master("standby").await?;
+    quota.set_limits(1, UNLIMITED).await?;
+    first.shut_down().await?;
+    wait_for_log_line(&lines, &["WARN", "/q/master", "QUOTAEXCEEDED"]).await?;
+    quota.set_limits(UNLIMITED, UNLIMITED).await?;
+    standby.elected().await?;
+    Ok(())
+}
+
+/// Regression test: a worker ended if a quota refused its registration or its inbox, for example after an expiry.
+#[tokio::test]
+async fn worker_waits_for_quota() -> TestResult {
+    let (lines, quota) = (LogCapture::default(), QuotaFixture::start().await?);
+    let _guard = set_subscriber(lines.clone());
+    // Only the root and its five directories fit.
+    quota.set_limits(6, UNLIMITED).await?;
+    let _worker = quota.cluster.worker("w").await?;
+    wait_for_log_line(&lines, &["WARN", "/q/workers/w", "QUOTAEXCEEDED"]).await?;
+    quota.set_limits(7, UNLIMITED).await?;
+    wait_for_log_line(&lines, &["WARN", "/q/assign/w", "QUOTAEXCEEDED"]).await?;
+    quota.set_limits(UNLIMITED, UNLIMITED).await?;
+    let _master = quota.cluster.master("m").await?;
+    let task = quota.cluster.tasks().await?.submit_raw("echo", "5").await?;
+    assert_eq!(completed(&task).await?.attempts, 1);
+    Ok(())
+}
