@@ -1,5 +1,7 @@
 //! Tests that long-running recipes survive an exhausted hard quota.
 
+use std::time::Duration;
+
 use menagerie_core::client::Client;
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_core::wire::CreateMode;
@@ -76,5 +78,17 @@ async fn worker_waits_for_quota() -> TestResult {
     let _master = quota.cluster.master("m").await?;
     let task = quota.cluster.tasks().await?.submit_raw("echo", "5").await?;
     assert_eq!(completed(&task).await?.attempts, 1);
+    Ok(())
+}
+
+/// Regression test: the multi that deletes old dead letters first added data to `/dead`, so a byte quota refused it.
+#[tokio::test]
+async fn dead_letters_expire_at_a_byte_quota() -> TestResult {
+    let quota = QuotaFixture::start().await?;
+    let mut master = quota.cluster.master_with(|master| master.dead_letter_ttl(Duration::ZERO)).await?;
+    master.elected().await?;
+    quota.set_limits(UNLIMITED, 1).await?;
+    quota.client.create("/q/dead/task-0000000000", "", CreateMode::Persistent).await?;
+    quota.cluster.wait_for_children("dead", 0).await?;
     Ok(())
 }

@@ -90,7 +90,7 @@
 //! /receipts/<guid>                  persistent   short-lived proof that a submit was applied
 //! ```
 //!
-//! The version of `/assign` is the master's epoch. The data of `/dead` and `/receipts` is the highest czxid that has
+//! The version of `/assign` is the master's epoch. The data of `/receipts` is the highest czxid that has
 //! expired there. Shortly before the sequence counter of `/tasks` reaches 2³¹, submitters start to choose 24-digit
 //! numbers themselves. In a key, a space is written as `+`, and any byte other than a letter, a digit or one of `-_.:`
 //! as `%` and two hex digits. The data of `/master` and of a worker record may end with a line that holds a GUID.

@@ -55,12 +55,14 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
     if expired.is_empty() {
         return Ok(());
     }
-    // The directory's data is the highest czxid that has expired. A submitter that finds no receipt uses it to rule out
-    // that the receipt existed and was deleted.
-    let (data, _) = until_answered(|| term.client.get_data(directory)).await?;
-    let newest = newest.max(String::from_utf8_lossy(&data).parse().unwrap_or(0));
     let mut prefix = term.fence();
-    prefix.push(MasterWorkerMultiOp::Set(directory.to_owned(), newest.to_string().into(), Version::Any));
+    // The data of `/receipts` is the highest czxid that has expired. A submitter that finds no receipt uses it to rule
+    // out that the receipt existed and was deleted. Dead letters expire without this write, which a quota can refuse.
+    if directory == term.paths.receipts {
+        let (data, _) = until_answered(|| term.client.get_data(directory)).await?;
+        let newest = newest.max(String::from_utf8_lossy(&data).parse().unwrap_or(0));
+        prefix.push(MasterWorkerMultiOp::Set(directory.to_owned(), newest.to_string().into(), Version::Any));
+    }
     info!(directory, znodes = expired.len(), "deleting expired znodes");
     let (mut writer, mut rest) = (SizeLimitedMultiWriter::new(), expired);
     let mut denied = None;
