@@ -4,13 +4,17 @@ use std::time::Duration;
 
 use menagerie_core::client::Client;
 use menagerie_core::server::{Server, ServerConfig};
-use menagerie_core::wire::CreateMode;
+use menagerie_core::wire::{CreateMode, ErrorCode};
+use menagerie_recipes::schedule::{ScheduleTick, Timestamp};
+use menagerie_recipes::{Error, Schedule};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
 
 use crate::log_capture::LogCapture;
 use crate::outage_warnings::wait_for_log_line;
 use crate::subscriber::set_subscriber;
 use crate::support::task_cluster::{MasterWorkerFixture, completed};
-use crate::support::{TestResult, TestService};
+use crate::support::{TestResult, TestService, eventually, soon};
 
 const LIMITS: &str = "/zookeeper/quota/q/zookeeper_limits";
 const UNLIMITED: i32 = -1;
@@ -90,5 +94,41 @@ async fn dead_letters_expire_at_a_byte_quota() -> TestResult {
     quota.set_limits(UNLIMITED, 1).await?;
     quota.client.create("/q/dead/task-0000000000", "", CreateMode::Persistent).await?;
     quota.cluster.wait_for_children("dead", 0).await?;
+    Ok(())
+}
+
+/// Regression test: when a quota refused the status of a schedule, the leader ended, and then each standby in turn.
+#[tokio::test]
+async fn schedule_waits_for_quota_until_shutdown() -> TestResult {
+    let (lines, quota) = (LogCapture::default(), QuotaFixture::start().await?);
+    let _guard = set_subscriber(lines.clone());
+    let (clock, time) = watch::channel(Timestamp::constant(1_800_000_000, 0));
+    let schedule = Schedule::at("/q/hourly", "@hourly")?.on(&quota.client).manual_clock(time);
+    let ((started, mut ticks), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel::<()>());
+    let handler = move |tick: ScheduleTick| {
+        drop(started.send(tick));
+        std::future::ready(Ok(()))
+    };
+    let (runner, mut runners) = (schedule.clone(), JoinSet::new());
+    let warning = ["WARN", "/q/hourly", "QUOTAEXCEEDED"];
+    quota.set_limits(1, UNLIMITED).await?;
+    runners.spawn(async move { runner.run_until(async move { stopped.await.unwrap_or(()) }, handler).await });
+    wait_for_log_line(&lines, &warning).await?;
+    quota.set_limits(UNLIMITED, UNLIMITED).await?;
+    eventually("the runner leads", || async { TestResult::Ok(schedule.status().await?) }, Option::is_some).await?;
+
+    quota.set_limits(UNLIMITED, 1).await?;
+    clock.send_replace(Timestamp::constant(1_800_003_600, 0));
+    wait_for_log_line(&lines, &warning).await?;
+    assert!(ticks.is_empty(), "a tick must be recorded before it starts");
+    quota.set_limits(UNLIMITED, UNLIMITED).await?;
+    soon("the tick starts", ticks.recv()).await?.ok_or("the runner has ended")?;
+
+    quota.set_limits(UNLIMITED, 1).await?;
+    clock.send_replace(Timestamp::constant(1_800_007_200, 0));
+    wait_for_log_line(&lines, &warning).await?;
+    drop(stop);
+    let ended = soon("the runner stops", runners.join_next()).await?.ok_or("no runner")??;
+    assert!(matches!(ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::QuotaExceeded)));
     Ok(())
 }

@@ -19,7 +19,7 @@ use super::status::{ScheduleStatus, ScheduleTickHistoryEntry, ScheduleTickOutcom
 use super::tick::ScheduleTick;
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_size;
-use crate::common::retry::{self, ResettingBackoff};
+use crate::common::retry::{self, Backoff, ResettingBackoff};
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::attempt::{panic_error, run_attempt};
 use crate::execution::error::HandlerError;
@@ -57,7 +57,8 @@ impl Schedule {
     ///
     /// # Errors
     /// - [`Error::Malformed`] or [`Error::ForeignNames`] if the path is used for something else.
-    /// - [`Error::Client`] if the client was closed or the server rejects a request.
+    /// - [`Error::Client`] if the client was closed or the server rejects a request. A write that exceeds a quota is
+    ///   retried instead, until there is space or a shutdown begins.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the active runs and leaves the election in the background.
@@ -112,7 +113,8 @@ impl Schedule {
         F: FnMut(ScheduleTick) -> W,
         W: Future<Output = Result<(), HandlerError>> + Send,
     {
-        let Some(held) = shutdown.run_until_requested(self.campaign(session)).await.transpose()? else { return Ok(()) };
+        let campaign = retry::until_within_quota(|| self.campaign(session));
+        let Some(held) = shutdown.run_until_requested(campaign).await.transpose()? else { return Ok(()) };
         let mut runs = ActiveScheduleRuns::new(self.stop_grace);
         let term = ScheduleLeaderTerm {
             schedule: self,
@@ -386,6 +388,7 @@ impl ScheduleLeaderTerm<'_> {
 
     /// Stores `status`, and returns the zxid of the write. Shortens the history if it seems too large for the server.
     async fn write(&self, status: &mut ScheduleStatus) -> Result<FencingToken, Error> {
+        let mut backoff = Backoff::new();
         let outcomes = loop {
             let data = status.encode()?;
             match self.held.fenced().set_data(&self.schedule.path, data, Version::Any).commit().await {
@@ -404,6 +407,9 @@ impl ScheduleLeaderTerm<'_> {
                         status.trim(ended.div_ceil(2));
                     }
                     retry::pause_after(&error).await;
+                }
+                Err(error) if error.is_quota_exceeded() && !self.shutdown.is_requested() => {
+                    backoff.pause_for_quota(&error).await;
                 }
                 written => break written?,
             }
