@@ -1,5 +1,5 @@
 //! Restarts all members in the middle of a reconfiguration, each with a random prefix of the log, and checks that they
-//! elect a leader.
+//! elect a leader. Also covers members that disagree about the first version of their member list.
 #![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
@@ -8,9 +8,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
-use menagerie_core::zab::{Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ServerId, ZabConfig, ZabPeer};
+use menagerie_core::zab::{
+    Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ServerId, ZabConfig, ZabPeer, ZabRole,
+};
 
-use super::network::InMemoryZabNetwork;
+use super::network::{InMemoryZabNetwork, TestMember};
 
 const SEEDS: u64 = 2_000;
 const SERVERS: i64 = 7;
@@ -30,16 +32,50 @@ fn leader_is_elected_after_crash_during_reconfig() {
         let start = |(id, last): &(ServerId, u32)| start_peer(*id, &active, &next, *last);
         let mut net = InMemoryZabNetwork::from_peers(logs.iter().map(start), seed);
         net.delivers_empty_votes = seed % 2 == 0;
-        let found = (0..MAX_CLOCK_ADVANCES).any(|_| {
-            net.advance_clock();
-            net.leader().is_some()
-        });
+        let found = await_leader(&mut net).is_some();
         assert!(
             found && net.now_ms < ELECTION_TIMEOUT_MS,
             "seed {seed}, {} ms: {active:?}, then {next:?}, logs {logs:?}",
             net.now_ms
         );
     }
+}
+
+/// Regression test: a member that had failed to lead kept the version that it had given the list from `zoo.cfg`, and
+/// activated it under a leader with a lower version. That leader refused all its later connections.
+#[test]
+fn initial_version_of_a_failed_leader_is_discarded() {
+    let dynamic = |id, pending_epoch: Option<u32>| ZabConfig {
+        parse_reconfig: Some(|_| None),
+        next_ensemble: pending_epoch.map(initial_list),
+        ..ZabConfig::new(id, initial_list(0))
+    };
+    // Member 1 accepted epoch 1 from member 3 and epoch 2 from member 2. Both were cut off before they sent NEWLEADER.
+    let peers = [empty_peer(dynamic(1, None), 2, 0), empty_peer(dynamic(3, Some(1)), 1, 1)];
+    let mut net = InMemoryZabNetwork::from_peers(peers.into_iter(), 1);
+    assert_eq!(await_leader(&mut net), Some(3));
+    let peer = empty_peer(dynamic(2, Some(2)), 2, 2);
+    net.members.insert(2, TestMember { peer, role: ZabRole::Looking, committed: Vec::new() });
+    assert_eq!(await_leader(&mut net), Some(3));
+    assert_eq!(net.members[&2].peer.members(), net.members[&3].peer.members());
+}
+
+/// Returns a list of three voters, with the version that the leader of `epoch` gives it.
+fn initial_list(epoch: u32) -> EnsembleConfig {
+    EnsembleConfig { version: Zxid::new(epoch, 0).0, ..config_text(&BTreeSet::from([1, 2, 3])).parse().unwrap() }
+}
+
+fn empty_peer(config: ZabConfig, accepted: u32, current: u32) -> ZabPeer {
+    let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 99, usize::MAX);
+    let epochs = Epochs::new(accepted, current).unwrap();
+    ZabPeer::new(config, RecoveredZabState { epochs, log, oldest_snapshot: Zxid::ZERO }, 0).unwrap()
+}
+
+fn await_leader(net: &mut InMemoryZabNetwork) -> Option<ServerId> {
+    (0..MAX_CLOCK_ADVANCES).find_map(|_| {
+        net.advance_clock();
+        net.leader()
+    })
 }
 
 fn random_voters(rng: &mut fastrand::Rng) -> BTreeSet<ServerId> {

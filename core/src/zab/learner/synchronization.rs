@@ -229,6 +229,10 @@ impl Learner {
         if let Some(members) = config.and_then(|text| EnsembleConfig::from_config_data(&text)) {
             core.check_ignored_members(&members)?;
             if core.config.parse_reconfig.is_some() {
+                // The version that a failed leader gave the list from `zoo.cfg` is in no log, so it survives a DIFF.
+                if Zxid(core.members.newest().version).counter() == 0 {
+                    core.truncate_members(Zxid(members.version));
+                }
                 core.propose_members(members);
             }
         }
