@@ -60,6 +60,16 @@ fn initial_version_of_a_failed_leader_is_discarded() {
     assert_eq!(net.members[&2].peer.members(), net.members[&3].peer.members());
 }
 
+/// Regression test: during a rolling restart that sets `reconfigEnabled=true`, a leader without the setting refused
+/// every member whose unchanged list had received its first version from an earlier leader.
+#[test]
+fn static_leader_accepts_a_list_with_an_initial_version() {
+    let dynamic = ZabConfig { parse_reconfig: Some(|_| None), ..ZabConfig::new(1, initial_list(1)) };
+    let configs = [dynamic, ZabConfig::new(2, initial_list(0)), ZabConfig::new(3, initial_list(0))];
+    let mut net = InMemoryZabNetwork::from_peers(configs.into_iter().map(|config| empty_peer(config, 1, 1)), 1);
+    assert_eq!(await_leader(&mut net), Some(3));
+}
+
 /// Returns a list of three voters, with the version that the leader of `epoch` gives it.
 fn initial_list(epoch: u32) -> EnsembleConfig {
     EnsembleConfig { version: Zxid::new(epoch, 0).0, ..config_text(&BTreeSet::from([1, 2, 3])).parse().unwrap() }

@@ -33,7 +33,9 @@ impl Leader {
         if info.protocol_version < PROTOCOL_VERSION {
             return Ok(Err("learner uses a quorum protocol older than ZooKeeper 3.4"));
         }
-        if info.config_version > core.members.newest().version {
+        // A version with counter 0 marks a list from `zoo.cfg`, not a reconfiguration. A static member never adopts it.
+        let is_ignored = core.config.parse_reconfig.is_none() && Zxid(info.config_version).counter() == 0;
+        if !is_ignored && info.config_version > core.members.newest().version {
             return Ok(Err("learner has a newer configuration than the leader"));
         }
         // A learner that registers as an observer may also be a voter, if it has not yet seen the reconfiguration that
