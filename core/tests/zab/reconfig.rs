@@ -64,10 +64,23 @@ fn initial_version_of_a_failed_leader_is_discarded() {
 /// every member whose unchanged list had received its first version from an earlier leader.
 #[test]
 fn static_leader_accepts_a_list_with_an_initial_version() {
-    let dynamic = ZabConfig { parse_reconfig: Some(|_| None), ..ZabConfig::new(1, initial_list(1)) };
+    assert_eq!(await_leader(&mut partly_dynamic_ensemble(true)), Some(3));
+}
+
+/// Regression test: a static leader sent its unversioned list to a ZooKeeper member whose list had a version.
+#[test]
+fn static_leader_refuses_a_zookeeper_list_with_an_initial_version() {
+    let mut net = partly_dynamic_ensemble(false);
+    assert_eq!(await_leader(&mut net), None);
+    assert!(matches!(net.members[&2].role, ZabRole::Following { leader: 3, .. }));
+}
+
+/// Starts three members, of which only member 1 has `reconfigEnabled=true` and a list with a version.
+fn partly_dynamic_ensemble(reports_member_software: bool) -> InMemoryZabNetwork {
+    let dynamic =
+        ZabConfig { parse_reconfig: Some(|_| None), reports_member_software, ..ZabConfig::new(1, initial_list(1)) };
     let configs = [dynamic, ZabConfig::new(2, initial_list(0)), ZabConfig::new(3, initial_list(0))];
-    let mut net = InMemoryZabNetwork::from_peers(configs.into_iter().map(|config| empty_peer(config, 1, 1)), 1);
-    assert_eq!(await_leader(&mut net), Some(3));
+    InMemoryZabNetwork::from_peers(configs.into_iter().map(|config| empty_peer(config, 1, 1)), 1)
 }
 
 /// Returns a list of three voters, with the version that the leader of `epoch` gives it.

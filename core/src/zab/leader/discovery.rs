@@ -34,7 +34,11 @@ impl Leader {
             return Ok(Err("learner uses a quorum protocol older than ZooKeeper 3.4"));
         }
         // A version with counter 0 marks a list from `zoo.cfg`, not a reconfiguration. A static member never adopts it.
-        let is_ignored = core.config.parse_reconfig.is_none() && Zxid(info.config_version).counter() == 0;
+        // A ZooKeeper learner is still refused: it would store the lower version from NEWLEADER as pending
+        // (`QuorumPeer.setLastSeenQuorumVerifier`).
+        let is_ignored = core.config.parse_reconfig.is_none()
+            && Zxid(info.config_version).counter() == 0
+            && info.protocol_version & version_flags::RUNS_MENAGERIE != 0;
         if !is_ignored && info.config_version > core.members.newest().version {
             return Ok(Err("learner has a newer configuration than the leader"));
         }
