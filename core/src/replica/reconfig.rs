@@ -133,7 +133,11 @@ impl Replica {
             ProposeError::IgnoredByLearner(_) => {
                 ReconfigRejection::new(ErrorCode::ReconfigDisabled, reason.to_string())
             }
-            _ => ReconfigRejection::new(ErrorCode::NewConfigNoQuorum, format!("{reason}: start the new servers first")),
+            _ => {
+                let advice =
+                    "start the new servers first. An observer does not count: remove it, then add it as a voter";
+                ReconfigRejection::new(ErrorCode::NewConfigNoQuorum, format!("{reason}: {advice}"))
+            }
         })?;
         // Require every new voter to be synced, although ZooKeeper requires only a quorum of the new configuration. An
         // absent voter can make the quorum larger without helping to reach it, so that the next failure stops the

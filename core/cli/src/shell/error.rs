@@ -200,7 +200,9 @@ fn hint(error: &Error, command: &ShellCommand, path: &str, acl_path: &str) -> Op
             );
         }
         ErrorCode::NewConfigNoQuorum => {
-            return Some("start the new servers first, and wait until they have synced with the leader".to_owned());
+            let hint = "start the new servers first, and wait until they have synced with the leader. An observer in \
+                        `config` does not count: remove it, then add it as a voter";
+            return Some(hint.to_owned());
         }
         ErrorCode::NoAuth if matches!(command, ShellCommand::Reconfig(_)) => {
             return Some(
