@@ -68,6 +68,30 @@ fn invariants_hold_while_the_leader_is_moved() -> TestResult {
 }
 
 #[test]
+fn invariants_hold_for_persistent_watches_and_the_reaper() -> TestResult {
+    let mut runs = Vec::new();
+    for seed in 1..=SEEDS / 2 {
+        let hint = reproduce_hint(&format!(" --service --extended --seed {seed}"));
+        let options = ServerSimOptions { is_extended: true, ..ServerSimOptions::for_seed(seed) };
+        let mut world = service::ServerSimWorld::new(options);
+        world.run().map_err(|violation| format!("{violation}; {hint}"))?;
+        runs.push(world.check_extended()?);
+    }
+    let events = ["event after addWatch", "event after setWatches2", "event after removeWatches"];
+    for case in events.into_iter().chain(["reaped container", "reaped TTL", "reaped in a later epoch", "recovered"]) {
+        assert!(runs.iter().filter_map(|counts| counts.get(case)).sum::<usize>() >= 3, "{case}: {runs:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn lost_event_of_a_persistent_watch_is_found() {
+    let options = ServerSimOptions { is_extended: true, ..ServerSimOptions::for_seed(1) };
+    let violation = service::run(&options.with_bug(Some(ServerSimBug::WatchLost))).err();
+    assert_eq!(violation.map(|it| it.invariant), Some("persistent watches report each change"));
+}
+
+#[test]
 fn members_repair_storage_faults() -> TestResult {
     let (mut damages, mut without_quorum) = (0, 0);
     for seed in (1..=SEEDS).step_by(2) {

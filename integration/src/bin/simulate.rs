@@ -15,7 +15,10 @@ fn main() -> TestResult<ExitCode> {
     let arguments = SimulateArgs::parse();
     if arguments.service {
         let selector = if arguments.storage_faults { " --service --storage-faults" } else { " --service" };
-        return arguments.search(&ServerSimulation { damages_storage: arguments.storage_faults }, selector);
+        let extended = if arguments.extended { " --extended" } else { "" };
+        let simulation =
+            ServerSimulation { damages_storage: arguments.storage_faults, is_extended: arguments.extended };
+        return arguments.search(&simulation, &format!("{selector}{extended}"));
     }
     if arguments.partitions {
         return arguments.search(&NetworkPartitionSimulation, " --partitions");

@@ -80,7 +80,7 @@ pub enum ClientHistoryEvent {
 /// An operation that a client requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ModelRequest {
-    /// A `create2` request.
+    /// A `create2` request. Outside a multi, the mode can also select `createContainer` or `createTTL`.
     Create {
         /// The path, without the suffix that a sequential mode appends.
         path: String,

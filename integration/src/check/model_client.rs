@@ -7,15 +7,18 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::{Bytes, BytesMut};
 use menagerie_core::wire::jute::{Decode, DecodeError, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    ConnectRequest, ConnectResponse, Create2Response, CreateRequest, GetChildrenResponse, GetDataResponse, MultiOp,
-    MultiRequest, MultiResponse, MultiResult, PathOnlyMessage, PathVersionRequest, ReplyHeader, RequestHeader,
-    SetDataRequest, SetWatches, StatResponse, WatchableReadRequest, WatcherEvent, xid,
+    ConnectRequest, ConnectResponse, Create2Response, CreateRequest, CreateTtlRequest, GetChildrenResponse,
+    GetDataResponse, MultiOp, MultiRequest, MultiResponse, MultiResult, PathOnlyMessage, PathVersionRequest,
+    ReplyHeader, RequestHeader, SetDataRequest, SetWatches, StatResponse, WatchableReadRequest, WatcherEvent, xid,
 };
-use menagerie_core::wire::{Acl, ErrorCode, OpCode, Stat, WatchEventType, Zxid};
+use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Stat, WatchEventType, Zxid};
 
 use super::history::{
     ClientHistory, ClientHistoryEvent, ModelRequest, ModelResponse, ModelStat, TimestampedClientEvent,
 };
+
+/// The TTL of every TTL znode that the client creates, in milliseconds.
+const TTL_MS: i64 = 300;
 
 /// The kind of frame that a [`SansIoRecordingClient`] received, with its decoded content.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -307,6 +310,13 @@ fn encode_frame(xid: i32, request: &ModelRequest) -> Bytes {
 fn encode_body(request: &ModelRequest) -> (OpCode, Bytes) {
     let read = |path: &String, watch: &bool| WatchableReadRequest { path: path.clone(), watch: *watch }.to_bytes();
     match request {
+        ModelRequest::Create { mode: CreateMode::Container, .. } => {
+            (OpCode::CreateContainer, create(request).to_bytes())
+        }
+        ModelRequest::Create { mode: CreateMode::PersistentWithTtl, .. } => {
+            let CreateRequest { path, data, acl, flags } = create(request);
+            (OpCode::CreateTtl, CreateTtlRequest { path, data, acl, flags, ttl_ms: TTL_MS }.to_bytes())
+        }
         ModelRequest::Create { .. } => (OpCode::Create2, create(request).to_bytes()),
         ModelRequest::SetData { path, data, version } => (OpCode::SetData, set_data(path, data, *version).to_bytes()),
         ModelRequest::Delete { path, version } => (OpCode::Delete, path_version(path, *version).to_bytes()),

@@ -48,6 +48,8 @@ pub struct SimOptions<B> {
     pub has_accurate_clocks: bool,
     /// Service only: true if one member's tree is corrupted. Has no effect together with `uses_real_storage`.
     pub corrupts_tree: bool,
+    /// Service only: true if clients also use persistent watches, and container and TTL znodes.
+    pub is_extended: bool,
 }
 
 impl<B> SimOptions<B> {
@@ -75,6 +77,7 @@ impl<B> SimOptions<B> {
             damages_storage: false,
             has_accurate_clocks: false,
             corrupts_tree: false,
+            is_extended: false,
         };
         (rng, options)
     }

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use menagerie_core::replica::{ConnId, ReplicaInput};
 use menagerie_core::wire::jute::{Decode, Encode};
-use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader};
+use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, xid};
 use menagerie_core::wire::{CreateMode, ErrorCode, Zxid};
 use menagerie_core::zab::ZabRole;
 
+use super::extended::SimWatchSet;
 use super::host::SimConnection;
 use super::oracle::violated;
 use super::{QUIET_MS, ServerSimBug, ServerSimEvent, ServerSimWorld, SimConnectionMessage, SimViolation};
@@ -61,6 +62,8 @@ struct SimClient {
     last_reply_zxid: Zxid,
     /// Once [`UNKNOWN_REQUEST`] is sent on this connection, the number of earlier requests that are still unanswered.
     ahead_of_unknown: Option<usize>,
+    /// `Some` if the client uses persistent watches. It then sets no one-shot watches.
+    persistent_watches: Option<SimWatchSet>,
 }
 
 impl SimClient {
@@ -158,6 +161,7 @@ impl ServerSimWorld {
             has_local_sessions: self.options.has_local_sessions(),
             last_reply_zxid: Zxid::ZERO,
             ahead_of_unknown: None,
+            persistent_watches: (self.options.is_extended && index.is_multiple_of(2)).then(SimWatchSet::default),
         });
         let delay = self.rng.u64(..within_ms);
         self.schedule(delay, SimEvent::Model(ServerSimEvent::ClientTimer(index)));
@@ -232,6 +236,12 @@ impl ServerSimWorld {
                 client.ahead_of_unknown.get_or_insert(client.protocol.in_flight());
                 self.send_frame(index, UNKNOWN_REQUEST.to_bytes());
             }
+            9..30 if self.options.is_extended => {
+                if let Some(watches) = &mut self.model.clients.all[index].persistent_watches {
+                    let frame = watches.toggle(&mut self.rng);
+                    self.send_frame(index, frame);
+                }
+            }
             // During the faults, every third client only syncs and reads, because a pending write would hold up its
             // syncs on a deposed leader.
             _ if index % 3 == 2 && !self.faults_have_ended() => {
@@ -239,8 +249,12 @@ impl ServerSimWorld {
                 self.send_request(index, ModelRequest::Sync { path: path.clone() });
                 self.send_request(index, ModelRequest::GetData { path, watch: false });
             }
+            30..120 if self.options.is_extended => {
+                let request = self.draw_extended_write();
+                self.send_request(index, request);
+            }
             _ => {
-                let request = self.draw_request();
+                let request = self.draw_request(index);
                 self.send_request(index, request);
             }
         }
@@ -436,6 +450,12 @@ impl ServerSimWorld {
         if let Some(header) = header.as_ref().filter(|header| header.xid == UNKNOWN_REQUEST.xid) {
             return client.check_unknown_reply(now_ms, header.err);
         }
+        if let Some(header) = header.as_ref().filter(|_| client.persistent_watches.is_some()) {
+            self.model.watcher_frames.entry(conn).or_default().push(frame.clone());
+            if header.xid == xid::NOTIFICATION || SimWatchSet::from_xid(header.xid).is_some() {
+                return Ok(());
+            }
+        }
         let received = client.protocol.on_frame(now_ms, &frame);
         let received = received.or_else(|error| violated(now_ms, "replies are valid", error.to_string()))?;
         if let (DecodedServerFrame::Response(request, _), Some(header)) = (&received, header) {
@@ -444,7 +464,9 @@ impl ServerSimWorld {
         match received {
             DecodedServerFrame::Connected => {
                 client.since_ms = now_ms;
-                if let Some(watches) = client.protocol.restore_watches() {
+                if let Some(watches) = client.persistent_watches {
+                    self.send_frame(index, watches.restore());
+                } else if let Some(watches) = client.protocol.restore_watches() {
                     self.send_request(index, watches);
                 }
             }
@@ -522,8 +544,8 @@ impl ServerSimWorld {
     }
 
     /// Draws a client's next request.
-    fn draw_request(&mut self) -> ModelRequest {
-        let watch = self.rng.u8(..3) == 0;
+    fn draw_request(&mut self, index: usize) -> ModelRequest {
+        let watch = self.rng.u8(..3) == 0 && self.model.clients.all[index].persistent_watches.is_none();
         let path = self.draw_path();
         match self.rng.u8(..100) {
             0..18 => ModelRequest::GetData { path, watch },

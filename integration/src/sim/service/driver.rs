@@ -175,6 +175,9 @@ impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
 
     fn finish(&mut self) -> Result<ServerSimReport, SimViolation> {
         self.check_recovered()?;
+        if self.options.is_extended {
+            self.check_extended()?;
+        }
         self.report()
     }
 }

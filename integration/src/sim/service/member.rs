@@ -38,6 +38,7 @@ pub struct SimMemberPersistentState {
     /// The replica's work budget per iteration. It is usually tiny, so that operations are often interrupted.
     work_per_iteration: u64,
     pub(super) has_local_sessions: bool,
+    is_extended: bool,
     /// The offset of the member's wall clock, in milliseconds.
     pub wall_offset_ms: i64,
     /// The serialized tree, possibly fuzzy or corrupt, that the member's state is rebuilt from. If `None`, the state is
@@ -83,6 +84,7 @@ impl SimMemberPersistentState {
             started_ms: 0,
             work_per_iteration,
             has_local_sessions: options.has_local_sessions(),
+            is_extended: options.is_extended,
             wall_offset_ms: 0,
             image: None,
         }
@@ -138,13 +140,19 @@ impl ServerSimMember {
         // Some restarts have no secret, which makes the ensemble use ZooKeeper's session passwords. This tests
         // switching between the two kinds of password under faults.
         let has_secret = planted_bug.is_some() || self.incarnation % 4 != 3;
-        let config = ReplicaConfig {
+        let mut config = ReplicaConfig {
             session_secret: has_secret.then(|| format!("{} {now_ms}", self.id).into()),
             work_per_iteration: self.machine.work_per_iteration,
             local_sessions_enabled: self.machine.has_local_sessions,
             local_sessions_upgrading_enabled: self.machine.has_local_sessions,
             ..config(u8::try_from(self.id).unwrap_or(u8::MAX))
         };
+        if self.machine.is_extended {
+            config.extended_types_enabled = true;
+            config.container_check_interval_ms = TICK_MS;
+            // Deletions are 30 ms apart, so that clients can write to a znode between the scan and its deletion.
+            config.container_max_per_minute = 2_000;
+        }
         let now = self.time(now_ms);
         let replica = Replica::new_member(config, self.config.clone(), recovered, Arc::clone(&shared), now);
         self.running = Some(SimMemberVolatileState {

@@ -13,12 +13,14 @@
 //! | [`trees`] | fuzzy snapshots, corrupted trees and the invariants about digests |
 //! | [`host`] | runs the production request pipeline for each client connection |
 //! | [`clients`] | the client workload |
+//! | [`extended`] | persistent watches, and container and TTL znodes |
 //! | [`operator`] | the reconfiguration workload |
 //! | [`oracle`] | the invariants |
 
 pub mod clients;
 pub mod damage;
 pub mod driver;
+pub mod extended;
 mod file_damage;
 pub mod host;
 pub mod member;
@@ -132,6 +134,9 @@ pub struct ServerSimState {
     pub(super) damages: usize,
     /// True if the run ended without a leader because too many members had lost data.
     pub(super) is_without_quorum: bool,
+    /// The leader at the end of the run, if the ensemble has recovered.
+    final_leader: Option<SimMemberIndex>,
+    watcher_frames: extended::SimWatcherFrames,
 }
 
 impl SimulatedSystem for ServerSimState {
@@ -216,6 +221,7 @@ impl ServerSimWorld {
             let detail = format!("{leaders} leaders, {leaderless} members without one, last zxids {last_zxids:?}");
             return violated(at_ms, "the ensemble recovers", detail);
         }
+        self.model.final_leader = running.iter().position(|it| matches!(it.role, ZabRole::Leading { .. }));
         self.check_clients_recovered()
     }
 }
@@ -225,11 +231,14 @@ impl ServerSimWorld {
 pub struct ServerSimulation {
     /// True if every run has storage faults.
     pub damages_storage: bool,
+    /// True if clients also use persistent watches, and container and TTL znodes.
+    pub is_extended: bool,
 }
 
 impl ServerSimulation {
     fn options(&self, seed: u64, planted_bug: Option<ServerSimBug>) -> ServerSimOptions {
-        let options = ServerSimOptions::for_seed(seed).with_bug(planted_bug);
+        let options = ServerSimOptions { is_extended: self.is_extended, ..ServerSimOptions::for_seed(seed) }
+            .with_bug(planted_bug);
         if self.damages_storage { options.with_storage_faults() } else { options }
     }
 }
