@@ -68,7 +68,7 @@ fn invariants_hold_while_the_leader_is_moved() -> TestResult {
 }
 
 #[test]
-fn invariants_hold_for_persistent_watches_and_the_reaper() -> TestResult {
+fn invariants_hold_for_persistent_watches_the_reaper_and_read_only_mode() -> TestResult {
     let mut runs = Vec::new();
     for seed in 1..=SEEDS / 2 {
         let hint = reproduce_hint(&format!(" --service --extended --seed {seed}"));
@@ -78,7 +78,10 @@ fn invariants_hold_for_persistent_watches_and_the_reaper() -> TestResult {
         runs.push(world.check_extended()?);
     }
     let events = ["event after addWatch", "event after setWatches2", "event after removeWatches"];
-    for case in events.into_iter().chain(["reaped container", "reaped TTL", "reaped in a later epoch", "recovered"]) {
+    let reaper = ["reaped container", "reaped TTL", "reaped in a later epoch", "recovered"];
+    let modes = ["read-only mode entered", "read-only mode left"];
+    let requests = ["read-only read answered", "read-only write refused", "read-only flag missing"];
+    for case in events.into_iter().chain(reaper).chain(modes).chain(requests) {
         assert!(runs.iter().filter_map(|counts| counts.get(case)).sum::<usize>() >= 3, "{case}: {runs:?}");
     }
     Ok(())

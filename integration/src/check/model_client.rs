@@ -41,6 +41,8 @@ pub enum DecodedServerFrame {
 /// A sans-I/O ZooKeeper client that records a log for the history checker.
 #[derive(Debug, Default)]
 pub struct SansIoRecordingClient {
+    /// The `readOnly` flag of the connect request.
+    pub allows_read_only: bool,
     log: ClientHistory,
     timeout_ms: i32,
     session: i64,
@@ -101,7 +103,7 @@ impl SansIoRecordingClient {
             timeout_ms: self.timeout_ms,
             session_id: self.session,
             password: Some(self.password.clone().unwrap_or_else(|| Bytes::from_static(&[0; 16]))),
-            read_only: Some(false),
+            read_only: Some(self.allows_read_only),
         };
         request.to_bytes()
     }

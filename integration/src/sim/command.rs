@@ -21,7 +21,7 @@ pub struct SimulateArgs {
     /// With --service: damage the members' files in every run, instead of in every fourth
     #[arg(long, requires = "service")]
     pub storage_faults: bool,
-    /// With --service: clients also use persistent watches, and container and TTL znodes
+    /// With --service: clients also use persistent watches, container and TTL znodes, and read-only mode
     #[arg(long, requires = "service")]
     pub extended: bool,
     /// Simulate lasting partial partitions: seeds 1 to 4096 are all graphs of 3 members, later ones have 5

@@ -48,7 +48,7 @@ pub struct SimOptions<B> {
     pub has_accurate_clocks: bool,
     /// Service only: true if one member's tree is corrupted. Has no effect together with `uses_real_storage`.
     pub corrupts_tree: bool,
-    /// Service only: true if clients also use persistent watches, and container and TTL znodes.
+    /// Service only: true if clients also use persistent watches, container and TTL znodes, and read-only mode.
     pub is_extended: bool,
 }
 

@@ -11,7 +11,7 @@ use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader, 
 use menagerie_core::wire::{CreateMode, ErrorCode, Zxid};
 use menagerie_core::zab::ZabRole;
 
-use super::extended::SimWatchSet;
+use super::extended::{SimWatchSet, check_read_only_reply};
 use super::host::SimConnection;
 use super::oracle::violated;
 use super::{QUIET_MS, ServerSimBug, ServerSimEvent, ServerSimWorld, SimConnectionMessage, SimViolation};
@@ -64,13 +64,16 @@ struct SimClient {
     ahead_of_unknown: Option<usize>,
     /// `Some` if the client uses persistent watches. It then sets no one-shot watches.
     persistent_watches: Option<SimWatchSet>,
+    /// The member that the client connects to for as long as that member is in read-only mode.
+    read_only_member: Option<SimMemberIndex>,
 }
 
 impl SimClient {
     /// Checks the reply to a regular request against the ordering rules that the history checker does not cover.
     fn check_reply_order(&mut self, now_ms: u64, request: &ModelRequest, zxid: Zxid) -> Result<(), SimViolation> {
         let previous = std::mem::replace(&mut self.last_reply_zxid, zxid);
-        let may_lack_txn = self.has_local_sessions && *request == ModelRequest::Close;
+        let may_lack_txn =
+            self.protocol.allows_read_only || (self.has_local_sessions && *request == ModelRequest::Close);
         if request.is_write() && !may_lack_txn && zxid <= previous {
             let detail = format!("{request:?} was committed as {zxid}, but an earlier request already saw {previous}");
             return violated(now_ms, "a read sees no later write", detail);
@@ -113,9 +116,10 @@ pub struct SimClients {
 }
 
 impl SimClients {
-    /// Returns each client's log of requests, replies and watch events.
+    /// Returns each client's log of requests, replies and watch events. Omits read-only clients, which may see
+    /// uncommitted transactions.
     pub fn logs(&self) -> Vec<ClientHistory> {
-        self.all.iter().map(|client| client.protocol.log().clone()).collect()
+        self.all.iter().filter(|it| !it.protocol.allows_read_only).map(|it| it.protocol.log().clone()).collect()
     }
 
     /// Registers a new connection to `member`, and returns its id.
@@ -162,9 +166,17 @@ impl ServerSimWorld {
             last_reply_zxid: Zxid::ZERO,
             ahead_of_unknown: None,
             persistent_watches: (self.options.is_extended && index.is_multiple_of(2)).then(SimWatchSet::default),
+            read_only_member: None,
         });
         let delay = self.rng.u64(..within_ms);
         self.schedule(delay, SimEvent::Model(ServerSimEvent::ClientTimer(index)));
+    }
+
+    /// Adds a client that sets the `readOnly` flag and prefers member `at`.
+    pub(super) fn new_read_only_client(&mut self, at: SimMemberIndex) {
+        self.new_client(60);
+        let Some(client) = self.model.clients.all.last_mut() else { return };
+        (client.protocol.allows_read_only, client.read_only_member, client.persistent_watches) = (true, Some(at), None);
     }
 
     /// Runs one step of a client, which connects, times out, pings, sends a request or crashes. Also schedules the next
@@ -275,7 +287,9 @@ impl ServerSimWorld {
     }
 
     fn connect_client(&mut self, index: usize) {
-        let member = self.rng.usize(..self.members.len());
+        let is_read_only = |at: &SimMemberIndex| self.members[*at].running.as_ref().is_some_and(|it| it.is_read_only);
+        let preferred = self.model.clients.all[index].read_only_member.filter(is_read_only);
+        let member = preferred.unwrap_or_else(|| self.rng.usize(..self.members.len()));
         let conn = self.model.clients.add_link(Some(index), member);
         let client = &mut self.model.clients.all[index];
         (client.conn, client.since_ms, client.ahead_of_unknown) = (Some(conn), self.now_ms, None);
@@ -343,6 +357,9 @@ impl ServerSimWorld {
             running.connections.insert(conn, SimConnection::new(conn, self.options.planted_bug));
             let Ok(request) = ConnectRequest::from_bytes(&frame) else { return Ok(()) };
             link.requested_session = request.session_id;
+            if running.is_read_only && request.read_only != Some(true) {
+                *self.model.read_only_cases.entry("read-only flag missing").or_default() += 1;
+            }
             return self.input(at, ReplicaInput::Connect { conn, request });
         }
         let Some(connection) = running.connections.get_mut(&conn) else { return Ok(()) };
@@ -369,7 +386,9 @@ impl ServerSimWorld {
         };
         let Some(connection) = running.connections.get_mut(&conn) else { return Ok(()) };
         connection.is_scheduled = false;
-        if running.role == ZabRole::Looking && connection.session() != 0 && !connection.is_session_ended() {
+        let is_read_only = self.model.read_only_sessions.contains(&connection.session());
+        let needs_leader = connection.session() != 0 && !is_read_only;
+        if running.role == ZabRole::Looking && needs_leader && !connection.is_session_ended() {
             let detail = format!("member {at} has no leader, and connection {conn} is still open");
             return violated(self.now_ms, "no service without a leader", detail);
         }
@@ -378,6 +397,10 @@ impl ServerSimWorld {
             return Ok(());
         }
         let output = connection.run(&running.shared);
+        // A read-only replica answers at once, so only the requests of this run can still be waiting for it.
+        if is_read_only && output.requests.is_empty() && !output.close && connection.has_pending_requests() {
+            return violated(self.now_ms, "read-only members answer reads", format!("connection {conn} is stuck"));
+        }
         // The two planted bugs below also cause lag. Skip the lag check for them, so that they are found by the checks
         // that they are meant to test.
         if running.role != ZabRole::Looking
@@ -387,7 +410,7 @@ impl ServerSimWorld {
         }
         for frame in output.frames {
             let zxid_sent = frame.get(4..12).and_then(|zxid| zxid.try_into().ok()).map_or(0, i64::from_be_bytes);
-            if zxid_sent > self.oracle.last_zxid().0 {
+            if zxid_sent > self.oracle.last_zxid().0 && !is_read_only {
                 let detail = format!(
                     "member {at} sent zxid 0x{zxid_sent:x}, but the last commit is {}",
                     self.oracle.last_zxid()
@@ -412,6 +435,15 @@ impl ServerSimWorld {
     ) -> Result<(), SimViolation> {
         let resumed = self.model.clients.links.get(&conn).is_some_and(|link| link.requested_session != 0);
         let is_accepted = response.timeout_ms > 0;
+        if self.members[at].running.as_ref().is_some_and(|it| it.is_read_only) {
+            let client = self.model.clients.links.get(&conn).and_then(|link| link.client);
+            let is_allowed = client.is_some_and(|index| self.model.clients.all[index].protocol.allows_read_only);
+            if !is_allowed || response.read_only != Some(true) {
+                let detail = format!("member {at} sent {response:?} on connection {conn}");
+                return violated(self.now_ms, "read-only service needs the flag", detail);
+            }
+            self.model.read_only_sessions.extend(is_accepted.then_some(response.session_id));
+        }
         self.operator_connected(conn, response);
         let running = self.members[at].running.as_mut();
         let Some(connection) = running.and_then(|it| it.connections.get_mut(&conn)) else { return Ok(()) };
@@ -460,6 +492,10 @@ impl ServerSimWorld {
         let received = received.or_else(|error| violated(now_ms, "replies are valid", error.to_string()))?;
         if let (DecodedServerFrame::Response(request, _), Some(header)) = (&received, header) {
             client.check_reply_order(now_ms, request, header.zxid)?;
+            if self.model.read_only_sessions.contains(&client.protocol.session()) {
+                let case = check_read_only_reply(now_ms, request, header.err)?;
+                *self.model.read_only_cases.entry(case).or_default() += 1;
+            }
         }
         match received {
             DecodedServerFrame::Connected => {

@@ -32,16 +32,16 @@ impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
     }
 
     fn draw_fault(&mut self) -> (u64, SimFault) {
-        if self.options.moves_leader && self.rng.bool() {
-            return nemesis::draw_move(&mut self.rng, self.members.len());
-        }
-        if self.options.favours_partitions() && self.rng.u8(..4) > 0 {
-            return nemesis::draw_partition_fault(&mut self.rng);
-        }
-        if self.options.favours_restarts() && self.rng.u8(..4) > 0 {
-            return nemesis::draw_restart_fault(&mut self.rng, self.members.len());
-        }
-        nemesis::draw_service_fault(&mut self.rng, self.members.len())
+        let (delay, fault) = if self.options.moves_leader && self.rng.bool() {
+            nemesis::draw_move(&mut self.rng, self.members.len())
+        } else if self.options.favours_partitions() && self.rng.u8(..4) > 0 {
+            nemesis::draw_partition_fault(&mut self.rng)
+        } else if self.options.favours_restarts() && self.rng.u8(..4) > 0 {
+            nemesis::draw_restart_fault(&mut self.rng, self.members.len())
+        } else {
+            nemesis::draw_service_fault(&mut self.rng, self.members.len())
+        };
+        (delay, self.lasting_partition(delay, fault).unwrap_or(fault))
     }
 
     fn inject_model_fault(&mut self, fault: SimFault) {
@@ -99,6 +99,7 @@ impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
         self.dispatch_messages(at);
         self.verify(at)?;
         self.check_refusal(at)?;
+        self.check_read_only_mode(at)?;
         self.check_digest_alarms(at)?;
         if let Some(due_ms) = self.timer_due_ms(at) {
             self.schedule_sync_and_timer(at, due_ms);
@@ -347,7 +348,7 @@ impl ServerSimWorld {
                 self.check_local_expiry(at, conn)?;
                 self.close_connection(at, conn, true);
             }
-            ReplicaOutput::ReadOnly(_) => {}
+            ReplicaOutput::ReadOnly(is_read_only) => self.on_read_only_changed(at, is_read_only),
             ReplicaOutput::FatalError(reason) => {
                 return violated(self.now_ms, "no fatal errors", format!("member {at}: {reason}"));
             }

@@ -1,8 +1,9 @@
-//! The workload and the checks of `--extended`: persistent watches, and container and TTL znodes.
+//! The workload and the checks of `--extended`: persistent watches, container and TTL znodes, and read-only mode.
 //!
-//! The checks run at the end, against a replay of the committed transactions on the [`TreeModel`].
+//! Watches and the reaper are checked at the end, against a replay of the committed transactions on the [`TreeModel`].
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use menagerie_core::replica::ConnId;
@@ -12,12 +13,15 @@ use menagerie_core::wire::proto::{
     AddWatchRequest, CheckOrRemoveWatchesRequest, ReplyHeader, RequestHeader, SetWatches2, WatcherEvent, xid,
 };
 use menagerie_core::wire::txn::{Txn, TxnRecord};
-use menagerie_core::wire::{CreateMode, OpCode, WatchEventType, WatcherKind, Zxid};
+use menagerie_core::wire::{CreateMode, ErrorCode, OpCode, WatchEventType, WatcherKind, Zxid};
+use menagerie_core::zab::ZabRole;
 
 use super::oracle::violated;
 use super::{ServerSimWorld, SimViolation};
 use crate::check::model::{ModelWatchTrigger, TreeModel};
 use crate::check::{ModelRequest, ModelResponse};
+use crate::sim::nemesis::SimFault;
+use crate::sim::network::SimMemberIndex;
 
 /// The watches that a client can have. They overlap, so that one change often triggers several.
 const WATCHES: [(&str, AddWatchMode); 6] = [
@@ -32,6 +36,8 @@ const WATCHES: [(&str, AddWatchMode); 6] = [
 const WATCH_XID_BASE: i32 = 1 << 30;
 /// The time that the reaper may take to delete an expired TTL znode, in milliseconds.
 const REAP_TIMEOUT_MS: i64 = 500;
+/// The period in which the ensemble stays partitioned. Read-only mode starts only after 2 s without a leader.
+const PARTITION_MS: Range<u64> = 1_000..5_500;
 
 /// A client's persistent watches, with one bit for each entry of `WATCHES`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -100,10 +106,50 @@ impl ServerSimWorld {
         }
     }
 
-    /// Checks the reaper's deletions and the events of persistent watches.
+    /// Returns the partition that replaces `fault`, if that is the first fault or a repair within `PARTITION_MS`.
+    pub(super) fn lasting_partition(&self, delay_ms: u64, fault: SimFault) -> Option<SimFault> {
+        let is_enabled = self.options.is_extended && self.options.faults_ms > PARTITION_MS.end;
+        // The delay of a run's first fault counts from 500 ms.
+        let is_due = PARTITION_MS.contains(&(self.now_ms.max(500) + delay_ms));
+        (is_enabled && is_due && (self.now_ms < PARTITION_MS.start || fault == SimFault::Heal))
+            .then_some(SimFault::Split(1 + self.options.seed as usize / 4 % 2))
+    }
+
+    /// Records a member's announcement of read-only mode, and starts a read-only client for it during the faults.
+    pub(super) fn on_read_only_changed(&mut self, at: SimMemberIndex, is_read_only: bool) {
+        self.record_trace(&("read-only", at, is_read_only));
+        let Some(running) = &mut self.members[at].running else { return };
+        running.is_read_only = is_read_only;
+        let case = if is_read_only { "read-only mode entered" } else { "read-only mode left" };
+        *self.model.read_only_cases.entry(case).or_default() += 1;
+        if is_read_only && !self.faults_have_ended() {
+            self.new_read_only_client(at);
+        }
+    }
+
+    /// Checks that read-only mode has no leader and no staleness limit, and that its connections end with it.
+    pub(super) fn check_read_only_mode(&self, at: SimMemberIndex) -> Result<(), SimViolation> {
+        let Some(running) = &self.members[at].running else { return Ok(()) };
+        if running.is_read_only && !running.shared.is_fresh(self.ends_ms()) {
+            return violated(self.now_ms, "read-only members answer reads", format!("member {at} limits staleness"));
+        }
+        let sessions = &self.model.read_only_sessions;
+        let is_open = running.connections.values().any(|it| sessions.contains(&it.session()) && !it.is_session_ended());
+        if (running.is_read_only && running.role != ZabRole::Looking) || (is_open && !running.is_read_only) {
+            let detail = format!("member {at} still serves read-only clients as {:?}", running.role);
+            return violated(self.now_ms, "read-only service ends first", detail);
+        }
+        Ok(())
+    }
+
+    /// Checks the reaper's deletions, the events of persistent watches, and that no read-only session has committed.
     pub fn check_extended(&self) -> Result<SimCaseCounts, SimViolation> {
-        let (mut model, mut changes, mut counts) = (TreeModel::default(), Vec::new(), SimCaseCounts::new());
+        let (mut model, mut changes, mut counts) =
+            (TreeModel::default(), Vec::new(), self.model.read_only_cases.clone());
         for TxnRecord { header, txn, .. } in self.oracle.records() {
+            if self.model.read_only_sessions.contains(&header.client_id) {
+                return violated(self.now_ms, "read-only sessions never write", format!("{header:?} was committed"));
+            }
             if let Txn::DeleteContainer { path } = txn {
                 let Some(create) = self.create_txn_if_expired(&model, path, header.time_ms) else {
                     let detail = format!("{path} was reaped at {}", header.zxid);
@@ -150,6 +196,22 @@ impl ServerSimWorld {
             _ => false,
         };
         (is_expired && stat.children == 0).then_some(create)
+    }
+}
+
+/// Checks a reply to a read-only session, and returns the name of its case.
+pub(super) fn check_read_only_reply(
+    now_ms: u64,
+    request: &ModelRequest,
+    err: i32,
+) -> Result<&'static str, SimViolation> {
+    let is_write = request.is_write();
+    match (request, ErrorCode::from_i32(err)) {
+        (ModelRequest::Close | ModelRequest::Sync { .. }, _) => Ok("read-only close or sync"),
+        (_, ErrorCode::NotReadOnly) if is_write => Ok("read-only write refused"),
+        (_, code) if is_write => violated(now_ms, "read-only sessions never write", format!("{request:?}: {code:?}")),
+        (_, ErrorCode::Ok | ErrorCode::NoNode) => Ok("read-only read answered"),
+        (_, code) => violated(now_ms, "read-only members answer reads", format!("{request:?}: {code:?}")),
     }
 }
 

@@ -167,6 +167,11 @@ impl SimConnection {
             .any(|message| matches!(message, ReplicaToConnectionMessage::Replies { close: true, .. }))
     }
 
+    /// Returns true if the pipeline holds an unanswered request.
+    pub fn has_pending_requests(&self) -> bool {
+        self.pipeline.pending_count() > 0
+    }
+
     /// Runs pipeline iterations until the connection has to wait for the client or the replica.
     pub fn run(&mut self, shared: &SharedReplicaState) -> SimConnectionOutput {
         let mut late_events = VecDeque::new();

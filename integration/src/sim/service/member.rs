@@ -69,6 +69,8 @@ pub struct SimMemberVolatileState {
     pub touched: BTreeMap<i64, u64>,
     /// The member's current role.
     pub role: ZabRole,
+    /// True while the member has announced read-only mode.
+    pub is_read_only: bool,
 }
 
 impl SimMemberPersistentState {
@@ -149,6 +151,7 @@ impl ServerSimMember {
         };
         if self.machine.is_extended {
             config.extended_types_enabled = true;
+            config.read_only_mode_enabled = true;
             config.container_check_interval_ms = TICK_MS;
             // Deletions are 30 ms apart, so that clients can write to a znode between the scan and its deletion.
             config.container_max_per_minute = 2_000;
@@ -166,6 +169,7 @@ impl ServerSimMember {
             connections: BTreeMap::new(),
             touched: BTreeMap::new(),
             role: ZabRole::Looking,
+            is_read_only: false,
         });
         Ok(())
     }

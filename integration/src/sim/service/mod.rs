@@ -13,7 +13,7 @@
 //! | [`trees`] | fuzzy snapshots, corrupted trees and the invariants about digests |
 //! | [`host`] | runs the production request pipeline for each client connection |
 //! | [`clients`] | the client workload |
-//! | [`extended`] | persistent watches, and container and TTL znodes |
+//! | [`extended`] | persistent watches, container and TTL znodes, and read-only mode |
 //! | [`operator`] | the reconfiguration workload |
 //! | [`oracle`] | the invariants |
 
@@ -33,6 +33,8 @@ pub mod txns;
 
 pub use super::SimViolation;
 pub use options::{ServerSimBug, ServerSimOptions};
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use menagerie_core::replica::ConnId;
@@ -137,6 +139,9 @@ pub struct ServerSimState {
     /// The leader at the end of the run, if the ensemble has recovered.
     final_leader: Option<SimMemberIndex>,
     watcher_frames: extended::SimWatcherFrames,
+    /// The sessions that members have opened in read-only mode.
+    read_only_sessions: BTreeSet<i64>,
+    read_only_cases: extended::SimCaseCounts,
 }
 
 impl SimulatedSystem for ServerSimState {
@@ -231,7 +236,7 @@ impl ServerSimWorld {
 pub struct ServerSimulation {
     /// True if every run has storage faults.
     pub damages_storage: bool,
-    /// True if clients also use persistent watches, and container and TTL znodes.
+    /// True if clients also use persistent watches, container and TTL znodes, and read-only mode.
     pub is_extended: bool,
 }
 

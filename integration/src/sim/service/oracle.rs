@@ -84,8 +84,8 @@ impl ServerSimOracle {
         Ok(())
     }
 
-    /// Checks a session that a member has accepted. It must be open on that member, and a new session's id must be
-    /// unique.
+    /// Checks a session that a member has accepted. It must be open on that member or read-only, and a new session's id
+    /// must be unique.
     pub fn check_accepted_session(
         &mut self,
         at_ms: u64,
@@ -97,7 +97,8 @@ impl ServerSimOracle {
         if !resumed && !self.issued_sessions.insert(session) {
             return violated(at_ms, "sessions are unique", format!("member {id} reused session id 0x{session:x}"));
         }
-        let is_open = member.running.as_ref().is_some_and(|running| running.shared.sessions().contains_key(&session));
+        let is_open =
+            member.running.as_ref().is_some_and(|it| it.is_read_only || it.shared.sessions().contains_key(&session));
         if is_open || self.may_accept_as_local(member, session) {
             return Ok(());
         }
