@@ -328,7 +328,8 @@ async fn delayed_worker_keeps_a_newer_dead_letter_with_the_same_key() -> TestRes
     cluster.wait_for_children("tasks", 1).await?;
 
     delayed.proxy.heal();
-    // The worker reads its new assignment only after it has finished making room.
+    // The delayed worker starts the `hang` task only after its attempt to delete the old dead letter has ended. If it
+    // wrongly deletes the newer dead letter, it has done so by then.
     delayed.started().await?;
     let errors: Vec<_> = tasks.dead_letters().await?.into_iter().map(|letter| letter.error).collect();
     assert_eq!(errors, ["xxx"]);

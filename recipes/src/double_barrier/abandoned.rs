@@ -14,7 +14,7 @@ use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::reliable_write::cleanup::{BackgroundDeleteResult, ZnodeCleanupGuard};
 
-/// The abandoned member znodes of one session that may still exist, stored as a client extension. Each is a pair of
+/// The abandoned member znodes of one session that may still exist, stored with `Client::extension`. Each is a pair of
 /// the barrier's path (including any chroot) and the member's name.
 #[derive(Default)]
 struct AbandonedBarrierMembers(Mutex<BTreeSet<(String, String)>>);

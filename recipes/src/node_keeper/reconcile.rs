@@ -392,7 +392,7 @@ impl Drop for NodeReconciler {
     }
 }
 
-/// The paths for which a [`PendingCreatePathGuard`] exists, stored as a client extension.
+/// The paths for which one session has a [`PendingCreatePathGuard`], stored with `Client::extension`.
 struct PendingCreatePaths(watch::Sender<BTreeSet<String>>);
 
 /// The exclusive right, within one session, to have an unconfirmed create at a path.

@@ -220,7 +220,7 @@ pub(crate) fn names_being_deleted(client: &Client) -> Vec<String> {
     client.extension(|| CleanupWorkerHandle::start(client)).names.keys()
 }
 
-/// The handle to a session's cleanup task, stored as a client extension.
+/// The handle to a session's cleanup task, stored with `Client::extension`.
 #[derive(Debug)]
 struct CleanupWorkerHandle {
     requests: mpsc::UnboundedSender<ZnodeCleanupRequest>,

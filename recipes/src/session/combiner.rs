@@ -37,7 +37,7 @@ struct CallCombinerWorkerQueueState<Q, R> {
 /// The chroot, the path, and the options that callers must agree on to share a worker.
 type CallCombinerKey = (String, String, String);
 
-/// A session's running workers, stored as a client extension.
+/// A session's running workers, stored with `Client::extension`.
 struct CallCombinerRegistry<Q, R>(Mutex<BTreeMap<CallCombinerKey, CallCombinerTaskHandle<Q, R>>>);
 
 struct CallCombinerTaskHandle<Q, R> {

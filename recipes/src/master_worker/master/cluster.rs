@@ -225,7 +225,8 @@ impl MasterSchedulingState {
         }
     }
 
-    /// Marks at most `limit` unverified tasks as stale.
+    /// Queues up to `limit` tasks to be read from the server again. They come from `unverified_tasks`: the tasks that
+    /// have not been read since the last listing of `/tasks`, and may have changed without a watch event.
     pub(super) fn mark_unverified_stale(&mut self, limit: usize) {
         for _ in 0..limit {
             let Some(task) = self.unverified_tasks.pop_first() else { return };
