@@ -104,7 +104,7 @@ pub(super) async fn start(mut config: ServerConfig, kept: ServerSelfRestartState
         None => None,
     };
     let resources =
-        ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
+        ServerRuntimeHandles { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
     // `assemble` may write a snapshot, which blocks.
     let mut server = blocking(move || assemble(config, member, resources, recovered, peers, write_throttle)).await?;
     // Without a plaintext port, `address` returns the TLS port.
@@ -270,7 +270,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// The resources that startup creates independently of the recovered state.
-struct ServerStartupResources {
+struct ServerRuntimeHandles {
     executor: ServerTaskExecutor,
     address: Option<watch::Receiver<SocketAddr>>,
     secure_address: Option<SocketAddr>,
@@ -315,12 +315,12 @@ async fn open_quorum(
 fn assemble(
     config: ServerConfig,
     member: Option<ZabAndTransportSettings>,
-    resources: ServerStartupResources,
+    resources: ServerRuntimeHandles,
     recovered: RecoveredServerState,
     peers: Option<ZabNetworkDriver>,
     write_throttle: WriteThrottle,
 ) -> Result<Server, ServerError> {
-    let ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
+    let ServerRuntimeHandles { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
         resources;
     let (reporter, damage) = DataLossStatusPublisher::new(recovered.loss.clone());
     let (registry, failed) = (Arc::new(ConnectionRegistry::default()), CancellationToken::new());

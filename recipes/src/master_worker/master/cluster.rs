@@ -40,7 +40,7 @@ pub(super) struct MasterSchedulingState {
     pub(super) stale_workers: BTreeSet<WorkerName>,
     /// The pending writes that end an assignment or delete an expired task, by task name. Any change to a task discards
     /// its entry.
-    pub(super) repairs: BTreeMap<TaskName, TaskCleanupWrite>,
+    pub(super) repairs: BTreeMap<TaskName, UnassignOrExpireTaskWrite>,
     /// The tasks that events have changed since the last call of [`MasterSchedulingState::settle`].
     touched: BTreeSet<TaskName>,
 }
@@ -87,17 +87,17 @@ pub(super) enum TaskAssignmentLiveness {
 
 /// A cleanup write for one task: it ends an obsolete or orphaned assignment, or deletes the expired task.
 #[derive(Debug)]
-pub(super) enum TaskCleanupWrite {
+pub(super) enum UnassignOrExpireTaskWrite {
     EndAssignment(Box<EndTaskAssignmentWrite>),
     /// Deletes a task whose result has expired.
     Expire(Vec<MasterWorkerMultiOp>),
 }
 
-impl TaskCleanupWrite {
+impl UnassignOrExpireTaskWrite {
     pub(super) fn ops(&self) -> &[MasterWorkerMultiOp] {
         match self {
-            TaskCleanupWrite::EndAssignment(transition) => transition.ops(),
-            TaskCleanupWrite::Expire(ops) => ops,
+            UnassignOrExpireTaskWrite::EndAssignment(transition) => transition.ops(),
+            UnassignOrExpireTaskWrite::Expire(ops) => ops,
         }
     }
 }
@@ -305,7 +305,7 @@ impl MasterSchedulingState {
             if self.workers.get(worker).is_some_and(|entry| entry.assigned.len() > 1) {
                 transition.mark_inbox_shared(&self.paths);
             }
-            self.repairs.insert(Arc::clone(task), TaskCleanupWrite::EndAssignment(Box::new(transition)));
+            self.repairs.insert(Arc::clone(task), UnassignOrExpireTaskWrite::EndAssignment(Box::new(transition)));
         }
     }
 
@@ -315,7 +315,7 @@ impl MasterSchedulingState {
         }
         let paths = children.into_iter().flatten().chain([self.paths.task(task)]);
         let ops = paths.map(MasterWorkerMultiOp::Delete).collect();
-        self.repairs.insert(Arc::clone(task), TaskCleanupWrite::Expire(ops));
+        self.repairs.insert(Arc::clone(task), UnassignOrExpireTaskWrite::Expire(ops));
     }
 
     /// Queues the write that takes an unfinished task back, if one of its `holders` has died.
@@ -336,7 +336,7 @@ impl MasterSchedulingState {
             TaskAssignment { worker: worker.to_string(), task: task.to_string(), version: stat.version, record }
                 .after_death(&self.paths, was_alone)
         };
-        self.repairs.insert(Arc::clone(task), TaskCleanupWrite::EndAssignment(Box::new(transition)));
+        self.repairs.insert(Arc::clone(task), UnassignOrExpireTaskWrite::EndAssignment(Box::new(transition)));
     }
 
     /// Replaces the cached registration and assignments of `worker` with values read from the server. `inbox` is

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
 use super::cluster::{
-    MasterFetchedTask, MasterSchedulingState, TaskAssignmentLiveness, TaskCleanupWrite, WorkerSchedulingState,
+    MasterFetchedTask, MasterSchedulingState, TaskAssignmentLiveness, UnassignOrExpireTaskWrite, WorkerSchedulingState,
 };
 use super::dispatch::TaskAssignmentBatch;
 use super::feed::MasterWatchFeed;
@@ -357,7 +357,7 @@ impl<'a> MasterTaskScheduler<'a> {
     async fn write(&mut self, changes: Vec<PlannedMasterWrite>) -> Result<Option<MasterDeposed>, Error> {
         let repairs = &self.cluster.repairs;
         let batch = self.writer.fit(changes.iter().map(|change| match change {
-            PlannedMasterWrite::Repair(task) => repairs.get(task).map_or(&[][..], TaskCleanupWrite::ops),
+            PlannedMasterWrite::Repair(task) => repairs.get(task).map_or(&[][..], UnassignOrExpireTaskWrite::ops),
             PlannedMasterWrite::Assign { ops, .. } => &ops[..],
             PlannedMasterWrite::RemoveInbox { ops, .. } => &ops[..],
         }));
@@ -367,7 +367,9 @@ impl<'a> MasterTaskScheduler<'a> {
         for (index, change) in changes.iter().enumerate() {
             match change {
                 PlannedMasterWrite::Repair(task) if index < committed => {
-                    if let Some(TaskCleanupWrite::EndAssignment(transition)) = self.cluster.repairs.remove(task) {
+                    if let Some(UnassignOrExpireTaskWrite::EndAssignment(transition)) =
+                        self.cluster.repairs.remove(task)
+                    {
                         transition.report();
                     }
                 }
@@ -394,7 +396,8 @@ impl<'a> MasterTaskScheduler<'a> {
             }
             MasterWorkerMultiOutcome::TooLarge(limit) => {
                 if let PlannedMasterWrite::Repair(task) = &changes[0]
-                    && let Some(TaskCleanupWrite::EndAssignment(transition)) = self.cluster.repairs.get_mut(task)
+                    && let Some(UnassignOrExpireTaskWrite::EndAssignment(transition)) =
+                        self.cluster.repairs.get_mut(task)
                 {
                     transition.shrink(&self.term.paths, &limit);
                 } else {

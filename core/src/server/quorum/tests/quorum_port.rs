@@ -102,10 +102,10 @@ impl LearnerSnapshotSource for FailingSnapshot {
     }
 }
 
-/// A complete snapshot followed by a wrong signature.
-struct BadSignatureSnapshot;
+/// A complete snapshot that is not followed by `BenWasHere`, the fixed signature that ZooKeeper expects.
+struct WrongTrailerSnapshotStub;
 
-impl LearnerSnapshotSource for BadSignatureSnapshot {
+impl LearnerSnapshotSource for WrongTrailerSnapshotStub {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         let mut signature = bytes::BytesMut::new();
         signature.put_str("BenWasNot!");
@@ -131,7 +131,7 @@ async fn truncated_or_badly_signed_snapshot_is_rejected() {
     let learner_link =
         learner.until(|input| if let ZabInput::Connected { link, .. } = input { Some(link) } else { None }).await;
     let leader_link = leader.until_accepted().await;
-    leader.send_snapshot(leader_link, Zxid::ZERO, BadSignatureSnapshot);
+    leader.send_snapshot(leader_link, Zxid::ZERO, WrongTrailerSnapshotStub);
     let first = learner.until(|input| match input {
         ZabInput::SnapshotReceived { .. } | ZabInput::LinkClosed { .. } => Some(input),
         _ => None,
