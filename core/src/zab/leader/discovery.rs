@@ -24,23 +24,10 @@ impl Leader {
     ) -> Result<Result<(), LearnerDisconnectReason>, RoleExitReason> {
         let zxid = if zxid == NO_ACCEPTED_EPOCH { Zxid::ZERO } else { zxid };
         let accepted = zxid.epoch();
-        if zxid.0 < 0 || !core.epochs.is_plausible(accepted) {
-            return Ok(Err("learner's accepted epoch is implausible; check its acceptedEpoch file"));
-        }
-        if info.server_id == core.config.server_id {
-            return Ok(Err("learner has the same server id as the leader"));
-        }
-        if info.protocol_version < PROTOCOL_VERSION {
-            return Ok(Err("learner uses a quorum protocol older than ZooKeeper 3.4"));
-        }
-        // A version with counter 0 marks a list from `zoo.cfg`, not a reconfiguration. A static member never adopts it.
-        // A ZooKeeper learner is still refused: it would store the lower version from NEWLEADER as pending
-        // (`QuorumPeer.setLastSeenQuorumVerifier`).
-        let is_ignored = core.config.parse_reconfig.is_none()
-            && Zxid(info.config_version).counter() == 0
-            && info.protocol_version & version_flags::RUNS_MENAGERIE != 0;
-        if !is_ignored && info.config_version > core.members.newest().version {
-            return Ok(Err("learner has a newer configuration than the leader"));
+        if let Err(reason) = check_learner_info(core, zxid, info) {
+            // The caller logs this id when it disconnects the learner.
+            self.learners.entry(link).and_modify(|learner| learner.id = info.server_id);
+            return Ok(Err(reason));
         }
         // A learner that registers as an observer may also be a voter, if it has not yet seen the reconfiguration that
         // promotes it. It persists the new epoch and initial history just as a follower does, so it can be counted.
@@ -247,4 +234,27 @@ impl Leader {
             self.phase = LeaderPhase::PersistingCurrentEpoch { seq };
         }
     }
+}
+
+/// Checks whether a learner may register. `zxid` carries its accepted epoch.
+fn check_learner_info(core: &ZabPeerCore, zxid: Zxid, info: &LearnerInfo) -> Result<(), LearnerDisconnectReason> {
+    if zxid.0 < 0 || !core.epochs.is_plausible(zxid.epoch()) {
+        return Err("learner's accepted epoch is implausible; check its acceptedEpoch file");
+    }
+    if info.server_id == core.config.server_id {
+        return Err("learner has the same server id as the leader");
+    }
+    if info.protocol_version < PROTOCOL_VERSION {
+        return Err("learner uses a quorum protocol older than ZooKeeper 3.4");
+    }
+    // A version with counter 0 marks a list from `zoo.cfg`, not a reconfiguration. A static member never adopts it.
+    // A ZooKeeper learner is still refused: it would store the lower version from NEWLEADER as pending
+    // (`QuorumPeer.setLastSeenQuorumVerifier`).
+    let is_ignored = core.config.parse_reconfig.is_none()
+        && Zxid(info.config_version).counter() == 0
+        && info.protocol_version & version_flags::RUNS_MENAGERIE != 0;
+    if !is_ignored && info.config_version > core.members.newest().version {
+        return Err("learner has a newer configuration than the leader");
+    }
+    Ok(())
 }
