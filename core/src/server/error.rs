@@ -19,10 +19,10 @@ pub enum ServerError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The data directory cannot be used, or its files cannot be read or written.
-    #[error("{error}{hint}", error = .0, hint = hint(.0))]
+    #[error("{error}{hint}", error = .0, hint = storage::Error::limit_hint(.0))]
     Storage(#[from] storage::Error),
     /// A standalone server's files are corrupt or missing. An ensemble member gets a snapshot from the leader instead.
-    #[error("{error}{limit}. {DAMAGE_ADVICE}", limit = hint(error))]
+    #[error("{error}{limit}. {DAMAGE_ADVICE}", limit = storage::Error::limit_hint(error))]
     Damaged {
         /// The kind and location of the damage.
         error: storage::Error,
@@ -166,15 +166,6 @@ fn bind_hint(error: &io::Error, port_key: &str) -> String {
             format!("this user may not bind that port: choose a {port_key} of 1024 or above")
         }
         _ => format!("is another server running there? Stop it, or change {port_key} or {port_key}Address"),
-    }
-}
-
-/// Returns a hint for size-limit errors. ZooKeeper deployments often set `jute.maxbuffer` only as a JVM flag.
-fn hint(error: &storage::Error) -> &'static str {
-    if error.exceeds_limit() {
-        "; if the servers that wrote it run with a larger jute.maxbuffer, set the same value in zoo.cfg"
-    } else {
-        ""
     }
 }
 

@@ -206,6 +206,15 @@ impl Error {
         reason.contains(UNREASONABLE_LENGTH)
     }
 
+    /// Returns a hint for size-limit errors. ZooKeeper deployments often set `jute.maxbuffer` only as a JVM flag.
+    pub(crate) fn limit_hint(&self) -> &'static str {
+        if self.exceeds_limit() {
+            "; if the servers that wrote it run with a larger jute.maxbuffer, set the same value in zoo.cfg"
+        } else {
+            ""
+        }
+    }
+
     /// Returns the byte offset of the corruption for `Error::Corrupt`, and `None` for other errors.
     pub fn offset(&self) -> Option<u64> {
         match self {

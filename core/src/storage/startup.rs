@@ -116,7 +116,8 @@ pub fn start(
         Err(Error::HistoryLost { reason }) => startup.open_lost(reason),
         Err(error) if error.is_damage() => {
             let recorded = startup.record(&error);
-            if options.is_member { recorded.and_then(|()| startup.open_lost(error.to_string())) } else { Err(error) }
+            let reason = format!("{error}{}", error.limit_hint());
+            if options.is_member { recorded.and_then(|()| startup.open_lost(reason)) } else { Err(error) }
         }
         Err(error) => Err(error),
     }

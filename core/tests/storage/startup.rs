@@ -589,3 +589,20 @@ fn recovered_transactions_survive_a_power_failure() {
     mem.crash(|_| 0);
     assert_eq!(recover().unwrap().last_zxid, history.zxid);
 }
+
+/// Regression test: after `jute.maxbuffer` was lowered, a member reported its intact files as damaged without naming
+/// the key, so `accept-loss` was the only advice that the operator got.
+#[test]
+fn member_with_a_lowered_size_limit_names_the_key() {
+    let (mem, _) = member();
+    let mut lowered = options();
+    lowered.store.recover.max_entry_bytes = 30;
+    for _ in 0..2 {
+        let history = start_with(&mem, &lowered).unwrap().history;
+        assert!(
+            matches!(&history, LocalHistoryIntegrity::Lost { reason, .. } if reason.contains("jute.maxbuffer")),
+            "{history:?}"
+        );
+    }
+    assert_eq!(start(&mem).history, INTACT);
+}
