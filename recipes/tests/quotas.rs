@@ -85,6 +85,21 @@ async fn worker_waits_for_quota() -> TestResult {
     Ok(())
 }
 
+/// Regression test: while a quota refused a new inbox, the handlers of the deleted assignments kept running.
+#[tokio::test]
+async fn worker_drops_the_tasks_of_a_deleted_inbox_at_a_quota() -> TestResult {
+    let quota = QuotaFixture::start().await?;
+    let _master = quota.cluster.master("m").await?;
+    let mut worker = quota.cluster.worker("w").await?;
+    let task = quota.cluster.tasks().await?.submit_raw("hang", "").await?;
+    let context = worker.started().await?;
+    quota.set_limits(1, UNLIMITED).await?;
+    quota.client.delete_recursive("/q/assign/w").await?;
+    assert_eq!(worker.dropped().await?, task.name());
+    assert!(context.is_cancelled());
+    Ok(())
+}
+
 /// Regression test: the multi that deletes old dead letters first added data to `/dead`, so a byte quota refused it.
 #[tokio::test]
 async fn dead_letters_expire_at_a_byte_quota() -> TestResult {

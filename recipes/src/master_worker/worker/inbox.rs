@@ -246,6 +246,11 @@ impl<'a> WorkerTaskInbox<'a> {
         until_answered(|| client.sync(path)).await?;
         let tasks = optional(until_answered(|| client.get_children(path)).await)?;
         if tasks.is_none() && !self.is_draining {
+            // The assignments were deleted with the inbox. Cancel their handlers first, because the wait can be long.
+            while let Some(task) = self.entries.keys().next().cloned() {
+                self.drop_entry(&task);
+            }
+            let (client, path) = (&self.registration.client, &self.path);
             until_within_quota(|| async { ensure_directory(client, path).await.map_err(Error::from) }).await?;
         }
         self.stale.extend(tasks.into_iter().flatten().chain(self.entries.keys().cloned()));
