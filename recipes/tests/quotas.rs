@@ -6,7 +6,7 @@ use menagerie_core::client::Client;
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_core::wire::{CreateMode, ErrorCode};
 use menagerie_recipes::schedule::{ScheduleTick, Timestamp};
-use menagerie_recipes::{Error, Schedule};
+use menagerie_recipes::{Error, HandlerError, Schedule};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -145,5 +145,34 @@ async fn schedule_waits_for_quota_until_shutdown() -> TestResult {
     drop(stop);
     let ended = soon("the runner stops", runners.join_next()).await?.ok_or("no runner")??;
     assert!(matches!(ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::QuotaExceeded)));
+    Ok(())
+}
+
+/// Regression test: if a quota refused the status during a graceful shutdown, the active runs were cancelled.
+#[tokio::test]
+async fn schedule_shutdown_waits_for_active_runs_at_a_quota() -> TestResult {
+    let (lines, quota) = (LogCapture::default(), QuotaFixture::start().await?);
+    let _guard = set_subscriber(lines.clone());
+    let (clock, time) = watch::channel(Timestamp::constant(1_800_000_000, 0));
+    let schedule = Schedule::at("/q/hourly", "@hourly")?.on(&quota.client).manual_clock(time);
+    let ((started, mut runs), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel::<()>());
+    let handler = move |_: ScheduleTick| {
+        let (finish, finished) = oneshot::channel::<Result<(), HandlerError>>();
+        drop(started.send(finish));
+        async move { finished.await.unwrap_or(Ok(())) }
+    };
+    let (runner, mut runners) = (schedule.clone(), JoinSet::new());
+    runners.spawn(async move { runner.run_until(async move { stopped.await.unwrap_or(()) }, handler).await });
+    eventually("the runner leads", || async { TestResult::Ok(schedule.status().await?) }, Option::is_some).await?;
+    clock.send_replace(Timestamp::constant(1_800_003_600, 0));
+    let mut finish = soon("the tick starts", runs.recv()).await?.ok_or("the runner has ended")?;
+
+    quota.set_limits(UNLIMITED, 1).await?;
+    clock.send_replace(Timestamp::constant(1_800_010_800, 0));
+    wait_for_log_line(&lines, &["WARN", "/q/hourly", "QUOTAEXCEEDED"]).await?;
+    drop(stop);
+    assert!(tokio::time::timeout(Duration::from_secs(2), finish.closed()).await.is_err(), "the run was cancelled");
+    drop(finish);
+    assert!(soon("the runner stops", runners.join_next()).await?.ok_or("no runner")??.is_err());
     Ok(())
 }

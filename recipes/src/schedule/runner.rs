@@ -77,6 +77,8 @@ impl Schedule {
     ///
     /// # Errors
     /// The same as for [`Schedule::run`]. Also fails if the server rejects the deletion of the runner's znode.
+    /// If a quota refuses a write during the shutdown, this waits for the active runs, and then fails without recording
+    /// them. The next leader treats them as interrupted.
     pub async fn run_until<F, W>(
         &self,
         shutdown: impl Future<Output = ()> + Send + 'static,
@@ -127,6 +129,14 @@ impl Schedule {
             loss = term.held.lost() => Err(Error::lost(&self.path, loss)),
             ended = term.lead(&mut runs, handler) => ended,
         };
+        if ended.as_ref().is_err_and(Error::is_quota_exceeded) {
+            // A shutdown has ended the retries. It still waits for the active runs, although it cannot record them.
+            tokio::select! {
+                biased;
+                _loss = term.held.lost() => {}
+                () = runs.wait_for_all() => {}
+            }
+        }
         runs.stop_all().await;
         let was_disconnected = matches!(
             ended,

@@ -80,6 +80,11 @@ impl<'a> ActiveScheduleRuns<'a> {
     /// Stops all runs, and waits until they have returned or their grace period is over.
     pub(super) async fn stop_all(&mut self) {
         self.stop.send_replace(());
+        self.wait_for_all().await;
+    }
+
+    /// Waits until all runs have ended. Cancel safe.
+    pub(super) async fn wait_for_all(&mut self) {
         while let Some(ended) = self.active.next().await {
             self.ended.push(ended);
         }
