@@ -136,7 +136,7 @@ impl Schedule {
     /// Records a tick as missed if it cannot start within `deadline`.
     ///
     /// By default, a tick is missed only if the next one is due before the leader begins to record its start. If a
-    /// disconnect delays that write, the tick still runs, even if the next one is due by then.
+    /// disconnect or a quota delays that write, the tick still runs, even if the next one is due by then.
     ///
     /// Under [`ScheduleOverlapPolicy::Replace`], a run is stopped only for a tick that is within its deadline. That
     /// deadline is then extended by the [grace period](Schedule::stop_grace).
