@@ -169,7 +169,7 @@
 //!
 //! - `/workers`, which it writes to read the server's clock;
 //! - each `/assign/<worker>`, which it writes when that worker has several tasks and dies, or one of them is cancelled;
-//! - each task, to record a death; and `/assign`, `/dead` and `/receipts`, whose use is described above.
+//! - each task, to record a death; and `/assign` and `/receipts`, whose use is described above.
 
 mod batch;
 mod event;
