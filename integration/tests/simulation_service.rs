@@ -70,7 +70,8 @@ fn invariants_hold_while_the_leader_is_moved() -> TestResult {
 #[test]
 fn invariants_hold_for_persistent_watches_the_reaper_and_read_only_mode() -> TestResult {
     let mut runs = Vec::new();
-    for seed in 1..=SEEDS / 2 {
+    // In seed 2877, read-only mode ends while a connection is sending its reply to `closeSession`.
+    for seed in (1..=SEEDS / 2).chain([2877]) {
         let hint = reproduce_hint(&format!(" --service --extended --seed {seed}"));
         let options = ServerSimOptions { is_extended: true, ..ServerSimOptions::for_seed(seed) };
         let mut world = service::ServerSimWorld::new(options);

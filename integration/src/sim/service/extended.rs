@@ -134,7 +134,7 @@ impl ServerSimWorld {
             return violated(self.now_ms, "read-only members answer reads", format!("member {at} limits staleness"));
         }
         let sessions = &self.model.read_only_sessions;
-        let is_open = running.connections.values().any(|it| sessions.contains(&it.session()) && !it.is_session_ended());
+        let is_open = running.connections.values().any(|it| sessions.contains(&it.session()) && !it.is_closing());
         if (running.is_read_only && running.role != ZabRole::Looking) || (is_open && !running.is_read_only) {
             let detail = format!("member {at} still serves read-only clients as {:?}", running.role);
             return violated(self.now_ms, "read-only service ends first", detail);

@@ -167,6 +167,11 @@ impl SimConnection {
             .any(|message| matches!(message, ReplicaToConnectionMessage::Replies { close: true, .. }))
     }
 
+    /// Returns true if the connection will close after the replies that it already has.
+    pub fn is_closing(&self) -> bool {
+        self.pipeline.is_closing() || self.is_session_ended()
+    }
+
     /// Returns true if the pipeline holds an unanswered request.
     pub fn has_pending_requests(&self) -> bool {
         self.pipeline.pending_count() > 0
