@@ -134,8 +134,8 @@ impl Replica {
                 ReconfigRejection::new(ErrorCode::ReconfigDisabled, reason.to_string())
             }
             _ => {
-                let advice =
-                    "start the new servers first. An observer does not count: remove it, then add it as a voter";
+                let advice = "start the new servers first. An observer does not count towards the new quorum: remove \
+                              it, then add it as a voter";
                 ReconfigRejection::new(ErrorCode::NewConfigNoQuorum, format!("{reason}: {advice}"))
             }
         })?;

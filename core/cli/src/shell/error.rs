@@ -201,7 +201,7 @@ fn hint(error: &Error, command: &ShellCommand, path: &str, acl_path: &str) -> Op
         }
         ErrorCode::NewConfigNoQuorum => {
             let hint = "start the new servers first, and wait until they have synced with the leader. An observer in \
-                        `config` does not count: remove it, then add it as a voter";
+                        `config` does not count towards the new quorum: remove it, then add it as a voter";
             return Some(hint.to_owned());
         }
         ErrorCode::NoAuth if matches!(command, ShellCommand::Reconfig(_)) => {
