@@ -35,7 +35,7 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::wire::{CreateMode, path};
 use tokio::sync::{oneshot, watch};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::common::error::Error;
 use crate::common::retry::Backoff;
@@ -283,10 +283,16 @@ async fn keep_touching(
     keep_parent: NodeKeepAliveGuard,
 ) {
     let touches = async {
+        let mut has_warned = false;
         while !client.has_ended() {
             tokio::time::sleep(ttl / TOUCHES_PER_TTL).await;
-            if let Err(error) = touch(&client, &child, ttl).await {
-                debug!(child, %error, "failed to refresh TTL znode");
+            match touch(&client, &child, ttl).await {
+                Ok(()) => has_warned = false,
+                Err(error) if error.is_rejection() && !has_warned => {
+                    has_warned = true;
+                    warn!(child, %error, "cannot refresh TTL znode; retrying, but it may expire meanwhile");
+                }
+                Err(error) => debug!(child, %error, "failed to refresh TTL znode"),
             }
         }
     };

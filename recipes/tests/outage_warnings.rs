@@ -219,3 +219,18 @@ async fn stopped_node_keeper_logs_the_reason() -> TestResult {
     client.delete(&path, -1).await?;
     wait_for_log_line(&lines, &["WARN", "dir/kept", "no longer maintained"]).await
 }
+
+/// Regression test: a TTL znode whose refresh was refused could expire, and the default log showed nothing.
+#[tokio::test]
+async fn refused_ttl_refresh_logs_the_reason() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let service = TestService::start().await?;
+    let builder = Client::builder().dedicated_thread(false).hosts(service.hosts());
+    let client = builder.session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
+    let (path, ttl) = (service.path("kept"), Duration::from_secs(20));
+    let _node = PersistentNode::start(&path, PersistentNodeKind::Ttl(ttl), "here").on(&client).await?;
+    service.set_permissions(&format!("{path}/touch"), "cdra").await?;
+    skip_time(ttl / 2).await?;
+    wait_for_log_line(&lines, &["WARN", "kept/touch", "cannot refresh TTL znode"]).await
+}
