@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, ClientCloseDelayGuard, CreateOptions, WeakClient};
-use menagerie_core::wire::ErrorCode;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tracing::{debug, warn};
 
@@ -373,9 +372,7 @@ async fn reconcile_forever(
             Err(error @ Error::Indeterminate { .. })
                 if was_written && desired.waiting.is_empty() && !error.is_session_over() => {}
             // This data has fit before, and other clients may free the space again. No watch reports that.
-            Err(Error::Client(error))
-                if was_written && desired.waiting.is_empty() && error.code() == Some(ErrorCode::QuotaExceeded) =>
-            {
+            Err(error) if was_written && desired.waiting.is_empty() && error.is_quota_exceeded() => {
                 if quota_backoff.is_initial() {
                     warn!(path = reconciler.path(), %error, "cannot restore znode; retrying until the quota allows it");
                 }
@@ -386,7 +383,11 @@ async fn reconcile_forever(
                 if let Err(error) = desired.reject(error) {
                     // Before the first write, the caller that starts the recipe receives the error.
                     if was_written {
-                        warn!(path = reconciler.path(), %error, "cannot restore znode; it is no longer maintained");
+                        warn!(
+                            path = reconciler.path(),
+                            %error,
+                            "cannot restore znode; it is no longer maintained until the recipe is started again"
+                        );
                     }
                     return error;
                 }
