@@ -94,11 +94,11 @@ async fn waitforconnection_reports_the_cause_and_continues() {
     let port = port::free().unwrap();
     let hosts = format!("127.0.0.1:{port}");
     let mut command = cli(&hosts);
-    command.args(["--timeout", "1000", "--waitforconnection", "ls", "/"]).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.args(["--timeout", "5000", "--waitforconnection", "ls", "/"]).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
     let first_line = tokio::task::spawn_blocking(move || lines.next().unwrap().unwrap()).await.unwrap();
-    assert!(first_line.starts_with("still waiting: no connection for 1.0 s: no server available: "), "{first_line}");
+    assert!(first_line.starts_with("still waiting: no connection for 5.0 s: no server available: "), "{first_line}");
     let _server = start(port).await;
     let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await.unwrap().unwrap();
     assert_eq!((output.status.code(), &output.stdout[..]), (Some(0), &b"[zookeeper]\n"[..]), "{output:?}");
@@ -127,7 +127,7 @@ async fn diff_exits_when_the_second_ensemble_is_down() {
     let session = tokio::spawn(async move {
         let (mut connection, _) = second.accept().await;
         drop(second);
-        connection.grant(2000).await;
+        connection.grant(5000).await;
         connection
     });
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
