@@ -44,6 +44,7 @@ mod rate_limit;
 mod refusals;
 mod request_counts;
 mod request_size;
+mod restore;
 mod runtimes;
 mod rw_lock;
 mod scaling;

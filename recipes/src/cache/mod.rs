@@ -21,8 +21,8 @@
 //! eventually appears in snapshots and events. Changes to the same znode appear in the order in which they were made.
 //! Reads are served from memory.
 //!
-//! The cache compares znodes by czxid and mzxid. It therefore detects a znode that was deleted and recreated during a
-//! disconnection, even if the version and data are the same as before.
+//! The cache compares znodes by czxid, mzxid and mtime. It therefore detects a znode that was deleted and recreated
+//! during a disconnection, even if the version and data are the same as before.
 //!
 //! # Failure handling
 //!

@@ -89,8 +89,9 @@ impl<T> fmt::Debug for ValueChangeStream<T> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LastReportedValueState {
     Nothing,
-    /// The znode's czxid and mzxid. Recreating the znode changes the first, and every write changes the second.
-    Write(Zxid, Zxid),
+    /// The znode's mzxid, which every write or recreation changes, and its mtime, because a rebuilt ensemble can repeat
+    /// zxids.
+    Write(Zxid, i64),
     Deletion,
 }
 
@@ -144,7 +145,7 @@ impl<T> SharedValueWatchLoop<T> {
         match self.client.get_data_and_watch(&self.path).await {
             Ok((data, stat, watch)) => {
                 self.watch = Some(watch);
-                let write = LastReportedValueState::Write(stat.czxid, stat.mzxid);
+                let write = LastReportedValueState::Write(stat.mzxid, stat.mtime);
                 let is_new = self.last_reported != write;
                 self.last_reported = write;
                 Ok(is_new.then(|| decode(&self.codec, &self.path, &data, &stat).map(ValueChange::Set)))

@@ -177,9 +177,9 @@ impl<T> CacheEntry<T> {
     }
 
     /// Returns `true` if `stat` describes the same znode with the same data. Compares zxids, because a recreated znode
-    /// can have the same version as its predecessor.
+    /// can have the same version as its predecessor, and the mtime, because a rebuilt ensemble can repeat zxids.
     pub(super) fn matches_stat(&self, stat: &Stat) -> bool {
-        self.stat().is_some_and(|known| (known.czxid, known.mzxid) == (stat.czxid, stat.mzxid))
+        self.stat().is_some_and(|known| (known.czxid, known.mzxid, known.mtime) == (stat.czxid, stat.mzxid, stat.mtime))
     }
 
     /// Returns `true` if both entries come from the same read.
