@@ -45,3 +45,19 @@ async fn new_data_with_repeated_zxids_is_reported() -> TestResult {
     assert!(matches!(change, Some(ValueChange::Set(set)) if set.value == 2));
     Ok(())
 }
+
+/// Regression test: versions repeat after a restore. `set_if` then overwrote a value that its caller had never read,
+/// and a `watch` receiver ignored that value.
+#[tokio::test]
+async fn new_value_with_a_repeated_version_has_another_revision() -> TestResult {
+    let (_old, new, client) = start_diverged_servers().await?;
+    let shared = SharedValue::open(PATH, 0).on(&client).await?;
+    let mut receiver = shared.watch().await?;
+    let (revision, session) = (receiver.borrow().revision, client.bind_session());
+    client.set_hosts(new.hosts())?;
+    soon("the old session ends", session.states().ended()).await?;
+    assert_eq!(shared.set_if(revision, &3).await?, None);
+    soon("the new value arrives", receiver.changed()).await??;
+    assert_eq!(receiver.borrow().value, 2);
+    Ok(())
+}

@@ -116,7 +116,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
         let Some((_, stat)) = self.read_at_revision(&register, revision).await? else { return Ok(None) };
         let description = format!("setting {} at version {}", self.path, revision.version);
         let applied = register.compare_and_set(&description, &stat, data).await?;
-        Ok(applied.then(|| revision.next()))
+        Ok(applied.then(|| revision.next(data)))
     }
 
     /// Returns a stream that yields the current value and then each change, across session expiries.
@@ -160,7 +160,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
         register: &ZnodeCasRegister<'_>,
         revision: ValueRevision,
     ) -> Result<Option<(Bytes, Stat)>, Error> {
-        let has_revision = |found: &(Bytes, Stat)| ValueRevision::of(&found.1) == revision;
+        let has_revision = |found: &(Bytes, Stat)| ValueRevision::of(&found.0, &found.1) == revision;
         match register.read().await?.filter(has_revision) {
             Some(found) => Ok(Some(found)),
             None => Ok(register.read_latest().await?.filter(has_revision)),

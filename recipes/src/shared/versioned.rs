@@ -5,6 +5,7 @@ use menagerie_core::wire::{Stat, Zxid};
 
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
+use crate::common::fnv::FnvHasher;
 
 /// An identifier for one write of a shared value, used for compare-and-set.
 ///
@@ -24,15 +25,19 @@ use crate::common::error::Error;
 pub struct ValueRevision {
     created: Zxid,
     pub(super) version: i32,
+    /// Distinguishes values with the same version, which a restore from a backup can cause. The mzxid would too, but a
+    /// writer does not know it after a lost reply.
+    data_hash: u64,
 }
 
 impl ValueRevision {
-    pub(super) fn of(stat: &Stat) -> Self {
-        ValueRevision { created: stat.czxid, version: stat.version }
+    pub(super) fn of(data: &[u8], stat: &Stat) -> Self {
+        ValueRevision { created: stat.czxid, version: stat.version, data_hash: hash_data(data) }
     }
 
-    pub(super) fn next(self) -> Self {
-        ValueRevision { version: self.version.wrapping_add(1), ..self }
+    /// Returns the revision that results from writing `data` at this one.
+    pub(super) fn next(self, data: &[u8]) -> Self {
+        ValueRevision { version: self.version.wrapping_add(1), data_hash: hash_data(data), ..self }
     }
 }
 
@@ -63,5 +68,11 @@ pub(super) fn decode<T>(
     stat: &Stat,
 ) -> Result<VersionedValue<T>, Error> {
     let value = codec.decode(data).map_err(|source| Error::payload(path, source))?;
-    Ok(VersionedValue { value, revision: ValueRevision::of(stat) })
+    Ok(VersionedValue { value, revision: ValueRevision::of(data, stat) })
+}
+
+fn hash_data(data: &[u8]) -> u64 {
+    let mut hasher = FnvHasher::new();
+    hasher.add(data);
+    hasher.0
 }
