@@ -187,7 +187,8 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     timeout: Duration,
     requested_timeout: Duration,
     last_zxid: Zxid,
-    /// The newest zxid in a watch event. ZooKeeper reports it since 3.9.
+    /// The newest zxid in a watch event. ZooKeeper reports it since 3.9. For the events that `setWatches` triggers,
+    /// the zxid of its reply is used.
     last_event_zxid: Zxid,
     /// Time until which the session is known to be valid, based on the last acknowledged request.
     valid_until: Option<ClientSessionElapsedTime>,
@@ -257,6 +258,9 @@ struct StoredAuthRequest<T> {
 struct PendingReservedXidRequests {
     pings: VecDeque<ClientSessionElapsedTime>,
     rewatches: VecDeque<ClientSessionElapsedTime>,
+    /// Events to deliver with the next `setWatches` reply. A connection loss discards them: their watches have not
+    /// fired, so the next connection restores them.
+    deferred_events: Vec<(WatchedEventKind, String)>,
     /// Send time and index into `ClientSessionStateMachine::auths` of each auth request.
     auths: VecDeque<(ClientSessionElapsedTime, usize)>,
 }

@@ -128,8 +128,19 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             tracing::debug!(kind = event.kind, path = event.path, "ignoring notification of unknown type");
             return;
         };
-        for watcher in self.watches.fire(kind, &event.path) {
-            self.notify(watcher, kind, &event.path);
+        // An event that `setWatches` triggers has the zxid -1. Until the reply supplies a zxid, the client could move
+        // to a server that lacks the change. Later events are deferred too, to keep their order.
+        let control = &mut self.pending_control;
+        if (zxid < Zxid::ZERO && !control.rewatches.is_empty()) || !control.deferred_events.is_empty() {
+            control.deferred_events.push((kind, event.path.clone()));
+        } else {
+            self.fire_watches(kind, &event.path);
+        }
+    }
+
+    fn fire_watches(&mut self, kind: WatchedEventKind, path: &str) {
+        for watcher in self.watches.fire(kind, path) {
+            self.notify(watcher, kind, path);
         }
     }
 
@@ -139,6 +150,10 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             let code = ErrorCode::from_i32(header.err);
             tracing::warn!(%code, "server failed to restore watches; reconnecting");
             return self.drop_connection(now, &format!("server failed to restore watches: {code}"));
+        }
+        for (kind, path) in std::mem::take(&mut self.pending_control.deferred_events) {
+            self.last_event_zxid = self.last_event_zxid.max(header.zxid);
+            self.fire_watches(kind, &path);
         }
         let sent_at = self.pending_control.rewatches.pop_front();
         self.acknowledge(sent_at);

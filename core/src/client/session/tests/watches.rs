@@ -243,3 +243,29 @@ fn every_watch_is_notified_when_the_session_ends() {
         assert_eq!(persistent.take(), [kind]);
     }
 }
+
+/// Regression test: the events that `setWatches` triggers have no zxid. If the connection was lost before the last
+/// `setWatches` reply, the client could move to a server that did not have the reported change yet.
+#[test]
+fn missed_event_is_delivered_only_once_its_zxid_is_known() {
+    // With this limit, each path needs its own `setWatches` request.
+    let mut harness = SessionHarness::with(1, |config| config.max_request_bytes = 1);
+    harness.accept();
+    let (_, watched, _) = harness.watch(WatchKind::Data);
+    harness.watch_at("/b", WatchKind::Data);
+    harness.sent();
+    harness.reply(1, 0x50, 0);
+    harness.reply(2, 0x50, 0);
+    for _ in 0..2 {
+        assert_eq!(reconnect(&mut harness).len(), 2, "both watches are restored");
+        harness.notify(CHANGED, "/a", -1);
+        harness.notify(DELETED, "/a", 0x58);
+        assert_eq!(watched.take(), []);
+    }
+    harness.reply(xid::SET_WATCHES, 0x60, 0);
+    assert_eq!(watched.take(), [WatchedEventKind::NodeDataChanged]);
+    harness.fail_connection();
+    assert_eq!(harness.accept().last_zxid_seen, Zxid(0x60));
+    let restored = SetWatches::from_bytes(&harness.sent()[0].record).unwrap();
+    assert_eq!((restored.relative_zxid, restored.data), (Zxid(0x50), vec!["/b".to_owned()]));
+}
