@@ -484,10 +484,8 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             self.watches.add_pending(&watch.id);
         }
         self.pending.enqueue(request);
-        if !self.is_up() {
-            let dropped = self.pending.sweep();
-            self.release_unsent_watches(dropped);
-        }
+        let dropped = self.pending.sweep();
+        self.release_unsent_watches(dropped);
     }
 
     fn is_handshaking(&self) -> bool {

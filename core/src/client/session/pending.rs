@@ -114,7 +114,8 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
 
     /// Removes abandoned requests once the queue has grown enough, and returns their watches.
     ///
-    /// This keeps cancelled calls from accumulating while disconnected. The amortized cost per request is constant.
+    /// This keeps cancelled calls from accumulating while disconnected or under backpressure. The amortized cost
+    /// per request is constant.
     pub(crate) fn sweep(&mut self) -> Vec<WatchRegistration<W>> {
         let mut dropped = Vec::new();
         if self.queued.len() >= self.sweep_at {

@@ -156,3 +156,15 @@ fn malformed_reply_drops_the_connection() {
     assert!(read.is_connection_loss());
     assert_eq!(harness.state(), SessionState::Suspended);
 }
+
+/// Regression test: cancelled calls stayed in the queue for as long as a connected server did not read from its socket.
+#[test]
+fn cancelled_calls_do_not_accumulate_while_the_server_does_not_read() {
+    let mut harness = SessionHarness::connected(1);
+    harness.read();
+    for _ in 0..1000 {
+        harness.write().abandon();
+    }
+    assert!(harness.session.snapshot().queued < 100);
+    assert_eq!(harness.ops(), [OpCode::GetData]);
+}
