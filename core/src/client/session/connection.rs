@@ -135,11 +135,9 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         if self.state.is_connected() {
             self.set_state(SessionState::Suspended);
         }
-        if self.is_up() && self.closing.is_some() {
-            // A closing session gets one more full round to send its close request, even if this server never answered
-            // a request.
-            self.attempts = 0;
-        }
+        // A closing session that reached a server gets another full round to send its close request. Unless the backoff
+        // was reset on this connection, that round starts after a delay.
+        let restarts_round = self.is_up() && self.closing.is_some() && self.attempts > 0;
         if let ClientConnectionPhase::Up { last_received, .. } = self.connection_state {
             self.outage = Some(ConnectionOutageState::since(last_received, now, self.timeout));
         }
@@ -153,10 +151,10 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         if self.closing.is_some() && !self.needs_close_request() {
             return self.finish(SessionState::Closed, false);
         }
-        if self.attempts < self.hosts.len() {
+        if self.attempts < self.hosts.len() && !restarts_round {
             self.connect_next(now);
         } else {
-            if self.closing.is_some() {
+            if self.closing.is_some() && !restarts_round {
                 self.close_in_background();
             }
             self.attempts = 0;
@@ -301,9 +299,9 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Resets the backoff once a server has answered a request and restored all watches. The next failure then starts a
-    /// new round immediately.
+    /// new round immediately. Does nothing while closing: a server may answer the credentials but never the close.
     pub(super) fn reset_backoff(&mut self) {
-        if self.attempts > 0 {
+        if self.attempts > 0 && self.closing.is_none() {
             self.attempts = 0;
             self.handshake_timeouts = 0;
             self.backoff = backoff(self.seed, self.timeout);

@@ -7,6 +7,7 @@ use crate::client::error::ClientErrorCause;
 use crate::client::event::WatchedEventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
 use crate::client::{SessionCredentials, SessionState};
+use crate::wire::proto::xid;
 use crate::wire::{ErrorCode, OpCode, Zxid};
 
 #[test]
@@ -36,7 +37,9 @@ fn close_while_disconnected_returns_after_one_round() {
     harness.fail_connection();
     harness.accept();
     assert_eq!(harness.ops(), [OpCode::CloseSession], "the close is resent on the next connection");
+    harness.log();
     harness.fail_connection();
+    harness.advance_until_connecting();
     harness.fail_connection();
     harness.fail_connection();
     assert!(close.is_connection_loss());
@@ -281,4 +284,24 @@ fn close_succeeds_although_the_server_refuses_the_watches() {
     harness.reply(4, 2, 0);
     assert!(close.is_ok());
     assert_eq!(watched.take(), [WatchedEventKind::Closed]);
+}
+
+/// Regression test: if every connection was lost between the handshake and the reply to `closeSession`, the client
+/// reconnected without backoff for the whole session timeout.
+#[test]
+fn closing_session_reconnects_with_backoff() {
+    let mut harness = SessionHarness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
+    harness.open();
+    let close = harness.close();
+    for _ in 0..6 {
+        harness.grant(TIMEOUT, false);
+        assert_eq!(harness.ops(), [OpCode::Auth, OpCode::CloseSession]);
+        harness.reply(xid::AUTH, 0, 0);
+        harness.log();
+        harness.fail_connection();
+        harness.advance_until_connecting();
+        harness.open();
+    }
+    assert!(harness.now >= Duration::from_secs(1), "{:?}", harness.now);
+    assert!(close.is_waiting());
 }
