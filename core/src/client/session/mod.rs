@@ -261,6 +261,8 @@ struct PendingReservedXidRequests {
     /// Events to deliver with the next `setWatches` reply. A connection loss discards them: their watches have not
     /// fired, so the next connection restores them.
     deferred_events: Vec<(WatchedEventKind, String)>,
+    /// Size of the entries of `deferred_events`, including their paths.
+    deferred_event_bytes: usize,
     /// Send time and index into `ClientSessionStateMachine::auths` of each auth request.
     auths: VecDeque<(ClientSessionElapsedTime, usize)>,
 }

@@ -20,6 +20,12 @@ use crate::wire::{ErrorCode, Zxid, frame};
 /// children.
 const MAX_REPLY_BYTES: usize = 256 * 1024 * 1024;
 
+/// Size at which deferred events are delivered without waiting for the `setWatches` reply.
+///
+/// The events that one request triggers take about 1 MiB at most. Only ZooKeeper before 3.9 can reach the limit,
+/// because its ordinary events have no zxid either. Disconnecting instead could repeat on every connection.
+const MAX_DEFERRED_EVENT_BYTES: usize = 4 * 1024 * 1024;
+
 impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Processes all complete frames in `input` and leaves any partial frame there.
     pub(in crate::client) fn on_data(&mut self, now: ClientSessionElapsedTime, input: &mut BytesMut) {
@@ -133,8 +139,21 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         let control = &mut self.pending_control;
         if (zxid < Zxid::ZERO && !control.rewatches.is_empty()) || !control.deferred_events.is_empty() {
             control.deferred_events.push((kind, event.path.clone()));
+            control.deferred_event_bytes += size_of::<(WatchedEventKind, String)>() + event.path.len();
+            if control.deferred_event_bytes >= MAX_DEFERRED_EVENT_BYTES {
+                self.deliver_deferred_events(zxid);
+            }
         } else {
             self.fire_watches(kind, &event.path);
+        }
+    }
+
+    /// Delivers the deferred events in order, as if each of them had this zxid.
+    fn deliver_deferred_events(&mut self, zxid: Zxid) {
+        self.pending_control.deferred_event_bytes = 0;
+        for (kind, path) in std::mem::take(&mut self.pending_control.deferred_events) {
+            self.last_event_zxid = self.last_event_zxid.max(zxid);
+            self.fire_watches(kind, &path);
         }
     }
 
@@ -151,10 +170,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             tracing::warn!(%code, "server failed to restore watches; reconnecting");
             return self.drop_connection(now, &format!("server failed to restore watches: {code}"));
         }
-        for (kind, path) in std::mem::take(&mut self.pending_control.deferred_events) {
-            self.last_event_zxid = self.last_event_zxid.max(header.zxid);
-            self.fire_watches(kind, &path);
-        }
+        self.deliver_deferred_events(header.zxid);
         let sent_at = self.pending_control.rewatches.pop_front();
         self.acknowledge(sent_at);
         self.advance_last_zxid(header.zxid);

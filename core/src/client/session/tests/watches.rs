@@ -269,3 +269,23 @@ fn missed_event_is_delivered_only_once_its_zxid_is_known() {
     let restored = SetWatches::from_bytes(&harness.sent()[0].record).unwrap();
     assert_eq!((restored.relative_zxid, restored.data), (Zxid(0x50), vec!["/b".to_owned()]));
 }
+
+/// Regression test: ZooKeeper before 3.9 sends every event without a zxid, and the client buffered these events without
+/// a limit while a `setWatches` reply was outstanding.
+#[test]
+fn deferred_events_are_bounded_and_keep_their_order() {
+    let mut harness = SessionHarness::connected(1);
+    let (_, watched, _) = harness.watch(WatchKind::PersistentRecursive);
+    harness.sent();
+    harness.reply(1, 0x50, 0);
+    reconnect(&mut harness);
+    assert_eq!(watched.take(), [WatchedEventKind::Resynced]);
+    let path = format!("/a/{}", "x".repeat(512 * 1024));
+    for kind in [CREATED, DELETED].repeat(5) {
+        harness.notify(kind, &path, -1);
+    }
+    let pair = [WatchedEventKind::NodeCreated, WatchedEventKind::NodeDeleted];
+    assert_eq!(watched.take(), pair.repeat(4), "the first 4 MiB are delivered early");
+    harness.reply(xid::SET_WATCHES, 0x60, 0);
+    assert_eq!(watched.take(), pair);
+}
