@@ -647,6 +647,36 @@ async fn timed_out_blocking_handler_keeps_its_slot_until_it_returns() -> TestRes
     completed(&next).await.map(drop)
 }
 
+/// Regression test: the master refills the slot of a cancelled task at once. If a blocking handler still occupied that
+/// slot, the new task waited on this worker although other workers were idle.
+#[tokio::test]
+async fn task_does_not_wait_for_the_slot_of_a_cancelled_blocking_handler() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (_release, released) = std::sync::mpsc::channel::<()>();
+    let (released, (started, mut starting)) = (Mutex::new(released), mpsc::unbounded_channel());
+    let block = move |input, _| {
+        started.send(()).map_err(HandlerError::from)?;
+        lock_ignoring_poison(&released).recv().map(|()| input).map_err(HandlerError::from)
+    };
+    let (tasks, _master) = (cluster.tasks().await?, cluster.master("m1").await?);
+    let mut worker = cluster.worker_with(|worker| worker.concurrency(2).handle_raw_blocking("block", block)).await?;
+    let (blocked, _hung) = (tasks.submit_raw("block", "").await?, tasks.submit_raw("hang", "").await?);
+    soon("the handler starts", starting.recv()).await?.ok_or("the worker has stopped")?;
+    let running = worker.started().await?;
+    let next = tasks.submit_raw("echo", "").await?;
+    // The partition ensures that the master refills the slot before the worker advertises its lower capacity.
+    worker.proxy.partition().await;
+    assert!(blocked.cancel().await?);
+    let has_next = |assigned: &Vec<String>| assigned.iter().any(|task| task == next.name());
+    eventually("the master refills the slot", async || cluster.assignments().await, has_next).await?;
+    worker.proxy.heal();
+    let _idle = cluster.worker("w2").await?;
+    let done = completed(&next).await?;
+    assert_eq!((done.worker.as_str(), done.attempts), ("w2", 1));
+    assert!(!running.is_cancelled());
+    Ok(())
+}
+
 /// Regression test: two handlers that computed without awaiting starved the session, so they were started again and
 /// again and never had a result.
 #[test]

@@ -365,6 +365,8 @@ impl<'a> WorkerTaskInbox<'a> {
         }
         if self.wanted_slots() == 0 {
             self.hand_back(TaskAttempt::claim);
+        } else {
+            self.hand_back_excess();
         }
         let (now, paths) = (Instant::now(), &self.registration.paths);
         if now < self.next_progress {
@@ -400,6 +402,27 @@ impl<'a> WorkerTaskInbox<'a> {
             let transition = active.attempt.assignment.clone().complete(&self.registration.paths, result);
             entry.phase = TaskAssignmentPhase::Ending(Box::new(transition));
         }
+    }
+
+    /// Hands back the unstarted tasks that exceed the capacity while abandoned blocking handlers occupy slots.
+    ///
+    /// The master usually refills the slot of a cancelled task before this worker can advertise its lower capacity.
+    fn hand_back_excess(&mut self) {
+        // While the registration cannot be updated, the master would assign the same tasks again at once.
+        if *self.abandoned.borrow() == 0 || self.is_registration_deferred {
+            return;
+        }
+        let mut attempts: Vec<(Zxid, &TaskAttempt)> = Vec::new();
+        for entry in self.entries.values() {
+            if let TaskAssignmentPhase::Active(active) = &entry.phase {
+                attempts.push((entry.czxid, &*active.attempt));
+            }
+        }
+        attempts.sort_by_key(|(czxid, attempt)| (*czxid, Reverse(attempt.assignment.record.options.priority)));
+        let excess = attempts.len().saturating_sub(self.wanted_slots());
+        let claimed = attempts.into_iter().rev().filter(|(_, attempt)| attempt.claim()).take(excess);
+        let tasks: BTreeSet<String> = claimed.map(|(_, attempt)| attempt.assignment.task.clone()).collect();
+        self.hand_back(|attempt| tasks.contains(&attempt.assignment.task));
     }
 
     /// Cancels the active attempts that `select` accepts, and queues their hand-back.
