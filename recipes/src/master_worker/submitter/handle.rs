@@ -133,6 +133,8 @@ impl<O> TaskHandle<O> {
     /// its result is discarded. Returns `false` if the task has another outcome or does not exist. Either way, the
     /// outcome remains until it is [collected](TaskHandle::result) or expires.
     ///
+    /// A [prefetched](crate::master_worker::Worker::prefetch) task can still start until its worker is notified.
+    ///
     /// # Cancel safety
     /// If the future is dropped, the task may or may not be cancelled.
     pub async fn cancel(&self) -> Result<bool, Error> {
