@@ -623,18 +623,24 @@ async fn two_workers_with_default_names_both_register() -> TestResult {
     cluster.wait_for_children("workers", 2).await.map(drop)
 }
 
-#[tokio::test]
-async fn timed_out_blocking_handler_keeps_its_slot_until_it_returns() -> TestResult {
-    const TIMEOUT: Duration = Duration::from_secs(10);
-    let cluster = MasterWorkerFixture::start().await?;
+/// Returns a function that adds the blocking handler `block`, a sender that unblocks it, and a receiver of its starts.
+fn blocking_handler() -> (impl FnOnce(Worker) -> Worker, std::sync::mpsc::Sender<()>, mpsc::UnboundedReceiver<()>) {
     let (release, released) = std::sync::mpsc::channel::<()>();
-    let (released, (started, mut starting)) = (Mutex::new(released), mpsc::unbounded_channel());
+    let (released, (started, starting)) = (Mutex::new(released), mpsc::unbounded_channel());
     let block = move |input, _| {
         started.send(()).map_err(HandlerError::from)?;
         lock_ignoring_poison(&released).recv().map(|()| input).map_err(HandlerError::from)
     };
+    (move |worker: Worker| worker.handle_raw_blocking("block", block), release, starting)
+}
+
+#[tokio::test]
+async fn timed_out_blocking_handler_keeps_its_slot_until_it_returns() -> TestResult {
+    const TIMEOUT: Duration = Duration::from_secs(10);
+    let cluster = MasterWorkerFixture::start().await?;
+    let (handle_block, release, mut starting) = blocking_handler();
     let _master = cluster.master("m1").await?;
-    let _worker = cluster.worker_with(|worker| worker.name("w1").handle_raw_blocking("block", block)).await?;
+    let _worker = cluster.worker_with(|worker| handle_block(worker).name("w1")).await?;
     let tasks = cluster.tasks().await?;
     let blocked = tasks.submit_raw("block", "").timeout(TIMEOUT).max_attempts(1).await?;
     soon("the handler starts", starting.recv()).await?.ok_or("the worker has stopped")?;
@@ -652,14 +658,9 @@ async fn timed_out_blocking_handler_keeps_its_slot_until_it_returns() -> TestRes
 #[tokio::test]
 async fn task_does_not_wait_for_the_slot_of_a_cancelled_blocking_handler() -> TestResult {
     let cluster = MasterWorkerFixture::start().await?;
-    let (_release, released) = std::sync::mpsc::channel::<()>();
-    let (released, (started, mut starting)) = (Mutex::new(released), mpsc::unbounded_channel());
-    let block = move |input, _| {
-        started.send(()).map_err(HandlerError::from)?;
-        lock_ignoring_poison(&released).recv().map(|()| input).map_err(HandlerError::from)
-    };
+    let (handle_block, _release, mut starting) = blocking_handler();
     let (tasks, _master) = (cluster.tasks().await?, cluster.master("m1").await?);
-    let mut worker = cluster.worker_with(|worker| worker.concurrency(2).handle_raw_blocking("block", block)).await?;
+    let mut worker = cluster.worker_with(|worker| handle_block(worker).concurrency(2)).await?;
     let (blocked, _hung) = (tasks.submit_raw("block", "").await?, tasks.submit_raw("hang", "").await?);
     soon("the handler starts", starting.recv()).await?.ok_or("the worker has stopped")?;
     let running = worker.started().await?;
@@ -674,6 +675,30 @@ async fn task_does_not_wait_for_the_slot_of_a_cancelled_blocking_handler() -> Te
     let done = completed(&next).await?;
     assert_eq!((done.worker.as_str(), done.attempts), ("w2", 1));
     assert!(!running.is_cancelled());
+    Ok(())
+}
+
+/// Regression test: if abandoned handlers occupied every slot and the registration could not be updated, the worker and
+/// the master passed a task back and forth without a pause.
+#[tokio::test]
+async fn hand_backs_use_backoff_while_the_registration_is_read_only() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (handle_block, release, mut starting) = blocking_handler();
+    let (tasks, _master) = (cluster.tasks().await?, cluster.master("m1").await?);
+    let worker = cluster.worker_with(|worker| handle_block(worker).name("w1")).await?;
+    let (blocked, next) = (tasks.submit_raw("block", "").await?, tasks.submit_raw("echo", "").await?);
+    soon("the handler starts", starting.recv()).await?.ok_or("the worker has stopped")?;
+    cluster.set_permissions("workers/w1", "cdra").await?;
+    let (operator, path) = (cluster.service.client().await?, cluster.path(&format!("tasks/{}", next.name())));
+    let before = worker.proxy.request_count(OpCode::Multi);
+    assert!(blocked.cancel().await?);
+    let version = async || Ok(operator.get_data(&path).await?.1.version);
+    let hand_backs = eventually("the task is handed back", version, |version| *version >= 8).await?;
+    // Each hand-back follows a retry of the denied update.
+    let multis = worker.proxy.request_count(OpCode::Multi) - before;
+    assert!(multis >= 2 * usize::try_from(hand_backs)?, "{hand_backs} hand-backs in {multis} multis");
+    release.send(())?;
+    assert_eq!(completed(&next).await?.attempts, 1);
     Ok(())
 }
 

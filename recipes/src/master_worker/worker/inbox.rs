@@ -332,7 +332,7 @@ impl<'a> WorkerTaskInbox<'a> {
 
     fn start(&mut self, assignment: TaskAssignment, czxid: Zxid) {
         let task = assignment.task.clone();
-        if self.wanted_slots() == 0 {
+        if self.is_draining {
             let phase = TaskAssignmentPhase::Ending(Box::new(assignment.hand_back(&self.registration.paths)));
             self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
             return;
@@ -363,7 +363,7 @@ impl<'a> WorkerTaskInbox<'a> {
         while let Some(joined) = self.handlers.try_join_next_with_id() {
             self.on_joined(joined);
         }
-        if self.wanted_slots() == 0 {
+        if self.is_draining {
             self.hand_back(TaskAttempt::claim);
         } else {
             self.hand_back_excess();
