@@ -483,6 +483,25 @@ async fn restarted_worker_reruns_task_with_higher_token() -> TestResult {
     cluster.wait_for_children("assign", 0).await.map(drop)
 }
 
+/// Regression test: a delayed assignment passes its version check if the worker has restarted under the same name. If
+/// the worker no longer handled the kind, the task lost an attempt without running.
+#[tokio::test]
+async fn task_of_an_unhandled_kind_is_handed_back() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (operator, _worker) = (cluster.service.client().await?, cluster.worker("w1").await?);
+    cluster.wait_for_children("assign", 1).await?;
+    let task = cluster.tasks_on(&operator).submit_raw("retired", "").max_attempts(1).await?;
+    // A registration without kinds would make a master repeat the assignment, so the worker must restore them.
+    let registration = cluster.path("workers/w1");
+    operator.set_data(&registration, "slots=1", Version::Any).await?;
+    operator.create(&cluster.path(&format!("assign/w1/{}", task.name())), "", CreateMode::Persistent).await?;
+    let inbox = async || Ok(operator.get_children(&cluster.path("assign/w1")).await?);
+    eventually("the assignment ends", inbox, Vec::is_empty).await?;
+    assert_eq!(task.status().try_next().await?, Some(WAITING));
+    assert!(operator.get_data(&registration).await?.0.starts_with(b"slots=1 kinds="));
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_retries_an_unreadable_task_with_backoff() -> TestResult {
     let cluster = MasterWorkerFixture::start().await?;

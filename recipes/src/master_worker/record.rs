@@ -215,7 +215,7 @@ impl WorkerRecord {
             match field.split_once('=') {
                 Some(("slots", slots)) => record.slots = slots.parse().unwrap_or(record.slots),
                 Some(("prefetch", tasks)) => record.prefetch = tasks.parse().unwrap_or(record.prefetch),
-                Some(("kinds", kinds)) => record.kinds = Some(kinds.split(',').map(str::to_owned).collect()),
+                Some(("kinds", kinds)) => record.kinds = Some(kinds.split_terminator(',').map(str::to_owned).collect()),
                 Some(("draining", value)) => record.is_draining = value == "true",
                 _ => {}
             }

@@ -74,7 +74,7 @@ fn codec_error(action: &str, error: &CodecError) -> HandlerError {
 
 /// Runs the handler for one attempt, in the task's span and with the task's timeout.
 pub(super) async fn execute(
-    handler: Option<ErasedTaskHandler>,
+    handler: ErasedTaskHandler,
     context: TaskContext,
     slot: TaskHandlerPermit,
 ) -> TaskHandlerResult {
@@ -82,7 +82,6 @@ pub(super) async fn execute(
     if let Some(field) = record.invalid_fields.first() {
         return Err(HandlerError::permanent(format!("the task has the unknown or invalid field {field:?}")));
     }
-    let handler = handler.ok_or_else(|| format!("this worker has no handler for {:?}", record.kind))?;
     let (span, started) = (run_span(context.task(), record, context.attempt()), Instant::now());
     let call = async { handler(record.payload.clone(), context.clone(), slot).await };
     let result = run_attempt(record.options.timeout, call).instrument(span).await;

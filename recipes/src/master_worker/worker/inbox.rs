@@ -332,12 +332,18 @@ impl<'a> WorkerTaskInbox<'a> {
 
     fn start(&mut self, assignment: TaskAssignment, czxid: Zxid) {
         let task = assignment.task.clone();
-        if self.is_draining {
+        let handler = self.worker.handlers.get(&assignment.record.kind).cloned();
+        if handler.is_none() {
+            // The master used the kinds of an earlier worker with this name, or the registration was edited. Rewrite
+            // the registration, so that the master does not repeat the assignment.
+            warn!(task, kind = assignment.record.kind, "no handler for the task's kind; handing the task back");
+            self.advertised = None;
+        }
+        let Some(handler) = handler.filter(|_| !self.is_draining) else {
             let phase = TaskAssignmentPhase::Ending(Box::new(assignment.hand_back(&self.registration.paths)));
             self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
             return;
-        }
-        let handler = self.worker.handlers.get(&assignment.record.kind).cloned();
+        };
         let attempt = TaskAttempt::new(assignment, czxid, Arc::clone(&self.registration));
         let (slot, context) = (self.slots.acquire(), TaskContext(Arc::clone(&attempt)));
         let run = async move {
