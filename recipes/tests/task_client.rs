@@ -11,7 +11,7 @@ use crate::support::{
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
-use menagerie_core::client::{Client, CreateOptions};
+use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
 use menagerie_recipes::Error;
@@ -411,10 +411,38 @@ async fn status_reports_an_attempt_that_failed_during_a_disconnect() -> TestResu
     proxy.partition().await;
     // The update of the task's record is the only lasting change of a failed attempt.
     let path = cluster.path(&format!("tasks/{}", task.name()));
-    other.set_data(&path, "failures=1 error=busy echo", menagerie_core::client::Version::Any).await?;
+    other.set_data(&path, "failures=1 error=busy echo", Version::Any).await?;
     proxy.heal();
     let status = soon("the failure is reported", statuses.try_next()).await??;
     assert_eq!(status, Some(TaskStatus::Waiting { attempts: 1, last_error: Some("busy".into()) }));
+    Ok(())
+}
+
+/// Regression test: if an attempt failed between two reads, the stream showed its worker with the next attempt number.
+#[tokio::test]
+async fn status_does_not_mix_two_attempts() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let ((client, proxy), worker) = (cluster.service.client_with_proxy().await?, cluster.service.client().await?);
+    let task = cluster.tasks_on(&client).submit_raw("echo", "").await?;
+    let [path, assignment] = ["tasks", "assign/w1"].map(|parent| cluster.path(&format!("{parent}/{}", task.name())));
+    for znode in [&cluster.path("assign/w1"), &assignment] {
+        client.create(znode, "", CreateMode::Persistent).await?;
+    }
+    let mut statuses = task.status();
+    statuses.try_next().await?;
+    // The stream reads the new progress, and is disconnected before it reads the task.
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetChildren2));
+    worker.set_data(&assignment, "progress=0.5", Version::Any).await?;
+    let fail_attempt = async {
+        wait_for_fault(&proxy).await?;
+        let retry = worker.multi().set_data(&path, "failures=1 error=busy echo", Version::Any);
+        retry.delete(&assignment, Version::Any).commit().await?;
+        proxy.heal();
+        TestResult::Ok(())
+    };
+    let (status, failed) = tokio::join!(soon("the status changes", statuses.try_next()), fail_attempt);
+    failed?;
+    assert_eq!(status??, Some(TaskStatus::Waiting { attempts: 1, last_error: Some("busy".into()) }));
     Ok(())
 }
 

@@ -258,12 +258,17 @@ impl TaskStatusWatcher {
 
     /// Reads the status. Returns `None` if the task is gone.
     async fn read(&mut self) -> Result<Option<TaskStatus>, Error> {
-        match self.read_and_watch().await {
-            // The server's limit on watches is reached, but a final status needs no watch.
-            Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
-                read_final_status(&self.driver, &self.task).await?.map(Some).ok_or(Error::Client(error))
+        loop {
+            let known = self.history.as_ref().map(|(mzxid, _)| *mzxid);
+            match self.read_and_watch().await {
+                // The history was read after the assignment, so it may already count that attempt as ended. Read again.
+                Ok(Some(TaskStatus::Assigned { .. })) if self.history.as_ref().map(|(mzxid, _)| *mzxid) != known => {}
+                // The server's limit on watches is reached, but a final status needs no watch.
+                Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
+                    return read_final_status(&self.driver, &self.task).await?.map(Some).ok_or(Error::Client(error));
+                }
+                read => return read,
             }
-            read => read,
         }
     }
 
