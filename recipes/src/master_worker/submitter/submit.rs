@@ -120,7 +120,7 @@ macro_rules! task_options {
         }
 
         /// Sets the priority. Tasks with a higher one are assigned first, and equal ones in submission order. The
-        /// default is 0.
+        /// default is 0. Concurrent submits have no defined order.
         pub fn priority(mut self, priority: i32) -> Self {
             self.settings.record.options.priority = priority;
             self
