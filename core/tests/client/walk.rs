@@ -11,7 +11,7 @@ use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{GetChildren2Response, MultiResponse, MultiResult, WatchableReadRequest};
 use menagerie_core::wire::{OpCode, Stat};
 
-use crate::scripted::{ScriptedConnection, ScriptedServer, TEST_TIMEOUT};
+use crate::scripted::{ScriptedConnection, ScriptedServer, TEST_TIMEOUT, data};
 
 /// The child names of each znode, by path. A path that is not a key does not exist.
 type ChildrenByPath = BTreeMap<String, Vec<String>>;
@@ -182,4 +182,28 @@ async fn recursive_delete_finds_a_znode_that_the_server_has_not_applied_yet() {
         () = follower => {}
     }
     assert!(is_deleted);
+}
+
+/// Regression test: a call during an outage relied on the previous server's announcement of the extensions. If the next
+/// server ran ZooKeeper, the unknown opcode made it close the connection, which also failed the other queued calls.
+#[tokio::test]
+async fn call_during_an_outage_asks_the_next_server_for_extensions() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let menagerie = async {
+        let probe = connection.expect(OpCode::GetData).await;
+        connection.answer(&probe, 1, &data("")).await;
+        let delete = connection.expect(OpCode::RemoveRecursive).await;
+        connection.reply(delete.xid, 2, 0, &[]).await;
+    };
+    let (deleted, ()) = tokio::join!(client.delete_recursive("/a"), menagerie);
+    deleted.unwrap();
+    connection.disconnect().await;
+    while client.state().is_connected() {
+        tokio::task::yield_now().await;
+    }
+    let mut delete = std::pin::pin!(client.delete_recursive("/b"));
+    assert!(delete.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    let (mut connection, _) = server.accept_session().await;
+    connection.expect(OpCode::GetData).await;
 }

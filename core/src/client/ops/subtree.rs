@@ -125,11 +125,15 @@ impl Client {
 
     /// Returns whether a `getData` of `path` succeeds, which is how a server announces a set of extension opcodes. The
     /// client must check before it sends one, because ZooKeeper closes the connection on an unknown opcode. The answer
-    /// is cached until the next reconnect.
+    /// is cached until the connection is lost.
     pub(super) async fn is_announced(&self, path: &'static str) -> Result<bool, Error> {
-        let (support, connection) = (self.extension(ExtensionSupportCache::default), self.status().connections);
+        let (support, status) = (self.extension(ExtensionSupportCache::default), self.status());
         let known = support.0.lock().unwrap_or_else(PoisonError::into_inner).get(path).copied();
-        if let Some((_, is_offered)) = known.filter(|(probed, _)| *probed == connection) {
+        // During an outage, the count still identifies the lost connection, but a request goes to the next server.
+        if let Some((probed, is_offered)) = known
+            && probed == status.connections
+            && status.state.is_connected()
+        {
             return Ok(is_offered);
         }
         let record = WatchableReadRequest { path: path.to_owned(), watch: false };
@@ -137,7 +141,7 @@ impl Client {
             missing_is_none(result).map(|record| record.is_some()).map_err(|cause| meta.error(cause))
         });
         let is_offered = probe.await?;
-        support.0.lock().unwrap_or_else(PoisonError::into_inner).insert(path, (connection, is_offered));
+        support.0.lock().unwrap_or_else(PoisonError::into_inner).insert(path, (status.connections, is_offered));
         Ok(is_offered)
     }
 }
