@@ -21,8 +21,8 @@ pub enum ZabInput {
     /// proposals to commit, and then emits [`super::ZabOutput::Resigned`]. Any other member emits it immediately.
     Resign,
     /// Leader: hands the leadership to a follower and stays in the ensemble. Ignored if
-    /// [`super::ZabPeer::check_transfer`] fails, and abandoned unless the follower acknowledges the proposals so far
-    /// within half a tick.
+    /// [`super::ZabPeer::check_transfer`] fails, and abandoned unless the follower and a quorum acknowledge the
+    /// proposals so far within half a tick.
     TransferLeadership {
         /// The next leader. `None` selects the first follower that is up to date.
         to: Option<ServerId>,

@@ -1,5 +1,5 @@
 //! Checks that failover and leadership transfer wait only for packets and disk writes, never for a timer. The clock is
-//! frozen so that no timer can fire, except in the test of a transfer to a silent follower.
+//! frozen so that no timer can fire, except in the tests of a transfer with silent followers.
 #![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
@@ -111,6 +111,22 @@ fn transfer_to_a_silent_follower_does_not_stop_writes() {
         (check(&net, leader), check(&net, 9)),
         (Err(LeadershipTransferError::NoSuccessor), Err(LeadershipTransferError::NoSuccessor))
     );
+}
+
+/// Regression test: the leader stepped down although no quorum could elect the successor. That also ended the sync of
+/// a damaged member, which would have restored the quorum but cannot vote until then.
+#[test]
+fn transfer_without_a_quorum_is_abandoned() {
+    let (mut net, leader) = established_ensemble(5, 1);
+    let to = leader % 5 + 1;
+    net.members.retain(|id, _| [leader, to].contains(id));
+    assert!(net.propose(leader, b"before"));
+    net.deliver(leader, ZabInput::TransferLeadership { to: Some(to) });
+    net.settle();
+    while net.members[&leader].peer.check_transfer(Some(to)) == Err(LeadershipTransferError::Busy) {
+        net.advance_clock();
+        assert_eq!(net.leader(), Some(leader));
+    }
 }
 
 /// Regression test: a former leader kept retaining log entries for its learners. Its window then ignored

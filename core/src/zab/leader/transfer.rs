@@ -1,9 +1,9 @@
 //! The transfer of leadership to a follower, at an operator's request.
 //!
-//! First the follower must acknowledge the proposals so far within half a tick. Writes continue meanwhile, so naming a
-//! follower that is stalled or far behind has no effect. Then the leader stops proposing, waits until that follower has
-//! its whole log, steps down and votes for it. An ordinary election and epoch change follow, so safety does not depend
-//! on this module.
+//! First the follower and a quorum must acknowledge the proposals so far within half a tick. Writes continue meanwhile,
+//! so naming a follower that is stalled or far behind has no effect. Then the leader stops proposing, waits until that
+//! follower has its whole log, steps down and votes for it. An ordinary election and epoch change follow, so safety
+//! does not depend on this module.
 
 use super::{Leader, LearnerHandlerStage};
 use crate::wire::Zxid;
@@ -24,7 +24,7 @@ pub enum LeadershipTransferError {
 /// A transfer in progress. Each stage ends by `until_ms`.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum LeadershipTransfer {
-    /// Waiting for `to`, or for any follower, to acknowledge `mark`.
+    /// Waiting for a quorum and for `to` (any follower, if `None`) to acknowledge `mark`.
     Checking { to: Option<ServerId>, mark: Zxid, until_ms: u64 },
     /// Proposals have stopped. Waiting for the outstanding ones to commit and to reach `successor`.
     Draining { successor: ServerId, until_ms: u64 },
@@ -75,9 +75,14 @@ impl Leader {
     pub(in crate::zab) fn advance_transfer(&mut self, core: &ZabPeerCore) -> LeadershipTransferDecision {
         if let Some(LeadershipTransfer::Checking { to, mark, until_ms }) = self.transfer {
             if core.now_ms >= until_ms || core.members.is_reconfig_pending() {
-                tracing::warn!(?to, "leadership transfer abandoned: the successor is behind, or a reconfig is pending");
+                tracing::warn!(
+                    ?to,
+                    "leadership transfer abandoned: the successor or the quorum is behind, or a reconfig is pending"
+                );
                 self.transfer = None;
-            } else if let Some(successor) = self.find_successor(core, to, mark) {
+            } else if let Some(successor) = self.find_successor(core, to, mark)
+                && self.has_acking_quorum(core, mark)
+            {
                 tracing::info!(successor, outstanding = self.outstanding(), "transferring leadership");
                 let until_ms = core.now_ms + core.config.tick_ms / 2;
                 self.transfer = Some(LeadershipTransfer::Draining { successor, until_ms });
@@ -96,13 +101,23 @@ impl Leader {
     }
 
     /// Returns `to`, or any member if that is `None`, provided that it is an active follower that may lead and has
-    /// acknowledged `zxid`. An active follower has everything before the epoch's first proposal.
+    /// acknowledged `zxid`.
     fn find_successor(&self, core: &ZabPeerCore, to: Option<ServerId>, zxid: Zxid) -> Option<ServerId> {
         let active = self.learners.values().filter(|it| it.stage == LearnerHandlerStage::Active && !it.observer);
         active.map(|learner| learner.id).find(|id| {
-            to.is_none_or(|to| to == *id)
-                && core.members.quorums().may_lead(*id)
-                && (zxid.counter() == 0 || self.broadcast.acked(*id) >= zxid)
+            to.is_none_or(|to| to == *id) && core.members.quorums().may_lead(*id) && self.has_acked(*id, zxid)
         })
+    }
+
+    /// Returns whether a quorum is synced and has acknowledged `zxid`, so that it can elect and establish a successor.
+    /// A leader can remain without such a quorum while a follower syncs, or while its own disk is stalled.
+    fn has_acking_quorum(&self, core: &ZabPeerCore, zxid: Zxid) -> bool {
+        let is_synced = |id| id == core.config.server_id || self.has_synced(id);
+        core.members.quorums().are_met(|id| is_synced(id) && self.has_acked(id, zxid))
+    }
+
+    /// Returns whether the synced member `id` has logged `zxid`. It has everything before the epoch's first proposal.
+    fn has_acked(&self, id: ServerId, zxid: Zxid) -> bool {
+        zxid.counter() == 0 || self.broadcast.acked(id) >= zxid
     }
 }

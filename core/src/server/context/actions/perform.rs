@@ -109,7 +109,8 @@ async fn move_leader(
         // A leader that has not answered may still perform the move.
         answer.map_err(leader_error)?;
         let code = ErrorCode::NewConfigNoQuorum;
-        return Err(refused(code, "is far behind or does not respond", "All followers are far behind"));
+        let of_named = "is far behind or does not respond, or the quorum is too slow";
+        return Err(refused(code, of_named, "All followers are far behind, or the quorum is too slow"));
     }
     let after = wait_for_role(&mut roles, STEP_TIMEOUT, |role| role != ZabRole::Looking).await;
     let outcome = match after.and_then(|role| leader_in(context, role)) {
