@@ -146,7 +146,7 @@ impl Server {
             if self.context.events.send(EventLoopInput::Resign(done)).is_ok() {
                 // A timeout is harmless: the other members elect a new leader either way.
                 let _ = tokio::time::timeout(timeout, resigned).await;
-                quorum.flush(timeout).await;
+                quorum.close_links(timeout).await;
             }
         }
         self.abort().await;

@@ -89,6 +89,11 @@ impl QuorumLinks {
         });
     }
 
+    /// Makes every link close after writing its queued data, without a time limit.
+    pub(super) fn close_queues(&self) {
+        self.table().values().for_each(|link| link.queue.close());
+    }
+
     /// Closes the links of learners that may no longer join.
     pub(super) fn close_unlisted(&self) {
         for link in self.table().values() {

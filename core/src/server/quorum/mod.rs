@@ -73,7 +73,7 @@ pub(crate) use reports::PeerDiagnosticsExchange;
 pub(crate) use settings::{QuorumTransportSettings, ZabAndTransportSettings};
 pub(crate) use snapshots::{LearnerSnapshotSource, ReceivedSnapshotStore};
 
-/// Interval at which `flush` polls the send queues.
+/// Interval at which `close_links` polls the send queues.
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// How long a removed member stays connected if only listed servers may join, so that it learns of its removal.
@@ -255,11 +255,12 @@ impl QuorumTransport {
         self.elections.members_changed();
     }
 
+    /// Closes each link once its own queued data is written, so that a slow learner does not delay the next election.
     /// Waits at most `timeout` until the writers of all links have taken their queued data.
     ///
     /// Cancel safe.
-    pub(crate) async fn flush(&self, timeout: Duration) {
-        self.wake();
+    pub(crate) async fn close_links(&self, timeout: Duration) {
+        self.links.close_queues();
         let written = async {
             while !self.links.are_flushed() {
                 tokio::time::sleep(FLUSH_POLL_INTERVAL).await;

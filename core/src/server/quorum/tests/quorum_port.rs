@@ -195,6 +195,28 @@ async fn disconnect_completes_even_if_peer_does_not_read() {
     leader.until_input(ZabInput::LinkClosed { link }).await;
 }
 
+/// Regression test: a stopping leader kept all links open for a tick if one learner was still receiving a snapshot or
+/// had stopped reading. The other followers could neither commit nor start an election meanwhile.
+#[tokio::test]
+async fn slow_learner_does_not_keep_other_links_open_at_shutdown() {
+    let network = network();
+    let (mut learner, learner_link, mut leader, leader_link) = linked(&network).await;
+    let _silent = TcpStream::connect(format!("{network}.2:{QUORUM_PORT}")).await.unwrap();
+    let slow_link = leader.until_accepted().await;
+    leader.send_snapshot(slow_link, Zxid::ZERO, EndlessSnapshot);
+    leader.quorum.send(slow_link, &commit(1));
+    leader.quorum.send(leader_link, &commit(1));
+    let closed = async {
+        learner.until_input(ZabInput::Packet { link: learner_link, packet: commit(1) }).await;
+        learner.until_input(ZabInput::LinkClosed { link: learner_link }).await;
+    };
+    let is_closed_first = tokio::select! {
+        () = leader.quorum.close_links(TEST_TIMEOUT) => false,
+        () = closed => true,
+    };
+    assert!(is_closed_first);
+}
+
 /// Zab's flow control relies on `ZabInput::Flushed`. Also a regression test: a link with 128 MiB queued used to be
 /// closed.
 #[tokio::test]
