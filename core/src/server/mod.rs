@@ -262,9 +262,9 @@ pub async fn run(
         let is_restored = server.context.is_restored();
         let is_damaged = server.context.restart_requested.load(Ordering::Acquire);
         if config.is_distributed() && config.reconfig_enabled {
-            // Carry over the current membership: it may differ from the loaded configuration, and a restored tree has
-            // none. Without a leader, a damaged member's tree may be empty or contain an uncommitted reconfiguration,
-            // so use Zab's active configuration then.
+            // Carry over the current membership: it may differ from the loaded configuration, and a restored tree may
+            // have none. Without a leader, a damaged member's tree may be empty or contain an uncommitted
+            // reconfiguration, so use Zab's active configuration then.
             let active = server.context.damage.borrow().members.clone().filter(|_| is_damaged);
             let members = active.unwrap_or_else(|| server.context.members());
             // A leader with `standaloneEnabled=false` may have sent a list with one voter. Stay a member all the same.

@@ -8,6 +8,7 @@ use super::error::Error;
 use super::file_names::SnapshotFile;
 use super::snapshot::{self, LoadedSnapshotImage, SnapshotWriteOptions, WrittenSnapshot};
 use crate::state::tree::{DataTree, SnapshotCursor};
+use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{OpCode, Zxid};
 
@@ -136,6 +137,19 @@ impl Backup {
         remove_orphaned_ephemerals(&mut self.tree, &self.sessions);
         self.tree.set_config(b"", Zxid::ZERO, 0);
         Ok(())
+    }
+
+    /// Stores the restoring server's member list, if a reconfig before the new history produced it. Call this after
+    /// [`Backup::start_new_history`]. Changes neither the zxid nor the digest.
+    ///
+    /// The restore discards the log with that reconfig, and a member that starts with an outdated `zoo.cfg` must still
+    /// find the current voters in its data.
+    pub fn keep_members(&mut self, members: &EnsembleConfig) {
+        let version = Zxid(members.version);
+        // A version with counter 0 belongs to a list from `zoo.cfg`.
+        if version.counter() != 0 && version < self.tree.last_zxid() {
+            self.tree.set_config(members.to_string().as_bytes(), version, 0);
+        }
     }
 
     /// Sets the tree's last zxid by applying an error transaction, which changes nothing else.

@@ -50,6 +50,9 @@ pub(super) fn run(
     let mut backup = Backup::read(&RealDisk, &options.file, max_length, seed, allow_fuzzy)?;
     let original_summary = describe(&backup);
     backup.start_new_history(storage::BackupRestoreOptions { without_ephemerals, epochs_ahead })?;
+    if let Some(members) = config.ensemble.as_ref().filter(|_| config.is_distributed() && config.reconfig_enabled) {
+        backup.keep_members(members);
+    }
 
     // Switch users only after the backup file has been read, because the directory's owner may have no access to it.
     owner::switch_to(

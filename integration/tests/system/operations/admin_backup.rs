@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, ReconfigBuilder};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::harness::ensemble::MemberProcess;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
@@ -205,6 +205,49 @@ async fn restore_repairs_members_with_damaged_epoch_files() -> TestResult {
     let output = restore_running(&file, &ports, &[])?;
     assert_eq!(output.code, 0, "{output:?}\n{}", ensemble.log_tails());
     assert_eq!(znodes(&ensemble.connect_string()).await?, ["before", "zookeeper"]);
+    Ok(())
+}
+
+/// Regression test: restored data had no member list until the next snapshot. Members that restarted with their
+/// original `zoo.cfg`, as in recreated containers, went back to the list from before a reconfig.
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_data_keeps_the_reconfigured_members() -> TestResult {
+    for is_online in [true, false] {
+        let (home, (builder, ports)) = (tempfile::tempdir()?, http::three_members()?);
+        let mut ensemble = builder.dynamic().prepare()?;
+        let zoo_cfg = |member: &MemberProcess| std::fs::read_to_string(member.config_path());
+        let originals = ensemble.members().iter().map(zoo_cfg).collect::<Result<Vec<_>, _>>()?;
+        ensemble.start_all()?;
+        ensemble.wait_until_all_serve()?;
+        let change = ReconfigBuilder::incremental().join(4, "127.0.0.1:1:2:observer;3".parse()?);
+        let (members, _) = ensemble.connect().await?.reconfigure(&change).await?;
+        let suffix = format!(".dynamic.{:x}", members.version);
+        let is_saved = |member: &MemberProcess| zoo_cfg(member).is_ok_and(|text| text.contains(&suffix));
+        ensemble.wait("the new list is not saved", |all| all.members().iter().all(is_saved).then_some(()))?;
+        ensemble.wait_until_in_sync()?;
+
+        let file = backup(ports[0], &home)?.file;
+        if is_online {
+            let output = restore_running(&file, &ports, &["--allow-missing-members"])?;
+            assert_eq!(output.code, 0, "{output:?}");
+        } else {
+            ensemble.kill_members(&[1, 2, 3])?;
+            for member in ensemble.members() {
+                member.wipe()?;
+                assert_eq!(restore(&file, member, &[])?.code, 0);
+            }
+            ensemble.start_all()?;
+            ensemble.wait_until_all_serve()?;
+        }
+
+        ensemble.kill_members(&[1, 2, 3])?;
+        for (member, text) in ensemble.members().iter().zip(originals) {
+            std::fs::write(member.config_path(), text)?;
+        }
+        ensemble.start_all()?;
+        ensemble.wait_until_all_serve()?;
+        assert_eq!(ensemble.connect().await?.config().await?.0, members, "online: {is_online}");
+    }
     Ok(())
 }
 

@@ -156,6 +156,9 @@ fn prepare(context: &ServerContext, request: &mut HttpRequest) -> Result<(Backup
     backup
         .start_new_history(BackupRestoreOptions { without_ephemerals, epochs_ahead })
         .map_err(|error| backup_error(&error))?;
+    if context.config.is_distributed() && context.config.reconfig_enabled {
+        backup.keep_members(&context.members());
+    }
     let fields =
         json!({ "last_zxid": backup_zxid.0, "new_zxid": backup.tree.last_zxid().0, "digest": backup.tree.digest() });
     Ok((backup, success("restore", &fields)))
