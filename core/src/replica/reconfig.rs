@@ -108,6 +108,14 @@ impl Replica {
         }
         let mut next = requested_config(current, request).map_err(ReconfigRejection::bad_arguments)?;
         next.version = self.peer.next_zxid().0;
+        if next.version <= current.version {
+            return Err(ReconfigRejection::bad_arguments(format!(
+                "config version {:x} is ahead of the data, so the members would ignore the change: take a backup, and \
+                 restore it with --epochs-ahead {}",
+                current.version,
+                Zxid(current.version).epoch()
+            )));
+        }
         let (voters, min_voters) = (next.participant_count(), if self.config.standalone_enabled { 2 } else { 1 });
         if voters < min_voters {
             return Err(ReconfigRejection::bad_arguments(format!(

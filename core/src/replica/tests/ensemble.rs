@@ -28,7 +28,12 @@ impl TestEnsemble {
 
     /// Starts an ensemble after applying `change` to each member's configuration.
     pub(super) fn with(change: impl Fn(&mut ReplicaConfig)) -> Self {
-        let text = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
+        Self::with_config_version(Zxid::ZERO, change)
+    }
+
+    /// Like [`TestEnsemble::with`], for a member list that has `version`.
+    pub(super) fn with_config_version(version: Zxid, change: impl Fn(&mut ReplicaConfig)) -> Self {
+        let text = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion={:x}", version.0);
         let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1_000 };
         let member = |id: i64| {
             let recorded = RecordingReplyAndEventSink::default();

@@ -122,6 +122,19 @@ fn the_leader_itself_leaves_and_another_takes_over() {
     assert_eq!(header.err, 0, "the new leader should accept a reconfig");
 }
 
+/// Regression test: after older data was restored under a newer dynamic configuration file, a reconfig succeeded and
+/// changed the config znode, but the members kept their old quorums.
+#[test]
+fn reconfig_is_rejected_if_the_config_version_is_ahead_of_the_data() {
+    let mut ensemble = TestEnsemble::with_config_version(Zxid::new(7, 3), |config| {
+        config.reconfig_enabled = true;
+        config.auth.skip_acl = true;
+    });
+    let leader = ensemble.leader();
+    let request = joining("server.4=d:1:2:observer;2181");
+    assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::BadArguments);
+}
+
 #[test]
 fn invalid_reconfig_is_rejected() {
     let table = [
