@@ -40,9 +40,10 @@
 //! # Cost
 //!
 //! Without contention, taking permits costs one read and two writes. Sampling the server's clock adds one write and one
-//! read, on a handle's first use in each session and then at most once a minute. Concurrent callers on one client share
-//! these requests, even if they use separate handles. While no permit is available, each waiting client reads once per
-//! permit. After the server's clock was set back, it reads once a second, or once per `per / count` if that is longer.
+//! read, on a handle's first use on each connection and then at most once a minute. Concurrent callers on one client
+//! share these requests, even if they use separate handles. While no permit is available, each waiting client reads
+//! once per permit. After the server's clock was set back, it reads once a second, or once per `per / count` if that is
+//! longer.
 //!
 //! # Znode layout
 //!

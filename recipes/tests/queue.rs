@@ -250,6 +250,24 @@ async fn server_clock_is_read_again_in_a_new_session() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the estimate of the server's clock was still used after a reconnect, although the ensemble may have
+/// a new leader by then. Delays were wrong by the difference between the two leaders' clocks.
+#[tokio::test]
+async fn server_clock_is_read_again_after_a_reconnect() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let queue = queue(&client, &service.path("queue"), QueueLayout::CuratorDelay).server_clock();
+    let (item, delay) = ("work".to_owned(), Duration::from_hours(1));
+    queue.put(&item).delay(delay).await?;
+    let before = client.status().connections;
+    proxy.cut();
+    let connections = || async { TestResult::Ok(client.status().connections) };
+    eventually("the client reconnects", connections, |count| *count > before).await?;
+    let clock_writes = proxy.request_count(OpCode::SetData);
+    queue.put(&item).delay(delay).await?;
+    assert!(proxy.request_count(OpCode::SetData) > clock_writes, "the put used the old estimate");
+    Ok(())
+}
+
 #[tokio::test]
 async fn priorities_and_delays_control_delivery_order() -> TestResult {
     let (service, client) = start_with_client().await?;

@@ -20,19 +20,20 @@ pub(crate) struct ServerTimeEstimator(Arc<Mutex<Option<ServerTimeSample>>>);
 struct ServerTimeSample {
     unix_ms: u64,
     at: Instant,
-    session_id: i64,
+    connection: (i64, u64),
 }
 
 impl ServerTimeEstimator {
-    /// Returns the server's time in Unix milliseconds, or `None` if the client's session has no recent sample.
+    /// Returns the server's time in Unix milliseconds, or `None` if the client's connection has no recent sample.
     ///
     /// Apart from clock drift, the estimate is never ahead of the server, and lags by at most the latency of the reply
     /// that provided the sample. A suspend of the machine adds to the lag, because it stops the monotonic clock. A long
-    /// suspend also ends the session, so a sample from another session is not used.
+    /// suspend also ends the session, so a sample from another session is not used. Neither is a sample from an earlier
+    /// connection: an election disconnects every client, and the new leader's clock may differ.
     pub(crate) fn now_ms(&self, client: &Client) -> Option<u64> {
         let sample = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
         let age = sample.at.elapsed();
-        (age < MAX_SAMPLE_AGE && sample.session_id == client.session_id())
+        (age < MAX_SAMPLE_AGE && sample.connection == connection_id(client))
             .then(|| sample.unix_ms + age.as_millis() as u64)
     }
 
@@ -40,7 +41,7 @@ impl ServerTimeEstimator {
     /// write's time in Unix milliseconds.
     pub(crate) fn record_sample(&self, client: &Client, written: &Stat) -> u64 {
         let unix_ms = written.mtime.unsigned_abs();
-        let sample = ServerTimeSample { unix_ms, at: Instant::now(), session_id: client.session_id() };
+        let sample = ServerTimeSample { unix_ms, at: Instant::now(), connection: connection_id(client) };
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(sample);
         unix_ms
     }
@@ -49,4 +50,10 @@ impl ServerTimeEstimator {
 /// Returns the time at which a znode was created, by the server's clock.
 pub(crate) fn created_at(stat: &Stat) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(stat.ctime.unsigned_abs())
+}
+
+/// Returns the session id and the session's connection count, which together identify the client's latest connection.
+fn connection_id(client: &Client) -> (i64, u64) {
+    let status = client.status();
+    (status.session_id, status.connections)
 }

@@ -182,8 +182,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// This affects only layouts that support delays, and all users of the queue should set it. It costs an occasional
     /// write while the queue has delayed items.
     ///
-    /// The server's time is sampled at most once a minute. If the machine is suspended and the session survives, an
-    /// item that is put before the next sample can become due early by the length of the suspend.
+    /// The server's time is sampled after a reconnect, and otherwise at most once a minute. If the machine is suspended
+    /// and the session survives, an item that is put before the next sample can become due early by the length of the
+    /// suspend.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
