@@ -340,3 +340,13 @@ fn http_actions_reject_a_body_and_unknown_parameters() -> TestResult {
     assert_eq!(http.get("/commands/ruok?nocache=1")?.status, 200);
     Ok(())
 }
+
+/// Regression test: while writes were paused for a full disk, the action got no answer until space was freed.
+#[test]
+fn take_snapshot_fails_while_the_disk_is_full() -> TestResult {
+    let (_server, http) = http::server(&[("minFreeDiskInKb", "1000000000000")])?;
+    http.wait("/readyz", |reply| reply.text().contains("almost full"))?;
+    let response = http.send("POST", "/commands/take_snapshot", Some(SUPER_USER), &[])?;
+    assert!(response.status == 503 && response.text().contains("almost full"), "{}", response.text());
+    Ok(())
+}

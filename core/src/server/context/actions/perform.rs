@@ -139,8 +139,20 @@ async fn wait_for_role(
     timeout(limit, roles.wait_for(|role| is_wanted(*role))).await.ok()?.ok().map(|role| *role)
 }
 
-/// Rolls the log and writes a snapshot, as the server does after `snapCount` transactions.
+/// Takes a snapshot. Fails as soon as writes are paused for a full disk, because the log roll would wait for space.
 async fn take_snapshot(context: &Arc<ServerContext>) -> Result<String, OperatorActionError> {
+    tokio::select! {
+        biased;
+        () = wait_until(|| context.metrics.disk_is_full.load(Ordering::Relaxed)) => {
+            let message = "The disk is almost full, and writes are paused. Free some space, and try again.";
+            Err(OperatorActionError::new(ErrorCode::SystemError, message))
+        }
+        result = roll_and_snapshot(context) => result,
+    }
+}
+
+/// Rolls the log and writes a snapshot, as the server does after `snapCount` transactions.
+async fn roll_and_snapshot(context: &Arc<ServerContext>) -> Result<String, OperatorActionError> {
     let _in_turn = context.actions.snapshot_lock.lock().await;
     // A snapshot that is already in progress may lack the latest writes, so let it finish and then start another.
     wait_until(|| !context.snapshotter.is_busy()).await;
