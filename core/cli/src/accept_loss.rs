@@ -4,9 +4,10 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use menagerie_core::server::{ServerConfig, version_dir};
+use menagerie_core::state::tree::{CONFIG_PATH, DataTree};
 use menagerie_core::storage::{self, Disk, RealDisk, SalvagedState, StorageRecoveryOptions};
 use menagerie_core::wire::Zxid;
-use menagerie_core::wire::ensemble::MemberVotingRole;
+use menagerie_core::wire::ensemble::{EnsembleConfig, MemberVotingRole};
 
 use crate::owner::{self, DirectoryUserAndGroup};
 
@@ -52,10 +53,6 @@ pub(crate) fn run(options: &AcceptDataLossOptions, jvm_flags: &str) -> u8 {
 }
 
 fn accept(config: &ServerConfig, may_be_empty: bool) -> Result<String, String> {
-    let own = config.ensemble.as_ref().zip(config.server_id).and_then(|(all, id)| all.members.get(&id));
-    if config.is_distributed() && own.is_none_or(|own| own.role != MemberVotingRole::Participant) {
-        return Err("this member does not vote; it gets a snapshot as soon as the voters have a leader".to_owned());
-    }
     owner::switch_to(DirectoryUserAndGroup::of(&config.data_dir)).map_err(|error| error.to_string())?;
     let dir = version_dir(&config.data_dir);
     let no_loss = || {
@@ -69,6 +66,9 @@ fn accept(config: &ServerConfig, may_be_empty: bool) -> Result<String, String> {
     }
     storage::check_no_pending_snapshot(&RealDisk, &dir).map_err(|error| error.to_string())?;
     let SalvagedState { state, is_fuzzy } = salvage(config).map_err(|error| error.to_string())?;
+    if config.is_distributed() && !may_vote(config, &state.tree) {
+        return Err("this member does not vote; it gets a snapshot as soon as the voters have a leader".to_owned());
+    }
     let left = state.tree.last_zxid();
     // A running member needs the memory when it restarts.
     drop(state);
@@ -89,6 +89,17 @@ fn accept(config: &ServerConfig, may_be_empty: bool) -> Result<String, String> {
         "accepted the loss: {reason}\nThe data up to zxid {left} is left. If this server is stopped, start it. A \
          running member restarts by itself."
     ))
+}
+
+/// Returns whether this member is a voter in the configured list, or in a newer list in `tree`. Both lists count,
+/// because the server treats the newer one as a pending reconfig when it starts.
+fn may_vote(config: &ServerConfig, tree: &DataTree) -> bool {
+    let (Some(listed), Some(id)) = (&config.ensemble, config.server_id) else { return false };
+    let votes_in =
+        |list: &EnsembleConfig| list.members.get(&id).is_some_and(|own| own.role == MemberVotingRole::Participant);
+    let stored = tree.node(CONFIG_PATH).and_then(|node| node.data()).and_then(EnsembleConfig::from_config_data);
+    let newer = stored.filter(|stored| config.reconfig_enabled && stored.version > listed.version);
+    votes_in(listed) || newer.as_ref().is_some_and(votes_in)
 }
 
 fn salvage(config: &ServerConfig) -> Result<SalvagedState, storage::Error> {

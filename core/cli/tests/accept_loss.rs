@@ -3,6 +3,9 @@
 
 use std::fs;
 
+use menagerie_core::storage::{Backup, RealDisk};
+use menagerie_core::wire::Zxid;
+
 use crate::offline_files;
 use crate::program::{menagerie, stderr};
 
@@ -33,4 +36,25 @@ fn loss_is_not_accepted_while_a_snapshot_is_pending() {
     fs::copy(offline_files::vectors().join("snapshot.4b"), dir.join("install.4b")).unwrap();
     let output = menagerie().arg("accept-loss").arg(&config).output().unwrap();
     assert!(output.status.code() == Some(1) && stderr(&output).contains("install.4b"), "{output:?}");
+}
+
+/// Regression test: the command refused a promoted observer whose `zoo.cfg` had the list from before the reconfig.
+#[test]
+fn promoted_observer_with_an_outdated_list_may_accept_a_loss() {
+    let home = tempfile::tempdir().unwrap();
+    let [config, dir] = ["zoo.cfg", "version-2"].map(|name| home.path().join(name));
+    fs::create_dir(&dir).unwrap();
+    fs::write(home.path().join("myid"), "3").unwrap();
+    fs::write(dir.join("damaged"), "1\na log is missing").unwrap();
+    let members = "server.1=127.0.0.1:2:3\nserver.2=127.0.0.1:4:5\nserver.3=127.0.0.1:6:7";
+    let settings = format!("dataDir={}\nclientPort=1\ninitLimit=10\nsyncLimit=5", home.path().display());
+    let mut data = Backup::read(&RealDisk, &offline_files::vectors().join("snapshot.4b"), 1 << 20, 0, true).unwrap();
+    for (is_dynamic, role, code) in [(true, "observer", 1), (false, "participant", 1), (true, "participant", 0)] {
+        fs::write(&config, format!("{settings}\nreconfigEnabled={is_dynamic}\n{members}:observer\n")).unwrap();
+        data.tree.set_config(format!("{members}:{role}\nversion=2").as_bytes(), Zxid(2), 0);
+        data.write(&RealDisk, &dir, false).unwrap();
+        let output = menagerie().arg("accept-loss").arg(&config).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert_eq!(stderr(&output).contains("does not vote"), code == 1, "{output:?}");
+    }
 }
