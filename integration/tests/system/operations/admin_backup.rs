@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use menagerie_core::client::{Client, ReconfigBuilder};
 use menagerie_core::wire::CreateMode;
+use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::MemberProcess;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::http::{self, AdminHttpClient, HttpResponse, SUPER_USER};
@@ -118,6 +119,27 @@ async fn http_restore_is_durable_when_it_returns() -> TestResult {
     }
     let folders = std::fs::read_dir(server.data_dir().join("version-2"))?.flatten();
     assert_eq!(folders.filter(|folder| folder.file_name().to_string_lossy().starts_with("before-restore.")).count(), 2);
+    Ok(())
+}
+
+/// Regression test: a server that still ran with its previous certificate accepted a restore, and then exited because
+/// its restart could not load the key store.
+#[test]
+fn restore_is_refused_while_the_key_store_is_unusable() -> TestResult {
+    let authority = CertificateAuthority::new()?;
+    let store = authority.key_store("server")?.display().to_string();
+    let (_server, http) = http::server(&[
+        ("client.portUnification", "true"),
+        ("ssl.clientAuth", "none"),
+        ("ssl.keyStore.location", store.as_str()),
+    ])?;
+    let file = snapshot(http, "")?.body;
+    std::fs::write(&store, "")?;
+    for query in ["?step=stage", ""] {
+        assert_eq!(upload(http, query, &file)?.status, 409, "{query}");
+    }
+    authority.key_store("server")?;
+    assert_eq!(upload(http, "", &file)?.status, 200);
     Ok(())
 }
 

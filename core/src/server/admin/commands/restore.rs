@@ -23,9 +23,10 @@ use super::transfers::{
 use crate::server::admin::request::{HttpPeer, HttpRequest};
 use crate::server::admin::response::HttpResponse;
 use crate::server::config::directories::disk;
+use crate::server::config::keytab;
 use crate::server::disk::snapshotter::uncompressed_bytes;
 use crate::server::mailbox::EventLoopInput;
-use crate::server::{EventLoopPauseGuard, ServerContext, ZabRole};
+use crate::server::{EventLoopPauseGuard, ServerContext, ServerError, ZabRole};
 use crate::storage::{self, Backup, BackupError, BackupRestoreOptions, EpochFile};
 use crate::wire::{ErrorCode, Zxid};
 
@@ -149,6 +150,9 @@ fn prepare(context: &ServerContext, request: &mut HttpRequest) -> Result<(Backup
     let epochs_ahead = parameter(request, "epochs_ahead", BackupRestoreOptions::default().epochs_ahead)?;
     let mut backup = receive_backup(context, request)?;
     require_space(context, uncompressed_bytes(&backup.tree))?;
+    check_key_files(context).map_err(|error| {
+        AdminError::new(StatusCode::CONFLICT, format!("this server would fail to restart after the restore: {error}"))
+    })?;
     let backup_zxid = backup.tree.last_zxid();
     // The restored state needs an epoch above this server's. If members choose different epochs, `menagerie restore`
     // detects that from the zxids in their responses.
@@ -162,6 +166,14 @@ fn prepare(context: &ServerContext, request: &mut HttpRequest) -> Result<(Backup
     let fields =
         json!({ "last_zxid": backup_zxid.0, "new_zxid": backup.tree.last_zxid().0, "digest": backup.tree.digest() });
     Ok((backup, success("restore", &fields)))
+}
+
+/// Loads the TLS stores and the keytab as the restart will. A running server survives unusable files, but cannot start
+/// with them. Blocks on file I/O.
+fn check_key_files(context: &ServerContext) -> Result<(), ServerError> {
+    #[cfg(feature = "tls")]
+    context.config.check_tls_stores()?;
+    block_on(keytab::check(&context.config)).map_err(ServerError::Kerberos)
 }
 
 fn receive_backup(context: &ServerContext, request: &mut HttpRequest) -> Result<Backup, AdminError> {
