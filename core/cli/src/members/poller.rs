@@ -204,8 +204,10 @@ impl EnsemblePoller {
 
     /// Returns the id and the client address of each listed member whose address is known.
     fn listed_addresses(&self) -> Vec<(i64, String)> {
+        // Without a secure port, a server can accept TLS only on its client port, with `client.portUnification`.
+        let uses_secure_ports = self.uses_tls && self.membership.iter().any(|member| member.secure_client.is_some());
         let listed = self.membership.iter().filter_map(|member| {
-            let address = if self.uses_tls { &member.secure_client } else { &member.client };
+            let address = if uses_secure_ports { &member.secure_client } else { &member.client };
             Some((member.id, address.clone()?))
         });
         listed.collect()
@@ -380,6 +382,19 @@ mod tests {
             poller.update_membership(&MemberStatus::from_report(report), members);
             assert_eq!(poller.membership.len(), expected, "{role} at {zxid:#x}");
         }
+    }
+
+    /// Regression test: over TLS, no other member was found if the ensemble had `client.portUnification` but no secure
+    /// port.
+    #[tokio::test]
+    async fn tls_uses_the_client_ports_if_no_member_has_a_secure_port() {
+        let mut poller = EnsemblePoller::new(Client::builder().hosts("127.0.0.1:1").seed(1)).unwrap();
+        poller.uses_tls = true;
+        let ensemble = "server.1=a:1:2;2181\nserver.2=a:3:4;2182".parse().unwrap();
+        poller.membership = MemberClientAddresses::list(&ensemble, Some(1), Some(2181), None);
+        assert_eq!(poller.listed_addresses(), [(1, "a:2181".to_owned()), (2, "a:2182".to_owned())]);
+        poller.membership = MemberClientAddresses::list(&ensemble, Some(1), Some(2181), Some(2281));
+        assert_eq!(poller.listed_addresses(), [(1, "a:2281".to_owned())]);
     }
 
     /// Regression test: a member may list its own host as `0.0.0.0`. Its list then replaced the address that another
