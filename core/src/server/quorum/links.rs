@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -27,6 +27,8 @@ use crate::zab::{LinkId, ServerId, ZabInput};
 const MAX_LINKS: usize = 256;
 /// How long a closing link may take to write its queued data and to wait for the peer to close.
 const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
+/// The initial backoff after the leader's snapshot did not fit on the disk. It doubles up to half of `initLimit`.
+const MIN_SNAPSHOT_BACKOFF: Duration = Duration::from_secs(1);
 
 /// All quorum links of this member.
 pub(super) struct QuorumLinks {
@@ -35,11 +37,19 @@ pub(super) struct QuorumLinks {
     next_id: AtomicU64,
     /// Cancels the connection attempt in progress.
     dialling: Mutex<CancellationToken>,
+    /// The number of consecutive links to a leader that ended because its snapshot did not fit on the disk.
+    failed_saves: AtomicU32,
 }
 
 impl QuorumLinks {
     pub(super) fn new(shared: Arc<QuorumTransportState>) -> Self {
-        QuorumLinks { shared, table: Mutex::default(), next_id: AtomicU64::new(1), dialling: Mutex::default() }
+        QuorumLinks {
+            shared,
+            table: Mutex::default(),
+            next_id: AtomicU64::new(1),
+            dialling: Mutex::default(),
+            failed_saves: AtomicU32::new(0),
+        }
     }
 
     pub(super) fn send(&self, link: LinkId, packet: &ZabPacket) {
@@ -186,19 +196,43 @@ impl QuorumLinks {
         (self.shared.inputs)(opened(id).into());
         let links = Arc::clone(self);
         self.shared.spawn(async move {
+            let is_dialled = slot.is_none();
             let ended = tokio::select! {
                 // On a slow machine both branches may be ready. Prefer writing the remaining data.
                 biased;
                 ended = link::run(&links.shared, &link, stream, input, slot) => ended,
                 () = link.closed.cancelled() => Ok(()),
             };
-            if let Err(error) = ended {
-                let error = describe_error(&error);
+            if let Err(error) = &ended {
+                let error = describe_error(error);
                 tracing::warn!(link = id, %error, "a connection to or from a quorum port ended with an error");
             }
             links.table().remove(&id);
+            // An elected member that cannot copy a learner's history must give up at once, so only learners back off.
+            if is_dialled {
+                let failure = ended.as_ref().err().map(io::Error::kind);
+                links.back_off_if_disk_full(failure).await;
+            }
             (links.shared.inputs)(ZabInput::LinkClosed { link: id }.into());
         });
+    }
+
+    /// Waits if a link to the leader ended for lack of disk space, because each retry costs the leader a snapshot.
+    ///
+    /// The socket is already closed, but Zab waits up to `initLimit` for the snapshot unless it receives `LinkClosed`.
+    /// Delaying the next connection instead would exceed Zab's shorter join timeout, and restart the election.
+    async fn back_off_if_disk_full(&self, failure: Option<io::ErrorKind>) {
+        if !matches!(failure, Some(io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)) {
+            self.failed_saves.store(0, Ordering::Relaxed);
+            return;
+        }
+        let factor = 2_u32.saturating_pow(self.failed_saves.fetch_add(1, Ordering::Relaxed));
+        let backoff = MIN_SNAPSHOT_BACKOFF.saturating_mul(factor).min(self.shared.settings.init_timeout / 2);
+        tracing::warn!(
+            ?backoff,
+            "the leader's snapshot does not fit on the disk; backing off. Add space under dataDir"
+        );
+        tokio::time::sleep(backoff).await;
     }
 
     /// Returns true if the send queues of all links are empty.

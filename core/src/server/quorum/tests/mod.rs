@@ -60,6 +60,9 @@ fn settings(server_id: ServerId, ensemble: &EnsembleConfig) -> QuorumTransportSe
     }
 }
 
+/// The zxid of a snapshot for which [`RecordingSnapshotStore`] has no space.
+const OVERSIZED_SNAPSHOT: Zxid = Zxid::new(99, 99);
+
 /// A snapshot store that records each received snapshot. A test snapshot is a length followed by that many identical
 /// bytes.
 #[derive(Default)]
@@ -67,6 +70,9 @@ struct RecordingSnapshotStore(Mutex<Vec<(LinkId, Zxid, usize)>>);
 
 impl ReceivedSnapshotStore for RecordingSnapshotStore {
     fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
+        if zxid == OVERSIZED_SNAPSHOT {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let mut head = [0; 8];
         image.read_exact(&mut head)?;
         let mut left = u64::from_be_bytes(head) as usize;

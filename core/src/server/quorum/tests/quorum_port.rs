@@ -66,6 +66,16 @@ async fn packets_and_a_snapshot_of_ten_megabytes_arrive_in_order() {
     assert_eq!(*learner.snapshots.0.lock().unwrap(), [(learner_link, zxid, 10 << 20)]);
 }
 
+/// Regression test: a learner without space for the snapshot requested another one within 160 ms, indefinitely.
+#[tokio::test]
+async fn learner_backs_off_if_the_snapshot_does_not_fit() {
+    let (mut learner, learner_link, leader, leader_link) = linked(&network()).await;
+    let started = tokio::time::Instant::now();
+    leader.send_snapshot(leader_link, OVERSIZED_SNAPSHOT, TestSnapshot(1));
+    learner.until_input(ZabInput::LinkClosed { link: learner_link }).await;
+    assert!(started.elapsed() >= Duration::from_secs(1));
+}
+
 /// A snapshot that keeps writing until the link closes.
 struct EndlessSnapshot;
 
