@@ -102,7 +102,8 @@ impl OptimisticTxnCommitter<'_> {
         loop {
             let multi = self.client.multi().set_data(witness.path(), guid.clone(), Version::Is(witness.version()));
             let Err(error) = plan::append_to(plan, multi).commit().await else { return Ok(Some(committed(witness))) };
-            // The witness write is operation 0. An earlier attempt can have been applied only if that write fails.
+            // Operation 0 writes the witness, the znode that records whether this commit was applied. If an earlier
+            // attempt was applied, it changed the version of the witness, so that write fails.
             let witness_write_failed = matches!(error.multi_failure(), Some((0, _)));
             if witness_write_failed && lost_reply.is_none() {
                 // An ACL or a quota would refuse the write to any other witness too.

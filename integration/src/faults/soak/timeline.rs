@@ -27,7 +27,7 @@ struct SoakLatencySample {
 pub struct SortedLatencies(Vec<Duration>);
 
 impl LatencyTimeline {
-    /// Builds the timeline from client logs whose timestamps are in microseconds.
+    /// Collects the arrival time and latency of every reply from client logs whose timestamps are in microseconds.
     pub fn from_logs(clients: &[ClientHistory]) -> Self {
         let (mut replies, mut requests) = (Vec::new(), 0);
         for log in clients {
