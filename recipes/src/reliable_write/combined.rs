@@ -38,7 +38,7 @@ impl CombinableCasRegisterUpdate {
 type CasUpdateFn = Arc<dyn Fn(&Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The result of applying a batch of updates to one value, in order.
-struct CombinedRegisterUpdates {
+struct CombinedZnodeDataUpdates {
     /// Each caller with the value that its update was applied to.
     inputs: Vec<(CombinerCallerId, Bytes)>,
     /// The callers whose updates did not decline to write. The last one produced `data`.
@@ -101,7 +101,7 @@ async fn commit_batch(
         let updates = callers.waiting();
         let Some((creator, first)) = updates.first() else { return Ok(()) };
         let value = current.as_ref().map_or(&first.initial, |(data, _)| data);
-        let CombinedRegisterUpdates { inputs, writers, data } = plan(value.clone(), &updates);
+        let CombinedZnodeDataUpdates { inputs, writers, data } = plan(value.clone(), &updates);
         *batch = updates.iter().map(|(id, _)| *id).collect();
         let is_done = match (writers.last().copied(), &current) {
             (Some(writer), Some((_, stat))) => match register.compare_and_set("", stat, &data).await {
@@ -162,7 +162,7 @@ fn is_too_large(error: &Error) -> bool {
     matches!(error, Error::Client(error) if error.code() == Some(ErrorCode::BadArguments))
 }
 
-fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CombinableCasRegisterUpdate)]) -> CombinedRegisterUpdates {
+fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CombinableCasRegisterUpdate)]) -> CombinedZnodeDataUpdates {
     let (mut inputs, mut writers) = (Vec::with_capacity(updates.len()), Vec::new());
     for (id, update) in updates {
         inputs.push((*id, value.clone()));
@@ -171,5 +171,5 @@ fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CombinableCasRegisterUpd
             writers.push(*id);
         }
     }
-    CombinedRegisterUpdates { inputs, writers, data: value }
+    CombinedZnodeDataUpdates { inputs, writers, data: value }
 }
