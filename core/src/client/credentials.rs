@@ -11,7 +11,7 @@ use super::builder::ClientBuilder;
 use crate::properties;
 use crate::security::kerberos::{KerberosEnvVars, KerberosError};
 use crate::security::sasl::{DigestLogin, JaasConfig, KerberosConfig};
-use crate::security::tls::{TlsConfig, TlsError};
+use crate::security::tls::{TlsConfig, TlsConfigError};
 
 /// A JAAS or properties file that is unreadable or invalid.
 #[derive(Debug, thiserror::Error)]
@@ -89,12 +89,13 @@ impl ClientBuilder {
     /// Applies the Java client properties `file`, if given: its TLS settings if it sets `zookeeper.client.secure=true`,
     /// and its `jute.maxbuffer`. Performs blocking file I/O.
     #[doc(hidden)]
-    pub fn properties_from(mut self, file: Option<&Path>) -> Result<Self, TlsError> {
+    pub fn properties_from(mut self, file: Option<&Path>) -> Result<Self, TlsConfigError> {
         let Some(file) = file else { return Ok(self) };
         if let Some(tls) = TlsConfig::from_properties(file)? {
             self = self.tls(tls);
         }
-        let invalid = |reason: &str| TlsError::Content { origin: file.display().to_string(), reason: reason.into() };
+        let invalid =
+            |reason: &str| TlsConfigError::Content { origin: file.display().to_string(), reason: reason.into() };
         let properties = read_properties(file).map_err(|error| invalid(&error.reason))?;
         let Some(text) = properties.get("jute.maxbuffer") else { return Ok(self) };
         let text = text.trim().to_ascii_lowercase();

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::config::ConfigError;
 use crate::security::kerberos::KerberosError;
-use crate::security::tls::TlsError;
+use crate::security::tls::TlsConfigError;
 use crate::storage;
 use crate::wire::HostPort;
 use crate::zab::{EpochInconsistencyError, ServerId};
@@ -124,7 +124,7 @@ pub enum ServerError {
         /// connections, or `HTTPS by ssl.quorum` for the admin port.
         prefix: &'static str,
         /// The underlying TLS error.
-        error: TlsError,
+        error: TlsConfigError,
     },
     /// The Kerberos keys are unusable.
     #[error("{0}")]
@@ -186,7 +186,7 @@ impl ServerError {
             | ServerError::DiskFailed
             | ServerError::NotSaved => 3,
             ServerError::Config(ConfigError::UnresolvedHost { .. })
-            | ServerError::Tls { error: TlsError::Read { .. }, .. }
+            | ServerError::Tls { error: TlsConfigError::Read { .. }, .. }
             | ServerError::Bind { .. }
             | ServerError::BindAdmin { .. }
             | ServerError::Thread(_)

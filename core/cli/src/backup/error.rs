@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use menagerie_core::security::tls::{TlsError, TlsHandshakeFailureReason};
+use menagerie_core::security::tls::{TlsConfigError, TlsHandshakeFailureReason};
 use menagerie_core::server::config::ConfigError;
 use menagerie_core::storage::{self, BackupError};
 
@@ -16,7 +16,7 @@ pub(super) enum BackupCommandError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     #[error(transparent)]
-    Tls(#[from] TlsError),
+    Tls(#[from] TlsConfigError),
     #[error(transparent)]
     SwitchUser(#[from] SwitchUserError),
     #[error("no answer from {url}: {}", describe_connection_error(source))]

@@ -10,7 +10,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
 
 use super::certificate::ParsedCertificate;
-use super::error::TlsError;
+use super::error::TlsConfigError;
 use super::provider::{provider, versions};
 use super::settings::{CertificateStoreConfig, ClientAuth, TlsConfig};
 use super::store;
@@ -27,8 +27,8 @@ const UNSUPPORTED_KEY: &str = "its private key is too short, of an unsupported t
 
 /// Builds the server configuration. Session resumption is disabled, so every connection is fully verified and no
 /// session state is stored.
-pub(super) fn server(config: &TlsConfig) -> Result<ServerConfig, TlsError> {
-    let store = located(config.key_store.as_ref()).ok_or_else(|| TlsError::Setting(NO_KEY.to_owned()))?;
+pub(super) fn server(config: &TlsConfig) -> Result<ServerConfig, TlsConfigError> {
+    let store = located(config.key_store.as_ref()).ok_or_else(|| TlsConfigError::Setting(NO_KEY.to_owned()))?;
     let provider = provider(config)?;
     let own = identity(store, &provider)?;
     let trust = if config.client_auth == ClientAuth::None {
@@ -47,7 +47,7 @@ pub(super) fn server(config: &TlsConfig) -> Result<ServerConfig, TlsError> {
 }
 
 /// Builds the client configuration.
-pub(super) fn client(config: &TlsConfig) -> Result<ClientConfig, TlsError> {
+pub(super) fn client(config: &TlsConfig) -> Result<ClientConfig, TlsConfigError> {
     let provider = provider(config)?;
     let own = located(config.key_store.as_ref()).map(|store| identity(store, &provider)).transpose()?;
     let verifier = Arc::new(TlsCertificateVerifier::new(trust(config)?, ClientAuth::None, config.verify_server_names));
@@ -73,14 +73,17 @@ fn located(store: Option<&CertificateStoreConfig>) -> Option<&CertificateStoreCo
     store.filter(|store| store.has_location())
 }
 
-fn setting_error(error: impl std::fmt::Display) -> TlsError {
-    TlsError::Setting(error.to_string())
+fn setting_error(error: impl std::fmt::Display) -> TlsConfigError {
+    TlsConfigError::Setting(error.to_string())
 }
 
 /// Loads the local private key and its certificate chain from the key store.
-fn identity(store: &CertificateStoreConfig, provider: &CryptoProvider) -> Result<Arc<SingleCertAndKey>, TlsError> {
-    let content_error = |reason: &str| TlsError::Content { origin: store.to_string(), reason: reason.to_owned() };
-    let key_error = |reason: &str| TlsError::Content {
+fn identity(
+    store: &CertificateStoreConfig,
+    provider: &CryptoProvider,
+) -> Result<Arc<SingleCertAndKey>, TlsConfigError> {
+    let content_error = |reason: &str| TlsConfigError::Content { origin: store.to_string(), reason: reason.to_owned() };
+    let key_error = |reason: &str| TlsConfigError::Content {
         origin: store.key_file.as_ref().map_or_else(|| store.to_string(), |file| file.display().to_string()),
         reason: reason.to_owned(),
     };
@@ -106,14 +109,14 @@ fn identity(store: &CertificateStoreConfig, provider: &CryptoProvider) -> Result
     Ok(Arc::new(CertifiedKey::new(chain, key).into()))
 }
 
-pub(super) fn trust(config: &TlsConfig) -> Result<TrustStore, TlsError> {
-    let store = located(config.trust_store.as_ref()).ok_or_else(|| TlsError::Setting(NO_TRUST.to_owned()))?;
+pub(super) fn trust(config: &TlsConfig) -> Result<TrustStore, TlsConfigError> {
+    let store = located(config.trust_store.as_ref()).ok_or_else(|| TlsConfigError::Setting(NO_TRUST.to_owned()))?;
     let contents = store::read(store)?;
     let revoked = config.revoked.as_deref().map(store::revocations).transpose()?.unwrap_or_default();
     // As in Java, a private key entry in a trust store makes its own certificate trusted.
     let own = contents.keys.into_iter().filter_map(|(_, chain)| chain.into_iter().next());
     let trust = TrustStore::new(contents.certificates.into_iter().chain(own).collect(), &revoked).map_err(|error| {
-        TlsError::Content {
+        TlsConfigError::Content {
             origin: config.revoked.clone().unwrap_or_default().display().to_string(),
             reason: format!(
                 "cannot use a revocation list ({error}): it must be a complete list of version 2, which `openssl ca` \
@@ -123,7 +126,7 @@ pub(super) fn trust(config: &TlsConfig) -> Result<TrustStore, TlsError> {
     })?;
     if trust.is_empty() {
         let reason = "it has no certificates to trust".to_owned();
-        return Err(TlsError::Content { origin: store.to_string(), reason });
+        return Err(TlsConfigError::Content { origin: store.to_string(), reason });
     }
     Ok(trust)
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 /// An error in the TLS settings or in a file that they refer to. The message is written for the operator.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum TlsError {
+pub enum TlsConfigError {
     /// A file cannot be read.
     #[error("cannot read {}: {source}", file.display())]
     Read {

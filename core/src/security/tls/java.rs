@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::error::TlsError;
+use super::error::TlsConfigError;
 use super::settings::{CertificateStoreConfig, CertificateStoreSource, ClientAuth, TlsConfig, TlsVersion};
 use crate::properties;
 
@@ -143,12 +143,14 @@ impl TlsConfig {
     ///
     /// # Errors
     /// Fails if the file cannot be read or parsed, or if a property has an invalid value.
-    pub fn from_properties(file: impl AsRef<Path>) -> Result<Option<Self>, TlsError> {
+    pub fn from_properties(file: impl AsRef<Path>) -> Result<Option<Self>, TlsConfigError> {
         let file = file.as_ref();
         #[allow(clippy::disallowed_methods, reason = "reads a file named by the caller, not server storage")]
-        let bytes = fs::read(file).map_err(|source| TlsError::Read { file: file.to_owned(), source })?;
-        let content_error =
-            |line: usize, reason: String| TlsError::Content { origin: format!("{}:{line}", file.display()), reason };
+        let bytes = fs::read(file).map_err(|source| TlsConfigError::Read { file: file.to_owned(), source })?;
+        let content_error = |line: usize, reason: String| TlsConfigError::Content {
+            origin: format!("{}:{line}", file.display()),
+            reason,
+        };
         let properties = properties::parse(&bytes).map_err(|error| content_error(error.line, error.message))?;
         let secure = properties.iter().rfind(|property| property.key == CLIENT_SECURE_KEY);
         if let Some(property) = secure

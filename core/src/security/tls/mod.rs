@@ -47,7 +47,7 @@ mod trust;
 #[cfg(feature = "tls")]
 mod verifier;
 
-pub use error::TlsError;
+pub use error::TlsConfigError;
 pub use settings::{CertificateStoreConfig, CertificateStoreSource, ClientAuth, TlsConfig, TlsVersion};
 
 #[cfg(feature = "tls")]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs};
 use rustls::{CipherSuite, SupportedProtocolVersion, version};
 
-use super::error::TlsError;
+use super::error::TlsConfigError;
 use super::settings::{TlsConfig, TlsVersion};
 
 /// Returns the supported signature verification algorithms.
@@ -17,7 +17,7 @@ pub(super) fn algorithms() -> WebPkiSupportedAlgorithms {
 ///
 /// Unknown names are skipped as long as one usable suite remains, because Java configurations often list obsolete
 /// suites. A TLS version that has no suite left is not negotiated.
-pub(super) fn provider(config: &TlsConfig) -> Result<Arc<CryptoProvider>, TlsError> {
+pub(super) fn provider(config: &TlsConfig) -> Result<Arc<CryptoProvider>, TlsConfigError> {
     let mut provider = aws_lc_rs::default_provider();
     if !config.cipher_suites.is_empty() {
         let find = |name: &String| provider.cipher_suites.iter().find(|suite| is_named(suite.suite(), name)).copied();
@@ -25,7 +25,7 @@ pub(super) fn provider(config: &TlsConfig) -> Result<Arc<CryptoProvider>, TlsErr
         let versions = versions(config);
         if !versions.iter().any(|version| chosen.iter().any(|suite| suite.version() == *version)) {
             let supported: Vec<_> = provider.cipher_suites.iter().map(|suite| java_name(suite.suite())).collect();
-            return Err(TlsError::Setting(format!(
+            return Err(TlsConfigError::Setting(format!(
                 "ciphersuites has no supported suite for the enabled TLS versions; the supported suites are {}",
                 supported.join(", ")
             )));

@@ -9,14 +9,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use super::build;
-use super::error::TlsError;
+use super::error::TlsConfigError;
 use super::settings::TlsConfig;
 
 /// Minimum interval between checks for changed files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A function from [`build`] that creates a rustls configuration from the settings.
-pub(super) type RustlsConfigFactory<T> = fn(&TlsConfig) -> Result<T, TlsError>;
+pub(super) type RustlsConfigFactory<T> = fn(&TlsConfig) -> Result<T, TlsConfigError>;
 
 pub(super) struct ReloadingTlsConfig<T> {
     config: TlsConfig,
@@ -38,7 +38,7 @@ pub(super) type FileMetadataFingerprint = Option<(u64, u64, Option<SystemTime>)>
 
 impl<T: Send + Sync + 'static> ReloadingTlsConfig<T> {
     /// Builds the initial configuration. Blocks on file I/O.
-    pub(super) fn new(config: &TlsConfig, build_fn: RustlsConfigFactory<T>) -> Result<Arc<Self>, TlsError> {
+    pub(super) fn new(config: &TlsConfig, build_fn: RustlsConfigFactory<T>) -> Result<Arc<Self>, TlsConfigError> {
         // Take the stamps before reading, so that a concurrent write is detected as a change later.
         let file_stamps = stamps(config);
         let state = TlsReloadState {

@@ -12,7 +12,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::build;
 use super::certificate::{CertificateNames, ParsedCertificate};
-use super::error::TlsError;
+use super::error::TlsConfigError;
 use super::failure::TlsHandshakeFailureReason;
 use super::reload::ReloadingTlsConfig;
 use super::settings::TlsConfig;
@@ -34,7 +34,7 @@ pub(crate) struct ReloadingTlsAcceptor(Arc<ReloadingTlsConfig<rustls::ServerConf
 
 impl ReloadingTlsAcceptor {
     /// Creates an acceptor. Blocks while it reads the certificates.
-    pub(crate) fn new(config: &TlsConfig) -> Result<Self, TlsError> {
+    pub(crate) fn new(config: &TlsConfig) -> Result<Self, TlsConfigError> {
         ReloadingTlsConfig::new(&config.for_accepting(), build::server).map(ReloadingTlsAcceptor)
     }
 
@@ -61,7 +61,7 @@ pub struct ReloadingTlsConnector(Arc<ReloadingTlsConfig<rustls::ClientConfig>>);
 
 impl ReloadingTlsConnector {
     /// Creates a connector. Blocks while it reads the certificates.
-    pub fn new(config: &TlsConfig) -> Result<Self, TlsError> {
+    pub fn new(config: &TlsConfig) -> Result<Self, TlsConfigError> {
         ReloadingTlsConfig::new(&config.for_connecting(), build::client).map(ReloadingTlsConnector)
     }
 

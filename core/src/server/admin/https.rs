@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use tokio::net::TcpStream;
 
 use crate::security::tls::{
-    ClientAuth, ReloadingTlsAcceptor, TlsConfig, TlsError, TlsHandshakeFailureReason, TlsStream, peer_certificate,
+    ClientAuth, ReloadingTlsAcceptor, TlsConfig, TlsConfigError, TlsHandshakeFailureReason, TlsStream, peer_certificate,
 };
 use crate::server::context::client_tls;
 use crate::server::{ServerConfig, ServerContext};
@@ -19,7 +19,7 @@ pub(super) struct HttpsAcceptor {
 
 impl HttpsAcceptor {
     /// Creates the acceptor and loads the certificates. Blocks on file I/O.
-    pub(super) fn new(config: &ServerConfig) -> Result<Self, TlsError> {
+    pub(super) fn new(config: &ServerConfig) -> Result<Self, TlsConfigError> {
         let client_auth = if config.admin.need_client_auth { ClientAuth::Need } else { ClientAuth::None };
         let acceptor = ReloadingTlsAcceptor::new(&TlsConfig { client_auth, ..config.tls.members.clone() })?;
         Ok(HttpsAcceptor { acceptor, is_forced: config.admin.force_https })

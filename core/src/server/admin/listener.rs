@@ -54,7 +54,7 @@ impl HttpListener {
             endpoints == HttpEndpointSet::All && (config.admin.force_https || config.admin.port_unification);
         let bad_tls = |error| ServerError::Tls { prefix: "HTTPS by ssl.quorum", error };
         if has_https && cfg!(not(feature = "tls")) {
-            return Err(bad_tls(crate::security::tls::TlsError::NotBuilt));
+            return Err(bad_tls(crate::security::tls::TlsConfigError::NotBuilt));
         }
         let keys = match endpoints {
             HttpEndpointSet::All => "admin.serverAddress and admin.serverPort",

@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::dns::lookup_host;
-use crate::security::tls::{TlsConfig, TlsError};
+use crate::security::tls::{TlsConfig, TlsConfigError};
 use crate::server::config::bind;
 use crate::wire::{HostPort, frame};
 
@@ -30,13 +30,13 @@ pub enum FourLetterClient {
 
 impl FourLetterClient {
     /// Creates a client, taking TLS settings from a Java client properties file if one is given. Blocks on file I/O.
-    pub fn new(properties: Option<&Path>) -> Result<Self, TlsError> {
+    pub fn new(properties: Option<&Path>) -> Result<Self, TlsConfigError> {
         match properties.map(TlsConfig::from_properties).transpose()?.flatten() {
             None => Ok(FourLetterClient::Plain),
             #[cfg(feature = "tls")]
             Some(config) => ReloadingTlsConnector::new(&config).map(FourLetterClient::Tls),
             #[cfg(not(feature = "tls"))]
-            Some(_) => Err(TlsError::NotBuilt),
+            Some(_) => Err(TlsConfigError::NotBuilt),
         }
     }
 

@@ -83,7 +83,10 @@ impl QuorumTlsMode {
     #[cfg(not(feature = "tls"))]
     pub(super) fn new(config: &ServerTlsConfig) -> Result<Self, ServerError> {
         if config.accepts_quorum_tls() {
-            return Err(ServerError::Tls { prefix: "ssl.quorum", error: crate::security::tls::TlsError::NotBuilt });
+            return Err(ServerError::Tls {
+                prefix: "ssl.quorum",
+                error: crate::security::tls::TlsConfigError::NotBuilt,
+            });
         }
         Ok(QuorumTlsMode::Plain)
     }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 
 use super::certificate::ParsedCertificate;
-use super::error::TlsError;
+use super::error::TlsConfigError;
 use super::settings::{CertificateStoreConfig, CertificateStoreSource};
 use crate::wire::Secret;
 
@@ -43,14 +43,14 @@ pub(super) enum KeyStoreDecodeError {
 }
 
 /// Reads and decodes a store. Blocks on file I/O.
-pub(super) fn read(store: &CertificateStoreConfig) -> Result<KeyStoreContents, TlsError> {
+pub(super) fn read(store: &CertificateStoreConfig) -> Result<KeyStoreContents, TlsConfigError> {
     let password = password(store)?;
     let bytes = match &store.location {
         CertificateStoreSource::File(file) => read_file(file)?,
         CertificateStoreSource::Pem(text) => text.clone(),
     };
     let failed =
-        |origin: String| |reason: KeyStoreDecodeError| TlsError::Content { origin, reason: reason.to_string() };
+        |origin: String| |reason: KeyStoreDecodeError| TlsConfigError::Content { origin, reason: reason.to_string() };
     let mut contents = parse(&bytes, &password).map_err(failed(store.to_string()))?;
     if let Some(file) = &store.key_file {
         let key_contents = pem::parse(&read_file(file)?, &password).map_err(failed(file.display().to_string()))?;
@@ -66,8 +66,8 @@ pub(super) fn read(store: &CertificateStoreConfig) -> Result<KeyStoreContents, T
 }
 
 /// Reads the certificate revocation lists in a PEM file.
-pub(super) fn revocations(file: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
-    let error = |reason: KeyStoreDecodeError| TlsError::Content {
+pub(super) fn revocations(file: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsConfigError> {
+    let error = |reason: KeyStoreDecodeError| TlsConfigError::Content {
         origin: file.display().to_string(),
         reason: reason.to_string(),
     };
@@ -111,7 +111,7 @@ fn parse(bytes: &[u8], password: &Secret) -> Result<KeyStoreContents, KeyStoreDe
 }
 
 /// Returns the store's password: the first line of `password_file` if that is set, otherwise `password`.
-fn password(store: &CertificateStoreConfig) -> Result<Secret, TlsError> {
+fn password(store: &CertificateStoreConfig) -> Result<Secret, TlsConfigError> {
     let Some(file) = &store.password_file else { return Ok(store.password.clone()) };
     let bytes = read_file(file)?;
     let line = bytes.split(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default();
@@ -119,15 +119,15 @@ fn password(store: &CertificateStoreConfig) -> Result<Secret, TlsError> {
 }
 
 #[allow(clippy::disallowed_methods, reason = "reads certificate files, not server storage")]
-fn read_file(file: &Path) -> Result<Secret, TlsError> {
+fn read_file(file: &Path) -> Result<Secret, TlsConfigError> {
     // A pipe or a device reports a length of 0, so limit the read instead of checking the length.
     let mut bytes = Vec::new();
     fs::File::open(file)
         .and_then(|opened| opened.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
-        .map_err(|source| TlsError::Read { file: file.to_owned(), source })?;
+        .map_err(|source| TlsConfigError::Read { file: file.to_owned(), source })?;
     if bytes.len() as u64 > MAX_FILE_BYTES {
         let reason = format!("more than {MAX_FILE_BYTES} bytes is too large for a key or trust store");
-        return Err(TlsError::Content { origin: file.display().to_string(), reason });
+        return Err(TlsConfigError::Content { origin: file.display().to_string(), reason });
     }
     Ok(Secret::from(bytes))
 }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use tokio::net::TcpStream;
 
 use super::{AcceptedConnection, ClientPortTlsMode};
-use crate::security::tls::TlsError;
+use crate::security::tls::TlsConfigError;
 use crate::server::{ServerConfig, ServerContext, ServerError};
 
 /// An uninhabited stand-in for the client TLS acceptor.
@@ -19,7 +19,7 @@ impl ClientTlsAcceptor {
     /// Fails if `config` enables client TLS.
     pub(crate) fn new(config: &ServerConfig) -> Result<Option<Self>, ServerError> {
         if config.tls.accepts_client_tls() {
-            Err(ServerError::Tls { prefix: "ssl", error: TlsError::NotBuilt })
+            Err(ServerError::Tls { prefix: "ssl", error: TlsConfigError::NotBuilt })
         } else {
             Ok(None)
         }
