@@ -40,3 +40,21 @@ fn restore_refuses_while_a_snapshot_is_pending() {
     assert!(output.status.code() == Some(1) && stderr(&output).contains("already contains data"), "{output:?}");
     assert!(dir.join("install.4b").exists());
 }
+
+/// Regression test: a restore to a zxid below the version of the member list stored no list in the data. Members that
+/// later started with an outdated `zoo.cfg` elected a second leader.
+#[test]
+fn restore_refuses_a_zxid_below_the_member_list_version() {
+    let (home, backup) = (tempfile::tempdir().unwrap(), offline_files::vectors().join("snapshot.4b"));
+    let [config, list] = ["zoo.cfg", "zoo.cfg.dynamic.3e900000002"].map(|name| home.path().join(name));
+    std::fs::write(home.path().join("myid"), "1").unwrap();
+    std::fs::write(&list, "server.1=127.0.0.1:2:3\nserver.2=127.0.0.1:4:5\n").unwrap();
+    let paths = format!("dataDir={}\ndynamicConfigFile={}", home.path().display(), list.display());
+    std::fs::write(&config, format!("{paths}\nclientPort=1\ninitLimit=10\nsyncLimit=5\nreconfigEnabled=true")).unwrap();
+    for (epochs, code) in [("1000", 1), ("2001", 0)] {
+        let args = ["restore", "--allow-fuzzy", "--epochs-ahead", epochs];
+        let output = menagerie().args(args).args([&backup, &config]).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert_eq!(stderr(&output).contains("--epochs-ahead 2001"), code == 1, "{output:?}");
+    }
+}

@@ -58,6 +58,11 @@ pub(super) enum BackupCommandError {
         .0.display()
     )]
     NotEmpty(PathBuf),
+    #[error(
+        "the member list has version {version:x}, which is ahead of the restored data, so zxids could repeat. Restore \
+         every member with --epochs-ahead {epochs_ahead}"
+    )]
+    MemberListAhead { version: i64, epochs_ahead: u32 },
     #[error("{} is in use by a running server. Stop that server first", .0.display())]
     InUse(PathBuf),
     #[error(

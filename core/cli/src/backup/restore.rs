@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use menagerie_core::server::{ServerConfig, version_dir};
 use menagerie_core::storage::{self, Backup, Disk, RealDisk};
+use menagerie_core::wire::Zxid;
 
 use super::error::BackupCommandError;
 use super::upload::OnlineRestoreOptions;
@@ -51,6 +52,13 @@ pub(super) fn run(
     let original_summary = describe(&backup);
     backup.start_new_history(storage::BackupRestoreOptions { without_ephemerals, epochs_ahead })?;
     if let Some(members) = config.ensemble.as_ref().filter(|_| config.is_distributed() && config.reconfig_enabled) {
+        let (version, zxid) = (Zxid(members.version), backup.tree.last_zxid());
+        // Do not raise the epoch here: all members must choose the same one, and their lists may differ.
+        if version >= zxid {
+            let margin = storage::BackupRestoreOptions::default().epochs_ahead;
+            let epochs_ahead = epochs_ahead + (version.epoch() - zxid.epoch()) + margin;
+            return Err(BackupCommandError::MemberListAhead { version: members.version, epochs_ahead });
+        }
         backup.keep_members(members);
     }
 
