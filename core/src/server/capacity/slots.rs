@@ -99,7 +99,12 @@ impl ConnectionSlots {
             table.last_warning = Some(Instant::now());
             let (port, evicted_total) = (self.port, table.evicted_total);
             drop(table);
-            tracing::warn!(port, %remote, evicted_total, "too many connections; evicting connections that have not finished the handshake or a required login");
+            tracing::warn!(
+                port,
+                %remote,
+                evicted_total,
+                "too many connections; evicting connections that have not finished the handshake or a required login"
+            );
         }
         true
     }
