@@ -689,16 +689,36 @@ async fn hand_backs_use_backoff_while_the_registration_is_read_only() -> TestRes
     let (blocked, next) = (tasks.submit_raw("block", "").await?, tasks.submit_raw("echo", "").await?);
     soon("the handler starts", starting.recv()).await?.ok_or("the worker has stopped")?;
     cluster.set_permissions("workers/w1", "cdra").await?;
-    let (operator, path) = (cluster.service.client().await?, cluster.path(&format!("tasks/{}", next.name())));
     let before = worker.proxy.request_count(OpCode::Multi);
     assert!(blocked.cancel().await?);
-    let version = async || Ok(operator.get_data(&path).await?.1.version);
-    let hand_backs = eventually("the task is handed back", version, |version| *version >= 8).await?;
-    // Each hand-back follows a retry of the denied update.
-    let multis = worker.proxy.request_count(OpCode::Multi) - before;
-    assert!(multis >= 2 * usize::try_from(hand_backs)?, "{hand_backs} hand-backs in {multis} multis");
+    assert_hand_backs_back_off(&cluster, next.name(), || worker.proxy.request_count(OpCode::Multi) - before).await?;
     release.send(())?;
     assert_eq!(completed(&next).await?.attempts, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn hand_backs_use_backoff_while_the_registration_lists_a_wrong_kind() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (tasks, _master, worker) = (cluster.tasks().await?, cluster.master("m1").await?, cluster.worker("w1").await?);
+    completed(&tasks.submit_raw("echo", "").await?).await?;
+    cluster.service.client().await?.set_data(&cluster.path("workers/w1"), "slots=1 kinds=retired", -1).await?;
+    cluster.set_permissions("workers/w1", "cdra").await?;
+    let before = worker.proxy.request_count(OpCode::Multi);
+    let task = tasks.submit_raw("retired", "").await?;
+    assert_hand_backs_back_off(&cluster, task.name(), || worker.proxy.request_count(OpCode::Multi) - before).await
+}
+
+/// Asserts that each hand-back of `task` follows a retry of the denied update. `multis` counts the worker's multis.
+async fn assert_hand_backs_back_off(
+    cluster: &MasterWorkerFixture,
+    task: &str,
+    multis: impl Fn() -> usize,
+) -> TestResult {
+    let (operator, path) = (cluster.service.client().await?, cluster.path(&format!("tasks/{task}")));
+    let version = async || Ok(operator.get_data(&path).await?.1.version);
+    let hand_backs = eventually("the task is handed back", version, |version| *version >= 8).await?;
+    assert!(multis() >= 2 * usize::try_from(hand_backs)?, "{hand_backs} hand-backs in {} multis", multis());
     Ok(())
 }
 
