@@ -251,6 +251,8 @@ pub struct Replica {
     backlog: ZabOutputBacklog,
     /// Whether the backlog is paused so that the caller can take a snapshot of the current state for a learner.
     snapshot_pending: bool,
+    /// See [`Replica::take_unlogged_reconfig`].
+    has_unlogged_reconfig: bool,
     commit_buffers: commit::CommitScratchBuffers,
     replies: ReplyBatch,
     /// When to remove more watches of closed connections, in monotonic milliseconds. `u64::MAX` if none are left.
@@ -295,7 +297,7 @@ impl Replica {
         let peer = ZabPeer::new(ensemble, recovered, now.monotonic_ms)?;
         let mut replica = Replica { digests, ..Self::with_peer(peer, ZabRole::Looking, config, shared, now) };
         replica.report_recovered_digest();
-        replica.update_config_znode(replica.peer.members());
+        replica.update_config_znode(&replica.peer.members().clone());
         replica.update_read_only();
         replica.process_backlog();
         Ok(replica)
@@ -333,6 +335,7 @@ impl Replica {
             pending_reload: None,
             backlog: ZabOutputBacklog::default(),
             snapshot_pending: false,
+            has_unlogged_reconfig: false,
             commit_buffers: commit::CommitScratchBuffers::default(),
             replies: ReplyBatch::default(),
             watch_sweep_ms: u64::MAX,

@@ -17,7 +17,7 @@ use crate::wire::jute::Decode;
 use crate::wire::proto::ReconfigRequest;
 use crate::wire::txn::{Txn, TxnRecord};
 use crate::wire::{ErrorCode, HostPort, OpCode, Perms, Zxid, is_wildcard_host, normalize_host};
-use crate::zab::ProposeError;
+use crate::zab::{ProposeError, ZabRole};
 
 /// The byte range of the type field in an encoded transaction header.
 const TXN_TYPE_RANGE: std::ops::Range<usize> = 28..32;
@@ -63,6 +63,13 @@ impl ReconfigRejection {
 }
 
 impl Replica {
+    /// Returns `true`, once, when this member serves with a list from a reconfig that its log and snapshots lack, as
+    /// after a restore. The caller must then take a snapshot. Otherwise a start with an outdated `zoo.cfg` would bring
+    /// back the old voters, which could elect a second leader.
+    pub fn take_unlogged_reconfig(&mut self) -> bool {
+        self.role != ZabRole::Looking && std::mem::take(&mut self.has_unlogged_reconfig)
+    }
+
     /// Logs why the reconfig `request` failed with `code`.
     pub(super) fn log_rejected_reconfig(&mut self, request: &ReplicaClientRequest, code: ErrorCode) {
         let (now_ms, leading) = (self.now.monotonic_ms, &mut self.leading);
@@ -160,7 +167,7 @@ impl Replica {
 
     /// Writes `members` to the config znode, unless the znode already has this version or a newer one.
     /// This write is not a transaction.
-    pub(super) fn update_config_znode(&self, members: &EnsembleConfig) {
+    pub(super) fn update_config_znode(&mut self, members: &EnsembleConfig) {
         if members.members.is_empty() {
             return;
         }
@@ -171,6 +178,9 @@ impl Replica {
             stored_version > version || (stored_version == version && node.data() == Some(text.as_bytes()))
         });
         if !is_current {
+            // A version with counter 0 belongs to a list from `zoo.cfg`.
+            let is_newer = tree.node(CONFIG_PATH).is_none_or(|node| node.persisted().mzxid < version);
+            self.has_unlogged_reconfig |= self.config.reconfig_enabled && is_newer && version.counter() != 0;
             tree.set_config(text.as_bytes(), version, self.now.wall_ms);
         }
     }

@@ -90,7 +90,8 @@ impl Replica {
     pub(super) fn on_state_replaced(&mut self) {
         self.pending_reload = None;
         self.applied = self.shared.tree().last_zxid();
-        self.update_config_znode(self.peer.members());
+        self.has_unlogged_reconfig = false;
+        self.update_config_znode(&self.peer.members().clone());
         self.reset_pending();
     }
 

@@ -29,7 +29,7 @@ pub(crate) enum DiskTask {
         /// Whether to reload the tree and sessions after the operation.
         reload: bool,
     },
-    /// Rolls the log and optionally starts a snapshot, for the scrub thread or for an operator's snapshot request.
+    /// Rolls the log and optionally starts a snapshot.
     Checkpoint(LogRollRequest),
 }
 

@@ -508,7 +508,7 @@ impl DiskWriter {
         if checkpoint.snapshot {
             self.start_snapshot();
         }
-        // Sending fails only if the requester, the scrub thread or an operator action, has stopped waiting.
+        // Sending fails only if the requester is not waiting.
         let _ = checkpoint.done.send(self.snapshotter.durable());
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::Sender;
+use std::sync::mpsc::{self, Sender};
 use std::time::Instant;
 
 use tokio::sync::{oneshot, watch};
@@ -17,7 +17,7 @@ use crate::server::context::damage::DataLossStatusPublisher;
 use crate::server::context::registry::{ConnectionOutboxMessage, ConnectionRegistry};
 use crate::server::disk::queue::{DiskTask, DiskTaskSender, TxnLogBatch};
 use crate::server::disk::snapshotter::Snapshotter;
-use crate::server::mailbox::{EventLoopInput, EventLoopStoppedError};
+use crate::server::mailbox::{EventLoopInput, EventLoopStoppedError, LogRollRequest};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::{ServerMetrics, ZabMetricsRecorder, ZabMetricsSample};
 use crate::wire::quorum::ZabPacket;
@@ -72,6 +72,11 @@ impl EventLoop {
         let (began_ms, before) = (self.clock.monotonic_ms(), self.replica.work_done());
         self.metrics.in_iteration.begin(began_ms);
         self.process_events(queues)?;
+        // A snapshot in progress may have passed the config znode already, so wait for it to end.
+        if !self.snapshotter.is_busy() && self.replica.take_unlogged_reconfig() {
+            tracing::info!("the data files lack the current member list; taking a snapshot");
+            self.tasks.push(DiskTask::Checkpoint(LogRollRequest { snapshot: true, done: mpsc::channel().0 }));
+        }
         self.record_progress(began_ms);
         let ended_ms = self.clock.monotonic_ms();
         if self.metrics.activity.is_enabled() {

@@ -234,7 +234,7 @@ async fn restore_repairs_members_with_damaged_epoch_files() -> TestResult {
 /// original `zoo.cfg`, as in recreated containers, went back to the list from before a reconfig.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_data_keeps_the_reconfigured_members() -> TestResult {
-    for is_online in [true, false] {
+    for (is_online, has_outdated_list) in [(true, false), (false, false), (false, true)] {
         let (home, (builder, ports)) = (tempfile::tempdir()?, http::three_members()?);
         let mut ensemble = builder.dynamic().prepare()?;
         let zoo_cfg = |member: &MemberProcess| std::fs::read_to_string(member.config_path());
@@ -254,12 +254,23 @@ async fn restored_data_keeps_the_reconfigured_members() -> TestResult {
             assert_eq!(output.code, 0, "{output:?}");
         } else {
             ensemble.kill_members(&[1, 2, 3])?;
-            for member in ensemble.members() {
+            for (member, original) in ensemble.members().iter().zip(&originals) {
+                let current = zoo_cfg(member)?;
                 member.wipe()?;
+                std::fs::write(member.config_path(), if has_outdated_list { original } else { &current })?;
                 assert_eq!(restore(&file, member, &[])?.code, 0);
+                assert_eq!(has_member_4_in_a_snapshot(member), !has_outdated_list);
+                std::fs::write(member.config_path(), current)?;
+            }
+            if has_outdated_list {
+                // This member must learn the list from the others.
+                std::fs::write(ensemble.members()[0].config_path(), &originals[0])?;
             }
             ensemble.start_all()?;
             ensemble.wait_until_all_serve()?;
+            ensemble.wait("no snapshot has the list", |all| {
+                all.members().iter().all(has_member_4_in_a_snapshot).then_some(())
+            })?;
         }
 
         ensemble.kill_members(&[1, 2, 3])?;
@@ -271,6 +282,13 @@ async fn restored_data_keeps_the_reconfigured_members() -> TestResult {
         assert_eq!(ensemble.connect().await?.config().await?.0, members, "online: {is_online}");
     }
     Ok(())
+}
+
+fn has_member_4_in_a_snapshot(member: &MemberProcess) -> bool {
+    let files = std::fs::read_dir(member.version_dir()).into_iter().flatten().flatten();
+    let mut snapshots = files.filter(|file| file.file_name().to_string_lossy().starts_with("snapshot."));
+    snapshots
+        .any(|file| std::fs::read(file.path()).is_ok_and(|data| String::from_utf8_lossy(&data).contains("server.4=")))
 }
 
 /// Regression test: interrupting `menagerie backup` with Ctrl-C left its temporary file behind.
