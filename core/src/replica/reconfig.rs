@@ -104,6 +104,17 @@ impl Replica {
         if current.members.is_empty() {
             return Err(ReconfigRejection::new(ErrorCode::Unimplemented, "a standalone server cannot be reconfigured"));
         }
+        // Zab treats a newer list in the data as a pending reconfig, so this check must precede the next one.
+        let stored = self.shared.tree().node(CONFIG_PATH).map_or(Zxid::ZERO, |node| node.persisted().mzxid);
+        let newest = stored.max(Zxid(current.version));
+        if newest >= self.peer.next_zxid() {
+            return Err(ReconfigRejection::bad_arguments(format!(
+                "config version {:x} is ahead of the data, so the members would ignore the change: take a backup, and \
+                 restore it with --epochs-ahead {}",
+                newest.0,
+                newest.epoch()
+            )));
+        }
         if let Err(reason @ ProposeError::ReconfigInProgress) = self.peer.check_reconfig(current) {
             return Err(ReconfigRejection::new(ErrorCode::ReconfigInProgress, reason.to_string()));
         }
@@ -115,14 +126,6 @@ impl Replica {
         }
         let mut next = requested_config(current, request).map_err(ReconfigRejection::bad_arguments)?;
         next.version = self.peer.next_zxid().0;
-        if next.version <= current.version {
-            return Err(ReconfigRejection::bad_arguments(format!(
-                "config version {:x} is ahead of the data, so the members would ignore the change: take a backup, and \
-                 restore it with --epochs-ahead {}",
-                current.version,
-                Zxid(current.version).epoch()
-            )));
-        }
         let (voters, min_voters) = (next.participant_count(), if self.config.standalone_enabled { 2 } else { 1 });
         if voters < min_voters {
             return Err(ReconfigRejection::bad_arguments(format!(

@@ -136,6 +136,15 @@ fn reconfig_is_rejected_if_the_config_version_is_ahead_of_the_data() {
 }
 
 #[test]
+fn reconfig_is_rejected_if_only_the_stored_version_is_ahead_of_the_data() {
+    let mut ensemble = TestEnsemble::with(|config| (config.reconfig_enabled, config.auth.skip_acl) = (true, true));
+    let leader = ensemble.leader();
+    ensemble.members[&leader].shared.tree_mut().set_config(b"", Zxid::new(7, 3), 0);
+    let request = joining("server.4=d:1:2:observer;2181");
+    assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::BadArguments);
+}
+
+#[test]
 fn invalid_reconfig_is_rejected() {
     let table = [
         (ReconfigRequest { config_version: 7, ..joining("server.4=d:1:2:observer;2181") }, ErrorCode::BadVersion),
