@@ -109,8 +109,8 @@ impl Replica {
         let newest = stored.max(Zxid(current.version));
         if newest >= self.peer.next_zxid() {
             return Err(ReconfigRejection::bad_arguments(format!(
-                "config version {:x} is ahead of the data, so the members would ignore the change: take a backup, and \
-                 restore it with --epochs-ahead {}",
+                "config version {:x} is ahead of the data, so the members would ignore the change: stop the clients, \
+                 take a backup, and restore it with --epochs-ahead {}",
                 newest.0,
                 newest.epoch()
             )));
