@@ -181,8 +181,8 @@ impl Replica {
             stored_version > version || (stored_version == version && node.data() == Some(text.as_bytes()))
         });
         if !is_current {
-            // A version with counter 0 belongs to a list from `zoo.cfg`.
             let is_newer = tree.node(CONFIG_PATH).is_none_or(|node| node.persisted().mzxid < version);
+            // A version with counter 0 belongs to a list from `zoo.cfg`.
             self.has_unlogged_reconfig |= self.config.reconfig_enabled && is_newer && version.counter() != 0;
             tree.set_config(text.as_bytes(), version, self.now.wall_ms);
         }

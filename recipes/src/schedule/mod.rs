@@ -47,7 +47,7 @@
 //!
 //! # Cost
 //!
-//! Two writes per run, and one per minute and after each reconnect with which the leader reads the server's clock.
+//! Two writes per run. To read the server's clock, the leader also writes once a minute and after each reconnect.
 //!
 //! # Znode layout
 //!
