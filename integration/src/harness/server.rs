@@ -108,12 +108,15 @@ impl ServerProcess {
 
     /// Kills the process with `SIGKILL`.
     pub fn kill(&mut self) -> io::Result<()> {
-        self.process.kill()
+        self.process.kill()?;
+        self.software.clean_up_after_stop(&self.data_dir())
     }
 
     /// Sends `SIGTERM` and returns the exit status, or `None` if the server was not running.
     pub fn stop(&mut self) -> io::Result<Option<ExitStatus>> {
-        self.process.terminate(START_STOP_TIMEOUT)
+        let status = self.process.terminate(START_STOP_TIMEOUT)?;
+        self.software.clean_up_after_stop(&self.data_dir())?;
+        Ok(status)
     }
 
     /// Starts the stopped server on the same directory and port, and waits until it serves.

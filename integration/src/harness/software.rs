@@ -1,8 +1,8 @@
 //! Selects whether a test starts Menagerie or ZooKeeper. Both read the same `zoo.cfg`, so one test body works for both.
 
-use std::io;
 use std::path::Path;
 use std::process::Command;
+use std::{fs, io};
 
 use super::binary;
 use super::zookeeper::ZooKeeperInstall;
@@ -46,5 +46,23 @@ impl ServerSoftware {
             Self::Menagerie(binary) => binary.server(zoo_cfg),
             Self::ZooKeeper(zookeeper) => zookeeper.server(zoo_cfg),
         }
+    }
+
+    /// Applies the operator's workaround for ZOOKEEPER-2332 to the `data_dir` of a server that has just been stopped.
+    ///
+    /// A signal can stop ZooKeeper before it writes the header of a new log, and 3.8.0 then refuses to start with an
+    /// error. Such a file holds no transaction. Menagerie's files are left alone, because it must recover by itself.
+    pub(super) fn clean_up_after_stop(&self, data_dir: &Path) -> io::Result<()> {
+        let directory = data_dir.join("version-2");
+        if matches!(self, Self::Menagerie(_)) || !directory.exists() {
+            return Ok(());
+        }
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            if entry.file_name().to_string_lossy().starts_with("log.") && entry.metadata()?.len() == 0 {
+                fs::remove_file(entry.path())?;
+            }
+        }
+        Ok(())
     }
 }

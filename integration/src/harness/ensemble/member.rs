@@ -114,12 +114,15 @@ impl MemberProcess {
 
     /// Kills the process with `SIGKILL`. Does nothing if it is not running.
     pub fn kill9(&mut self) -> io::Result<()> {
-        self.process.kill()
+        self.process.kill()?;
+        self.software.clean_up_after_stop(&self.data_dir())
     }
 
     /// Sends `SIGTERM` and returns the exit status, or `None` if the member was not running.
     pub fn terminate(&mut self) -> io::Result<Option<ExitStatus>> {
-        self.process.terminate(WAIT_TIMEOUT)
+        let status = self.process.terminate(WAIT_TIMEOUT)?;
+        self.software.clean_up_after_stop(&self.data_dir())?;
+        Ok(status)
     }
 
     /// Stops the process with `SIGTERM` and starts it again, without waiting for it to serve.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::proto::CreateRequest;
 use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_integration::harness::mixed::ServerSoftwarePair;
 use menagerie_integration::harness::raw::{RawConnection, create_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -32,6 +33,22 @@ async fn menagerie_keeps_every_acknowledged_write() -> TestResult {
 async fn zookeeper_keeps_every_acknowledged_write() -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     kill9(zookeeper, 2).await
+}
+
+/// Regression test: tests that restart ZooKeeper failed occasionally, because of ZOOKEEPER-2332.
+#[test]
+fn harness_removes_only_zookeepers_unfinished_logs() -> TestResult {
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
+    let mut ensemble = pair.builder("oto")?.prepare()?;
+    for (id, content, is_kept) in [(1, "", true), (2, "", false), (2, "ZKLG", true)] {
+        let member = ensemble.member_mut(id);
+        let log = member.version_dir().join("log.1");
+        std::fs::create_dir_all(member.version_dir())?;
+        std::fs::write(&log, content)?;
+        member.kill9()?;
+        assert_eq!(log.exists(), is_kept, "member {id}, content {content:?}");
+    }
+    Ok(())
 }
 
 /// Shows that the checker, which the failover tests also use, can fail: a second session plants each kind of violation,
