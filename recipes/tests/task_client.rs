@@ -446,6 +446,33 @@ async fn status_does_not_mix_two_attempts() -> TestResult {
     Ok(())
 }
 
+/// Regression test: if an attempt failed during `list`, the result showed its worker with the next attempt number.
+#[tokio::test]
+async fn list_does_not_mix_two_attempts() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let ((client, proxy), worker) = (cluster.service.client_with_proxy().await?, cluster.service.client().await?);
+    let (tasks, task) = (cluster.tasks_on(&client), cluster.tasks_on(&worker).submit_raw("echo", "").await?);
+    let [path, assignment] = ["tasks", "assign/w1"].map(|parent| cluster.path(&format!("{parent}/{}", task.name())));
+    for znode in [&cluster.path("assign/w1"), &assignment] {
+        client.create(znode, "", CreateMode::Persistent).await?;
+    }
+    // The client lists the inbox, and is disconnected before it reads the task.
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::MultiRead));
+    let fail_attempt = async {
+        wait_for_fault(&proxy).await?;
+        let retry = worker.multi().set_data(&path, "failures=1 error=busy echo", Version::Any);
+        retry.delete(&assignment, Version::Any).commit().await?;
+        proxy.heal();
+        TestResult::Ok(())
+    };
+    let (listed, failed) = tokio::join!(soon("the tasks are listed", tasks.list()), fail_attempt);
+    failed?;
+    assert_eq!(listed??[0].1.to_string(), "waiting after attempt 1: busy");
+    client.create(&assignment, "", CreateMode::Persistent).await?;
+    assert_eq!(tasks.list().await?[0].1.to_string(), "assigned to w1, attempt 2");
+    Ok(())
+}
+
 /// Regression test: the close raced with the deletion of the last receipt, which then stayed for a day.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn closing_directly_after_a_submit_leaves_no_receipt() -> TestResult {

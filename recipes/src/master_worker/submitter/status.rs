@@ -139,6 +139,7 @@ pub(super) async fn list(
     // Read assignments before statuses, so that a task that finishes in between is seen as done, not waiting.
     let (mut reader, mut placements) = (ZnodeBatchReader::new(), BTreeMap::new());
     let workers = children_or_empty(client, &paths.assign).await?;
+    let start_zxid = client.last_zxid();
     let inboxes = pipelined(workers.iter().map(|worker| read_inbox(client, paths, worker)).collect()).await?;
     for (worker, inbox) in workers.iter().zip(inboxes) {
         placements.extend(inbox.into_iter().map(|(task, progress)| (task, (worker.clone(), progress))));
@@ -158,6 +159,11 @@ pub(super) async fn list(
                     if is_finished(&stat, record.id.is_some()) {
                         finished.push((stat.czxid, task, record.kind));
                         continue;
+                    }
+                    if stat.mzxid > start_zxid {
+                        // The task was submitted or requeued during this call, so it was waiting at that point. The
+                        // assignment that was read may belong to an earlier attempt.
+                        placements.remove(&task);
                     }
                     (stat.czxid, record)
                 }
