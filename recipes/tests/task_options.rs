@@ -709,6 +709,26 @@ async fn hand_backs_use_backoff_while_the_registration_lists_a_wrong_kind() -> T
     assert_hand_backs_back_off(&cluster, task.name(), || worker.proxy.request_count(OpCode::Multi) - before).await
 }
 
+/// Regression test: a draining worker that could not update its registration passed a task back and forth with the
+/// master without a pause.
+#[tokio::test]
+async fn draining_worker_backs_off_while_the_registration_is_read_only() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (tasks, _master) = (cluster.tasks().await?, cluster.master("m1").await?);
+    let grace_period = Duration::from_hours(1);
+    let mut worker = cluster.worker_with(|worker| worker.name("w1").prefetch(1).grace_period(grace_period)).await?;
+    let running = tasks.submit_raw("square", "5").await?;
+    worker.started().await?;
+    let next = tasks.submit_raw("echo", "").await?;
+    cluster.set_permissions("workers/w1", "cdra").await?;
+    let before = worker.proxy.request_count(OpCode::Multi);
+    worker.request_shutdown();
+    assert_hand_backs_back_off(&cluster, next.name(), || worker.proxy.request_count(OpCode::Multi) - before).await?;
+    cluster.allow_completions(1);
+    assert_eq!(completed(&running).await?.output, "25");
+    worker.shut_down().await
+}
+
 /// Asserts that each hand-back of `task` follows a retry of the denied update. `multis` counts the worker's multis.
 async fn assert_hand_backs_back_off(
     cluster: &MasterWorkerFixture,

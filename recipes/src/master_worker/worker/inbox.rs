@@ -335,14 +335,15 @@ impl<'a> WorkerTaskInbox<'a> {
         let handler = self.worker.handlers.get(&assignment.record.kind).cloned();
         if handler.is_none() {
             // The master used the kinds of an earlier worker with this name, or the registration was edited. Rewrite
-            // the registration, so that the master does not repeat the assignment. Back off while that write is denied.
+            // the registration, so that the master does not repeat the assignment.
             warn!(task, kind = assignment.record.kind, "no handler for the task's kind; handing the task back");
             self.advertised = None;
+        }
+        let Some(handler) = handler.filter(|_| !self.is_draining) else {
+            // While the registration cannot be updated, the master would assign the task again at once, so back off.
             if self.is_registration_deferred {
                 self.deferred.insert(task.clone());
             }
-        }
-        let Some(handler) = handler.filter(|_| !self.is_draining) else {
             let phase = TaskAssignmentPhase::Ending(Box::new(assignment.hand_back(&self.registration.paths)));
             self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
             return;
