@@ -298,10 +298,13 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         }
     }
 
-    /// Resets the backoff once a server has answered a request and restored all watches. The next failure then starts a
-    /// new round immediately. Does nothing while closing: a server may answer the credentials but never the close.
+    /// Resets the backoff once a server has answered a call or a ping, and restored all watches. The next failure then
+    /// starts a new round immediately. Does nothing while closing: a server may answer a call but never the close.
+    ///
+    /// Auth and `setWatches` replies do not count. Every connection starts with these requests, so a server that
+    /// answers them and then disconnects would cause a busy loop.
     pub(super) fn reset_backoff(&mut self) {
-        if self.attempts > 0 && self.closing.is_none() {
+        if self.attempts > 0 && self.closing.is_none() && self.pending_control.rewatches.is_empty() {
             self.attempts = 0;
             self.handshake_timeouts = 0;
             self.backoff = backoff(self.seed, self.timeout);

@@ -192,12 +192,12 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     last_event_zxid: Zxid,
     /// Time until which the session is known to be valid, based on the last acknowledged request.
     valid_until: Option<ClientSessionElapsedTime>,
-    /// Number of connection attempts in the current round of hosts. Reset when a round ends, when a server answers with
-    /// all watches restored, on a host list update or a deliberate switch, and when a closing session is disconnected.
+    /// Number of connection attempts in the current round of hosts. Reset when a round ends, by `reset_backoff`,
+    /// on a host list update or a deliberate switch, and when a closing session is disconnected.
     attempts: usize,
     /// When the current round of attempts began.
     round_began: ClientSessionElapsedTime,
-    /// Number of handshake timeouts since a server last answered a request.
+    /// Number of handshake timeouts since a server last answered a call or a ping.
     handshake_timeouts: u32,
     /// The current period without a server. `None` while connected and after the session has ended. A close clears it.
     outage: Option<ConnectionOutageState>,

@@ -77,12 +77,14 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             xid::NOTIFICATION => self.on_event(header.zxid, &WatcherEvent::decode(&mut reader)?),
             xid::PING => {
                 let sent_at = self.pending_control.pings.pop_front();
+                self.reset_backoff();
                 self.acknowledge(sent_at);
             }
             xid::AUTH => self.on_auth(header.err),
             xid::SET_WATCHES => self.on_set_watches_reply(now, &header),
             xid => match self.pending.take_matching(xid) {
                 Some(request) => {
+                    self.reset_backoff();
                     self.acknowledge(Some(request.sent_at));
                     self.advance_last_zxid(header.zxid);
                     request.responder.iter().for_each(|responder| responder.replied(header.zxid));
@@ -192,11 +194,8 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Records a reply to a request sent at `sent_at`. Extends `valid_until` if the reply proves that the session is
-    /// alive, and resets the reconnect backoff once all watches are restored.
+    /// alive.
     fn acknowledge(&mut self, sent_at: Option<ClientSessionElapsedTime>) {
-        if self.pending_control.rewatches.is_empty() {
-            self.reset_backoff();
-        }
         if self.can_extend_validity() {
             self.valid_until = self.valid_until.max(sent_at.map(|sent_at| sent_at + self.timeout));
         }

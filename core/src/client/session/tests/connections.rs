@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::harness::{ID, SessionHarness, TIMEOUT};
 use crate::client::error::ClientErrorCause;
+use crate::client::session::request::WatchKind;
 use crate::client::{ConnectFailure, SessionCredentials, SessionState};
 use crate::wire::proto::xid;
 use crate::wire::{OpCode, Zxid};
@@ -268,6 +269,32 @@ fn handshake_alone_does_not_reset_the_backoff() {
     harness.log();
     harness.fail_connection();
     assert_eq!(harness.connects(), 1, "a reply resets the backoff");
+}
+
+/// Regression test: if a server accepted the credentials or restored the watches, and then closed every connection, the
+/// client reconnected without backoff.
+#[test]
+fn auth_and_set_watches_replies_do_not_reset_the_backoff() {
+    for (op, reply_xid) in [(OpCode::Auth, xid::AUTH), (OpCode::SetWatches, xid::SET_WATCHES)] {
+        let mut harness = SessionHarness::connected(1);
+        let call = if op == OpCode::Auth { harness.auth() } else { harness.watch(WatchKind::Data).0 };
+        let sent = harness.sent();
+        harness.reply(sent[0].xid, 1, 0);
+        assert!(call.is_ok());
+        for _ in 0..7 {
+            harness.fail_connection();
+            harness.advance_until_connecting();
+            harness.accept();
+            assert_eq!(harness.ops(), [op]);
+            harness.reply(reply_xid, 1, 0);
+        }
+        assert!(harness.now >= Duration::from_secs(1), "{op:?}: {:?}", harness.now);
+        harness.advance(TIMEOUT / 3);
+        assert_eq!(harness.ops(), [OpCode::Ping]);
+        harness.reply(xid::PING, 1, 0);
+        harness.fail_connection();
+        assert_eq!(harness.connects(), 1, "a ping reply resets the backoff");
+    }
 }
 
 #[test]
