@@ -126,6 +126,9 @@ impl Client {
     /// Returns whether a `getData` of `path` succeeds, which is how a server announces a set of extension opcodes. The
     /// client must check before it sends one, because ZooKeeper closes the connection on an unknown opcode. The answer
     /// is cached until the connection is lost.
+    ///
+    /// If the connection is lost between this check and the send, the request goes to the next server unchecked. On
+    /// ZooKeeper, that costs one more reconnect. It does not repeat, because the session never resends the request.
     pub(super) async fn is_announced(&self, path: &'static str) -> Result<bool, Error> {
         let (support, status) = (self.extension(ExtensionSupportCache::default), self.status());
         let known = support.0.lock().unwrap_or_else(PoisonError::into_inner).get(path).copied();
