@@ -477,6 +477,19 @@ fn broken_key_store_is_reported_without_a_connection() {
     wait_for_lines(&log, "cannot reload changed TLS certificates", 4);
 }
 
+/// Regression test: if the key store of a TLS-only server was broken, `health` and `status` printed only the file's
+/// error. That read like a failure of the server, which still served with its previous certificate.
+#[test]
+fn health_explains_that_it_needs_the_servers_key_store() {
+    let own = self_signed(Vec::new());
+    let service = with_only_a_secure_port(&own, &own, "none");
+    fs::write(&own, "half written").unwrap();
+    for command in ["health", "status"] {
+        service.assert_command(command, 1, "the server was not queried");
+        service.assert_command(command, 1, own.path().to_str().unwrap());
+    }
+}
+
 /// Regression test: a member whose own trust store rejected its quorum certificate started without a warning.
 #[test]
 fn member_warns_if_its_own_certificate_is_not_trusted() {

@@ -8,7 +8,7 @@ use menagerie_core::client::credentials::SaslCredentials;
 use menagerie_core::client::{CONNECT_VARIABLE, Client, ClientBuilder, DEFAULT_HOSTS};
 use menagerie_core::inspect::activity::MemberClientAddresses;
 use menagerie_core::security::kerberos::KerberosEnvVars;
-use menagerie_core::security::tls::{ClientAuth, TlsConfig};
+use menagerie_core::security::tls::{ClientAuth, ReloadingTlsConnector, TlsConfig};
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::ConfigError;
 
@@ -94,18 +94,26 @@ impl EnsembleConnectOptions {
     }
 }
 
-fn local_server(config: &ServerConfig, prefers_tls: bool) -> Result<ClientBuilder, ConfigError> {
+fn local_server(config: &ServerConfig, has_client_tls: bool) -> Result<ClientBuilder, Box<dyn Error>> {
     let (plain, secure) = (config.client_address, config.tls.client_address);
-    let preferred = if prefers_tls { secure.or(plain) } else { plain.or(secure) };
+    let preferred = if has_client_tls { secure.or(plain) } else { plain.or(secure) };
     let mut address: SocketAddr = preferred.ok_or(ConfigError::NoClientPort)?;
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
     let builder = Client::builder().hosts(address.to_string());
-    if plain.is_none() {
-        return Ok(builder.tls(local_client_tls(config.tls.clients.clone())));
+    if plain.is_some() || has_client_tls {
+        return Ok(builder);
     }
-    Ok(builder)
+    let tls = local_client_tls(config.tls.clients.clone());
+    // Load the files here, because the client's own error would read like a failure of the server.
+    ReloadingTlsConnector::new(&tls).map_err(|error| {
+        format!(
+            "the server was not queried, because this command cannot load the server's TLS files: {error}. A running \
+             server keeps its previous certificates. Correct the error, or pass --client-configuration"
+        )
+    })?;
+    Ok(builder.tls(tls))
 }
 
 /// Derives client TLS settings for connecting to a local server from that server's own settings.
