@@ -490,6 +490,16 @@ fn health_explains_that_it_needs_the_servers_key_store() {
     }
 }
 
+/// Regression test: the log did not say which TLS files had been reloaded.
+#[test]
+fn tls_reload_message_names_the_files() {
+    let [own, trusted, replacement] = [(); 3].map(|()| self_signed(Vec::new()));
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let _service = SdNotifyServerProcess::start_as(1, &tls_member(&own, &trusted), log.reopen().unwrap());
+    fs::rename(&replacement, &own).unwrap();
+    wait_for_lines(&log, &format!("new connections use them files={:?}", [own.path(), trusted.path()]), 1);
+}
+
 /// Regression test: a member whose own trust store rejected its quorum certificate started without a warning.
 #[test]
 fn member_warns_if_its_own_certificate_is_not_trusted() {

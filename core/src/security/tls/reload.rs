@@ -81,7 +81,8 @@ impl<T: Send + Sync + 'static> ReloadingTlsConfig<T> {
         let mut state = self.state();
         match built {
             Ok(built) => {
-                tracing::info!("reloaded TLS certificates; new connections use them");
+                let files = build::files(&self.config);
+                tracing::info!(?files, "reloaded TLS certificates; new connections use them");
                 (state.built, state.file_stamps, state.last_error) = (Arc::new(built), file_stamps, None);
             }
             Err(error) => {
