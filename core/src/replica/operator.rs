@@ -63,9 +63,10 @@ impl Replica {
     }
 
     /// Performs an action on the leader, and proposes its result under the session id `id`.
-    pub(super) fn perform_action(&mut self, id: i64, body: &Bytes, ids: &[Id], origin: TxnOrigin) {
+    pub(super) fn perform_action(&mut self, id: i64, body: &Bytes, ids: &[Id], mut origin: TxnOrigin) {
         let is_super = ids.iter().any(|id| id.scheme == "super");
         let action = if is_super { decode_body::<OperatorAction>(body) } else { Err(ErrorCode::NoAuth) };
+        let is_move = matches!(action, Ok(OperatorAction::MoveLeader { .. }));
         let (no_write, mut transfer) = (Txn::Multi(Vec::new()), None);
         let result = action.and_then(|action| match action {
             OperatorAction::EndSession { session } => self.end_session(session).map(|()| no_write),
@@ -81,6 +82,11 @@ impl Replica {
             OperatorAction::RemoveRateLimit { identity } => self.write_limit(&identity, None, ids),
             OperatorAction::TakeSnapshot | OperatorAction::ListRateLimits => Err(ErrorCode::BadArguments),
         });
+        // A move writes nothing, so a local caller need not wait for the commit, which requires a quorum.
+        if is_move && let TxnOrigin::Operator { conn } = origin {
+            self.answer_action(conn, result.as_ref().err().copied().unwrap_or(ErrorCode::Ok));
+            origin = TxnOrigin::Internal;
+        }
         let txn = result.unwrap_or_else(|code| Txn::Error { err: code.code() });
         self.propose(self.now, id, ACTION_CXID, txn, origin);
         // Start the transfer after the proposal above. The successor must acknowledge that proposal, which shows that

@@ -140,6 +140,23 @@ async fn move_that_the_leader_does_not_answer_has_an_unknown_outcome() -> TestRe
     Ok(())
 }
 
+/// Regression test: a leader answered its own `MoveLeader` request only after a commit. Without a quorum, the action
+/// timed out with an unknown outcome, although the leader had abandoned the move after half a tick.
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_without_an_acking_quorum_refuses_to_move() -> TestResult {
+    // The leader must keep the paused followers for longer than the action waits.
+    let mut ensemble = http::three_members()?.0.set("syncLimit", "400").set("initLimit", "400").start()?;
+    let leader = ensemble.wait_until_all_serve()?;
+    let operator = log_in(&ensemble.connect_string_of(&[leader]), SUPER_USER).await?;
+    for follower in (1..=3).filter(|id| *id != leader) {
+        ensemble.member(follower).pause()?;
+    }
+    let response = operator.operator_action(&OperatorAction::MoveLeader { to: None }).await?;
+    let message = response.ok_or("the server has no actions")?.message;
+    assert!(message.ends_with(&format!("the quorum is too slow. Member {leader} is still the leader.")), "{message}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn actions_work_in_a_mixed_ensemble_or_say_why_not() -> TestResult {
     let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };

@@ -118,7 +118,7 @@ async fn move_leader(
             return Ok(format!("The leader moved from member {old} to member {new}."));
         }
         Some(new) => format!("its successor failed, and the election chose member {new}"),
-        None => "this member has not found a new leader yet".to_owned(),
+        None => "this member has not found a new leader yet. Check that a quorum is reachable".to_owned(),
     };
     Err(OperatorActionError::new(ErrorCode::SystemError, format!("Member {old} stepped down, but {outcome}.")))
 }
@@ -217,7 +217,8 @@ async fn change_limit(
     Ok(message)
 }
 
-/// Passes `action` to the replica, and returns once the leader's answer is applied on this member.
+/// Passes `action` to the replica, and returns once the leader's answer is applied on this member. If this
+/// member is the leader, it answers `MoveLeader` at once.
 ///
 /// # Errors
 /// The leader's error code, or `OPERATIONTIMEOUT` if the outcome is unknown.
