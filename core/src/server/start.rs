@@ -338,6 +338,8 @@ fn assemble(
         registry: Arc::clone(&registry),
         metrics: Arc::clone(&metrics),
         snapshotter: Arc::clone(&snapshotter),
+        snapshot_attempts: 0,
+        snapshot_attempt_ms: 0,
         damage: reporter,
         peers,
         role,
@@ -386,10 +388,8 @@ fn assemble(
         restart_requested,
         config,
     };
-    with_scrubber(
-        Server { context: Arc::new(context), executor: Some(executor), threads, quorum, failed, admin_address: None },
-        stop_scrubbing,
-    )
+    let (context, executor) = (Arc::new(context), Some(executor));
+    with_scrubber(Server { context, executor, threads, quorum, failed, admin_address: None }, stop_scrubbing)
 }
 
 /// Creates the replica, its shared state and the disk thread's state from the recovered files.
@@ -614,6 +614,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
+    use crate::server::mailbox::LogRollRequest;
     use crate::wire::quorum::{ServerState, VoteNotification};
 
     /// Regression test: the stored list has sorted addresses, and ZooKeeper writes IPv6 addresses in full. If `zoo.cfg`
@@ -711,6 +712,49 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         assert!(!snapshotter.is_busy());
+    }
+
+    /// Regression test: the snapshot that stores a member list which is not in the log was attempted only once. If it
+    /// was skipped or failed, a start with an outdated `zoo.cfg` brought back the old voters.
+    #[tokio::test]
+    async fn snapshot_of_an_unlogged_member_list_is_retried() {
+        let directories = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        // Another test in this process uses the ports of `ensemble`.
+        let members: EnsembleConfig = ensemble(2).to_string().replace(":21888:22888", ":21886:22886").parse().unwrap();
+        let config = |id, directory: &Path| ServerConfig {
+            server_id: Some(id),
+            ensemble: Some(EnsembleConfig { version: Zxid::new(0, 1).0, ..members.clone() }),
+            init_limit_ticks: Some(30),
+            sync_limit_ticks: Some(30),
+            reconfig_enabled: true,
+            ..loopback_config(directory)
+        };
+        let leader = Server::start(config(2, directories[0].path())).await.unwrap();
+        let context = &leader.context;
+        context.snapshotter.suspend();
+        let follower = Server::start(config(1, directories[1].path())).await.unwrap();
+        wait_until("no leader was elected", || *context.roles.borrow() != zab::ZabRole::Looking).await;
+        // The first request may share an iteration with the role change. The second follows the skipped snapshot.
+        for _ in 0..2 {
+            let (done, rolled) = mpsc::channel();
+            context.events.send(EventLoopInput::Checkpoint(LogRollRequest { snapshot: false, done })).unwrap();
+            wait_until("the log was not rolled", || rolled.try_recv().is_ok()).await;
+        }
+
+        let written = || context.metrics.snapshot_time.read().count;
+        let before = written();
+        context.snapshotter.resume();
+        wait_until("the snapshot was not retried", || written() > before).await;
+        follower.stop().await;
+        leader.stop().await;
+    }
+
+    async fn wait_until(failure: &str, condition: impl Fn() -> bool) {
+        let deadline = Instant::now() + Duration::from_mins(1);
+        while !condition() {
+            assert!(Instant::now() < deadline, "{failure}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 
     /// Returns the configuration of a server with its data in `directory`, on a free loopback port.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::snapshotter::{Snapshotter, log_outcome, uncompressed_bytes};
+use super::snapshotter::{Snapshotter, log_outcome, retry_backoff, uncompressed_bytes};
 use super::space::{
     DiskSpaceMonitor, FreeAndReservedSpace, FreeDiskSpaceProbe, MEASUREMENT_TTL, file_sizes, resume_margin,
 };
@@ -35,9 +35,6 @@ const ESTIMATE_TTL: Duration = Duration::from_secs(1);
 /// How long to wait for the tree to catch up with the log, so that the snapshot covers every closed log.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The initial and maximum backoff after an attempt that did not free the space that it should have.
-const MIN_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_mins(1);
 /// The number of consecutive failed attempts to free disk space after which logged but unapplied transactions, if any,
 /// count as the cause. No snapshot contains them, so their log files cannot be purged.
 const MAX_FAILURES_WHILE_LAGGING: u32 = 3;
@@ -147,9 +144,7 @@ impl DiskSpaceReclaimer {
             }
             return false;
         }
-        let failures = self.job.failures.load(Ordering::Relaxed).checked_sub(1);
-        let backoff = failures.map_or(Duration::ZERO, |more| MIN_BACKOFF.saturating_mul(2_u32.saturating_pow(more)));
-        now >= self.last_attempt + backoff.min(MAX_BACKOFF)
+        now >= self.last_attempt + retry_backoff(self.job.failures.load(Ordering::Relaxed))
     }
 
     /// Returns whether attempts to free space keep failing while the tree lags behind the log. No snapshot can then

@@ -20,6 +20,9 @@ use crate::wire::Zxid;
 
 /// Bytes that a snapshot stores for each znode besides its path and data: two lengths, the ACL key and the stat.
 const ZNODE_OVERHEAD_BYTES: u64 = 76;
+/// The initial and maximum value of [`retry_backoff`].
+const MIN_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_mins(1);
 
 /// Writes snapshots of the shared tree.
 pub(crate) struct Snapshotter {
@@ -33,6 +36,8 @@ pub(crate) struct Snapshotter {
     options: SnapshotWriteOptions,
     purge: Option<PurgeSchedule>,
     busy: AtomicBool,
+    /// Number of calls to [`Snapshotter::mark_unsaved`]. A successful snapshot that began after the last one resets it.
+    unsaved_changes: AtomicUsize,
     /// Number of pending state reloads. No snapshot starts while this is nonzero.
     pending_reloads: AtomicUsize,
     /// Held while files are purged, truncated or replaced. The value changes whenever that may have happened.
@@ -84,6 +89,7 @@ impl Snapshotter {
             },
             purge,
             busy: AtomicBool::new(false),
+            unsaved_changes: AtomicUsize::new(0),
             pending_reloads: AtomicUsize::new(0),
             files: Mutex::new(0),
             writing: Mutex::new(None),
@@ -117,6 +123,16 @@ impl Snapshotter {
             Ok(thread) => *lock(&self.writing) = Some(thread),
             Err(error) => tracing::error!(%error, "cannot start the snapshot thread"),
         }
+    }
+
+    /// Records that the tree has a change that is not in the log, so that only a snapshot can make it durable.
+    pub(crate) fn mark_unsaved(&self) {
+        self.unsaved_changes.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Returns whether a change recorded by [`Snapshotter::mark_unsaved`] still needs a snapshot.
+    pub(crate) fn has_unsaved_changes(&self) -> bool {
+        self.unsaved_changes.load(Ordering::Acquire) > 0
     }
 
     /// Prevents new snapshots until [`Snapshotter::resume`] is called, because the in-memory state is about to be
@@ -277,6 +293,7 @@ impl Snapshotter {
     /// Writes a snapshot, calling `pause` before each acquisition of the tree lock.
     fn write_with(&self, mut pause: impl FnMut()) -> Result<(), storage::Error> {
         let started = Instant::now();
+        let unsaved = self.unsaved_changes.load(Ordering::Acquire);
         let (cursor, sessions) = {
             // Sessions only change under the tree lock, so holding it gives a consistent view of both.
             let tree = self.shared.tree();
@@ -289,6 +306,8 @@ impl Snapshotter {
         let (disk, dir, is_logged) = (disk(), &self.snapshot_dir, |zxid| self.wait_until_durable(zxid));
         let written =
             snapshot::write_once_logged(disk.as_ref(), dir, cursor, &sessions, &self.options, with_tree, is_logged)?;
+        // The exchange fails if a change was marked during the traversal, because the snapshot may lack that change.
+        let _ = self.unsaved_changes.compare_exchange(unsaved, 0, Ordering::AcqRel, Ordering::Acquire);
         self.metrics.snapshot_time.add(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
         tracing::info!(file = %written.path.display(), "snapshot written");
         if self.purge.is_some() && self.options.compression.is_some() {
@@ -348,6 +367,12 @@ impl Snapshotter {
 /// Estimates the size of an uncompressed snapshot of `tree`, in bytes.
 pub(crate) fn uncompressed_bytes(tree: &DataTree) -> u64 {
     tree.approximate_data_size() + tree.acl_bytes() + ZNODE_OVERHEAD_BYTES * tree.len() as u64
+}
+
+/// Returns the delay before the next attempt to write a snapshot or to free space, after `failures` failed attempts.
+pub(crate) fn retry_backoff(failures: u32) -> Duration {
+    let Some(doublings) = failures.checked_sub(1) else { return Duration::ZERO };
+    MIN_BACKOFF.saturating_mul(2_u32.saturating_pow(doublings)).min(MAX_BACKOFF)
 }
 
 /// Logs the outcome of a background snapshot.

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Sender};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::{oneshot, watch};
 
@@ -16,7 +16,7 @@ use crate::replica::{ConnId, Replica, ReplicaClientRequest, ReplicaInput, Replic
 use crate::server::context::damage::DataLossStatusPublisher;
 use crate::server::context::registry::{ConnectionOutboxMessage, ConnectionRegistry};
 use crate::server::disk::queue::{DiskTask, DiskTaskSender, TxnLogBatch};
-use crate::server::disk::snapshotter::Snapshotter;
+use crate::server::disk::snapshotter::{Snapshotter, retry_backoff};
 use crate::server::mailbox::{EventLoopInput, EventLoopStoppedError, LogRollRequest};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::{ServerMetrics, ZabMetricsRecorder, ZabMetricsSample};
@@ -32,6 +32,10 @@ pub(crate) struct EventLoop {
     pub(crate) metrics: Arc<ServerMetrics>,
     pub(crate) meter: ZabMetricsRecorder,
     pub(crate) snapshotter: Arc<Snapshotter>,
+    /// The number of snapshots requested for the latest member list that is not in the log.
+    pub(crate) snapshot_attempts: u32,
+    /// The monotonic time from which the backoff before the next such request counts, in milliseconds.
+    pub(crate) snapshot_attempt_ms: u64,
     pub(crate) damage: DataLossStatusPublisher,
     /// Access to the other members. `None` for a standalone server.
     pub(crate) peers: Option<ZabNetworkDriver>,
@@ -72,11 +76,7 @@ impl EventLoop {
         let (began_ms, before) = (self.clock.monotonic_ms(), self.replica.work_done());
         self.metrics.in_iteration.begin(began_ms);
         self.process_events(queues)?;
-        // A snapshot in progress may have passed the config znode already, so wait for it to end.
-        if !self.snapshotter.is_busy() && self.replica.take_unlogged_reconfig() {
-            tracing::info!("the data files lack the current member list; taking a snapshot");
-            self.tasks.push(DiskTask::Checkpoint(LogRollRequest { snapshot: true, done: mpsc::channel().0 }));
-        }
+        self.save_unlogged_reconfig(began_ms);
         self.record_progress(began_ms);
         let ended_ms = self.clock.monotonic_ms();
         if self.metrics.activity.is_enabled() {
@@ -93,6 +93,29 @@ impl EventLoop {
     /// Returns the monotonic time in milliseconds at which the next iteration is due if no event arrives.
     pub(crate) fn due_ms(&self) -> u64 {
         if self.to_close.is_empty() { self.replica.poll_timeout().min(self.release_ms) } else { 0 }
+    }
+
+    /// Requests snapshots, with backoff, until one contains the member list that the log lacks. Retries need no timer,
+    /// because Zab's ticks and pings keep the loop of a serving member running.
+    fn save_unlogged_reconfig(&mut self, now_ms: u64) {
+        if self.replica.take_unlogged_reconfig() {
+            self.snapshotter.mark_unsaved();
+            self.snapshot_attempts = 0;
+        }
+        if self.snapshotter.is_busy() {
+            self.snapshot_attempt_ms = now_ms;
+            return;
+        }
+        if !self.snapshotter.has_unsaved_changes() || self.replica.role() == ZabRole::Looking {
+            return;
+        }
+        let waited = Duration::from_millis(now_ms.saturating_sub(self.snapshot_attempt_ms));
+        if waited >= retry_backoff(self.snapshot_attempts) {
+            let attempt = self.snapshot_attempts.saturating_add(1);
+            (self.snapshot_attempts, self.snapshot_attempt_ms) = (attempt, now_ms);
+            tracing::info!(attempt, "the data files lack the current member list; taking a snapshot");
+            self.tasks.push(DiskTask::Checkpoint(LogRollRequest { snapshot: true, done: mpsc::channel().0 }));
+        }
     }
 
     fn record_progress(&mut self, now_ms: u64) {
