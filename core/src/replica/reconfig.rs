@@ -182,8 +182,8 @@ impl Replica {
         });
         if !is_current {
             let is_newer = tree.node(CONFIG_PATH).is_none_or(|node| node.persisted().mzxid < version);
-            // A version with counter 0 belongs to a list from `zoo.cfg`.
-            self.has_unlogged_reconfig |= self.config.reconfig_enabled && is_newer && version.counter() != 0;
+            self.has_unlogged_reconfig |=
+                self.config.reconfig_enabled && is_newer && EnsembleConfig::is_reconfig_version(members.version);
             tree.set_config(text.as_bytes(), version, self.now.wall_ms);
         }
     }

@@ -47,8 +47,8 @@ use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, TaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
 use crate::storage::{self, DataDirMarkerKind, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
+use crate::wire::HostPort;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
-use crate::wire::{HostPort, Zxid};
 use crate::zab;
 
 /// State that a server keeps when it restarts itself, and that [`ServerConfig`] cannot express.
@@ -172,7 +172,8 @@ fn has_voters_in_data(member: &zab::ZabConfig, tree: &DataTree, directory: &Path
     // A reconfig may have removed all other voters, and a crash may have prevented the deletion of the `ensembleMember`
     // marker file. Trust the stored list only if that reconfig also wrote the configured list, and if the last start
     // had `reconfigEnabled`. Otherwise the stored list may be outdated.
-    let is_same_reconfig = stored.version == member.ensemble.version && Zxid(stored.version).counter() != 0;
+    let is_same_reconfig =
+        stored.version == member.ensemble.version && EnsembleConfig::is_reconfig_version(stored.version);
     Ok(is_same_reconfig && DataDirMarkerKind::DynamicMembership.exists(disk().as_ref(), directory)?)
 }
 
@@ -203,9 +204,8 @@ fn check_reconfig(
         }
         create_marker(marker, &directory)?;
     } else if marker.exists(disk().as_ref(), &directory)? {
-        // A version with counter 0 belongs to a list from `zoo.cfg`, not to a reconfig.
         if let Some(stored) = stored_membership(&recovered.tree)
-            && Zxid(stored.version).counter() != 0
+            && EnsembleConfig::is_reconfig_version(stored.version)
             && stored.version > own.version
             && zab::QuorumVerifier::of(&stored) != zab::QuorumVerifier::of(own)
         {
@@ -615,6 +615,7 @@ mod tests {
 
     use super::*;
     use crate::server::mailbox::LogRollRequest;
+    use crate::wire::Zxid;
     use crate::wire::quorum::{ServerState, VoteNotification};
 
     /// Regression test: the stored list has sorted addresses, and ZooKeeper writes IPv6 addresses in full. If `zoo.cfg`

@@ -146,8 +146,7 @@ impl Backup {
     /// find the current voters in its data.
     pub fn keep_members(&mut self, members: &EnsembleConfig) {
         let version = Zxid(members.version);
-        // A version with counter 0 belongs to a list from `zoo.cfg`.
-        if version.counter() != 0 && version < self.tree.last_zxid() {
+        if EnsembleConfig::is_reconfig_version(members.version) && version < self.tree.last_zxid() {
             self.tree.set_config(members.to_string().as_bytes(), version, 0);
         }
     }

@@ -19,10 +19,12 @@ impl ZabPeerCore {
     /// Fails if this member does not apply reconfigurations, and `members` is a newer one with other quorums. Members
     /// that acknowledged it and kept the old quorums could elect a second leader. An observer cannot.
     ///
-    /// A version with counter 0 belongs to a list from `zoo.cfg`, which may differ during a rolling restart.
+    /// A list from `zoo.cfg` is accepted, because such lists may differ during a rolling restart.
     pub(in crate::zab) fn check_ignored_members(&self, members: &EnsembleConfig) -> Result<(), RoleExitReason> {
         let (own, version) = (self.members.current(), Zxid(members.version));
-        let is_ignored = self.config.parse_reconfig.is_none() && version.counter() != 0 && version.0 > own.version;
+        let is_ignored = self.config.parse_reconfig.is_none()
+            && EnsembleConfig::is_reconfig_version(members.version)
+            && version.0 > own.version;
         let quorums = QuorumVerifier::of(members);
         let stays_observer = self.members.observes() && !quorums.voters().contains(&self.config.server_id);
         if is_ignored && !stays_observer && quorums != QuorumVerifier::of(own) {

@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 
 use menagerie_core::security::sasl::JaasConfig;
-use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::QuorumVerifier;
 
@@ -113,7 +112,7 @@ fn is_standalone(state: &FourLetterQueryResult) -> bool {
 /// Returns whether Menagerie member `id`, with the list `own` and without `reconfigEnabled`, refuses a leader that has
 /// the list `running`. This must match `check_ignored_members` in the core's `zab` module.
 fn would_refuse_leader(id: i64, own: &EnsembleConfig, running: &EnsembleConfig) -> bool {
-    let is_newer_reconfig = Zxid(running.version).counter() != 0 && running.version > own.version;
+    let is_newer_reconfig = EnsembleConfig::is_reconfig_version(running.version) && running.version > own.version;
     let (old, new) = (QuorumVerifier::of(own), QuorumVerifier::of(running));
     is_newer_reconfig && old != new && (old.voters().contains(&id) || new.voters().contains(&id))
 }

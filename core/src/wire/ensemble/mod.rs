@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
-use super::{HostPort, normalize_host};
+use super::{HostPort, Zxid, normalize_host};
 
 pub use validation::InvalidEnsemble;
 
@@ -33,6 +33,13 @@ impl EnsembleConfig {
     pub fn from_config_data(text: &[u8]) -> Option<Self> {
         let listed: Self = std::str::from_utf8(text).ok()?.parse().ok()?;
         (!listed.members.is_empty()).then_some(listed)
+    }
+
+    /// Returns whether a list with `version` comes from a reconfig, whose zxid is then the version. A list from
+    /// `zoo.cfg` has version 0 or the zxid that starts an epoch, so its counter is 0.
+    #[doc(hidden)]
+    pub const fn is_reconfig_version(version: i64) -> bool {
+        Zxid(version).counter() != 0
     }
 
     /// Returns the number of voting members.

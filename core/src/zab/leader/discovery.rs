@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{Leader, LeaderPhase, LearnerDisconnectReason, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
+use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket, version_flags};
 use crate::zab::core::ZabPeerCore;
 use crate::zab::epoch::{MAX_EPOCH_SKIP, NO_HISTORY};
@@ -247,11 +248,11 @@ fn check_learner_info(core: &ZabPeerCore, zxid: Zxid, info: &LearnerInfo) -> Res
     if info.protocol_version < PROTOCOL_VERSION {
         return Err("learner uses a quorum protocol older than ZooKeeper 3.4");
     }
-    // A version with counter 0 marks a list from `zoo.cfg`, not a reconfiguration. A static member never adopts it.
+    // A static member never adopts a list from another member's `zoo.cfg`.
     // A ZooKeeper learner is still refused: it would store the lower version from NEWLEADER as pending
     // (`QuorumPeer.setLastSeenQuorumVerifier`).
     let is_ignored = core.config.parse_reconfig.is_none()
-        && Zxid(info.config_version).counter() == 0
+        && !EnsembleConfig::is_reconfig_version(info.config_version)
         && info.protocol_version & version_flags::RUNS_MENAGERIE != 0;
     if !is_ignored && info.config_version > core.members.newest().version {
         return Err("learner has a newer configuration than the leader");

@@ -230,7 +230,7 @@ impl Learner {
             core.check_ignored_members(&members)?;
             if core.config.parse_reconfig.is_some() {
                 // The version that a failed leader gave the list from `zoo.cfg` is in no log, so it survives a DIFF.
-                if Zxid(core.members.newest().version).counter() == 0 {
+                if !EnsembleConfig::is_reconfig_version(core.members.newest().version) {
                     core.truncate_members(Zxid(members.version));
                 }
                 core.propose_members(members);
