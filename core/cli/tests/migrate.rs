@@ -10,6 +10,7 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::RealDisk;
@@ -511,4 +512,18 @@ fn superseded_address_is_not_a_blocker() {
     fs::write(&file, text.replace(line, "server.2=127.0.0.1:2:12:participant;127.0.0.1:1")).unwrap();
     let (code, output) = run_migrate(&file, &[]);
     assert_eq!(code, Some(0), "{output}");
+}
+
+/// Regression test: `--apply` checked the quorum, loaded the member's data, which can take minutes, and then stopped
+/// the member even if another one had failed in the meantime.
+#[test]
+fn quorum_is_checked_again_after_the_data_files() {
+    static IS_DOWN: AtomicBool = AtomicBool::new(false);
+    let home = tempfile::tempdir().unwrap();
+    // server.2 fails after it has answered `hash`, which is the last query of a survey.
+    let file = stub_ensemble(home.path(), "", |id, text| {
+        if id == 2 && IS_DOWN.fetch_or(text.is_empty(), Ordering::Relaxed) { String::new() } else { text }
+    });
+    let (code, output) = run_migrate(&file, &["--apply", "--back", "--without-digests", "--stop-menagerie", "false"]);
+    assert!(code == Some(1) && output.contains("stopping server.1 would lose the quorum"), "{output}");
 }

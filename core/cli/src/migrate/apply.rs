@@ -38,6 +38,7 @@ pub(super) async fn apply(
     reporter: &MigrationReporter,
 ) -> Result<(), EnsembleMigrationError> {
     let (mut reported_warnings, mut verified) = (Vec::new(), Vec::new());
+    let mut last_checked_member = None;
     let mut interrupts = InterruptListener::listen();
     let to_idle_error = |ended| match ended {
         InterruptedOrFailed::Signal(signal) => {
@@ -68,18 +69,17 @@ pub(super) async fn apply(
             return Ok(());
         };
         let mut found = checks::find(&survey, goal);
-        let problems = async { Ok::<_, Infallible>(certificates::find(&survey, goal).await) };
-        found.extend(interrupts.run_until_interrupted(problems).await.map_err(to_idle_error)?);
         if !step.keeps_quorum {
             found.push(quorum_loss_finding(step.id));
         }
         let local = survey.local.get(&step.id).map(|local| &local.config);
-        found.extend(
-            interrupts
-                .run_until_interrupted(check_files(step.id, local.cloned(), goal))
-                .await
-                .map_err(to_idle_error)?,
-        );
+        let needs_slow_checks = last_checked_member.take() != Some(step.id);
+        if needs_slow_checks {
+            let problems = async { Ok::<_, Infallible>(certificates::find(&survey, goal).await) };
+            found.extend(interrupts.run_until_interrupted(problems).await.map_err(to_idle_error)?);
+            let problems = check_files(step.id, local.cloned(), goal);
+            found.extend(interrupts.run_until_interrupted(problems).await.map_err(to_idle_error)?);
+        }
         if !options.without_digests {
             found.extend(checks::find_digest_blockers(&survey));
         }
@@ -89,6 +89,11 @@ pub(super) async fn apply(
         found.retain(|finding| finding.severity == FindingSeverity::Warning && !reported_warnings.contains(finding));
         reporter.warnings(&found);
         reported_warnings.append(&mut found);
+        // Loading the data can take minutes, in which a member can fail or the leader can change, so survey again.
+        if needs_slow_checks {
+            last_checked_member = Some(step.id);
+            continue;
+        }
         MemberMigrationRunner { step, local, goal, options, targets, reporter }.run(&mut interrupts).await?;
         verified.push(step.id);
     }
