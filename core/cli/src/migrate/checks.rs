@@ -193,8 +193,8 @@ impl MigrationFindingCollector {
             let list = member.info().and_then(|info| info.conf.as_ref()?.ensemble.as_ref());
             if list.is_some_and(|list| !survey.has_same_members(*id, list)) {
                 let description = "its member list differs from the newest one";
-                let remedy = "make the lists identical, with `reconfig` or in each zoo.cfg, and wait until `conf` \
-                              shows the change";
+                let remedy = "make the lists identical, including groups and weights, with `reconfig` or in each \
+                              zoo.cfg, and wait until `conf` shows the change";
                 self.add_blocker(Some(*id), description, remedy);
             }
         }
@@ -207,7 +207,7 @@ impl MigrationFindingCollector {
                 self.add_blocker(
                     Some(*id),
                     description,
-                    "correct the file, so that a server started from it finds the other members",
+                    "make its server.N, group.N and weight.N lines match the running ensemble",
                 );
             } else if local.config.reconfig_enabled && entries.is_some_and(|(own, named)| is_wildcard_for(own, named)) {
                 let description = "lists its own host as a wildcard address, but with reconfigEnabled=true the other \

@@ -121,7 +121,8 @@ impl EnsembleSurvey {
     }
 
     /// Returns whether `other`, the list of member `owner`, has the same ids, roles and peer addresses as the running
-    /// ensemble. The owner may list its own host as a wildcard address.
+    /// ensemble. The owner may list its own host as a wildcard address. If the owner votes, the groups and weights must
+    /// match too, or its quorums might not overlap with the other members' quorums.
     ///
     /// Client addresses are ignored: a ZooKeeper member knows only its own client port, unless the member list includes
     /// the others.
@@ -133,7 +134,10 @@ impl EnsembleSurvey {
                     && (found.has_same_addresses(member) || (id == owner && is_wildcard_for(found, member)))
             })
         };
-        running.len() == other.members.len() && running.iter().all(|(id, member)| same(*id, member))
+        let quorums = QuorumVerifier::of(&self.ensemble);
+        running.len() == other.members.len()
+            && running.iter().all(|(id, member)| same(*id, member))
+            && (!quorums.voters().contains(&owner) || quorums == QuorumVerifier::of(other))
     }
 
     /// Returns the zxid of the latest transaction on any member. Ignores zxids with counter 0, which a new leader

@@ -416,3 +416,23 @@ fn unrecoverable_member_is_reported_beside_a_healthy_one() {
     let missing = found.iter().filter(|finding| finding.description.contains("there is no snapshot"));
     assert_eq!(missing.map(|finding| finding.member).collect::<Vec<_>>(), [Some(2)], "{found:?}");
 }
+
+/// Regression test: groups and weights were not compared, so a member could be restarted from a `zoo.cfg` whose quorums
+/// do not overlap with the other members' quorums.
+#[test]
+fn different_groups_or_weights_are_a_blocker() {
+    let blocked = |survey: &EnsembleSurvey| -> Vec<i64> {
+        blockers(survey).iter().map(|finding| finding.member.unwrap()).collect()
+    };
+    let list = |lines: &str| format!("group.1=1:2:3\n{lines}{MEMBERS}").parse::<EnsembleConfig>().unwrap();
+    let mut survey = healthy();
+    survey.local.get_mut(&1).unwrap().config.ensemble = Some(list("weight.1=3\n"));
+    assert_eq!(blocked(&survey), [1]);
+    // ZooKeeper's `conf` lists the default weights, which a file may omit.
+    let running = list("weight.1=3\nweight.2=1\nweight.3=1\n");
+    for id in [1, 2] {
+        server_info_mut(&mut survey, id).conf.as_mut().unwrap().ensemble = Some(running.clone());
+    }
+    survey.ensemble = running;
+    assert_eq!(blocked(&survey), [3], "server.4 has no groups either, but it is an observer");
+}
