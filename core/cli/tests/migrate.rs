@@ -527,3 +527,15 @@ fn quorum_is_checked_again_after_the_data_files() {
     let (code, output) = run_migrate(&file, &["--apply", "--back", "--without-digests", "--stop-menagerie", "false"]);
     assert!(code == Some(1) && output.contains("stopping server.1 would lose the quorum"), "{output}");
 }
+
+/// Regression test: without `--apply`, `--back` did not read the data files. An operator who followed the printed plan
+/// was not warned before stopping a member that could not restart.
+#[test]
+fn rollback_check_reads_the_data_files() {
+    let home = tempfile::tempdir().unwrap();
+    let file = stub_ensemble(home.path(), "", |_, text| text);
+    assert_eq!(run_migrate(&file, &["--back", "--without-digests"]).0, Some(0));
+    fs::remove_file(home.path().join("data/version-2/snapshot.0")).unwrap();
+    let (code, output) = run_migrate(&file, &["--back", "--without-digests"]);
+    assert!(code == Some(1) && output.contains("there is no snapshot"), "{output}");
+}

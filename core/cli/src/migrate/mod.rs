@@ -85,6 +85,9 @@ pub async fn run(options: MigrateOptions) -> u8 {
     let plan = plan::plan(&survey, goal, &options.commands);
     if goal == ServerImplementation::Menagerie && !plan.steps.is_empty() {
         findings.extend(data_checks::find(&survey));
+    } else {
+        let to_replace = plan.steps.iter().filter_map(|step| survey.local.get_key_value(&step.id));
+        findings.extend(to_replace.flat_map(|(id, local)| data_checks::find_in_files(*id, &local.config, goal)));
     }
     if !options.without_digests && !plan.steps.is_empty() && survey.members.len() > 1 {
         findings.extend(checks::find_digest_blockers(&survey));
