@@ -143,7 +143,8 @@ async fn check_files(
 
 fn quorum_loss_finding(id: i64) -> MigrationFinding {
     let description = format!("stopping server.{id} would lose the quorum and make the ensemble unavailable");
-    let remedy = "bring the missing members back first".to_owned();
+    let remedy =
+        "bring any missing members back; if all are healthy, add voters or replace this member by hand".to_owned();
     MigrationFinding { severity: FindingSeverity::Blocker, member: Some(id), description, remedy }
 }
 

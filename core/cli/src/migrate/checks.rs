@@ -59,6 +59,7 @@ pub(super) fn find(survey: &EnsembleSurvey, goal: ServerImplementation) -> Vec<M
     if survey.members.len() > 1 {
         list.check_members(survey, goal);
         list.check_reconfig_enabled(survey, goal);
+        list.check_fault_tolerance(survey, goal);
         list.check_leader(survey);
         list.check_digests(survey);
     }
@@ -136,6 +137,18 @@ impl MigrationFindingCollector {
 
     fn add_warning(&mut self, member: Option<i64>, description: impl Into<String>, remedy: impl Into<String>) {
         self.add(FindingSeverity::Warning, member, description, remedy);
+    }
+
+    /// Warns about each member that cannot be replaced without an outage, even if all others are healthy.
+    fn check_fault_tolerance(&mut self, survey: &EnsembleSurvey, goal: ServerImplementation) {
+        let quorums = QuorumVerifier::of(&survey.ensemble);
+        let voters = quorums.voters();
+        for (id, member) in survey.members.iter().filter(|(id, _)| voters.contains(id)) {
+            if member.implementation() != Some(goal) && !quorums.is_met(|other| other != *id) {
+                let remedy = "add voters or change the weights, or run its step by hand during a planned outage";
+                self.add_warning(Some(*id), "every quorum needs this member, so --apply will not replace it", remedy);
+            }
+        }
     }
 
     fn check_inputs(&mut self, survey: &EnsembleSurvey) {

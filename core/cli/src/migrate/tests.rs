@@ -436,3 +436,17 @@ fn different_groups_or_weights_are_a_blocker() {
     survey.ensemble = running;
     assert_eq!(blocked(&survey), [3], "server.4 has no groups either, but it is an observer");
 }
+
+/// Regression test: the check reported no problem with a member that every quorum needs, but `--apply` stopped there.
+#[test]
+fn member_that_every_quorum_needs_gets_a_warning() {
+    let warned = |survey: &EnsembleSurvey, goal| -> Vec<i64> {
+        let found = checks::find(survey, goal).into_iter();
+        found.filter(|it| it.description.contains("every quorum")).map(|it| it.member.unwrap()).collect()
+    };
+    let mut survey = healthy();
+    assert!(warned(&survey, ServerImplementation::Menagerie).is_empty());
+    survey.ensemble = format!("group.1=1:2:3\nweight.1=3\n{MEMBERS}").parse().unwrap();
+    assert_eq!(warned(&survey, ServerImplementation::Menagerie), [1]);
+    assert!(warned(&survey, ServerImplementation::Apache).is_empty(), "the member need not be replaced");
+}
