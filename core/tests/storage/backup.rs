@@ -14,6 +14,7 @@ use menagerie_core::storage::{
     self, Backup, BackupError, BackupRestoreOptions, Disk, MemDisk, StorageRecoveryOptions, TxnLog, TxnLogOptions,
 };
 use menagerie_core::wire::Zxid;
+use menagerie_core::wire::txn::{SessionPassword, Txn, TxnHeader};
 
 use super::support::{GeneratedClientOp, TxnGenerator, dump};
 
@@ -65,6 +66,22 @@ fn restored_zxid_depends_on_the_state_and_old_membership_is_cleared() {
                 .start_new_history(BackupRestoreOptions { epochs_ahead, ..BackupRestoreOptions::default() })
                 .is_err()
         );
+    }
+}
+
+/// Regression test: after a restore without ephemerals, new sessions got guessable passwords while any member was down.
+#[test]
+fn restore_without_ephemerals_keeps_session_protection() {
+    for password in [None, Some(SessionPassword([1; 16]))] {
+        let ((disk, [dir, _]), mut backup) = (disk(), backup(0));
+        let header = TxnHeader { client_id: 7, zxid: Zxid(1), ..TxnHeader::default() };
+        backup.tree.apply(&header, &Txn::CreateSession { timeout_ms: 4_000, password }, &mut Vec::new());
+        backup.sessions.insert(7, 4_000);
+        backup.start_new_history(BackupRestoreOptions { without_ephemerals: true, epochs_ahead: 1 }).unwrap();
+
+        let restored = read(&disk, &backup.write(&disk, dir, false).unwrap().path).unwrap();
+        assert!(!restored.tree.session_passwords().contains(7));
+        assert_eq!(restored.tree.session_passwords().is_protecting(), password.is_some());
     }
 }
 

@@ -99,6 +99,13 @@ impl SessionPasswordTable {
         self.released.remove(&session);
     }
 
+    /// Removes the passwords of all sessions. Does not change [`Self::is_protecting`], because a leader cannot start
+    /// the protection again while a member is down.
+    pub fn remove_all(&mut self) {
+        self.protected.clear();
+        self.released.clear();
+    }
+
     /// Returns the ACL entries that represent this state in a snapshot. They grant nothing.
     pub fn to_acls(&self) -> Vec<Acl> {
         let entry = |scheme: &str, (session, password): (&i64, &SessionPassword)| {

@@ -211,7 +211,7 @@ impl DataTree {
 
     /// Removes all session passwords, for a state that has no sessions.
     pub fn clear_session_passwords(&mut self) {
-        self.passwords = SessionPasswordTable::default();
+        self.passwords.remove_all();
     }
 
     /// Returns the zxid of the last applied transaction.
