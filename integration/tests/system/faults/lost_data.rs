@@ -261,7 +261,10 @@ async fn running_member_that_finds_damage_restarts_and_heals() -> TestResult {
     client.create("/all", "", CreateMode::Persistent).await?;
     create_znodes(&client, BATCH).await?;
     ensemble.wait_until_consistent()?;
-    let files = MemberDataFiles::of(&ensemble, leader)?;
+    // The leader can commit on its followers' ACKs before it has created its own log.
+    let files = ensemble.wait("the leader has no log", |it| {
+        MemberDataFiles::of(it, leader).ok().filter(|files| !files.logs.is_empty())
+    })?;
     others.iter().try_for_each(|id| ensemble.member(*id).pause())?;
     let _uncommitted = client.create("/all/uncommitted", "", CreateMode::Persistent);
     // The log may also grow by earlier writes, which the leader can commit before it has logged them.

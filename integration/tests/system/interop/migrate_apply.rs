@@ -45,6 +45,9 @@ async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
     assert!(text(&plan).contains("Step 3 of 3") && text(&plan).contains("the leader, on"), "{}", text(&plan));
     assert!(!text(&plan).contains("not ready for migration"), "{}", text(&plan));
 
+    // The rollback below restarts ZooKeeper, and the stop script lacks the harness's workaround for ZOOKEEPER-2332.
+    block_in_place(|| host.wait_until("a member has no log", || host.ensemble.members().iter().all(has_log_header)))?;
+
     // A failed start aborts the migration and prints a rollback command.
     block_in_place(|| host.wait_until_responsive(3))?;
     let failed = host.migrate(&["--apply", "--start-menagerie", "false"])?;
@@ -171,6 +174,12 @@ fn acl_scheme_missing_from_the_config_blocks_migration() -> TestResult {
     let printed = offline::run(&["migrate"], &[&file])?;
     assert!(!printed.stdout.contains("sasl"), "{printed:?}");
     Ok(())
+}
+
+/// Returns whether the member has a transaction log, and has written the header of the newest one.
+fn has_log_header(member: &MemberProcess) -> bool {
+    let logs = offline::files(&member.data_dir(), "log.").unwrap_or_default();
+    logs.last().is_some_and(|log| log.metadata().is_ok_and(|metadata| metadata.len() > 0))
 }
 
 /// Writes in a loop until the future is dropped, ignoring errors.

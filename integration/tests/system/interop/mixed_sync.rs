@@ -93,6 +93,7 @@ async fn check_diff_and_snap_sync(layout: &MixedEnsembleLayout) -> TestResult {
     let client = ensemble.connect().await?;
     client.create("/node", "", CreateMode::Persistent).await?;
     write(&client, 10).await?;
+    wait_until_node_is_logged(&mut ensemble, learner)?;
     for (wiped, expected) in [(false, LearnerSyncMode::Diff), (true, LearnerSyncMode::Snap)] {
         block_in_place(|| ensemble.member_mut(learner).terminate())?;
         if wiped {
@@ -124,6 +125,7 @@ async fn zookeeper_follower_stays_connected_after_acking_an_earlier_epoch() -> T
     let learner = layout.client_member(&ensemble)?;
     let client = ensemble.connect().await?;
     client.create("/node", "", CreateMode::Persistent).await?;
+    wait_until_node_is_logged(&mut ensemble, learner)?;
     block_in_place(|| ensemble.member_mut(learner).terminate())?;
     write(&client, 50).await?;
     let leader = block_in_place(|| ensemble.wait_for_leader())?;
@@ -156,6 +158,7 @@ async fn lagging_zookeeper_learner_syncs_from_the_on_disk_log() -> TestResult {
     let client = ensemble.connect().await?;
     client.create("/node", "", CreateMode::Persistent).await?;
     write(&client, 10).await?;
+    wait_until_node_is_logged(&mut ensemble, learner)?;
     block_in_place(|| ensemble.member_mut(learner).terminate())?;
     write(&client, 2_000).await?;
     assert_eq!(restart_and_sync(&mut ensemble, learner)?, LearnerSyncMode::Diff);
@@ -207,6 +210,12 @@ async fn check_trunc_sync(layout: &MixedEnsembleLayout) -> TestResult {
     write(&via_member, 130).await?;
     block_in_place(|| ensemble.wait_until_consistent())?;
     Ok(())
+}
+
+/// Waits until member `id` has logged the creation of `/node`. The other members can commit without it, and a learner
+/// that restarts with an empty log may get a SNAP instead of a DIFF.
+fn wait_until_node_is_logged(ensemble: &mut ProcessEnsemble, id: i64) -> TestResult {
+    Ok(block_in_place(|| ensemble.wait("the learner did not log /node", |it| has_logged(it.member(id), "/node")))?)
 }
 
 fn has_logged(member: &MemberProcess, text: &str) -> Option<()> {

@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use menagerie_core::client::{Client, ReconfigBuilder};
+use menagerie_core::storage::{self, RealDisk};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::MemberProcess;
@@ -27,6 +28,10 @@ async fn backup_under_load_is_consistent_and_its_restore_survives_kill_9() -> Te
     let backups = [backup(ports[0], &home)?, backup(ports[1], &home)?, backup(ports[2], &home)?];
     load.shutdown().await;
     let last = old.wait_until_in_sync()?;
+    // A member can apply a transaction before it has written it to its own log.
+    old.wait("member 3 did not log the last transaction", |it| {
+        storage::durable_zxids(&RealDisk, &it.member(3).version_dir()).ok()?.pop().filter(|logged| *logged >= last)
+    })?;
     old.kill_members(&[1, 2, 3])?;
     // A member's log has the tree digest after each successful transaction.
     let log = offline::run_json(&["log", "dump"], &[&old.member(3).data_dir()])?;
