@@ -528,8 +528,8 @@ fn quorum_is_checked_again_after_the_data_files() {
     assert!(code == Some(1) && output.contains("stopping server.1 would lose the quorum"), "{output}");
 }
 
-/// Regression test: without `--apply`, `--back` did not read the data files. An operator who followed the printed plan
-/// was not warned before stopping a member that could not restart.
+/// Regression test: without `--apply`, `--back` did not read the data files, so it reported no blocker for a member
+/// that could not restart.
 #[test]
 fn rollback_check_reads_the_data_files() {
     let home = tempfile::tempdir().unwrap();
