@@ -94,12 +94,14 @@ fn running_ensemble(
     local: &BTreeMap<i64, LocalMemberConfigAndDisk>,
 ) -> Option<EnsembleConfig> {
     let lists = responses.iter().filter_map(|(_, state)| match state {
-        FourLetterQueryResult::Serving(info) => info.conf.as_ref()?.ensemble.as_ref(),
+        FourLetterQueryResult::Serving(info) => Some((info.conf.as_ref()?.ensemble.as_ref()?, &info.mode)),
         FourLetterQueryResult::NotServing(_) | FourLetterQueryResult::Unreachable(_) => None,
     });
-    let running: Vec<&EnsembleConfig> = lists.collect();
+    // Among equal versions, prefer a voter's list, because an observer's may lack the groups and weights.
+    let newest = lists.clone().max_by_key(|(list, mode)| (list.version, mode.as_str() != "observer"));
+    let running: Vec<&EnsembleConfig> = lists.map(|(list, _)| list).collect();
     let files: Vec<&EnsembleConfig> = local.values().filter_map(|local| local.config.ensemble.as_ref()).collect();
-    let mut newest = running.iter().max_by_key(|list| list.version).or(files.first()).copied()?.clone();
+    let mut newest = newest.map(|(list, _)| list).or(files.first().copied())?.clone();
     for (id, member) in &mut newest.members {
         let mut entries = running.iter().chain(&files).filter_map(|list| list.members.get(id));
         if let Some(named) = entries.find(|named| is_wildcard_for(member, named)) {
@@ -282,6 +284,7 @@ fn free_bytes(directory: &Path) -> Option<u64> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
+    use crate::migrate::server_info::{ConfResponse, ParsedFourLetterResponses};
 
     fn local(id: i64, port: u16, list: Option<&EnsembleConfig>) -> BTreeMap<i64, LocalMemberConfigAndDisk> {
         let client_address = Some(SocketAddr::from(([0, 0, 0, 0], port)));
@@ -328,6 +331,21 @@ mod tests {
         std::os::unix::fs::symlink(&file, &file).unwrap();
         let found = disk_usage(&ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() });
         assert_eq!(found.unreadable.into_iter().map(|(path, _)| path).collect::<Vec<_>>(), [file]);
+    }
+
+    /// Regression test: if an observer without `group.N` lines was queried last, its list was used as the running
+    /// ensemble's, and every voter got a blocker.
+    #[test]
+    fn running_groups_are_taken_from_a_voter() {
+        let response = |id: i64, mode: &str, groups: &str| {
+            let srvr = format!("Zookeeper version: 3.8.0\nZxid: 0x1\nMode: {mode}\n");
+            let members = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2:observer\nversion=0";
+            let mut info = ParsedFourLetterResponses::parse_srvr(&srvr).unwrap();
+            info.conf = ConfResponse::parse_conf(&format!("serverId={id}\nmembership: \n{groups}{members}"));
+            (HostPort { host: format!("zk{id}"), port: 2181 }, FourLetterQueryResult::Serving(Box::new(info)))
+        };
+        let responses = [response(1, "follower", "group.1=1:2\n"), response(3, "observer", "")];
+        assert!(running_ensemble(&responses, &BTreeMap::new()).unwrap().hierarchy.is_some());
     }
 
     #[test]
