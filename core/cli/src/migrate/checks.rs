@@ -144,7 +144,7 @@ impl MigrationFindingCollector {
         let quorums = QuorumVerifier::of(&survey.ensemble);
         let voters = quorums.voters();
         for (id, member) in survey.members.iter().filter(|(id, _)| voters.contains(id)) {
-            if member.implementation() != Some(goal) && !quorums.is_met(|other| other != *id) {
+            if member.implementation() != Some(goal) && !survey.is_quorum(|other| other != *id) {
                 let remedy = "add voters or change the weights, or run its step by hand during a planned outage";
                 self.add_warning(Some(*id), "every quorum needs this member, so --apply will not replace it", remedy);
             }

@@ -117,7 +117,20 @@ impl EnsembleSurvey {
     /// Returns whether the healthy members other than `absent` form a quorum.
     pub(super) fn has_quorum_without(&self, absent: i64) -> bool {
         let serves = |id: i64| self.members.get(&id).is_some_and(SurveyedMember::is_healthy);
-        QuorumVerifier::of(&self.ensemble).is_met(|id| id != absent && serves(id))
+        self.is_quorum(|id| id != absent && serves(id))
+    }
+
+    /// Returns whether the members for which `has` is true form a quorum in both implementations. ZooKeeper is the
+    /// stricter one: it adds an observer's `weight.N` to the group's total, like that of a voter that is always down.
+    pub(super) fn is_quorum(&self, has: impl Fn(i64) -> bool) -> bool {
+        let mut counted = self.ensemble.clone();
+        for (id, member) in &mut counted.members {
+            if self.ensemble.hierarchy.as_ref().is_some_and(|hierarchy| hierarchy.weights.contains_key(id)) {
+                member.role = MemberVotingRole::Participant;
+            }
+        }
+        let quorums = QuorumVerifier::of(&self.ensemble);
+        QuorumVerifier::of(&counted).is_met(|id| quorums.voters().contains(&id) && has(id))
     }
 
     /// Returns whether `other`, the list of member `owner`, has the same ids, roles and peer addresses as the running

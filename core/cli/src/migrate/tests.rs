@@ -450,3 +450,14 @@ fn member_that_every_quorum_needs_gets_a_warning() {
     assert_eq!(warned(&survey, ServerImplementation::Menagerie), [1]);
     assert!(warned(&survey, ServerImplementation::Apache).is_empty(), "the member need not be replaced");
 }
+
+/// Regression test: an observer's weight was ignored, so `--apply` could stop a voter that ZooKeeper's quorum needs.
+#[test]
+fn observer_weight_counts_against_the_quorum() {
+    let mut survey = healthy();
+    for (weight, keeps_quorum) in [(0, true), (1, false)] {
+        survey.ensemble = format!("group.1=1:2:3:4\nweight.4={weight}\n{MEMBERS}").parse().unwrap();
+        assert_eq!(survey.has_quorum_without(1), keeps_quorum);
+        assert!(survey.has_quorum_without(4));
+    }
+}
