@@ -24,6 +24,9 @@ use crate::wire::{HostPort, frame};
 /// Time over which attempts to all hosts are staggered if none of them responds.
 const CONNECT_ROUND_DURATION: Duration = Duration::from_millis(750);
 const MIN_ATTEMPT_DELAY: Duration = Duration::from_millis(100);
+/// A connection that lasts this long resets the backoff, even if the client was idle and no ping was due yet. This is
+/// longer than any backoff, so it cannot cause a busy loop.
+const MIN_STABLE_CONNECTION: Duration = Duration::from_secs(1);
 
 /// Bounds on the handshake timeout.
 const MIN_HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -127,6 +130,9 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         tracing::debug!(session = format_args!("0x{:x}", self.id), zxid = %self.last_zxid, reason, "connection lost");
         if disconnect {
             self.outputs.push_back(SessionOutput::Disconnect);
+        }
+        if self.is_up() && now >= self.established_at + MIN_STABLE_CONNECTION {
+            self.reset_backoff();
         }
         self.control.clear();
         self.pending_control = PendingReservedXidRequests::default();
@@ -255,6 +261,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     ) {
         let is_reconnect = self.connections > 0;
         self.connection_state = ClientConnectionPhase::Up { last_sent: now, last_received: now };
+        self.established_at = now;
         self.connections += 1;
         self.outputs.push_back(SessionOutput::CancelSpareAttempts);
         self.end_outage(now);
@@ -298,8 +305,9 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         }
     }
 
-    /// Resets the backoff once a server has answered a call or a ping, and restored all watches. The next failure then
-    /// starts a new round immediately. Does nothing while closing: a server may answer a call but never the close.
+    /// Resets the backoff once a server has restored all watches, and has answered a call or a ping or kept the
+    /// connection for [`MIN_STABLE_CONNECTION`]. The next failure then starts a new round immediately. Does nothing
+    /// while closing: a server may answer a call but never the close.
     ///
     /// Auth and `setWatches` replies do not count. Every connection starts with these requests, so a server that
     /// answers them and then disconnects would cause a busy loop.

@@ -197,7 +197,9 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     attempts: usize,
     /// When the current round of attempts began.
     round_began: ClientSessionElapsedTime,
-    /// Number of handshake timeouts since a server last answered a call or a ping.
+    /// When the latest connection was established.
+    established_at: ClientSessionElapsedTime,
+    /// Number of handshake timeouts since the backoff was last reset.
     handshake_timeouts: u32,
     /// The current period without a server. `None` while connected and after the session has ended. A close clears it.
     outage: Option<ConnectionOutageState>,
@@ -305,6 +307,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             valid_until: None,
             attempts: 0,
             round_began: now,
+            established_at: now,
             handshake_timeouts: 0,
             outage: Some(ConnectionOutageState::since(now, now, session_timeout)),
             expired_early: false,

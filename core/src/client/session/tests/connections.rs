@@ -297,6 +297,25 @@ fn auth_and_set_watches_replies_do_not_reset_the_backoff() {
     }
 }
 
+/// Regression test: an idle client kept the backoff of an outage until its first ping, so it reconnected late after a
+/// second failover, as in a rolling restart.
+#[test]
+fn stable_connection_resets_the_backoff_before_the_first_ping() {
+    let mut harness = SessionHarness::connected(1);
+    for _ in 0..7 {
+        harness.fail_connection();
+        harness.advance_until_connecting();
+    }
+    harness.accept();
+    harness.advance(Duration::from_secs(1));
+    assert_eq!(harness.ops(), []);
+    for _ in 0..2 {
+        harness.fail_connection();
+        let delay = harness.advance_until_connecting();
+        assert!(delay < Duration::from_millis(100), "{delay:?}");
+    }
+}
+
 #[test]
 fn read_only_session_is_replaced_on_reconnect() {
     let mut harness = SessionHarness::with(1, |config| config.read_only = true);
