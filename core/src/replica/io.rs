@@ -16,9 +16,11 @@ pub enum ReplicaInput {
         /// The connect request.
         request: ConnectRequest,
     },
-    /// A write, sync or `closeSession` from a connection with an open session, or a read for which
-    /// [`super::read::estimate_reply_bytes`] returns `Some`. Such a read is answered after all earlier requests and
-    /// does not see the effect of later ones.
+    /// A write, sync, `closeSession` or read from a connection with an open session.
+    ///
+    /// A read is answered after all earlier requests of its connection and does not see the effect of later ones. It
+    /// must be a ping, `exists`, `getData`, `getACL`, `getChildren` or `getChildren2`: the connection limits the size
+    /// of its pending replies, and [`super::read::estimate_reply_bytes`] can estimate the size only for these reads.
     ///
     /// The opcode `Auth` records the session's identity and gets no reply: see [`super::session_identity`].
     /// `OperatorAction` needs no session, and its reply has only an error code.

@@ -355,8 +355,12 @@ pub(super) fn is_obsolete(paths: &MasterWorkerPaths, error: &Error) -> bool {
 mod tests {
     use super::*;
 
-    /// Applies events to a task with three attempts: `s` is a shared death, `a` a death alone and `f` a failure.
-    /// Returns the state after each: `r` to retry, `i` to retry in isolation and `d` for a dead letter.
+    /// Applies events to a task with three attempts. Each letter is one event:
+    /// - `s`: the task's worker dies while it also has other tasks (shared).
+    /// - `a`: the task's worker dies while it has only this task (alone).
+    /// - `f`: the handler returns a retryable error.
+    ///
+    /// Returns the state after each event: `r` to retry, `i` to retry in isolation and `d` for a dead letter.
     fn states(events: &str) -> String {
         let paths = MasterWorkerPaths::new("/");
         let mut assignment =
