@@ -277,7 +277,7 @@ pub(super) async fn repair_id(
     if record.id.is_some() {
         warn!(
             task,
-            "task will fail: the id= in its data matches no id-* child znode; omit id= when creating a task by hand"
+            "task will fail: the id= in its data matches no id-* child znode; manually created tasks must omit id="
         );
     } else {
         warn!(task, "the id field was removed from a task's data; restoring it");
