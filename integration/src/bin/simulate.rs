@@ -13,17 +13,24 @@ use menagerie_integration::sim::service::ServerSimulation;
 
 fn main() -> TestResult<ExitCode> {
     let arguments = SimulateArgs::parse();
+    let has_unusual_quorums = arguments.unusual_quorums;
+    let quorums = if has_unusual_quorums { " --unusual-quorums" } else { "" };
     if arguments.service {
         let selector = if arguments.storage_faults { " --service --storage-faults" } else { " --service" };
         let extended = if arguments.extended { " --extended" } else { "" };
-        let simulation =
-            ServerSimulation { damages_storage: arguments.storage_faults, is_extended: arguments.extended };
-        return arguments.search(&simulation, &format!("{selector}{extended}"));
+        let simulation = ServerSimulation {
+            damages_storage: arguments.storage_faults,
+            is_extended: arguments.extended,
+            has_unusual_quorums,
+        };
+        return arguments.search(&simulation, &format!("{selector}{extended}{quorums}"));
     }
     if arguments.partitions {
         return arguments.search(&NetworkPartitionSimulation, " --partitions");
     }
-    let Some(names) = &arguments.recipes else { return arguments.search(&ConsensusSimulation, "") };
+    let Some(names) = &arguments.recipes else {
+        return arguments.search(&ConsensusSimulation { has_unusual_quorums }, quorums);
+    };
     for scenario in recipes::named(names.as_deref())? {
         let name = scenario.name();
         let code = arguments.search(&RunnableRecipeSim(name), &format!(" --recipes {name}"))?;

@@ -432,9 +432,10 @@ impl SimWorld<ConsensusSimState> {
         let Some(process) = self.members[at].running.as_mut().filter(|_| is_leading) else { return Ok(()) };
         self.model.proposals += 1;
         let mut payload = Bytes::copy_from_slice(&self.model.proposals.to_be_bytes());
+        let draw = if self.options.has_unusual_quorums { reconfig::draw_unusual } else { reconfig::draw };
         if !faults_have_ended
             && self.rng.u8(..100) < self.options.reconfig_percent
-            && let Some(next) = reconfig::draw(&mut self.rng, process.peer.members(), &self.model.servers)
+            && let Some(next) = draw(&mut self.rng, process.peer.members(), &self.model.servers)
         {
             payload = reconfig::payload(&next);
         }
@@ -447,22 +448,28 @@ impl SimWorld<ConsensusSimState> {
 
 /// The command-line entry point of the consensus simulation.
 #[derive(Debug)]
-pub struct ConsensusSimulation;
+pub struct ConsensusSimulation {
+    /// True to apply [`SimOptions::with_unusual_quorums`].
+    pub has_unusual_quorums: bool,
+}
+
+impl ConsensusSimulation {
+    fn options(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> ConsensusSimOptions {
+        let options = ConsensusSimOptions { planted_bug, ..ConsensusSimOptions::for_seed(seed) };
+        if self.has_unusual_quorums { options.with_unusual_quorums() } else { options }
+    }
+}
 
 impl RunnableSimulation for ConsensusSimulation {
     type Bug = ConsensusBug;
     type Report = ConsensusSimReport;
 
     fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<ConsensusSimReport, SimViolation> {
-        SimWorld::<ConsensusSimState>::new(ConsensusSimOptions { planted_bug, ..ConsensusSimOptions::for_seed(seed) })
-            .run()
+        SimWorld::<ConsensusSimState>::new(self.options(seed, planted_bug)).run()
     }
 
     fn trace(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Vec<String> {
-        SimWorld::<ConsensusSimState>::replay(&ConsensusSimOptions {
-            planted_bug,
-            ..ConsensusSimOptions::for_seed(seed)
-        })
+        SimWorld::<ConsensusSimState>::replay(&self.options(seed, planted_bug))
     }
 
     fn add(sum: &mut ConsensusSimReport, report: &ConsensusSimReport) {

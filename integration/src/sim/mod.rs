@@ -6,7 +6,7 @@
 //! | module | contents |
 //! | --- | --- |
 //! | [`world`] | the event loop that all simulations share |
-//! | [`options`], [`nemesis`] | the parameters of a run, and its faults |
+//! | [`options`], `hierarchy`, [`nemesis`] | the parameters of a run, its groups and weights, and its faults |
 //! | `event_queue`, [`disk`], [`network`] | the event queue, simulated disks, and links with partitions |
 //! | [`violation`] | the invariants that all simulations check |
 //! | [`command`] | the command line |
@@ -20,6 +20,7 @@ pub mod consensus;
 pub mod consensus_bugs;
 pub mod disk;
 pub mod event_queue;
+mod hierarchy;
 pub mod nemesis;
 pub mod network;
 pub mod options;

@@ -15,6 +15,8 @@ pub struct SimOptions<B> {
     pub observers: i64,
     /// Number of servers outside the initial ensemble.
     pub spares: i64,
+    /// True if configurations may have a single voter, or groups and weights.
+    pub has_unusual_quorums: bool,
     /// True if every learner is synchronized with a snapshot.
     pub forces_snapshots: bool,
     /// True if leaders read their on-disk log for learners that are far behind.
@@ -27,8 +29,7 @@ pub struct SimOptions<B> {
     pub planted_bug: Option<B>,
     /// True to record a trace of the most recent events.
     pub trace: bool,
-    /// True if half of the faults are an operator's requests to move the leader. It is never derived from the seed;
-    /// tests set it explicitly.
+    /// True if half of the faults are an operator's requests to move the leader.
     pub moves_leader: bool,
     /// Consensus only: the percentage of proposals that are reconfigurations.
     pub reconfig_percent: u8,
@@ -61,6 +62,7 @@ impl<B> SimOptions<B> {
             voters: [3, 3, 3, 5, 5, 7][rng.usize(..6)],
             observers: [0, 0, 1, 2][rng.usize(..4)],
             spares: 0,
+            has_unusual_quorums: false,
             forces_snapshots: false,
             reads_history: false,
             faults_ms: 0,
@@ -80,5 +82,12 @@ impl<B> SimOptions<B> {
             is_extended: false,
         };
         (rng, options)
+    }
+
+    /// Returns these options with 1 to 6 voters, groups and weights, and leader moves in a quarter of the runs.
+    #[must_use]
+    pub fn with_unusual_quorums(self) -> Self {
+        let mut rng = fastrand::Rng::with_seed(!self.seed);
+        SimOptions { has_unusual_quorums: true, voters: rng.i64(1..=6), moves_leader: rng.u8(..4) == 0, ..self }
     }
 }

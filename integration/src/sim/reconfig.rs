@@ -5,10 +5,11 @@ use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::{EnsembleConfig, MemberVotingRole};
 
 use super::disk::EncodedTxn;
+use super::hierarchy::draw_hierarchy;
 use super::world::{SimMember, SimulatedSystem};
 
 const RECONFIG_PREFIX: &[u8] = b"members ";
-/// Minimum number of voters in a generated configuration.
+/// Minimum number of voters in a generated configuration, except in runs with unusual quorums.
 const MIN_VOTERS: usize = 2;
 
 /// Encodes a reconfiguration to `members` as a transaction payload.
@@ -46,6 +47,21 @@ pub fn pending_config<M: SimulatedSystem>(member: &SimMember<M>) -> Option<(Enco
 pub fn draw(rng: &mut fastrand::Rng, current: &EnsembleConfig, servers: &EnsembleConfig) -> Option<EnsembleConfig> {
     let members = if rng.u8(..4) == 0 { draw_subset(rng, servers) } else { draw_edit(rng, current, servers)? };
     (members.participant_count() >= MIN_VOTERS && members.members != current.members).then_some(members)
+}
+
+/// Like [`draw`], but the result may have a single voter or groups, or differ from `current` only in its weights.
+pub fn draw_unusual(
+    rng: &mut fastrand::Rng,
+    current: &EnsembleConfig,
+    servers: &EnsembleConfig,
+) -> Option<EnsembleConfig> {
+    let mut members = match rng.u8(..4) {
+        0 => current.clone(),
+        1 => draw_subset(rng, servers),
+        _ => draw_edit(rng, current, servers)?,
+    };
+    members.hierarchy = draw_hierarchy(rng, &members);
+    (members.participant_count() > 0).then_some(members)
 }
 
 /// Draws a random subset of `servers`, all as participants.

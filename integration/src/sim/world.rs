@@ -12,6 +12,7 @@ use menagerie_core::zab::{DiskWriteSeq, LinkId, ZabConfig, ZabInput, ZabOutput};
 
 use super::disk::{EncodedTxn, SimDisk};
 use super::event_queue::SimEventQueue;
+use super::hierarchy::draw_hierarchy;
 use super::nemesis::SimFault;
 use super::network::{SimConnectFailureMode, SimMemberIndex, SimNetwork};
 use super::options::SimOptions;
@@ -245,10 +246,14 @@ where
         let servers: EnsembleConfig = lines.join("\n").parse().unwrap_or_default();
         let mut ensemble = servers.clone();
         ensemble.members.retain(|id, _| *id <= options.voters + options.observers);
+        let mut rng = fastrand::Rng::with_seed(options.seed);
+        if options.has_unusual_quorums {
+            ensemble.hierarchy = draw_hierarchy(&mut rng.fork(), &ensemble);
+        }
         let members = ids.map(|id| SimMember::new(id, ensemble.clone(), &options)).collect();
         let (model, oracle) = M::new(servers, &ensemble);
         SimWorld {
-            rng: fastrand::Rng::with_seed(options.seed),
+            rng,
             options,
             now_ms: 0,
             members,

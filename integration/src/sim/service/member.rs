@@ -39,6 +39,7 @@ pub struct SimMemberPersistentState {
     work_per_iteration: u64,
     pub(super) has_local_sessions: bool,
     is_extended: bool,
+    allows_single_voter: bool,
     /// The offset of the member's wall clock, in milliseconds.
     pub wall_offset_ms: i64,
     /// The serialized tree, possibly fuzzy or corrupt, that the member's state is rebuilt from. If `None`, the state is
@@ -87,6 +88,7 @@ impl SimMemberPersistentState {
             work_per_iteration,
             has_local_sessions: options.has_local_sessions(),
             is_extended: options.is_extended,
+            allows_single_voter: options.has_unusual_quorums,
             wall_offset_ms: 0,
             image: None,
         }
@@ -147,6 +149,7 @@ impl ServerSimMember {
             work_per_iteration: self.machine.work_per_iteration,
             local_sessions_enabled: self.machine.has_local_sessions,
             local_sessions_upgrading_enabled: self.machine.has_local_sessions,
+            standalone_enabled: !self.machine.allows_single_voter,
             ..config(u8::try_from(self.id).unwrap_or(u8::MAX))
         };
         if self.machine.is_extended {

@@ -238,12 +238,15 @@ pub struct ServerSimulation {
     pub damages_storage: bool,
     /// True if clients also use persistent watches, container and TTL znodes, and read-only mode.
     pub is_extended: bool,
+    /// True to apply [`ServerSimOptions::with_unusual_quorums`].
+    pub has_unusual_quorums: bool,
 }
 
 impl ServerSimulation {
     fn options(&self, seed: u64, planted_bug: Option<ServerSimBug>) -> ServerSimOptions {
         let options = ServerSimOptions { is_extended: self.is_extended, ..ServerSimOptions::for_seed(seed) }
             .with_bug(planted_bug);
+        let options = if self.has_unusual_quorums { options.with_unusual_quorums() } else { options };
         if self.damages_storage { options.with_storage_faults() } else { options }
     }
 }

@@ -2,11 +2,13 @@
 
 use menagerie_core::replica::{ConnId, ReplicaClientRequest, ReplicaInput};
 use menagerie_core::wire::OpCode;
+use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReconfigRequest};
 use menagerie_core::zab::ZabRole;
 
 use super::{ServerSimEvent, ServerSimWorld, SimViolation};
+use crate::sim::hierarchy::draw_hierarchy;
 use crate::sim::network::SimMemberIndex;
 use crate::sim::world::SimEvent;
 
@@ -74,9 +76,9 @@ impl ServerSimWorld {
     }
 
     /// Draws a `reconfig` request. Most add or remove one server or change its role, and a quarter replace the whole
-    /// membership.
+    /// membership. With unusual quorums, all replace it, because groups cannot be changed incrementally.
     fn draw_reconfig(&mut self) -> ReconfigRequest {
-        if self.rng.u8(..4) == 0 {
+        if self.options.has_unusual_quorums || self.rng.u8(..4) == 0 {
             return self.draw_full_reconfig();
         }
         let id = self.rng.usize(..self.members.len()) + 1;
@@ -93,8 +95,14 @@ impl ServerSimWorld {
     fn draw_full_reconfig(&mut self) -> ReconfigRequest {
         let mut ids: Vec<usize> = (1..=self.members.len()).collect();
         self.rng.shuffle(&mut ids);
-        ids.truncate(self.rng.usize(2..=self.members.len().max(2)));
-        let list: Vec<String> = ids.iter().map(|id| format!("server.{id}=host{id}:2888:3888;2181")).collect();
+        let min_voters = if self.options.has_unusual_quorums { 1 } else { 2 };
+        ids.truncate(self.rng.usize(min_voters..=self.members.len().max(2)));
+        let mut list: Vec<String> = ids.iter().map(|id| format!("server.{id}=host{id}:2888:3888;2181")).collect();
+        if self.options.has_unusual_quorums {
+            let mut next: EnsembleConfig = list.join("\n").parse().unwrap_or_default();
+            next.hierarchy = draw_hierarchy(&mut self.rng, &next);
+            list = next.to_string().lines().map(str::to_owned).collect();
+        }
         ReconfigRequest { new_members: Some(list.join(",")), config_version: -1, ..ReconfigRequest::default() }
     }
 }
