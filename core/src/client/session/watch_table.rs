@@ -126,7 +126,7 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
     }
 
     /// Returns the watchers that an event triggers, and removes the one-shot ones.
-    pub(crate) fn fire(&mut self, kind: WatchedEventKind, at: &str) -> Vec<W> {
+    pub(crate) fn fire(&mut self, kind: WatchedEventKind, at: &str, include_persistent: bool) -> Vec<W> {
         let mut triggered = Vec::new();
         let one_shot: &[usize] = match kind {
             WatchedEventKind::NodeCreated | WatchedEventKind::NodeDataChanged => &[DATA],
@@ -142,10 +142,12 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
                 (slot.armed, slot.tombstones) = (false, 0);
                 triggered.extend(slot.watches.drain(..).filter_map(|watch| watch.watcher));
             }
-            triggered.extend(node.slots[PERSISTENT].watchers());
+            if include_persistent {
+                triggered.extend(node.slots[PERSISTENT].watchers());
+            }
             self.remove_if_unused(&path);
         }
-        if self.recursive > 0 && kind != WatchedEventKind::NodeChildrenChanged {
+        if include_persistent && self.recursive > 0 && kind != WatchedEventKind::NodeChildrenChanged {
             for node in path::ancestors(at).filter_map(|ancestor| self.nodes.get(ancestor)) {
                 triggered.extend(node.slots[RECURSIVE].watchers());
             }
@@ -341,7 +343,7 @@ mod tests {
     }
 
     fn triggered(table: &mut ClientWatchTable<NumberedWatchSink>, kind: WatchedEventKind, path: &str) -> Vec<u64> {
-        table.fire(kind, path).into_iter().map(|watcher| watcher.0).collect()
+        table.fire(kind, path, true).into_iter().map(|watcher| watcher.0).collect()
     }
 
     #[test]

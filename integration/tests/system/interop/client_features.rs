@@ -99,6 +99,8 @@ async fn chroot(mut server: ServerProcess) -> TestResult {
     restart(&mut server, &[&root_client, &app]).await?;
     let resynced = recursive.next().await.ok_or("the stream has ended")?;
     assert_eq!((resynced.kind, resynced.path.as_str()), (WatchedEventKind::Resynced, "/"));
+    // The reply to this read proves that the server has restored the watches.
+    app.exists("/").await?;
     root_client.set_data("/app/dir", "x", Version::Any).await?;
     root_client.create("/app/missing", "", CreateMode::Persistent).await?;
     root_client.create("/app/dir/new", "", CreateMode::Persistent).await?;

@@ -146,9 +146,37 @@ fn persistent_watches_get_resynced_after_a_reconnect() {
     assert_eq!(sent[0].op, OpCode::SetWatches2);
     assert_eq!(SetWatches2::from_bytes(&sent[0].record).unwrap().persistent_recursive, ["/a"]);
     assert_eq!(watched.take(), [WatchedEventKind::Resynced]);
+    harness.reply(xid::SET_WATCHES, 2, 0);
     harness.notify(CREATED, "/a/b", 3);
     harness.notify(CHANGED, "/a/b", 3);
     assert_eq!(watched.take(), [WatchedEventKind::NodeCreated, WatchedEventKind::NodeDataChanged]);
+}
+
+/// Regression test: a persistent watch received the events of restored one-shot watches. It saw one deletion twice, and
+/// no `NodeCreated` followed if the znode was recreated before the persistent watch itself was restored.
+#[test]
+fn persistent_watch_ignores_the_events_of_restored_one_shot_watches() {
+    // With this limit, each watch needs its own `setWatches` request.
+    let mut harness = SessionHarness::with(1, |config| config.max_request_bytes = 1);
+    harness.accept();
+    let one_shot = [WatchKind::Data, WatchKind::Child].map(|kind| harness.watch(kind).1);
+    let persistent = [WatchKind::Persistent, WatchKind::PersistentRecursive].map(|kind| harness.watch(kind).1);
+    for request in harness.sent() {
+        harness.reply(request.xid, 0x50, 0);
+    }
+    for request in reconnect(&mut harness) {
+        if request.op == OpCode::SetWatches {
+            harness.notify(DELETED, "/a", -1);
+        }
+        harness.reply(xid::SET_WATCHES, 0x60, 0);
+    }
+    harness.notify(CHANGED, "/a", 0x61);
+    for watched in one_shot {
+        assert_eq!(watched.take(), [WatchedEventKind::NodeDeleted]);
+    }
+    for watched in persistent {
+        assert_eq!(watched.take(), [WatchedEventKind::Resynced, WatchedEventKind::NodeDataChanged]);
+    }
 }
 
 #[test]
@@ -275,17 +303,20 @@ fn missed_event_is_delivered_only_once_its_zxid_is_known() {
 #[test]
 fn deferred_events_are_bounded_and_keep_their_order() {
     let mut harness = SessionHarness::connected(1);
-    let (_, watched, _) = harness.watch(WatchKind::PersistentRecursive);
+    let [early, late] = ["/a", "/b"].map(|path| harness.watch_at(path, WatchKind::Data).1);
     harness.sent();
     harness.reply(1, 0x50, 0);
+    harness.reply(2, 0x50, 0);
     reconnect(&mut harness);
-    assert_eq!(watched.take(), [WatchedEventKind::Resynced]);
-    let path = format!("/a/{}", "x".repeat(512 * 1024));
-    for kind in [CREATED, DELETED].repeat(5) {
-        harness.notify(kind, &path, -1);
+    harness.notify(CHANGED, "/a", -1);
+    harness.notify(DELETED, "/a", -1);
+    let path = format!("/{}", "x".repeat(512 * 1024));
+    for _ in 0..8 {
+        harness.notify(CHANGED, &path, -1);
     }
-    let pair = [WatchedEventKind::NodeCreated, WatchedEventKind::NodeDeleted];
-    assert_eq!(watched.take(), pair.repeat(4), "the first 4 MiB are delivered early");
+    harness.notify(DELETED, "/b", -1);
+    assert_eq!(early.take(), [WatchedEventKind::NodeDataChanged], "the first 4 MiB are delivered early");
+    assert_eq!(late.take(), []);
     harness.reply(xid::SET_WATCHES, 0x60, 0);
-    assert_eq!(watched.take(), pair);
+    assert_eq!(late.take(), [WatchedEventKind::NodeDeleted]);
 }
