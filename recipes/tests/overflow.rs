@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::support::{PreloadedZnode, ProxyFault, TestResult, poll_once, soon, wait_for_fault, wait_for_partition};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
-use menagerie_core::client::Version;
+use menagerie_core::client::{Version, WatchedEventKind};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::queue::{Queue, QueueLayout};
@@ -253,6 +253,21 @@ async fn message_is_visible_without_a_delete_after_sequence_overflow() -> TestRe
     topic.publish(&1).await?;
     let mut news = topic.subscribe(TopicStartPosition::Beginning).await?;
     assert_eq!(soon("the message is read", news.try_next()).await??.map(|message| message.payload), Some(1));
+    Ok(())
+}
+
+/// Regression test: the server restored a child watch by the `pzxid` alone, so the watch missed a child that was
+/// created while its client was disconnected.
+#[tokio::test]
+async fn restored_child_watch_fires_after_sequence_overflow() -> TestResult {
+    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/jobs", i32::MAX)]).await?;
+    let writer = preloaded.service.client().await?;
+    let (watcher, proxy) = preloaded.service.client_with_proxy().await?;
+    let (_, _, watch) = watcher.get_children_and_watch("/jobs").await?;
+    proxy.partition().await;
+    writer.create("/jobs/new", "", CreateMode::Persistent).await?;
+    proxy.heal();
+    assert_eq!(soon("the watch fires", watch.changed()).await?.kind, WatchedEventKind::NodeChildrenChanged);
     Ok(())
 }
 

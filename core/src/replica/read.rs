@@ -445,10 +445,17 @@ fn restore_watches(
             None => table.add(OneShotWatchKind::Data, path, conn)?,
         }
     }
+    // Once `cversion` has stopped at its maximum, creates no longer advance `pzxid`, so any write may have been one.
+    let last_child_change = |node: &NodeRef<'_>| {
+        let stat = node.persisted();
+        if stat.cversion == i32::MAX { tree.last_zxid() } else { stat.pzxid }
+    };
     for path in &request.child {
         match tree.node(path) {
             None => push_event(WatchEventType::NodeDeleted, path),
-            Some(node) if fires(&node, node.persisted().pzxid) => push_event(WatchEventType::NodeChildrenChanged, path),
+            Some(node) if fires(&node, last_child_change(&node)) => {
+                push_event(WatchEventType::NodeChildrenChanged, path);
+            }
             Some(_) => table.add(OneShotWatchKind::Children, path, conn)?,
         }
     }
