@@ -129,9 +129,9 @@ impl From<&ZnodeContents> for ExportedZnode {
 }
 
 /// Returns the number of children ever created. `cversion` counts creations plus deletions, and `num_children` is
-/// creations minus deletions, so the result is their mean.
+/// creations minus deletions, so the result is their mean. `cversion` wraps to negative numbers.
 pub(super) fn counter(cversion: i32, num_children: i32) -> u32 {
-    u32::try_from(i64::midpoint(i64::from(cversion), i64::from(num_children))).unwrap_or(0)
+    cversion.wrapping_add(num_children).cast_unsigned() / 2
 }
 
 impl ExportedZnode {
@@ -224,6 +224,14 @@ mod tests {
         let record = ExportedZnode::from(&znode(Vec::new(), Acl::read_only(), stat));
         let line = r#"{"path":"/a","kind":"ephemeral","owner":"0x1f","acl":["world:anyone:r"],"counter":2}"#;
         assert_eq!(serde_json::to_string(&record).unwrap(), line);
+    }
+
+    /// Regression test: `cversion` is negative after 2^30 creations and deletions each, and the counter was then zero.
+    #[test]
+    fn counter_is_exported_after_cversion_wraps() {
+        assert_eq!(counter(i32::MAX, 1), 1 << 30);
+        assert_eq!(counter(i32::MIN, 0), 1 << 30);
+        assert_eq!(counter(-5, 3), i32::MAX.cast_unsigned());
     }
 
     #[test]
