@@ -123,7 +123,8 @@ impl QueueLayout {
         match self {
             QueueLayout::Curator => Ok("queue-".to_owned()),
             QueueLayout::CuratorPriority => Ok(format!("queue-{}", ordered_hex(priority))),
-            QueueLayout::CuratorDelay => Ok(format!("queue-|{due:08X}|")),
+            // Curator's `DistributedDelayQueue` treats an item as due if its time does not fit a Java `long`.
+            QueueLayout::CuratorDelay => Ok(format!("queue-|{:08X}|", due.min(i64::MAX.cast_unsigned()))),
             QueueLayout::CuratorId => Ok(format!("queue-|{}|", self.escape_id(id))),
             QueueLayout::Kazoo | QueueLayout::KazooPlain => match attributes.priority.unwrap_or(KAZOO_DEFAULT_PRIORITY)
             {
@@ -273,6 +274,13 @@ mod tests {
         assert_eq!(name(QueueLayout::CuratorId, attributes(None, 0, Some("a/b|c"))), "queue-|a_b_c|");
         assert_eq!(name(QueueLayout::Kazoo, attributes(None, 0, None)), "entry-100-");
         assert_eq!(name(QueueLayout::ZooKeeper, attributes(None, 0, None)), "qn-");
+    }
+
+    /// Regression test: Curator could not parse the due time for `Duration::MAX`, and delivered the item at once.
+    #[test]
+    fn curator_due_time_fits_a_java_long() {
+        let name = QueueLayout::CuratorDelay.prefix(&attributes(None, u64::MAX, None)).unwrap();
+        assert_eq!(name, "queue-|7FFFFFFFFFFFFFFF|");
     }
 
     #[test]
