@@ -440,6 +440,24 @@ async fn new_unnamed_time_zone_has_no_ticks_in_the_past() -> TestResult {
     Ok(())
 }
 
+/// Regression test: after an update of the time zone database had moved the ticks, the next leader ran the last tick
+/// again.
+#[tokio::test]
+async fn new_rules_of_a_named_time_zone_have_no_ticks_in_the_past() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    hourly.runners.shutdown().await;
+    // The previous leader had a zone of the same name, in which each tick was half an hour earlier.
+    let path = service.path("hourly");
+    let stored = String::from_utf8(client.get_data(&path).await?.0.to_vec())?;
+    client.set_data(&path, stored.replace(":00:00Z", ":30:00Z"), -1).await?;
+    hourly.clock.send_replace(at(HOUR + 600));
+    hourly.add_runner(pending());
+    let status = wait_for_status(&hourly.schedule, |status| status.next == at(2 * HOUR)).await?;
+    assert_eq!((status.started, status.missed), (0, 0));
+    Ok(())
+}
+
 /// The three processes of the year-long test. Their clocks differ by up to 40 minutes.
 struct ScheduleTestProcesses {
     service: TestService,

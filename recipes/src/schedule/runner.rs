@@ -214,9 +214,8 @@ impl Schedule {
     /// Replaces the stored expression and time zone with this runner's, and computes the next tick from them.
     fn apply_settings(&self, status: &mut ScheduleStatus, now: Timestamp) -> Result<(), Error> {
         let time_zone = self.time_zone.iana_name().map(str::to_owned);
-        // A zone without a name, such as a fixed offset, is not stored. Its change shows only in the next tick.
-        let is_same_zone = status.time_zone == time_zone
-            && (time_zone.is_some() || self.next_after(status.handled_until)? == status.next);
+        // Only the name is stored. A change of an unnamed zone, or of a zone's rules, shows only in the next tick.
+        let is_same_zone = status.time_zone == time_zone && self.next_after(status.handled_until)? == status.next;
         if !status.schedule.is_empty() && (status.schedule != self.expression || !is_same_zone) {
             warn!(
                 path = self.path,
