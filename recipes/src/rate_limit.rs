@@ -89,6 +89,9 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A rate limit that is shared across processes. All of them must use the same `count` and `per`.
 ///
+/// After a change to a shorter `per`, earlier grants can delay all permits for up to the old `per`. To avoid that, use
+/// a new path.
+///
 /// Uses the [ambient client](crate::ambient) unless [`on`](RateLimit::on) sets another one.
 ///
 /// ```

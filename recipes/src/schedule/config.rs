@@ -186,6 +186,8 @@ impl Schedule {
     ///
     /// The handler must then be idempotent, for example by submitting a task with
     /// [`ScheduleTick::key`](super::ScheduleTick::key).
+    ///
+    /// All unfinished runs restart at once, regardless of the starting deadline and the overlap policy.
     pub fn retry_interrupted(mut self) -> Self {
         self.retry_interrupted = true;
         self
