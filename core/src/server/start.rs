@@ -704,7 +704,7 @@ mod tests {
         let snapshotter = Arc::clone(&server.context.snapshotter);
         // The empty tree is at zxid 0, so this makes the snapshot wait for the log.
         snapshotter.set_durable(Zxid(-1));
-        snapshotter.start();
+        snapshotter.start(());
 
         drop(server);
         let deadline = Instant::now() + Duration::from_mins(1);

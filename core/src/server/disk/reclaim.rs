@@ -184,9 +184,9 @@ impl DiskSpaceReclaimJob {
             while self.shared.tree().last_zxid() < log_end && Instant::now() < deadline {
                 std::thread::sleep(APPLY_POLL_INTERVAL);
             }
-            self.gauge.urgent_snapshot_bytes.store(self.snapshot_bytes(), Ordering::Relaxed);
+            let reservation = self.gauge.reserve_for_snapshot(self.snapshot_bytes());
             log_outcome(snapshotter.write());
-            self.gauge.urgent_snapshot_bytes.store(0, Ordering::Relaxed);
+            drop(reservation);
             remaining = purge();
         }
         if remaining.is_some_and(|shortage| !shortage.snapshot_fits) {

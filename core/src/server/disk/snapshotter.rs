@@ -101,9 +101,12 @@ impl Snapshotter {
     }
 
     /// Starts a background snapshot, unless one is already in progress, a state reload is pending, or the tree is still
-    /// ahead of the applied transactions after loading a fuzzy snapshot.
-    pub(crate) fn start(self: &Arc<Self>) {
-        self.start_job(|snapshotter| log_outcome(snapshotter.write_paced()));
+    /// ahead of the applied transactions after loading a fuzzy snapshot. Holds `reservation` until the snapshot ends.
+    pub(crate) fn start(self: &Arc<Self>, reservation: impl Send + 'static) {
+        self.start_job(move |snapshotter| {
+            log_outcome(snapshotter.write_paced());
+            drop(reservation);
+        });
     }
 
     /// Runs `job` on a new snapshot thread. Does nothing in the cases in which [`Snapshotter::start`] skips a snapshot.
@@ -113,7 +116,6 @@ impl Snapshotter {
             return;
         }
         if self.busy.swap(true, Ordering::AcqRel) {
-            // Overlap is normal for a large tree, because snapshots are paced to protect client latency.
             tracing::debug!("a snapshot is still being written; not starting another");
             return;
         }
@@ -277,11 +279,14 @@ impl Snapshotter {
         self.write().map(|()| Some(last))
     }
 
-    /// Writes a paced snapshot that leaves most CPU and disk time to clients. Pacing stops once a thread waits for it.
+    /// Writes a paced snapshot that leaves most CPU and disk time to clients. Pacing stops once a thread waits for it,
+    /// and while writes are paused for lack of space, because an early purge can start only after this snapshot.
     fn write_paced(&self) -> Result<(), storage::Error> {
         let (mut pacer, mut woke) = (SnapshotPacer::default(), Instant::now());
         self.write_with(|| {
-            if let Some(sleep_time) = pacer.sleep_after(woke.elapsed()) {
+            if let Some(sleep_time) = pacer.sleep_after(woke.elapsed())
+                && !self.metrics.disk_is_full.load(Ordering::Relaxed)
+            {
                 let log = lock(&self.log);
                 // A thread that starts waiting for the snapshot interrupts this sleep.
                 drop(self.awaited.wait_timeout_while(log, sleep_time, |log| !log.is_awaited));

@@ -42,9 +42,9 @@ pub(super) struct FreeDiskSpaceProbe {
     /// The directories whose reported number of free inodes is ignored.
     without_inode_count: Vec<PathBuf>,
     /// Always `file_system_stats`, except in tests.
-    stats: FileSystemStatsFn,
-    /// The expected size in bytes of a snapshot that is being written to free space, or 0. Logs must leave room for it.
-    pub(super) urgent_snapshot_bytes: Arc<AtomicU64>,
+    pub(super) stats: FileSystemStatsFn,
+    /// The expected size in bytes of the snapshot that is being written, or 0. Logs must leave room for it.
+    running_snapshot_bytes: Arc<AtomicU64>,
     /// The size in bytes of the log entries that are waiting for space, or 0.
     pub(super) waiting_bytes: Arc<AtomicU64>,
 }
@@ -58,6 +58,15 @@ pub(super) struct FreeAndReservedSpace<'a> {
     pub(super) default_reserve: u64,
     /// The number of free inodes, or `u64::MAX` if the file system has no such limit.
     free_inodes: u64,
+}
+
+/// Keeps the log from using the space that the running snapshot needs, until dropped. At most one may exist at a time.
+pub(crate) struct SnapshotReservation(Arc<AtomicU64>);
+
+impl Drop for SnapshotReservation {
+    fn drop(&mut self) {
+        self.0.store(0, Ordering::Relaxed);
+    }
 }
 
 impl DiskSpaceMonitor {
@@ -105,24 +114,28 @@ impl DiskSpaceMonitor {
         self.allowance = self.allowance.saturating_sub(bytes);
     }
 
-    /// Returns whether a snapshot fits above the reserve, assuming that it is as large as the previous one, but within
-    /// `expected_bytes`. Calls `purge` before refusing.
-    pub(crate) fn admit_snapshot(&self, expected_bytes: RangeInclusive<u64>, purge: impl FnOnce()) -> bool {
+    /// Reserves space for a snapshot, or returns `None` if it does not fit above `minFreeDiskInKb`. Assumes that it is
+    /// as large as the previous one, but within `expected_bytes`. Calls `purge` before refusing.
+    pub(crate) fn admit_snapshot(
+        &mut self,
+        expected_bytes: RangeInclusive<u64>,
+        purge: impl FnOnce(),
+    ) -> Option<SnapshotReservation> {
         let snapshot_dir = &self.gauge.snapshot_dir;
         let last = storage::snapshot_files(disk().as_ref(), snapshot_dir).ok().and_then(|mut files| files.pop());
         let last_bytes = last.and_then(|file| disk().len(&file.path).ok()).unwrap_or(0);
         let bytes = last_bytes.clamp(*expected_bytes.start(), *expected_bytes.end());
         let fits = || self.gauge.measure(snapshot_dir).is_none_or(|space| space.usable() > bytes);
-        if fits() {
-            return true;
+        if !fits() {
+            purge();
+            if !fits() {
+                let directory = snapshot_dir.display();
+                tracing::warn!(%directory, bytes, "not enough disk space; skipping snapshot and keeping the logs");
+                return None;
+            }
         }
-        purge();
-        let fits = fits();
-        if !fits {
-            let directory = snapshot_dir.display();
-            tracing::warn!(%directory, bytes, "not enough disk space; skipping snapshot and keeping the logs");
-        }
-        fits
+        self.consume(bytes);
+        Some(self.gauge.reserve_for_snapshot(bytes))
     }
 
     fn measure_allowance(&self, bytes: u64, purge: impl FnOnce()) -> u64 {
@@ -153,9 +166,9 @@ impl DiskSpaceMonitor {
 
     fn fullest(&self, was_full: bool) -> Option<FreeAndReservedSpace<'_>> {
         self.gauge.publish(&self.metrics);
-        let FreeDiskSpaceProbe { snapshot_dir, log_dir, urgent_snapshot_bytes, .. } = &self.gauge;
+        let FreeDiskSpaceProbe { snapshot_dir, log_dir, running_snapshot_bytes, .. } = &self.gauge;
         let mut snapshots = self.gauge.measure(snapshot_dir);
-        if let (Some(space), expected @ 1..) = (&mut snapshots, urgent_snapshot_bytes.load(Ordering::Relaxed)) {
+        if let (Some(space), expected @ 1..) = (&mut snapshots, running_snapshot_bytes.load(Ordering::Relaxed)) {
             let written = file_sizes(snapshot_dir, "tmp.snapshot.").sum();
             space.free = space.free.saturating_sub(expected.saturating_sub(written));
         }
@@ -178,7 +191,7 @@ impl FreeDiskSpaceProbe {
             without_inode_count,
             stats,
             reserve: config.min_free_disk_kb.map(|kb| kb.saturating_mul(1024)),
-            urgent_snapshot_bytes: Arc::default(),
+            running_snapshot_bytes: Arc::default(),
             waiting_bytes: Arc::default(),
         }
     }
@@ -191,6 +204,12 @@ impl FreeDiskSpaceProbe {
         let default_reserve = DEFAULT_RESERVE.min(size / 20);
         let reserve = self.reserve.unwrap_or(default_reserve);
         (reserve > 0).then_some(FreeAndReservedSpace { directory, free, reserve, default_reserve, free_inodes })
+    }
+
+    /// Reserves `bytes` for the snapshot that is about to be written.
+    pub(super) fn reserve_for_snapshot(&self, bytes: u64) -> SnapshotReservation {
+        self.running_snapshot_bytes.store(bytes, Ordering::Relaxed);
+        SnapshotReservation(Arc::clone(&self.running_snapshot_bytes))
     }
 
     /// Updates the metrics of free space, even if the check is disabled.
@@ -308,11 +327,11 @@ mod tests {
         let config = ServerConfig { data_dir, min_free_disk_kb: Some(u64::MAX), ..ServerConfig::default() };
         let (mut space, mut purges) = (DiskSpaceMonitor::new(&config, Arc::default()), 0);
         assert!(!space.admit(1, || purges += 1) && !space.admit(0, || purges += 1));
-        assert!(!space.admit_snapshot(0..=0, || purges += 1));
+        assert!(space.admit_snapshot(0..=0, || purges += 1).is_none());
         assert!(space.metrics.disk_is_full.load(Ordering::Relaxed));
 
         space.gauge.reserve = Some(1);
-        assert!(space.admit(1, || purges += 1) && space.admit_snapshot(0..=0, || purges += 1));
+        assert!(space.admit(1, || purges += 1) && space.admit_snapshot(0..=0, || purges += 1).is_some());
         assert!(!space.metrics.disk_is_full.load(Ordering::Relaxed));
         assert_eq!(purges, 2);
 
@@ -349,8 +368,8 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         std::fs::create_dir(version_dir(home.path())).unwrap();
         std::fs::write(version_dir(home.path()).join("snapshot.1"), [1; 5_000]).unwrap();
-        let space = monitor(home.path(), |_| Some([5_000, 20_000, 100]));
-        assert!(!space.admit_snapshot(3_000..=6_000, || ()));
-        assert!(space.admit_snapshot(1_000..=2_000, || ()));
+        let mut space = monitor(home.path(), |_| Some([5_000, 20_000, 100]));
+        assert!(space.admit_snapshot(3_000..=6_000, || ()).is_none());
+        assert!(space.admit_snapshot(1_000..=2_000, || ()).is_some());
     }
 }

@@ -528,32 +528,36 @@ impl DiskWriter {
         Ok(())
     }
 
-    /// Starts a background snapshot, if the disk has room for it.
-    pub(crate) fn start_snapshot(&self) {
+    /// Starts a background snapshot, if none is running and the disk has room for it.
+    pub(crate) fn start_snapshot(&mut self) {
+        // Overlap is normal for a large tree, because snapshots are paced. The running one must keep its reservation.
+        if self.snapshotter.is_busy() {
+            return;
+        }
         let expected_bytes = self.snapshotter.expected_bytes();
         let admit = |purge: &dyn Fn()| self.space.admit_snapshot(expected_bytes, purge);
-        if timed_except_purge(&self.snapshotter, &self.metrics, self.clock, admit) {
-            self.snapshotter.start();
+        if let Some(reservation) = timed_except_purge(&self.snapshotter, &self.metrics, self.clock, admit) {
+            self.snapshotter.start(reservation);
         }
     }
 }
 
 /// Like [`DiskWriter::timed`], for a free-space check. `check` gets a callback that purges with the timer stopped.
-fn timed_except_purge(
+fn timed_except_purge<T>(
     snapshotter: &Snapshotter,
     metrics: &ServerMetrics,
     clock: UptimeClock,
-    check: impl FnOnce(&dyn Fn()) -> bool,
-) -> bool {
+    check: impl FnOnce(&dyn Fn()) -> T,
+) -> T {
     let timer = &metrics.in_file_operation;
     timer.begin(clock.monotonic_ms());
-    let has_space = check(&|| {
+    let result = check(&|| {
         timer.end();
         snapshotter.purge();
         timer.begin(clock.monotonic_ms());
     });
     timer.end();
-    has_space
+    result
 }
 
 /// Returns the number of log bytes of `tasks`, up to and including the first task that reaches `zxid`.
@@ -647,7 +651,7 @@ mod tests {
         writer.restart_requested = Some(Arc::clone(&restart_requested));
         // The empty tree is at zxid 0, so this puts the log behind the tree.
         writer.snapshotter.set_durable(Zxid(-1));
-        writer.snapshotter.start();
+        writer.snapshotter.start(());
         // About 6 TiB of entries. They share one buffer, which is never read.
         let payload = Bytes::from(vec![0_u8; 64 << 20]);
         let sender = queue_batch(&writer, (0..100_000).map(|zxid| (Zxid(zxid), payload.clone())).collect());
@@ -664,6 +668,27 @@ mod tests {
         writer.snapshotter.shutdown();
         assert!(matches!(exit, Err(DiskThreadExit::RestartRequested)));
         assert!(restart_requested.load(Ordering::Acquire));
+    }
+
+    /// Regression test: the log could take the space that a running snapshot still needed. Together they filled the
+    /// disk, and a large log write then failed, which stopped the server.
+    #[test]
+    fn log_leaves_room_for_a_running_snapshot() {
+        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+        let mut writer = new_writer(home.path(), None, events);
+        // 4,000 bytes are free above the reserve. Measure another directory, so that the snapshot counts as unwritten.
+        writer.space.gauge.stats = |_| Some([4_020, 400, 100]);
+        writer.space.gauge.snapshot_dir = home.path().join("other");
+        assert!(writer.admit(0));
+        // The empty tree is at zxid 0, so the snapshot waits for the log until the shutdown.
+        writer.snapshotter.set_durable(Zxid(-1));
+        writer.start_snapshot();
+        // A skipped snapshot must not release the space of the running one.
+        writer.start_snapshot();
+        assert!(writer.admit(1));
+        assert!(!writer.admit(3_990));
+        writer.snapshotter.shutdown();
+        assert!(writer.admit(3_990));
     }
 
     /// Regression test: a directory that had replaced the original one was unlocked when the writer exited, although a
