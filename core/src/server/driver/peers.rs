@@ -309,11 +309,7 @@ impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
     fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
         tracing::info!(link, %zxid, "receiving the leader's snapshot");
         let received = storage::receive_snapshot(&disk(), &self.snapshot_dir, link, zxid, image, &self.options);
-        let received = received.map_err(|error| {
-            let kind =
-                if let storage::Error::Io { source, .. } = &error { source.kind() } else { io::ErrorKind::Other };
-            io::Error::new(kind, error)
-        })?;
+        let received = received.map_err(io::Error::other)?;
         if let Some(members) = stored_membership(received.tree()) {
             // The send fails only if the server is stopping.
             let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotMembers { link, members }.into()));

@@ -18,6 +18,7 @@ use super::queue::LinkSendQueue;
 use super::security::{PeerStream, describe_error};
 use super::snapshots::LearnerSnapshotSource;
 use crate::server::capacity::slots::ConnectionSlot;
+use crate::storage;
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
 use crate::zab::{LinkId, ServerId, ZabInput};
@@ -27,7 +28,7 @@ use crate::zab::{LinkId, ServerId, ZabInput};
 const MAX_LINKS: usize = 256;
 /// How long a closing link may take to write its queued data and to wait for the peer to close.
 const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
-/// The initial backoff after the leader's snapshot did not fit on the disk. It doubles up to half of `initLimit`.
+/// The initial backoff after the leader's snapshot could not be written. It doubles up to half of `initLimit`.
 const MIN_SNAPSHOT_BACKOFF: Duration = Duration::from_secs(1);
 
 /// All quorum links of this member.
@@ -37,7 +38,7 @@ pub(super) struct QuorumLinks {
     next_id: AtomicU64,
     /// Cancels the connection attempt in progress.
     dialling: Mutex<CancellationToken>,
-    /// The number of consecutive links to a leader that ended because its snapshot did not fit on the disk.
+    /// The number of consecutive links to a leader that ended because its snapshot could not be written.
     failed_saves: AtomicU32,
 }
 
@@ -210,19 +211,19 @@ impl QuorumLinks {
             links.table().remove(&id);
             // An elected member that cannot copy a learner's history must give up at once, so only learners back off.
             if is_dialled {
-                let failure = ended.as_ref().err().map(io::Error::kind);
-                links.back_off_if_disk_full(failure).await;
+                links.back_off_after_disk_error(ended.as_ref().err()).await;
             }
             (links.shared.inputs)(ZabInput::LinkClosed { link: id }.into());
         });
     }
 
-    /// Waits if a link to the leader ended for lack of disk space, because each retry costs the leader a snapshot.
+    /// Waits if a link to the leader ended with a disk error, because each retry costs the leader a snapshot.
     ///
     /// The socket is already closed, but Zab waits up to `initLimit` for the snapshot unless it receives `LinkClosed`.
     /// Delaying the next connection instead would exceed Zab's shorter join timeout, and restart the election.
-    async fn back_off_if_disk_full(&self, failure: Option<io::ErrorKind>) {
-        if !matches!(failure, Some(io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)) {
+    async fn back_off_after_disk_error(&self, failure: Option<&io::Error>) {
+        let cause = failure.and_then(|error| error.get_ref()?.downcast_ref::<storage::Error>());
+        if !matches!(cause, Some(storage::Error::Io { .. })) {
             self.failed_saves.store(0, Ordering::Relaxed);
             return;
         }
@@ -230,7 +231,7 @@ impl QuorumLinks {
         let backoff = MIN_SNAPSHOT_BACKOFF.saturating_mul(factor).min(self.shared.settings.init_timeout / 2);
         tracing::warn!(
             ?backoff,
-            "the leader's snapshot does not fit on the disk; backing off. Add space under dataDir"
+            "cannot save the leader's snapshot; backing off. Check the disk of dataDir and its free space"
         );
         tokio::time::sleep(backoff).await;
     }

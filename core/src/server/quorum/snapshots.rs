@@ -29,7 +29,7 @@ pub(crate) trait ReceivedSnapshotStore: Send + Sync + 'static {
     /// earlier outputs have been executed.
     ///
     /// # Errors
-    /// The data is not a valid snapshot, or there is no space for it. The link is then closed. After
-    /// [`io::ErrorKind::StorageFull`] or [`io::ErrorKind::QuotaExceeded`], a learner backs off before it retries.
+    /// The data is not a valid snapshot, or it cannot be written. The link is then closed. If the error wraps a
+    /// [`crate::storage::Error::Io`], a learner backs off before it retries.
     fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()>;
 }

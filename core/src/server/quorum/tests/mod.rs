@@ -60,8 +60,8 @@ fn settings(server_id: ServerId, ensemble: &EnsembleConfig) -> QuorumTransportSe
     }
 }
 
-/// The zxid of a snapshot for which [`RecordingSnapshotStore`] has no space.
-const OVERSIZED_SNAPSHOT: Zxid = Zxid::new(99, 99);
+/// The zxid of a snapshot that [`RecordingSnapshotStore`] fails to write.
+const UNWRITABLE_SNAPSHOT: Zxid = Zxid::new(99, 99);
 
 /// A snapshot store that records each received snapshot. A test snapshot is a length followed by that many identical
 /// bytes.
@@ -70,8 +70,13 @@ struct RecordingSnapshotStore(Mutex<Vec<(LinkId, Zxid, usize)>>);
 
 impl ReceivedSnapshotStore for RecordingSnapshotStore {
     fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
-        if zxid == OVERSIZED_SNAPSHOT {
-            return Err(io::ErrorKind::StorageFull.into());
+        if zxid == UNWRITABLE_SNAPSHOT {
+            let source = io::Error::from(io::ErrorKind::ReadOnlyFilesystem);
+            return Err(io::Error::other(crate::storage::Error::Io {
+                action: "write",
+                path: "snapshot".into(),
+                source,
+            }));
         }
         let mut head = [0; 8];
         image.read_exact(&mut head)?;

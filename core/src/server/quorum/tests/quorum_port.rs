@@ -66,12 +66,12 @@ async fn packets_and_a_snapshot_of_ten_megabytes_arrive_in_order() {
     assert_eq!(*learner.snapshots.0.lock().unwrap(), [(learner_link, zxid, 10 << 20)]);
 }
 
-/// Regression test: a learner without space for the snapshot requested another one within 160 ms, indefinitely.
+/// Regression test: a learner with a full or failing disk requested another snapshot within 160 ms, indefinitely.
 #[tokio::test]
-async fn learner_backs_off_if_the_snapshot_does_not_fit() {
+async fn learner_backs_off_if_the_snapshot_cannot_be_written() {
     let (mut learner, learner_link, leader, leader_link) = linked(&network()).await;
     let started = tokio::time::Instant::now();
-    leader.send_snapshot(leader_link, OVERSIZED_SNAPSHOT, TestSnapshot(1));
+    leader.send_snapshot(leader_link, UNWRITABLE_SNAPSHOT, TestSnapshot(1));
     learner.until_input(ZabInput::LinkClosed { link: learner_link }).await;
     assert!(started.elapsed() >= Duration::from_secs(1));
 }
