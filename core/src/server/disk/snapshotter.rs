@@ -52,12 +52,15 @@ pub(crate) struct Snapshotter {
 }
 
 /// The transaction log's progress, as seen by the snapshot thread.
+#[derive(Default)]
 struct DurableLogProgress {
     /// The last durable zxid.
     last: Zxid,
     /// Whether a thread is waiting for the snapshot to finish. That thread may be the disk thread, which stalls the
     /// log.
     is_awaited: bool,
+    /// Whether the disk thread has finished writing, so that `last` no longer advances.
+    is_closed: bool,
     /// The last zxid that the snapshot may contain, while it is written and only waits for the log to catch up.
     snapshot_end: Option<Zxid>,
     /// The number of threads, other than the snapshot thread, that wait for a zxid to become durable.
@@ -72,7 +75,7 @@ impl Snapshotter {
         metrics: Arc<ServerMetrics>,
     ) -> Self {
         let last = shared.tree().last_zxid();
-        let log = Mutex::new(DurableLogProgress { last, is_awaited: false, snapshot_end: None, other_waiters: 0 });
+        let log = Mutex::new(DurableLogProgress { last, ..DurableLogProgress::default() });
         Snapshotter {
             missing: Arc::default(),
             shared,
@@ -202,10 +205,10 @@ impl Snapshotter {
         work()
     }
 
-    /// Waits until `zxid` is durable. Returns `false` early if a thread is waiting for the snapshot, since waiting for
-    /// the disk thread could then deadlock.
+    /// Waits until `zxid` is durable. Returns `false` early if the log is closed, or if a thread is waiting for the
+    /// snapshot, since waiting for the disk thread could then deadlock.
     fn wait_until_durable(&self, zxid: Zxid) -> bool {
-        let waits = |log: &mut DurableLogProgress| log.last < zxid && !log.is_awaited;
+        let waits = |log: &mut DurableLogProgress| log.last < zxid && !log.is_awaited && !log.is_closed;
         let mut log = lock(&self.log);
         log.snapshot_end = Some(zxid);
         log = self.log_changed.wait_while(log, waits).unwrap_or_else(PoisonError::into_inner);
@@ -213,12 +216,12 @@ impl Snapshotter {
         log.last >= zxid
     }
 
-    /// Blocks until `zxid` is durable or the timeout elapses.
+    /// Blocks until `zxid` is durable, the log is closed, or the timeout elapses.
     #[cfg(feature = "admin")]
     pub(crate) fn wait_for_log(&self, zxid: Zxid, timeout: Duration) {
         let mut log = lock(&self.log);
         log.other_waiters += 1;
-        let waited = self.log_changed.wait_timeout_while(log, timeout, |log| log.last < zxid);
+        let waited = self.log_changed.wait_timeout_while(log, timeout, |log| log.last < zxid && !log.is_closed);
         waited.unwrap_or_else(PoisonError::into_inner).0.other_waiters -= 1;
     }
 
@@ -244,7 +247,14 @@ impl Snapshotter {
     /// Then unlocks the directories that have replaced the original ones.
     pub(crate) fn shutdown(&self) {
         lock(&self.stop_purging).take();
+        self.mark_log_closed();
         self.with_exclusive_files(|| self.missing.locks().clear());
+    }
+
+    /// Ends all current and future waits for the log.
+    fn mark_log_closed(&self) {
+        lock(&self.log).is_closed = true;
+        self.log_changed.notify_all();
     }
 
     fn join(&self) {
@@ -274,7 +284,7 @@ impl Snapshotter {
             return Ok(None);
         }
         // The log no longer advances, so the snapshot must not wait for it.
-        lock(&self.log).is_awaited = true;
+        self.mark_log_closed();
         let last = self.shared.tree().last_zxid();
         self.write().map(|()| Some(last))
     }
@@ -460,6 +470,26 @@ mod tests {
             snapshotter.purge_unless(|| false);
             assert_eq!([0, 1, 2, 3].map(|zxid| path(zxid).exists()), [false, true, true, true], "{format:?}");
         }
+    }
+
+    /// Regression test: on a member with a full disk, a backup kept waiting for the log after the disk thread had
+    /// exited. That delayed a stop or a restart by up to a minute.
+    #[cfg(feature = "admin")]
+    #[test]
+    fn shutdown_ends_the_wait_of_a_backup_for_the_log() {
+        let shared = Arc::new(SharedReplicaState::for_tests());
+        let snapshotter = Arc::new(Snapshotter::new(&ServerConfig::default(), None, shared, Arc::default()));
+        let (waiting, (done, finished)) = (Arc::clone(&snapshotter), mpsc::channel());
+        let backup = move || {
+            waiting.wait_for_log(Zxid(1), Duration::from_hours(1));
+            done.send(()).unwrap();
+        };
+        std::thread::Builder::new().spawn(backup).unwrap();
+        while lock(&snapshotter.log).other_waiters == 0 {
+            std::thread::yield_now();
+        }
+        snapshotter.shutdown();
+        assert!(finished.recv_timeout(Duration::from_mins(1)).is_ok(), "the backup is still waiting");
     }
 
     #[test]
