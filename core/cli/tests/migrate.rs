@@ -539,3 +539,17 @@ fn rollback_check_reads_the_data_files() {
     let (code, output) = run_migrate(&file, &["--back", "--without-digests"]);
     assert!(code == Some(1) && output.contains("there is no snapshot"), "{output}");
 }
+
+/// Regression test: if a stop or start command did not return, `--apply` waited forever without a message.
+#[test]
+fn command_that_outlasts_the_timeout_is_reported() {
+    let home = tempfile::tempdir().unwrap();
+    let (file, report) = (stub_ensemble(home.path(), "", |_, text| text), home.path().join("report"));
+    // The command exits with 7 once it has been reported.
+    let stop = "for i in $(seq 600); do grep -q '^  waiting' report && exit 7; sleep 0.1; done; false";
+    let mut migrate = menagerie();
+    migrate.arg("migrate").arg(&file).current_dir(home.path()).stdout(fs::File::create(report).unwrap());
+    migrate.args(["--apply", "--back", "--without-digests", "--timeout", "1", "--stop-menagerie", stop]);
+    let output = migrate.output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("exit status: 7"), "{output:?}");
+}

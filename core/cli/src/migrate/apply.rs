@@ -208,8 +208,15 @@ impl MemberMigrationRunner<'_> {
     async fn shell(&self, description: &'static str, command: &str) -> Result<(), String> {
         self.reporter.action(self.step.id, description, command);
         let mut shell = build_shell_command(command);
-        let outcome = spawn_blocking(move || shell.status()).await.unwrap_or_else(|panic| Err(io::Error::other(panic)));
-        match outcome {
+        let mut running = spawn_blocking(move || shell.status());
+        // A slow command is neither killed nor abandoned: it could still stop or start a server during the rollback.
+        let outcome = loop {
+            match tokio::time::timeout(self.timeout(), &mut running).await {
+                Ok(outcome) => break outcome,
+                Err(_) => self.reporter.command_still_running(self.step.id, command),
+            }
+        };
+        match outcome.unwrap_or_else(|panic| Err(io::Error::other(panic))) {
             Ok(status) if status.success() => Ok(()),
             Ok(status) => Err(format!("`{command}` failed ({status}); see its output above")),
             Err(error) => Err(format!("`{command}` could not be run: {error}")),

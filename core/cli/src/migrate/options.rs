@@ -74,6 +74,7 @@ one, and prints the plan. Nothing is changed without --apply.
 
 A shell runs the stop and start commands, with {id} replaced by the member's id and {config} by its
 zoo.cfg. With several members on one host, use: --stop-apache 'systemctl stop zookeeper@{id}'.
+Each command must return. One that takes longer than --timeout is reported, but not killed.
 
 --apply repeats the checks before each step and never stops a member that the quorum depends on. It
 waits until the new server has caught up, and compares the tree digests. At the first problem it

@@ -56,6 +56,14 @@ impl MigrationReporter {
         );
     }
 
+    pub(super) fn command_still_running(self, id: i64, command: &str) {
+        let advice = "if it hangs or runs the server in the foreground, press Ctrl-C to get the rollback commands";
+        self.emit(
+            || format!("  waiting   `{command}` has not returned yet; {advice}"),
+            || json!({ "event": "waiting", "member": id, "command": command }),
+        );
+    }
+
     pub(super) fn step_succeeded(self, step: &MemberMigrationPlan, result: &ReplacedMemberStatus) {
         let compared_with = if result.leader == step.id { "another member's" } else { "the leader's" };
         let compared = match result.compared_at {
