@@ -553,3 +553,17 @@ fn command_that_outlasts_the_timeout_is_reported() {
     let output = migrate.output().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("exit status: 7"), "{output:?}");
 }
+
+/// Regression test: if another member failed while `--apply` waited for the replaced one, the rollback instructions did
+/// not warn that they would stop the ensemble.
+#[test]
+fn rollback_warning_uses_the_latest_survey() {
+    static IS_DOWN: AtomicBool = AtomicBool::new(false);
+    let home = tempfile::tempdir().unwrap();
+    // server.2 fails after the first survey.
+    let file = stub_ensemble(home.path(), "", |id, text| {
+        if id == 2 && IS_DOWN.fetch_or(text.is_empty(), Ordering::Relaxed) { String::new() } else { text }
+    });
+    let (code, output) = run_migrate(&file, &["--apply", "--timeout", "1"]);
+    assert!(code == Some(1) && output.contains("Stopping this member now would lose the quorum"), "{output}");
+}

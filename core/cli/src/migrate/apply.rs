@@ -20,7 +20,7 @@ use super::outcome::{EnsembleMigrationError, ReplacedMemberStatus};
 use super::plan::{self, MemberMigrationPlan, RollingMigrationPlan};
 use super::reporter::MigrationReporter;
 use super::server_info::{ServerImplementation, is_listening};
-use super::survey::EnsembleSurvey;
+use super::survey::{EnsembleSurvey, SurveyedMember};
 use super::{certificates, data_checks, digests, files, text};
 
 /// Interval between checks while waiting for a member to stop or catch up.
@@ -56,7 +56,7 @@ pub(super) async fn apply(
         if let Some((&id, member)) = unverified
             && survey.members.len() > 1
         {
-            let step = &plan::step(&survey, id, member, goal, &options.commands);
+            let step = plan::step(&survey, id, member, goal, &options.commands);
             let runner = MemberMigrationRunner { step, local: None, goal, options, targets, reporter };
             runner.verify_replaced(&mut interrupts).await?;
             verified.push(id);
@@ -94,7 +94,8 @@ pub(super) async fn apply(
             last_checked_member = Some(step.id);
             continue;
         }
-        MemberMigrationRunner { step, local, goal, options, targets, reporter }.run(&mut interrupts).await?;
+        let runner = MemberMigrationRunner { step: step.clone(), local, goal, options, targets, reporter };
+        runner.run(&mut interrupts).await?;
         verified.push(step.id);
     }
 }
@@ -150,7 +151,7 @@ fn quorum_loss_finding(id: i64) -> MigrationFinding {
 
 /// Executes one step of the plan.
 struct MemberMigrationRunner<'a> {
-    step: &'a MemberMigrationPlan,
+    step: MemberMigrationPlan,
     /// The member's configuration, for checking its data files. `None` for a member that is already replaced.
     local: Option<&'a ServerConfig>,
     goal: ServerImplementation,
@@ -164,8 +165,8 @@ impl MemberMigrationRunner<'_> {
         Duration::from_secs(self.options.timeout)
     }
 
-    async fn run(&self, interrupts: &mut InterruptListener) -> Result<(), EnsembleMigrationError> {
-        self.reporter.step_started(self.step, self.goal);
+    async fn run(mut self, interrupts: &mut InterruptListener) -> Result<(), EnsembleMigrationError> {
+        self.reporter.step_started(&self.step, self.goal);
         let stopped = async {
             self.shell("stop", &self.step.stop).await?;
             self.wait_until_stopped().await?;
@@ -174,24 +175,25 @@ impl MemberMigrationRunner<'_> {
         interrupts.run_until_interrupted(stopped).await.map_err(|ended| self.to_error(ended, false))?;
         let started = async {
             self.shell("start", &self.step.start).await?;
-            self.wait_until_healthy(&format!("`{}`", self.step.start)).await
+            let since = format!("`{}`", self.step.start);
+            self.wait_until_healthy(&since).await
         };
         let result = interrupts.run_until_interrupted(started).await.map_err(|ended| self.to_error(ended, true))?;
-        self.reporter.step_succeeded(self.step, &result);
+        self.reporter.step_succeeded(&self.step, &result);
         Ok(())
     }
 
     /// Performs only the checks that end a step, for a member that was replaced before this run.
-    async fn verify_replaced(&self, interrupts: &mut InterruptListener) -> Result<(), EnsembleMigrationError> {
+    async fn verify_replaced(mut self, interrupts: &mut InterruptListener) -> Result<(), EnsembleMigrationError> {
         self.reporter.verification_started(self.step.id, self.goal);
         let healthy = self.wait_until_healthy("the check began");
         let result = interrupts.run_until_interrupted(healthy).await.map_err(|ended| self.to_error(ended, true))?;
-        self.reporter.step_succeeded(self.step, &result);
+        self.reporter.step_succeeded(&self.step, &result);
         Ok(())
     }
 
     fn to_error(&self, ended: InterruptedOrFailed<String>, started: bool) -> EnsembleMigrationError {
-        let (id, rollback) = (self.step.id, text::rollback_instructions(self.step, self.goal, started));
+        let (id, rollback) = (self.step.id, text::rollback_instructions(&self.step, self.goal, started));
         match ended {
             InterruptedOrFailed::Failed(description) => {
                 EnsembleMigrationError::StepFailed { description: format!("server.{id}: {description}"), rollback }
@@ -249,11 +251,14 @@ impl MemberMigrationRunner<'_> {
 
     /// Waits until the restarted member is healthy, and returns its state and how its tree was verified. For the
     /// error message, `since` names the event with which the wait began.
-    async fn wait_until_healthy(&self, since: &str) -> Result<ReplacedMemberStatus, String> {
+    async fn wait_until_healthy(&mut self, since: &str) -> Result<ReplacedMemberStatus, String> {
         let started = Instant::now();
         let mut catch_up = RestartHealthCheckState::default();
         loop {
             let survey = collect_survey(self.targets).await;
+            // The rollback instructions need the current state. Stopping a member that does not serve loses no quorum.
+            let is_serving = survey.members.get(&self.step.id).is_some_and(SurveyedMember::is_healthy);
+            self.step.keeps_quorum = !is_serving || survey.has_quorum_without(self.step.id);
             match self.check_health(&survey, &mut catch_up) {
                 Ok(result) => return Ok(result),
                 Err(reason) if started.elapsed() > self.timeout() => {

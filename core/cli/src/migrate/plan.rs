@@ -42,7 +42,7 @@ pub(super) struct MemberMigrationPlan {
     pub(super) start: String,
     /// The stop and start commands that roll this step back.
     pub(super) rollback: [String; 2],
-    /// True if the other members that are healthy now form a quorum without this one.
+    /// False if stopping this member now is unsafe, because the other healthy members form no quorum.
     pub(super) keeps_quorum: bool,
 }
 
