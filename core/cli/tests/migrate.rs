@@ -567,3 +567,26 @@ fn rollback_warning_uses_the_latest_survey() {
     let (code, output) = run_migrate(&file, &["--apply", "--timeout", "1"]);
     assert!(code == Some(1) && output.contains("Stopping this member now would lose the quorum"), "{output}");
 }
+
+/// Regression test: `--back` did not warn that ZooKeeper would stop purging, open the HTTP port to the network, and
+/// ignore the separate TLS stores, the data size limit and the audit file.
+#[test]
+fn rollback_reports_behaviour_that_would_be_lost() {
+    for (settings, expected, is_reported) in [
+        ("", "set autopurge.purgeInterval", true),
+        ("autopurge.purgeInterval=0", "set autopurge.purgeInterval", false),
+        ("admin.serverPort=9", "set admin.serverAddress", true),
+        ("admin.serverAddress=127.0.0.1", "set admin.serverAddress", false),
+        ("ssl.quorum.client.keyStore.location=/c.pem", "ZooKeeper 3.9.5 and earlier ignore", true),
+        ("ssl.server.trustStore.location=/s.pem", "ZooKeeper 3.9.5 and earlier ignore", true),
+        ("dataSizeLimitInKb=1024", "would not limit", true),
+        ("dataSizeLimitInKb=0", "would not limit", false),
+        ("audit.enable=true\naudit.file=/audit.log", "logback.xml", true),
+    ] {
+        let home = tempfile::tempdir().unwrap();
+        let file = stub_ensemble(home.path(), settings, |_, text| text);
+        fs::write(home.path().join("data/autopurge"), "").unwrap();
+        let (code, output) = run_migrate(&file, &["--back", "--without-digests"]);
+        assert!(code == Some(0) && output.contains(expected) == is_reported, "{settings}: {output}");
+    }
+}

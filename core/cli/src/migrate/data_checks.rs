@@ -46,13 +46,13 @@ pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
 
 /// Checks the files of a member that is about to be stopped. Returns a blocker if it could not restart or would lose
 /// transactions. Otherwise, when migrating to Menagerie, checks the ACL schemes and the settings that the data
-/// needs, as [`find`] does.
+/// needs, as [`find`] does. For a rollback, checks that old files will still be purged.
 pub(super) fn find_in_files(id: i64, config: &ServerConfig, goal: ServerImplementation) -> Vec<MigrationFinding> {
     match files::check(config) {
         Ok(tree) if goal == ServerImplementation::Menagerie => {
             [schemes(config, &tree), data_settings::find(id, config, &tree)].concat()
         }
-        Ok(_) => Vec::new(),
+        Ok(_) => data_settings::find_for_rollback(id, config).into_iter().collect(),
         Err(reason) => vec![unrecoverable_finding(id, &reason)],
     }
 }

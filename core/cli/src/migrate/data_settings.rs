@@ -2,7 +2,9 @@
 //! which are lost when the member is replaced.
 
 use menagerie_core::server::ServerConfig;
+use menagerie_core::server::config::PurgeInterval;
 use menagerie_core::state::tree::DataTree;
+use menagerie_core::storage::{RealDisk, has_autopurge_marker};
 use menagerie_core::wire::path;
 use menagerie_core::wire::quota::{Quota, QuotaNodeKind};
 
@@ -35,6 +37,18 @@ pub(super) fn find(id: i64, config: &ServerConfig, tree: &DataTree) -> Vec<Migra
         warn(description, "jute.maxbuffer", "jute.maxbuffer to the same value");
     }
     found
+}
+
+/// Returns a warning if the member purges old files only because that is Menagerie's default for its directory.
+pub(super) fn find_for_rollback(id: i64, config: &ServerConfig) -> Option<MigrationFinding> {
+    let purges_by_default = matches!(config.autopurge_purge_interval, PurgeInterval::Default)
+        && has_autopurge_marker(&RealDisk, &config.data_dir).unwrap_or(false);
+    purges_by_default.then(|| MigrationFinding {
+        severity: FindingSeverity::Warning,
+        member: Some(id),
+        description: "Menagerie purges old snapshots and logs here by default, but ZooKeeper would not".to_owned(),
+        remedy: "set autopurge.purgeInterval=1 in zoo.cfg, or the disk will fill".to_owned(),
+    })
 }
 
 fn has_hard_limit(tree: &DataTree, path: &str) -> bool {

@@ -95,6 +95,18 @@ pub(super) fn find(id: i64, local: &LocalMemberConfigAndDisk) -> Vec<MigrationFi
         let description = "client.portUnification=true: without secureClientPort, ZooKeeper disconnects TLS clients";
         add(Warning, description.to_owned(), format!("set authProvider.x509={X509_PROVIDER}, unless a JVM flag does"));
     }
+    if local.config.admin.address.is_some() && !settings.contains_key("admin.serverAddress") {
+        let description = "the HTTP port is open only on 127.0.0.1, but ZooKeeper would open it on all addresses";
+        add(Warning, description.to_owned(), "set admin.serverAddress=127.0.0.1, unless a JVM flag does".to_owned());
+    }
+    if local.config.data_size_limit_kb.is_some() {
+        let description = "ZooKeeper ignores dataSizeLimitInKb, and would not limit the size of the data";
+        add(Warning, description.to_owned(), "use hard quotas, or alert on zk_approximate_data_size".to_owned());
+    }
+    if settings.contains_key("audit.file") {
+        let description = "ZooKeeper ignores audit.file, and writes its audit log through its logging framework";
+        add(Warning, description.to_owned(), "configure an audit appender in its logback.xml".to_owned());
+    }
     let mut members = local.config.ensemble.iter().flat_map(|list| list.members.values());
     if members.any(|member| member.secure_client.is_some()) {
         let description = "a server.N line names a secure client port, which ZooKeeper 3.9 and earlier cannot parse";
@@ -134,6 +146,10 @@ fn tls_problem(key: &str, value: &str, settings: &BTreeMap<&str, &str>) -> Optio
         "crlFile" => Some((
             "ZooKeeper ignores this key, and would accept the revoked certificates",
             "wait until they have expired, or move to a new CA".to_owned(),
+        )),
+        "location" if store.ends_with("client.keyStore") || store.ends_with("server.trustStore") => Some((
+            "ZooKeeper 3.9.5 and earlier ignore this key, and would use the main store",
+            "make sure that the main store suits both accepted and outgoing connections".to_owned(),
         )),
         "location" if !has_type => Some((
             "ZooKeeper cannot derive the store's type from this file name",
