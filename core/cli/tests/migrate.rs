@@ -9,7 +9,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
@@ -74,9 +74,16 @@ fn stub_ensemble(home: &Path, settings: &str, edit: StubResponseEditFn) -> PathB
     file
 }
 
+/// Returns a `menagerie migrate` command whose queries outlast a stall of the machine. The stubs always respond.
+fn migrate_command(file: &Path) -> Command {
+    let mut command = menagerie();
+    command.args(["migrate", "--query-timeout", "600"]).arg(file);
+    command
+}
+
 /// Runs `menagerie migrate`, and returns its exit code and all of its output.
 fn run_migrate(file: &Path, options: &[&str]) -> (Option<i32>, String) {
-    let output = menagerie().arg("migrate").arg(file).args(options).output().unwrap();
+    let output = migrate_command(file).args(options).output().unwrap();
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
@@ -86,14 +93,8 @@ fn signal_during_a_step_prints_rollback_instructions() {
     for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130)] {
         let home = tempfile::tempdir().unwrap();
         let file = stub_ensemble(home.path(), "", |_, text| text);
-        let mut migrate = menagerie();
-        migrate.arg("migrate").arg(&file).args([
-            "--apply",
-            "--back",
-            "--without-digests",
-            "--start-apache",
-            "start it",
-        ]);
+        let mut migrate = migrate_command(&file);
+        migrate.args(["--apply", "--back", "--without-digests", "--start-apache", "start it"]);
         // The stop command blocks until the test's temporary directory is deleted.
         let stop = format!("echo stopping >&2; while test -e {}; do sleep 0.1; done", file.display());
         let mut migrate =

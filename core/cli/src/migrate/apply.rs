@@ -228,7 +228,7 @@ impl MemberMigrationRunner<'_> {
     async fn wait_until_stopped(&self) -> Result<(), String> {
         let Some(address) = &self.step.address else { return Ok(()) };
         let started = Instant::now();
-        while is_listening(address).await {
+        while is_listening(address, self.targets.query_timeout).await {
             if started.elapsed() > self.timeout() {
                 return Err(format!(
                     "{address} still accepts connections {} s after `{}`: does that command stop this member?",

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 use menagerie_core::properties::{self, PropertyEntry};
@@ -27,6 +28,7 @@ pub(super) struct MigrationMembersToInspect {
     pub(super) files: Vec<PathBuf>,
     /// Client addresses to query. If empty, the addresses are derived from the files.
     pub(super) addresses: Vec<HostPort>,
+    pub(super) query_timeout: Duration,
 }
 
 /// Reads the configuration files and queries each member once.
@@ -36,14 +38,14 @@ pub(super) async fn collect_survey(targets: &MigrationMembersToInspect) -> Ensem
     let mut responses = Vec::new();
     for (index, address) in targets.addresses.iter().enumerate() {
         if !targets.addresses[..index].contains(address) {
-            responses.push((address.clone(), query_server(&targets.client, address).await));
+            responses.push((address.clone(), query_server(&targets.client, address, targets.query_timeout).await));
         }
     }
     let listed = local.values().find_map(|local| local.config.ensemble.clone()).unwrap_or_default();
     let mut known = addresses(&listed, &local, tls);
     if responses.is_empty() {
         for address in known.values().chain(&standalone_addresses(&local, tls)) {
-            responses.push((address.clone(), query_server(&targets.client, address).await));
+            responses.push((address.clone(), query_server(&targets.client, address, targets.query_timeout).await));
         }
     }
     let ensemble = running_ensemble(&responses, &local).unwrap_or_default();
@@ -67,7 +69,7 @@ pub(super) async fn collect_survey(targets: &MigrationMembersToInspect) -> Ensem
             }
             // This member's address was learned only from another member's `conf`, so it has not been queried yet.
             (None, Some(address)) if targets.addresses.is_empty() => {
-                (Some(address.clone()), query_server(&targets.client, address).await)
+                (Some(address.clone()), query_server(&targets.client, address, targets.query_timeout).await)
             }
             (None, _) => (None, FourLetterQueryResult::Unreachable("its client port is unknown".to_owned())),
         };

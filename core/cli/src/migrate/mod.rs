@@ -35,6 +35,8 @@ mod survey;
 mod tests;
 mod text;
 
+use std::time::Duration;
+
 use collect::MigrationMembersToInspect;
 use menagerie_core::server::FourLetterClient;
 use reporter::MigrationReporter;
@@ -74,8 +76,12 @@ pub async fn run(options: MigrateOptions) -> u8 {
             return exit_code::USAGE;
         }
     };
-    let targets =
-        MigrationMembersToInspect { client, files: options.files.clone(), addresses: options.connect.clone() };
+    let targets = MigrationMembersToInspect {
+        client,
+        files: options.files.clone(),
+        addresses: options.connect.clone(),
+        query_timeout: Duration::from_secs(options.query_timeout.into()),
+    };
     if options.apply {
         return run_apply(&options, &targets, goal).await;
     }

@@ -45,6 +45,10 @@ pub struct MigrateOptions {
     #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = positive::<u64>)]
     pub timeout: u64,
 
+    /// Time limit for one four-letter word. A slower server is not considered healthy. Only tests change it
+    #[arg(long, hide = true, value_name = "SECONDS", default_value_t = 5)]
+    pub query_timeout: u16,
+
     /// Print JSON: the plan as one object, or with --apply one line per event
     #[arg(long)]
     pub json: bool,

@@ -147,9 +147,6 @@ pub(super) fn digests(text: &str) -> Option<BTreeMap<u64, u64>> {
     text.lines().map(line).collect()
 }
 
-/// Time limit for one four-letter word. A slower server is not considered healthy.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// The result of querying a server with four-letter words.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum FourLetterQueryResult {
@@ -162,32 +159,32 @@ pub(super) enum FourLetterQueryResult {
     Unreachable(String),
 }
 
-/// Queries one server with `srvr`, `mntr`, `conf` and `hash`. Each query takes at most [`QUERY_TIMEOUT`].
-pub(super) async fn query_server(client: &FourLetterClient, address: &HostPort) -> FourLetterQueryResult {
-    let srvr = match query(client, address, "srvr").await {
+/// Queries one server with `srvr`, `mntr`, `conf` and `hash`. Each query takes at most `timeout`.
+pub(super) async fn query_server(
+    client: &FourLetterClient,
+    address: &HostPort,
+    timeout: Duration,
+) -> FourLetterQueryResult {
+    let srvr = match client.query(address, "srvr", timeout).await {
         Ok(text) => text,
-        Err(reason) => return FourLetterQueryResult::Unreachable(reason),
+        Err(error) => return FourLetterQueryResult::Unreachable(error.to_string()),
     };
     let Some(mut info) = ParsedFourLetterResponses::parse_srvr(&srvr) else {
         return FourLetterQueryResult::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned());
     };
-    let text = async |word| query(client, address, word).await.unwrap_or_default();
+    let text = async |word| client.query(address, word, timeout).await.unwrap_or_default();
     info.mntr = MntrResponse::parse_mntr(&text("mntr").await);
     info.conf = ConfResponse::parse_conf(&text("conf").await);
     // An empty `hash` response is valid and means that no digest has been recorded yet, so it must not be confused with
     // an error.
-    info.digests = query(client, address, "hash").await.ok().and_then(|text| digests(&text));
+    info.digests = client.query(address, "hash", timeout).await.ok().and_then(|text| digests(&text));
     FourLetterQueryResult::Serving(Box::new(info))
 }
 
 /// Returns whether `address` accepts TCP connections.
-pub(super) async fn is_listening(address: &HostPort) -> bool {
+pub(super) async fn is_listening(address: &HostPort, timeout: Duration) -> bool {
     let dial = FourLetterClient::connect_tcp(address);
-    tokio::time::timeout(QUERY_TIMEOUT, dial).await.is_ok_and(|dialed| dialed.is_ok())
-}
-
-async fn query(client: &FourLetterClient, address: &HostPort, word: &str) -> Result<String, String> {
-    client.query(address, word, QUERY_TIMEOUT).await.map_err(|error| error.to_string())
+    tokio::time::timeout(timeout, dial).await.is_ok_and(|dialed| dialed.is_ok())
 }
 
 #[cfg(test)]
