@@ -48,21 +48,29 @@ impl ServerSoftware {
         }
     }
 
-    /// Applies the operator's workaround for ZOOKEEPER-2332 to the `data_dir` of a server that has just been stopped.
-    ///
-    /// A signal can stop ZooKeeper before it writes the header of a new log, and 3.8.0 then refuses to start with an
-    /// error. Such a file holds no transaction. Menagerie's files are left alone, because it must recover by itself.
+    /// Calls [`remove_empty_logs`] for ZooKeeper. Menagerie's files are left alone, because it must recover by itself.
     pub(super) fn clean_up_after_stop(&self, data_dir: &Path) -> io::Result<()> {
-        let directory = data_dir.join("version-2");
-        if matches!(self, Self::Menagerie(_)) || !directory.exists() {
-            return Ok(());
+        match self {
+            Self::Menagerie(_) => Ok(()),
+            Self::ZooKeeper(_) => remove_empty_logs(data_dir),
         }
-        for entry in fs::read_dir(directory)? {
-            let entry = entry?;
-            if entry.file_name().to_string_lossy().starts_with("log.") && entry.metadata()?.len() == 0 {
-                fs::remove_file(entry.path())?;
-            }
-        }
-        Ok(())
     }
+}
+
+/// Applies the operator's workaround for ZOOKEEPER-2332 to the `data_dir` of a server that has just been stopped.
+///
+/// A signal can stop ZooKeeper before it writes the header of a new log, and 3.8.0 then refuses to start with an error.
+/// Such a file holds no transaction.
+pub(crate) fn remove_empty_logs(data_dir: &Path) -> io::Result<()> {
+    let directory = data_dir.join("version-2");
+    if !directory.exists() {
+        return Ok(());
+    }
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with("log.") && entry.metadata()?.len() == 0 {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
 }

@@ -22,6 +22,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::target::ServerCommandTemplate;
+use crate::harness::software::remove_empty_logs;
 
 /// Time limit from starting a server until it accepts its first session.
 const START_TIMEOUT: Duration = Duration::from_mins(2);
@@ -32,7 +33,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
 /// Interval between checks of whether the server is listening.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Timeout of one attempt to open the first session, and of one `srvr` query.
+/// Timeout of one attempt to open the first session, and of one query for the leader.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between attempts to open the first session. Attempts overlap, but are spaced out so that they do not slow
 /// the server's startup.
@@ -93,8 +94,13 @@ impl BenchServerProcesses {
     /// Kills all members with SIGKILL and restarts them on the same data. Returns the time from the restart until every
     /// member has accepted a session.
     pub(super) async fn restart(&mut self) -> Result<Duration, BenchError> {
+        // The start command does not identify the software. Menagerie must recover without the workaround.
+        let needs_cleanup = self.members[0].srvr(START_TIMEOUT).await.is_some_and(|text| !text.contains("-menagerie-"));
         for member in &mut self.members {
             member.process.kill();
+            if needs_cleanup {
+                remove_empty_logs(&member.data)?;
+            }
         }
         let began = Instant::now();
         for member in &mut self.members {
@@ -108,7 +114,7 @@ impl BenchServerProcesses {
     pub(super) async fn kill_leader_after(&mut self, moment: impl Future<Output = ()>) -> Result<(), BenchError> {
         moment.await;
         for member in &mut self.members {
-            if member.is_leader().await {
+            if member.srvr(ATTEMPT_TIMEOUT).await.is_some_and(|text| text.contains("Mode: leader")) {
                 member.process.kill();
                 return Ok(());
             }
@@ -184,21 +190,22 @@ struct SpawnedMember {
     process: ProcessGroupGuard,
     command: String,
     port: u16,
+    data: PathBuf,
     log: PathBuf,
 }
 
 impl SpawnedMember {
     fn start(command: String, member_config: &BenchMemberConfig) -> io::Result<Self> {
-        let log = member_config.home.join("log");
-        Ok(Self { process: ProcessGroupGuard::start(&command, &log)?, command, port: member_config.port, log })
+        let (data, log) = (member_config.data(), member_config.home.join("log"));
+        Ok(Self { process: ProcessGroupGuard::start(&command, &log)?, command, port: member_config.port, data, log })
     }
 
     fn host(&self) -> String {
         format!("{}:{}", Ipv4Addr::LOCALHOST, self.port)
     }
 
-    /// Returns whether the member reports `Mode: leader` in response to `srvr`.
-    async fn is_leader(&self) -> bool {
+    /// Returns the member's response to `srvr`, or `None` if the query fails or times out.
+    async fn srvr(&self, timeout: Duration) -> Option<String> {
         let query = async {
             let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).await?;
             stream.write_all(b"srvr").await?;
@@ -206,9 +213,7 @@ impl SpawnedMember {
             stream.read_to_string(&mut answer).await?;
             io::Result::Ok(answer)
         };
-        tokio::time::timeout(ATTEMPT_TIMEOUT, query)
-            .await
-            .is_ok_and(|answer| answer.is_ok_and(|text| text.contains("Mode: leader")))
+        tokio::time::timeout(timeout, query).await.ok()?.ok()
     }
 
     /// Waits until the member accepts a session.
