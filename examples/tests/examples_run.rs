@@ -43,6 +43,11 @@ fn assert_succeeds(command: &mut Command, expected_suffix: &str) -> String {
     text.into_owned()
 }
 
+/// Starts a server whose sessions outlast a stall of the machine.
+async fn server() -> Server {
+    Server::builder().min_session_timeout(DEMO_TIMEOUT).max_session_timeout(DEMO_TIMEOUT).start().await.unwrap()
+}
+
 #[test]
 fn short_examples_succeed() {
     for (example, expected_suffix) in SHORT_EXAMPLES {
@@ -54,7 +59,7 @@ fn short_examples_succeed() {
 #[test]
 fn short_examples_can_rerun_on_the_same_server() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let server = runtime.block_on(Server::start()).unwrap();
+    let server = runtime.block_on(server());
     for (example, expected_suffix) in SHORT_EXAMPLES.into_iter().chain(SHORT_EXAMPLES) {
         assert_succeeds(Command::new(example).env("MENAGERIE_CONNECT", server.connect_string()), expected_suffix);
     }
@@ -64,7 +69,7 @@ fn short_examples_can_rerun_on_the_same_server() {
 #[test]
 fn processes_take_turns_with_the_distributed_lock() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let server = runtime.block_on(Server::start()).unwrap();
+    let server = runtime.block_on(server());
     let processes: Vec<_> = (0..3)
         .map(|_| {
             let mut command = Command::new(env!("CARGO_BIN_EXE_distributed_lock"));

@@ -60,9 +60,9 @@ impl Drop for ChildProcess {
 }
 
 /// Starts a server whose sessions outlast a stall of the machine.
-fn server(runtime: &Runtime) -> Server {
+async fn server() -> Server {
     let builder = Server::builder().min_session_timeout(TEST_TIMEOUT).max_session_timeout(TEST_TIMEOUT);
-    runtime.block_on(builder.start()).unwrap()
+    builder.start().await.unwrap()
 }
 
 /// Deletes the ephemeral znodes under `/orders` of the session that owns `path`, as its expiry would.
@@ -87,7 +87,10 @@ fn singleton_job_resumes_after_its_leader_dies() {
     let server = runtime.block_on(builder.start()).unwrap();
     let program = env!("CARGO_BIN_EXE_singleton_job");
     let first = ChildProcess::start(program, &server.connect_string(), &["first"]);
-    first.wait_for_line("step 3");
+    // A step is not printed if a stall loses its reply, so wait for any three steps.
+    for _ in 0..3 {
+        first.wait_for_line("step");
+    }
     let second = ChildProcess::start(program, &server.connect_string(), &["second"]);
     drop(first);
     second.wait_for_line("second is the leader");
@@ -102,7 +105,7 @@ fn singleton_job_resumes_after_its_leader_dies() {
 #[test]
 fn jobs_are_retried_or_dead_lettered() {
     let runtime = Runtime::new().unwrap();
-    let server = server(&runtime);
+    let server = runtime.block_on(server());
     let run = |arguments: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_job_queue"));
         let output = command.args(arguments).env("MENAGERIE_CONNECT", server.connect_string()).output().unwrap();
@@ -133,7 +136,7 @@ fn jobs_are_retried_or_dead_lettered() {
 #[test]
 fn consumers_divide_the_shards_and_are_discoverable() {
     let runtime = Runtime::new().unwrap();
-    let server = server(&runtime);
+    let server = runtime.block_on(server());
     let (program, hosts) = (env!("CARGO_BIN_EXE_sharded_consumer"), server.connect_string());
     let first = ChildProcess::start(program, &hosts, &["first"]);
     for _ in 0..4 {
@@ -159,7 +162,7 @@ fn consumers_divide_the_shards_and_are_discoverable() {
 #[test]
 fn nightly_job_runs_on_exactly_one_host() {
     let runtime = Runtime::new().unwrap();
-    let server = server(&runtime);
+    let server = runtime.block_on(server());
     let start = || ChildProcess::start(env!("CARGO_BIN_EXE_nightly_job"), &server.connect_string(), &["monday"]);
     let mut printed = [start(), start(), start()].map(|mut process| {
         let line = process.wait_for_line("monday: ");
@@ -177,7 +180,7 @@ fn nightly_job_runs_on_exactly_one_host() {
 /// Regression test: `nightly_job` recorded the night as done although it had lost its lock.
 #[tokio::test(flavor = "multi_thread")]
 async fn nightly_job_writes_nothing_after_losing_its_lock() {
-    let server = Server::start().await.unwrap();
+    let server = server().await;
     let client = Client::connect(server.connect_string()).await.unwrap();
     let mut job = ChildProcess::start(env!("CARGO_BIN_EXE_nightly_job"), &server.connect_string(), &["monday"]);
     // The job creates this znode once it holds the lock.
@@ -196,7 +199,7 @@ async fn nightly_job_writes_nothing_after_losing_its_lock() {
 /// Regression test: `job_queue work` exited if it lost a delivery before acknowledging it.
 #[tokio::test(flavor = "multi_thread")]
 async fn worker_continues_after_losing_a_delivery() {
-    let server = Server::start().await.unwrap();
+    let server = server().await;
     let client = Client::connect(server.connect_string()).await.unwrap();
     let jobs = Queue::<String>::at("/jobs").on(&client).layout(QueueLayout::Native);
     let mut names = vec!["sweep".to_owned(); 20];
@@ -220,7 +223,7 @@ async fn worker_continues_after_losing_a_delivery() {
 /// Regression test: `singleton_job` rejoined the election in a busy loop after an error that a retry cannot fix.
 #[tokio::test(flavor = "multi_thread")]
 async fn singleton_job_exits_after_a_permanent_error() {
-    let server = Server::start().await.unwrap();
+    let server = server().await;
     let client = Client::connect(server.connect_string()).await.unwrap();
     SharedValue::open("/job/progress", "not a number".to_owned()).on(&client).await.unwrap();
     let mut job = ChildProcess::start(env!("CARGO_BIN_EXE_singleton_job"), &server.connect_string(), &["first"]);
