@@ -1,4 +1,7 @@
 //! Tests `menagerie-run` through shell scripts, including the `bash` blocks of the book.
+//!
+//! A runner stops its command after a stall of half the session timeout, so the servers allow `LONG_SESSIONS`. A script
+//! that waits for a timeout passes a short `--session-timeout`.
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
@@ -8,6 +11,7 @@ use std::time::Duration;
 
 use menagerie_core::wire::OpCode;
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
+use menagerie_integration::harness::probe::LONG_SESSIONS;
 use menagerie_integration::harness::process::KillOnDrop;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -51,7 +55,7 @@ fn check_script(hosts: &str, script: &str, expected: &str) -> TestResult {
 
 /// Runs `script` against a new server, whose process id is in `$SERVER`, and checks its standard output.
 fn check(script: &str, expected: &str) -> TestResult {
-    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
     let pid = server.pid().ok_or("the server is not running")?;
     check_script(&server.connect_string(), &format!("SERVER={pid}{HELPERS}{script}"), expected)
 }
@@ -66,7 +70,7 @@ fn check_with_strace(script: &str, expected: &str) -> TestResult {
 
 /// Runs each `bash` block in the book's recipe pages, and compares its output with the `text` block that follows it.
 fn check_transcripts(software: ServerSoftware) -> TestResult {
-    let server = ServerProcess::start(software)?;
+    let server = ServerProcess::start_with(software, &[LONG_SESSIONS])?;
     let mut count = 0;
     for page in workspace::files("book/src/recipes", "md")? {
         for rest in workspace::read(&page)?.split("```bash\n").skip(1) {
@@ -91,7 +95,7 @@ fn book_transcripts_print_the_same_on_zookeeper() -> TestResult {
 
 #[test]
 fn each_failure_gives_one_line_and_its_exit_code() -> TestResult {
-    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
     let table: [(&[&str], i32, &str); 27] = [
         (&[], 125, "requires a subcommand"),
         (&["lcok"], 125, "unrecognized subcommand 'lcok'"),
@@ -523,8 +527,10 @@ fn task_is_kept_if_its_output_cannot_be_written() -> TestResult {
 
 #[test]
 fn unresponsive_server_causes_sigterm_then_sigkill() -> TestResult {
+    // The trap has 15% of the session timeout to run.
     let script = r#"
-        menagerie-run lock /x -- sh -c 'trap "echo term" TERM; touch started; while :; do sleep 0.05; done' &
+        menagerie-run lock /x --session-timeout 20 -- \
+            sh -c 'trap "echo term" TERM; touch started; while :; do sleep 0.05; done' &
         await started; kill -STOP $SERVER; wait $!; echo $?"#;
     check(script, "term\n123\n")
 }
@@ -736,7 +742,7 @@ fn worker_outage_that_the_session_survives_uses_no_attempt() -> TestResult {
 
 #[test]
 fn tls_and_sasl_work_as_in_the_shell() -> TestResult {
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
     let properties = secured.authority.java_properties(Some("alice"))?;
     // The certificate is the identity for the `auth` entry.
     let script = format!(
@@ -746,7 +752,7 @@ fn tls_and_sasl_work_as_in_the_shell() -> TestResult {
     check_script(&secured.hosts(), &script, "tls\n")?;
 
     let (right, wrong) = (TempJaasFile::new("bob", "bob-secret")?, TempJaasFile::new("bob", "wrong")?);
-    let settings = [(JAAS_CONFIG_KEY, right.path()), SASL_PROVIDER];
+    let settings = [(JAAS_CONFIG_KEY, right.path()), SASL_PROVIDER, LONG_SESSIONS];
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
     let script =
         [&right, &wrong].map(|file| format!("menagerie-run --jaas '{}' lock /x -- true; echo $?\n", file.path()));
@@ -762,7 +768,7 @@ fn check_unusable_acl(software: ServerSoftware) -> TestResult {
         for words in master 'submit k' 'requeue task-0000000007'; do menagerie-run $words; echo $?; done
         MENAGERIE_ACL= menagerie-run lock /x -- echo started; echo $?
         menagerie-run --acl world:anyone:cdrw lock /x -- echo overridden";
-    let server = ServerProcess::start(software)?;
+    let server = ServerProcess::start_with(software, &[LONG_SESSIONS])?;
     check_script(&server.connect_string(), script, &("125\n".repeat(10) + "overridden\n"))
 }
 
@@ -789,7 +795,7 @@ fn acl_protects_locks_tasks_dead_letters_and_requeued_tasks() -> TestResult {
         kill $(jobs -p); wait
         menagerie cli getAcl /tasks/$(menagerie-run --jaas "$JAAS" requeue $task)"#;
     let jaas = TempJaasFile::new("bob", "bob-secret")?;
-    let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER];
+    let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, LONG_SESSIONS];
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
     let expected = "'sasl,'bob\n: cdrwa\n'world,'anyone\n: r\n".repeat(4);
     check_script(&server.connect_string(), &format!("JAAS='{}'{script}", jaas.path()), &expected)
