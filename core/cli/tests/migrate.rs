@@ -548,8 +548,8 @@ fn command_that_outlasts_the_timeout_is_reported() {
     let (file, report) = (stub_ensemble(home.path(), "", |_, text| text), home.path().join("report"));
     // The command exits with 7 once it has been reported.
     let stop = "for i in $(seq 600); do grep -q '^  waiting' report && exit 7; sleep 0.1; done; false";
-    let mut migrate = menagerie();
-    migrate.arg("migrate").arg(&file).current_dir(home.path()).stdout(fs::File::create(report).unwrap());
+    let mut migrate = migrate_command(&file);
+    migrate.current_dir(home.path()).stdout(fs::File::create(report).unwrap());
     migrate.args(["--apply", "--back", "--without-digests", "--timeout", "1", "--stop-menagerie", stop]);
     let output = migrate.output().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("exit status: 7"), "{output:?}");
