@@ -200,9 +200,11 @@ impl SimWorldCallbacks<ConsensusSimState> for SimWorld<ConsensusSimState> {
 
     fn on_timer(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         let member = &self.members[at];
-        // A leader must step down within a tick once its own disk has stalled for `syncLimit`.
+        // A leader must step down within a tick once its own disk has stalled for `syncLimit`, unless it is a quorum by
+        // itself, in which case no other member could lead.
+        let is_replaceable = || !QuorumVerifier::of(&member.config.ensemble).is_met(|id| id == member.id);
         let stalled_ms = member.running.as_ref().and_then(|it| it.disk_stalled_ms).map_or(0, |ms| self.now_ms - ms);
-        if self.is_leading(at) && stalled_ms > (SYNC_LIMIT + 1) * TICK_MS {
+        if self.is_leading(at) && stalled_ms > (SYNC_LIMIT + 1) * TICK_MS && is_replaceable() {
             let detail = format!("member {} still leads after its disk has stalled for {stalled_ms} ms", member.id);
             return violated(self.now_ms, "a leader with a stalled disk steps down", detail);
         }
