@@ -4,6 +4,7 @@
 //! leader therefore collects the digests of the actual trees at one zxid (see `leader::digests`). The rules are:
 //!
 //! - A member discards its tree only if a quorum agrees on another tree. The leader has one vote like any member.
+//! - One tree is no evidence against another, so two voters must agree even if a weight makes one of them a quorum.
 //! - A tree that came from a leader's snapshot repeats that leader's errors. It counts towards no quorum until a quorum
 //!   without it, or the whole ensemble, has confirmed it.
 //! - A leader whose tree is disputed sends no snapshot, because that could overwrite the correct tree.
@@ -46,21 +47,25 @@ impl TreeDigestTrustState {
     }
 }
 
-/// Returns the digest that a quorum of voters has reported, if any. Unconfirmed copies of a leader's tree count only if
-/// every voter has reported and all reports agree. `is_complete` means that no more votes will arrive.
+/// Returns the digest that a quorum has reported, if any. One voter suffices only if there is no other voter.
+///
+/// Unconfirmed copies of a leader's tree count only if every voter has reported and all reports agree. `is_complete`
+/// means that no more votes will arrive.
 pub(super) fn quorum_digest(
     votes: &BTreeMap<ServerId, MemberTreeDigest>,
     quorums: &RequiredQuorums,
     is_complete: bool,
 ) -> Option<u64> {
     let digests: BTreeSet<u64> = votes.values().filter_map(|vote| vote.digest).collect();
+    let voters = quorums.voters();
     // If all voters agree, no other tree is left that a copy could outvote. Without this rule, an ensemble in which a
     // majority started from snapshots could never confirm them.
     let has_voted = |id: &ServerId| votes.get(id).is_some_and(|vote| vote.digest.is_some());
-    let is_unanimous = is_complete && digests.len() == 1 && quorums.voters().iter().all(has_voted);
+    let is_unanimous = is_complete && digests.len() == 1 && voters.iter().all(has_voted);
     digests.into_iter().find(|digest| {
         let supports = |id| votes.get(&id).is_some_and(|vote| vote.digest == Some(*digest) && !vote.is_copy);
-        is_unanimous || quorums.are_met(supports)
+        let supporters = voters.iter().filter(|id| supports(**id)).count();
+        is_unanimous || (quorums.are_met(supports) && supporters >= voters.len().min(2))
     })
 }
 
@@ -73,14 +78,17 @@ mod tests {
     /// letter is a digest, and `-` is no report. Upper case marks a tree that is an unconfirmed copy of a leader's.
     /// The first `voters` members vote.
     fn winner(voters: i64, reports: &str) -> Option<char> {
+        winner_under(QuorumVerifier::majority((1..=voters).collect()), reports)
+    }
+
+    fn winner_under(quorum: QuorumVerifier, reports: &str) -> Option<char> {
         let vote = |report: u8| MemberTreeDigest {
             digest: Some(report.to_ascii_lowercase().into()),
             is_copy: report.is_ascii_uppercase(),
         };
         let reports = (1..).zip(reports.bytes()).filter(|(_, report)| *report != b'-');
         let votes = reports.map(|(id, report)| (id, vote(report))).collect();
-        let quorums = RequiredQuorums::single(QuorumVerifier::majority((1..=voters).collect()));
-        quorum_digest(&votes, &quorums, true).map(|digest| char::from(digest as u8))
+        quorum_digest(&votes, &RequiredQuorums::single(quorum), true).map(|digest| char::from(digest as u8))
     }
 
     #[test]
@@ -88,6 +96,17 @@ mod tests {
         assert_eq!([winner(3, "aab"), winner(3, "abb"), winner(5, "ab-bb")], [Some('a'), Some('b'), Some('b')]);
         assert_eq!([winner(3, "ab-"), winner(3, "abc"), winner(5, "abb--"), winner(4, "aabb")], [None; 4]);
         assert_eq!(winner(3, "ab-bb"), None, "observers have no vote");
+    }
+
+    /// Regression test: a corrupt member whose weight made it a quorum outvoted all correct members.
+    #[test]
+    fn heavy_member_needs_a_second_tree_to_outvote_others() -> Result<(), String> {
+        let ensemble = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=1:2:3\nweight.1=3".parse()?;
+        let weighted_winner = |reports| winner_under(QuorumVerifier::of(&ensemble), reports);
+        assert_eq!(["abb", "ab-", "aA-", "aAb"].map(weighted_winner), [None; 4]);
+        assert_eq!(["aab", "aAA"].map(weighted_winner), [Some('a'); 2]);
+        assert_eq!(winner(1, "ab"), Some('a'), "the only voter outvotes an observer");
+        Ok(())
     }
 
     #[test]

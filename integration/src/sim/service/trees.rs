@@ -194,7 +194,10 @@ impl ServerSimWorld {
             })
         };
         let leader = running().find(|it| matches!(it.role, ZabRole::Leading { .. }));
-        let has_quorum = leader.is_some_and(|it| QuorumVerifier::of(it.replica.peer().members()).is_met(is_witness));
+        let has_quorum = leader.map(|it| QuorumVerifier::of(it.replica.peer().members())).is_some_and(|quorum| {
+            let witnesses = quorum.voters().iter().filter(|id| is_witness(**id)).count();
+            quorum.is_met(is_witness) && witnesses >= quorum.voters().len().min(2)
+        });
         let is_disputed = !has_quorum && running().any(|it| it.shared.tree_status() == TreeIntegrityStatus::Disputed);
         if !is_disputed && running().any(is_corrupt) {
             return violated(self.now_ms, "corrupt trees are replaced", "a member still has one".to_owned());
