@@ -16,7 +16,7 @@ use super::collect::{MigrationMembersToInspect, collect_survey};
 use super::finding::{FindingSeverity, MigrationFinding};
 use super::interrupt::{InterruptListener, InterruptedOrFailed};
 use super::options::MigrateOptions;
-use super::outcome::{EnsembleMigrationError, ReplacedMemberStatus};
+use super::outcome::{EnsembleMigrationError, MemberStatusAfterMigration};
 use super::plan::{self, MemberMigrationPlan, RollingMigrationPlan};
 use super::reporter::MigrationReporter;
 use super::server_info::{ServerImplementation, is_listening};
@@ -251,7 +251,7 @@ impl MemberMigrationRunner<'_> {
 
     /// Waits until the restarted member is healthy, and returns its state and how its tree was verified. For the
     /// error message, `since` names the event with which the wait began.
-    async fn wait_until_healthy(&mut self, since: &str) -> Result<ReplacedMemberStatus, String> {
+    async fn wait_until_healthy(&mut self, since: &str) -> Result<MemberStatusAfterMigration, String> {
         let started = Instant::now();
         let mut catch_up = RestartHealthCheckState::default();
         loop {
@@ -274,7 +274,7 @@ impl MemberMigrationRunner<'_> {
         &self,
         survey: &EnsembleSurvey,
         catch_up: &mut RestartHealthCheckState,
-    ) -> Result<ReplacedMemberStatus, String> {
+    ) -> Result<MemberStatusAfterMigration, String> {
         let (leader, _) = survey.leader().ok_or("no member is the leader")?;
         let target = *catch_up.target.get_or_insert_with(|| survey.last_transaction());
         let member = survey.members.get(&self.step.id).ok_or("it is no longer in the member list")?;
@@ -321,7 +321,7 @@ impl MemberMigrationRunner<'_> {
                 "its tree digest has not yet settled on the leader's (zk_digest_mismatches_count is rising)".to_owned()
             );
         }
-        Ok(ReplacedMemberStatus { mode: info.mode.clone(), zxid: info.zxid, leader, compared_at })
+        Ok(MemberStatusAfterMigration { mode: info.mode.clone(), zxid: info.zxid, leader, compared_at })
     }
 }
 

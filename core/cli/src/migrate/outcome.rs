@@ -33,7 +33,7 @@ pub(super) enum EnsembleMigrationError {
 }
 
 /// The state of a member after it was successfully replaced.
-pub(super) struct ReplacedMemberStatus {
+pub(super) struct MemberStatusAfterMigration {
     pub(super) mode: String,
     pub(super) zxid: Zxid,
     pub(super) leader: i64,
@@ -42,7 +42,7 @@ pub(super) struct ReplacedMemberStatus {
     pub(super) compared_at: Option<usize>,
 }
 
-impl ReplacedMemberStatus {
+impl MemberStatusAfterMigration {
     pub(super) fn to_json(&self) -> serde_json::Value {
         json!({
             "mode": self.mode, "zxid": self.zxid.to_string(), "leader": self.leader, "comparedAt": self.compared_at,

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use serde_json::{Value, json};
 
 use super::finding::MigrationFinding;
-use super::outcome::{EnsembleMigrationError, ReplacedMemberStatus};
+use super::outcome::{EnsembleMigrationError, MemberStatusAfterMigration};
 use super::plan::{MemberMigrationPlan, RollingMigrationPlan};
 use super::server_info::ServerImplementation;
 use super::{json, text};
@@ -64,7 +64,7 @@ impl MigrationReporter {
         );
     }
 
-    pub(super) fn step_succeeded(self, step: &MemberMigrationPlan, result: &ReplacedMemberStatus) {
+    pub(super) fn step_succeeded(self, step: &MemberMigrationPlan, result: &MemberStatusAfterMigration) {
         let compared_with = if result.leader == step.id { "another member's" } else { "the leader's" };
         let compared = match result.compared_at {
             Some(0) => "no common digest to compare yet".to_owned(),

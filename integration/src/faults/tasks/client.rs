@@ -35,7 +35,7 @@ const PLANTED_LOSS: u32 = 3;
 
 type ChaosTaskOutput = (u64, u32);
 
-pub(super) struct TaskChaosClient {
+pub(super) struct ChaosTaskSubmitter {
     client: Client,
     tasks: TaskClient,
     journal: Arc<TaskChaosJournal>,
@@ -43,9 +43,9 @@ pub(super) struct TaskChaosClient {
     plant_bugs: bool,
 }
 
-impl TaskChaosClient {
+impl ChaosTaskSubmitter {
     pub(super) fn new(client: &Client, journal: Arc<TaskChaosJournal>, total: u32, plant_bugs: bool) -> Self {
-        TaskChaosClient { client: client.clone(), tasks: TaskClient::new().on(client), journal, total, plant_bugs }
+        ChaosTaskSubmitter { client: client.clone(), tasks: TaskClient::new().on(client), journal, total, plant_bugs }
     }
 
     /// Runs until an error occurs.

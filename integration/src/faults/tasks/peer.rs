@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use tracing::{Instrument, warn};
 
 use super::check::{ChaosTaskBehavior, ChaosTaskInput, expected_value};
-use super::client::TaskChaosClient;
+use super::client::ChaosTaskSubmitter;
 use super::journal::{TaskChaosJournal, TaskChaosJournalEntry};
 use crate::TestResult;
 
@@ -95,7 +95,7 @@ async fn play_role(args: &TaskChaosProcessArgs) -> TestResult {
             worker.handle(handler).run_until(closed).await?;
         }
         TaskChaosProcessRole::Client => {
-            let submitter = TaskChaosClient::new(&client, journal, args.tasks, plant_bugs);
+            let submitter = ChaosTaskSubmitter::new(&client, journal, args.tasks, plant_bugs);
             tokio::select! {
                 end = submitter.run() => end?,
                 _ = closed => {}
