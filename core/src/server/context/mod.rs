@@ -50,7 +50,7 @@ pub(crate) struct ServerContext {
     pub(super) roles: watch::Receiver<ZabRole>,
     /// Whether the server is in read-only mode, serving reads without a leader.
     pub(super) read_only: Arc<AtomicBool>,
-    /// Number of requests that have not been answered yet.
+    /// Number of requests that have not been answered yet, not counting pings.
     pub(super) outstanding: Arc<AtomicUsize>,
     pub(super) write_throttle: WriteThrottle,
     pub(super) large_requests: Arc<LargeRequestLimiter>,

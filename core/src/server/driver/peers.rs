@@ -317,13 +317,7 @@ impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
         let lineage =
             self.shared.get().map_or(SnapshotLineageCheckResult::Unknown, |shared| shared.lineage(received.tree()));
         if let SnapshotLineageCheckResult::Conflict { path } = &lineage {
-            tracing::warn!(
-                link,
-                path,
-                "the leader's snapshot conflicts with a znode that this member has committed; rejecting the snapshot, \
-                 unless this member has already reported data loss. If it is rejected, see the next error for what \
-                 to do"
-            );
+            tracing::warn!(link, path, "the leader's snapshot conflicts with a znode that this member has committed");
             let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
         }
         if let Some(slot) = self.waiting().get_mut(&link) {

@@ -112,11 +112,14 @@ impl Learner {
     /// Refuses the snapshot on `link`, which contradicts this member's committed state. A member that has lost its
     /// history accepts the snapshot anyway.
     pub(in super::super) fn snapshot_conflicts(&self, core: &ZabPeerCore, link: LinkId) -> Result<(), RoleExitReason> {
-        if self.link == Some(link) && core.epochs.has_history() {
-            Err(RoleExitReason::ConflictingSnapshot)
-        } else {
-            Ok(())
+        if self.link != Some(link) {
+            return Ok(());
         }
+        if core.epochs.has_history() {
+            return Err(RoleExitReason::ConflictingSnapshot);
+        }
+        tracing::warn!(link, "accepting the leader's conflicting snapshot, because this member may have lost data");
+        Ok(())
     }
 
     /// Records the configuration stored in the snapshot being received.
