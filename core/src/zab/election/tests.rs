@@ -245,6 +245,21 @@ fn a_server_without_weight_is_never_elected() {
     );
 }
 
+/// Regression test: a reconfiguration that gave a voter its first weight had reached only some other members. They
+/// adopted that voter's claim in every round and the rest did not, so no leader was ever elected.
+#[test]
+fn a_server_without_weight_never_claims_a_turn() {
+    for (weight, claims) in [(0, false), (1, true)] {
+        let mut three = looking_in(3, &format!("{VOTERS}server.5=e:1:2\ngroup.1=1:2:3:5\nweight.3={weight}"));
+        // A quorum is LOOKING, but does not agree.
+        three.receive(1, 1, &notification_from(L, 1, 1, 6));
+        three.receive(1, 2, &notification_from(L, 2, 1, 6));
+        let deadline_ms = three.election.round_deadline_ms().unwrap_or_default();
+        three.election.tick(deadline_ms, &mut three.out);
+        assert_eq!((three.election.round, three.election.vote.is_claim()), (2, claims), "weight {weight}");
+    }
+}
+
 /// A pending member withdraws its candidacy with a lowest-ranked vote, not an empty one. ZooKeeper ignores the round of
 /// an empty vote, and would keep voting for the withdrawn candidate.
 #[test]
