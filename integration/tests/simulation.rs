@@ -80,7 +80,7 @@ fn never_active_pending_config_is_ignored() -> TestResult {
 fn a_member_that_a_quorum_reaches_yields_a_leader() -> TestResult {
     let mut sum = NetworkPartitionSimReport::default();
     for seed in (1..=GRAPHS_OF_THREE).step_by(67).chain(GRAPHS_OF_THREE + 1..=GRAPHS_OF_THREE + 20) {
-        let report = NetworkPartitionSimulation
+        let report = NetworkPartitionSimulation::default()
             .run(seed, None)
             .map_err(|violation| format!("{violation}; {}", reproduce_hint(&format!(" --partitions --seed {seed}"))))?;
         NetworkPartitionSimulation::add(&mut sum, &report);
@@ -95,7 +95,7 @@ fn a_member_that_a_quorum_reaches_yields_a_leader() -> TestResult {
 #[test]
 fn hub_of_five_members_gets_its_turn_in_time() -> TestResult {
     for seed in [4432, 4766, 4818, 4916, 5159, 5207, 5478, 6439, 7302, 9167, 10087] {
-        NetworkPartitionSimulation
+        NetworkPartitionSimulation::default()
             .run(seed, None)
             .map_err(|violation| format!("{violation}; {}", reproduce_hint(&format!(" --partitions --seed {seed}"))))?;
     }

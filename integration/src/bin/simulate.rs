@@ -26,7 +26,8 @@ fn main() -> TestResult<ExitCode> {
         return arguments.search(&simulation, &format!("{selector}{extended}{quorums}"));
     }
     if arguments.partitions {
-        return arguments.search(&NetworkPartitionSimulation, " --partitions");
+        return arguments
+            .search(&NetworkPartitionSimulation { has_unusual_quorums }, &format!(" --partitions{quorums}"));
     }
     let Some(names) = &arguments.recipes else {
         return arguments.search(&ConsensusSimulation { has_unusual_quorums }, quorums);

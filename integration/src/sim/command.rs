@@ -24,8 +24,8 @@ pub struct SimulateArgs {
     /// With --service: clients also use persistent watches, container and TTL znodes, and read-only mode
     #[arg(long, requires = "service")]
     pub extended: bool,
-    /// Simulate 1 to 6 voters, groups and weights, and requests to move the leader
-    #[arg(long, conflicts_with_all = ["partitions", "recipes"])]
+    /// Simulate groups and weights; without --partitions, also 1 to 6 voters and requests to move the leader
+    #[arg(long, conflicts_with = "recipes")]
     pub unusual_quorums: bool,
     /// Simulate lasting partial partitions: seeds 1 to 4096 are all graphs of 3 members, later ones have 5
     #[arg(long, conflicts_with_all = ["service", "recipes"])]

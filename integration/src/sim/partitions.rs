@@ -11,7 +11,7 @@ use super::nemesis::SimFault;
 use super::network::{SimConnectFailureMode, SimMemberIndex};
 use super::violation::{SimViolation, violated};
 use super::world::{SimWorld, SimWorldCallbacks};
-use menagerie_core::zab::{ZabConfig, ZabInput};
+use menagerie_core::zab::{QuorumVerifier, ZabConfig, ZabInput};
 
 /// The number of graphs of three members. Seeds from 1 to this number name them; later seeds draw graphs of five.
 pub const GRAPHS_OF_THREE: u64 = 1 << 12;
@@ -59,7 +59,7 @@ impl ConnectivityGraph {
             }
             let quorum = pairs(5).filter(|_| rng.u8(..100) < quorum_percent).collect();
             let graph = ConnectivityGraph { members: 5, election, quorum };
-            if graph.has_hub() {
+            if graph.has_hub(&QuorumVerifier::majority((1..=5).collect())) {
                 return graph;
             }
         }
@@ -69,9 +69,10 @@ impl ConnectivityGraph {
         self.election.contains(&(a, b)) && self.election.contains(&(b, a))
     }
 
-    fn has_hub(&self) -> bool {
+    fn has_hub(&self, quorum: &QuorumVerifier) -> bool {
         let can_follow = |at, hub| self.exchange_votes(at, hub) && self.quorum.contains(&(at, hub));
-        (0..self.members).any(|hub| (0..self.members).filter(|at| can_follow(*at, hub)).count() >= self.members / 2)
+        let mut candidates = (0..self.members).zip(1..).filter(|(_, id)| quorum.may_lead(*id));
+        candidates.any(|(hub, hub_id)| quorum.is_met(|id| id == hub_id || can_follow((id - 1) as usize, hub)))
     }
 }
 
@@ -93,7 +94,7 @@ pub struct NetworkPartitionSimReport {
 }
 
 impl SimWorld<ConsensusSimState> {
-    fn for_graph(graph: &ConnectivityGraph, seed: u64, planted_bug: Option<ConsensusBug>, trace: bool) -> Self {
+    fn for_graph(graph: &ConnectivityGraph, options: &ConsensusSimOptions) -> Self {
         let mut world = Self::new(ConsensusSimOptions {
             voters: graph.members as i64,
             observers: 0,
@@ -101,9 +102,7 @@ impl SimWorld<ConsensusSimState> {
             reconfig_percent: 0,
             faults_ms: ONSET_MS,
             recovery_ms: 2 * INIT_LIMIT_MS,
-            planted_bug,
-            trace,
-            ..ConsensusSimOptions::for_seed(seed)
+            ..*options
         });
         for config in world.members.iter_mut().map(|member| &mut member.config) {
             let defaults = ZabConfig::new(config.server_id, config.ensemble.clone());
@@ -111,6 +110,10 @@ impl SimWorld<ConsensusSimState> {
             config.max_notification_ms = defaults.max_notification_ms;
         }
         world
+    }
+
+    fn quorum(&self) -> QuorumVerifier {
+        QuorumVerifier::of(&self.members[0].config.ensemble)
     }
 
     /// Runs the ensemble until the partition begins. Some members are isolated shortly before, so that the logs differ.
@@ -177,17 +180,18 @@ impl SimWorld<ConsensusSimState> {
         self.diverge_logs()?;
         self.partition(graph, onset)?;
         let first_commit_ms = self.run_until_commit(ONSET_MS + INIT_LIMIT_MS)?;
-        if !graph.has_hub() {
+        if !graph.has_hub(&self.quorum()) {
             return Ok(0);
         }
+        let detail = format!("{onset:?} onset of {graph:?} with {:?}", self.quorum());
         let Some(first_commit_ms) = first_commit_ms else {
-            return violated(self.now_ms, "a hub yields a leader", format!("{onset:?} onset of {graph:?}"));
+            return violated(self.now_ms, "a hub yields a leader", detail);
         };
         self.run_until(ONSET_MS + INIT_LIMIT_MS)?;
         let epochs = self.oracle.commits.epochs();
         self.run_until(self.now_ms + INIT_LIMIT_MS / 2)?;
         if self.run_until_commit(self.now_ms + 4 * STEP_MS)?.is_none() || self.oracle.commits.epochs() != epochs {
-            return violated(self.now_ms, "the leader is stable", format!("{onset:?} onset of {graph:?}"));
+            return violated(self.now_ms, "the leader is stable", detail);
         }
         Ok(first_commit_ms - ONSET_MS)
     }
@@ -197,8 +201,18 @@ impl SimWorld<ConsensusSimState> {
 ///
 /// Each seed selects the links that keep working, and runs that partition three times. It starts with dropped packets,
 /// with connection resets, or with a restart of all members.
-#[derive(Debug)]
-pub struct NetworkPartitionSimulation;
+#[derive(Debug, Default)]
+pub struct NetworkPartitionSimulation {
+    /// True if most runs have random groups and weights.
+    pub has_unusual_quorums: bool,
+}
+
+impl NetworkPartitionSimulation {
+    fn options(&self, seed: u64, planted_bug: Option<ConsensusBug>, trace: bool) -> ConsensusSimOptions {
+        let has_unusual_quorums = self.has_unusual_quorums;
+        ConsensusSimOptions { has_unusual_quorums, planted_bug, trace, ..ConsensusSimOptions::for_seed(seed) }
+    }
+}
 
 const ONSETS: [NetworkPartitionOnset; 3] =
     [NetworkPartitionOnset::Silent, NetworkPartitionOnset::Reset, NetworkPartitionOnset::Restart];
@@ -209,10 +223,10 @@ impl RunnableSimulation for NetworkPartitionSimulation {
 
     fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<NetworkPartitionSimReport, SimViolation> {
         let graph = ConnectivityGraph::for_seed(seed);
-        let mut report =
-            NetworkPartitionSimReport { with_hub: graph.has_hub().into(), ..NetworkPartitionSimReport::default() };
+        let mut report = NetworkPartitionSimReport::default();
         for onset in ONSETS {
-            let mut world = SimWorld::for_graph(&graph, seed, planted_bug, false);
+            let mut world = SimWorld::for_graph(&graph, &self.options(seed, planted_bug, false));
+            report.with_hub = graph.has_hub(&world.quorum()).into();
             let outage_ms = world.run_partitioned(&graph, onset)?;
             report.history_copies += world.history_copies;
             match onset {
@@ -226,7 +240,7 @@ impl RunnableSimulation for NetworkPartitionSimulation {
     fn trace(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Vec<String> {
         let graph = ConnectivityGraph::for_seed(seed);
         let failing = ONSETS.into_iter().find_map(|onset| {
-            let mut world = SimWorld::for_graph(&graph, seed, planted_bug, true);
+            let mut world = SimWorld::for_graph(&graph, &self.options(seed, planted_bug, true));
             world.run_partitioned(&graph, onset).is_err().then(|| world.into_trace())
         });
         failing.unwrap_or_default()
