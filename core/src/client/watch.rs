@@ -88,7 +88,8 @@ impl OneshotWatch {
 /// lasts until it is dropped or the session ends.
 ///
 /// Servers do not replay events that a persistent watch missed, so the stream yields [`WatchedEventKind::Resynced`]
-/// after every reconnect. Read the watched znodes again when it does.
+/// after every reconnect. Read the watched znodes again when it does, with the same client: only its reads are served
+/// after the watch is restored.
 ///
 /// Up to 4096 events are buffered. On overflow they are replaced by one `Resynced` event, so a slow consumer uses
 /// bounded memory and learns that it missed events.
