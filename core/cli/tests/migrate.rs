@@ -104,7 +104,7 @@ fn signal_during_a_step_prints_rollback_instructions() {
         send_signal(&migrate, signal);
         assert_eq!(migrate.wait().unwrap().code(), Some(code));
         let stderr: Vec<_> = stderr.take(3).collect();
-        assert!(stderr[0].ends_with("server.1 was being stopped"), "{stderr:?}");
+        assert!(stderr[0].contains("server.1 was being stopped; wait until the stop command has ended"), "{stderr:?}");
         assert_eq!(stderr[1..], ["To roll back to Menagerie on the same files, run:", "  systemctl start menagerie"]);
     }
 }

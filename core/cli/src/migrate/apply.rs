@@ -199,7 +199,11 @@ impl MemberMigrationRunner<'_> {
                 EnsembleMigrationError::StepFailed { description: format!("server.{id}: {description}"), rollback }
             }
             InterruptedOrFailed::Signal(signal) => {
-                let done = if started { "was started, but not yet confirmed healthy" } else { "was being stopped" };
+                let done = if started {
+                    "was being started, and is not confirmed healthy"
+                } else {
+                    "was being stopped; wait until the stop command has ended, and roll back only if the member is down"
+                };
                 EnsembleMigrationError::Interrupted { signal, description: format!("server.{id} {done}\n{rollback}") }
             }
         }

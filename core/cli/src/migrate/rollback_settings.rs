@@ -121,7 +121,7 @@ fn required_form(key: &str, value: &str) -> Option<&'static str> {
         "jvm.pause.monitor" => (matches!(value.to_ascii_lowercase().as_str(), "true" | "false"), "true or false"),
         _ if LONG_DECIMAL_KEYS.contains(&key) => (value.parse::<i64>().is_ok(), "a decimal number"),
         _ if DECIMAL_KEYS.contains(&key) => {
-            let form = if key == "autopurge.purgeInterval" { "a decimal number of hours" } else { "a decimal number" };
+            let form = if key == "autopurge.purgeInterval" { "a whole number of hours" } else { "a decimal number" };
             (value.parse::<i32>().is_ok(), form)
         }
         _ => return None,
