@@ -45,6 +45,8 @@ pub(super) struct FreeDiskSpaceProbe {
     pub(super) stats: FileSystemStatsFn,
     /// The expected size in bytes of the snapshot that is being written, or 0. Logs must leave room for it.
     running_snapshot_bytes: Arc<AtomicU64>,
+    /// The inode number of the snapshot that was the newest when the running one started, or 0.
+    previous_snapshot_inode: Arc<AtomicU64>,
     /// The size in bytes of the log entries that are waiting for space, or 0.
     pub(super) waiting_bytes: Arc<AtomicU64>,
 }
@@ -122,8 +124,7 @@ impl DiskSpaceMonitor {
         purge: impl FnOnce(),
     ) -> Option<SnapshotReservation> {
         let snapshot_dir = &self.gauge.snapshot_dir;
-        let last = storage::snapshot_files(disk().as_ref(), snapshot_dir).ok().and_then(|mut files| files.pop());
-        let last_bytes = last.and_then(|file| disk().len(&file.path).ok()).unwrap_or(0);
+        let last_bytes = self.gauge.newest_snapshot().map_or(0, |file| file.len());
         let bytes = last_bytes.clamp(*expected_bytes.start(), *expected_bytes.end());
         let fits = || self.gauge.measure(snapshot_dir).is_none_or(|space| space.usable() > bytes);
         if !fits() {
@@ -170,7 +171,10 @@ impl DiskSpaceMonitor {
         let mut snapshots = self.gauge.measure(snapshot_dir);
         if let (Some(space), expected @ 1..) = (&mut snapshots, running_snapshot_bytes.load(Ordering::Relaxed)) {
             let written = file_sizes(snapshot_dir, "tmp.snapshot.").sum();
-            space.free = space.free.saturating_sub(expected.saturating_sub(written));
+            // The reservation outlasts the rename of the temporary file. Check for the rename last, to avoid a race.
+            if self.gauge.newest_snapshot_inode() == self.gauge.previous_snapshot_inode.load(Ordering::Relaxed) {
+                space.free = space.free.saturating_sub(expected.saturating_sub(written));
+            }
         }
         self.gauge.measure(log_dir).into_iter().chain(snapshots).min_by_key(|space| space.allowance(was_full))
     }
@@ -192,6 +196,7 @@ impl FreeDiskSpaceProbe {
             stats,
             reserve: config.min_free_disk_kb.map(|kb| kb.saturating_mul(1024)),
             running_snapshot_bytes: Arc::default(),
+            previous_snapshot_inode: Arc::default(),
             waiting_bytes: Arc::default(),
         }
     }
@@ -208,8 +213,18 @@ impl FreeDiskSpaceProbe {
 
     /// Reserves `bytes` for the snapshot that is about to be written.
     pub(super) fn reserve_for_snapshot(&self, bytes: u64) -> SnapshotReservation {
+        self.previous_snapshot_inode.store(self.newest_snapshot_inode(), Ordering::Relaxed);
         self.running_snapshot_bytes.store(bytes, Ordering::Relaxed);
         SnapshotReservation(Arc::clone(&self.running_snapshot_bytes))
+    }
+
+    fn newest_snapshot(&self) -> Option<std::fs::Metadata> {
+        let newest = storage::snapshot_files(disk().as_ref(), &self.snapshot_dir).ok()?.pop()?;
+        std::fs::metadata(newest.path).ok()
+    }
+
+    fn newest_snapshot_inode(&self) -> u64 {
+        self.newest_snapshot().map_or(0, |file| file.ino())
     }
 
     /// Updates the metrics of free space, even if the check is disabled.
@@ -360,6 +375,25 @@ mod tests {
         let purge = Some(PurgeSchedule { delay: Duration::MAX, interval: Duration::MAX });
         let snapshotter = Snapshotter::new(&config, purge, Arc::clone(&shared), Arc::clone(&space.metrics));
         assert!(DiskSpaceReclaimer::new(&config, &space, &shared, &space.metrics).is_due(&snapshotter));
+    }
+
+    /// Regression test: between its rename and the end of the directory's fsync, a snapshot counted as unwritten.
+    /// Writes then paused although there was space, and the resume margin could keep them paused.
+    #[test]
+    fn renamed_snapshot_needs_no_more_space() {
+        let home = tempfile::tempdir().unwrap();
+        let directory = version_dir(home.path());
+        std::fs::create_dir(&directory).unwrap();
+        // The last snapshot replaces one with the same zxid.
+        for name in ["snapshot.1", "snapshot.2", "snapshot.2"] {
+            let mut space = monitor(home.path(), |_| Some([5_000, 20_000, 100]));
+            let _reservation = space.admit_snapshot(3_000..=3_000, || ()).unwrap();
+            assert!(!space.admit(2_000, || ()));
+            let temporary = directory.join(format!("tmp.{name}"));
+            std::fs::write(&temporary, [1; 3_000]).unwrap();
+            std::fs::rename(temporary, directory.join(name)).unwrap();
+            assert!(space.admit(2_000, || ()), "{name}");
+        }
     }
 
     /// Regression test: only a new snapshot could lower the estimate, so none was written after the tree had shrunk.
