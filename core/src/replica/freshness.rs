@@ -154,8 +154,10 @@ impl Replica {
                 tracing::info!("this member has caught up; serving again");
             }
         }
-        // A member that is a quorum by itself cannot become stale, because nothing commits without it.
-        let until_ms = if self.peer.is_quorum_by_itself() { u64::MAX } else { as_of_ms + limit_ms };
+        // A leader that is a quorum by itself cannot become stale, because no other member can replace it. A follower
+        // with such a weight can, because a COMMIT may arrive long after its ACK.
+        let is_leading = matches!(self.freshness.role, Some(ZabRole::Leading { .. }));
+        let until_ms = if is_leading && self.peer.is_quorum_by_itself() { u64::MAX } else { as_of_ms + limit_ms };
         self.freshness.serves_until_ms = Some(until_ms);
         self.shared.set_fresh_until(until_ms);
         self.adopt_zab_role();

@@ -33,7 +33,12 @@ impl TestEnsemble {
 
     /// Like [`TestEnsemble::with`], for a member list that has `version`.
     pub(super) fn with_config_version(version: Zxid, change: impl Fn(&mut ReplicaConfig)) -> Self {
-        let text = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion={:x}", version.0);
+        Self::with_config_lines(&format!("version={:x}", version.0), change)
+    }
+
+    /// Like [`TestEnsemble::with`], with `lines` appended to the member list.
+    fn with_config_lines(lines: &str, change: impl Fn(&mut ReplicaConfig)) -> Self {
+        let text = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n{lines}");
         let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1_000 };
         let member = |id: i64| {
             let recorded = RecordingReplyAndEventSink::default();
@@ -397,6 +402,19 @@ fn second_resume_on_a_lagging_follower_waits_for_its_own_revalidation() {
     });
     assert!(is_resumed);
     assert!(ensemble.member(follower).shared.tree().node("/a").is_some(), "the session's write should be visible");
+}
+
+/// Regression test: a follower whose weight made it a quorum by itself served reads however late its COMMITs arrived.
+#[test]
+fn heavy_member_has_a_staleness_limit_unless_it_leads() {
+    for heavy in [1, 3] {
+        let mut ensemble = TestEnsemble::with_config_lines(&format!("group.1=1:2:3\nweight.{heavy}=3"), |_| {});
+        assert_eq!(ensemble.leader(), 3);
+        let now_ms = ensemble.now.monotonic_ms;
+        let member = ensemble.member(heavy);
+        assert!(member.shared.is_fresh(now_ms));
+        assert_eq!(member.shared.is_fresh(now_ms + member.replica.peer.sync_limit_ms()), heavy == 3);
+    }
 }
 
 #[test]
