@@ -6,6 +6,7 @@ use super::{ServerConfigDraft, members};
 use crate::server::config::ConfigError;
 use crate::wire::ensemble::{EnsembleConfig, MAX_SERVER_ID};
 use crate::wire::is_wildcard_host;
+use crate::zab::QuorumVerifier;
 
 impl ServerConfigDraft {
     pub(super) fn take_ensemble(&self, dynamic: Option<EnsembleConfig>) -> Result<Option<EnsembleConfig>, ConfigError> {
@@ -55,6 +56,9 @@ impl ServerConfigDraft {
     }
 
     fn check_member(&self, ensemble: &EnsembleConfig) -> Result<(), ConfigError> {
+        if !QuorumVerifier::of(ensemble).is_met(|_| true) {
+            return Err(self.contradiction("every participant has weight 0, so none can lead: raise a weight.N"));
+        }
         let config = &self.config;
         for (key, limit) in [("initLimit", config.init_limit_ticks), ("syncLimit", config.sync_limit_ticks)] {
             if limit.is_none() {

@@ -301,6 +301,7 @@ fn contradictions_are_refused() {
         (format!("dataDir=/d\n{LIMITS}{three}group.1=1:2:3\ngroup.2=3"), "server.3 is in 2 groups"),
         (format!("dataDir=/d\n{LIMITS}{three}group.1=1:2:3:4"), "no server.4"),
         (format!("dataDir=/d\n{LIMITS}{three}group.1=1:2:3\nweight.9=1"), "no server.9"),
+        (format!("dataDir=/d\n{LIMITS}{three}group.1=1:2:3\nweight.1=0\nweight.2=0\nweight.3=0"), "has weight 0"),
         (format!("dataDir=/d\n{LIMITS}{three}server.02=d:1:2"), "zoo.cfg:7: server.2 is already defined in line 5"),
         (format!("dataDir=/d\n{LIMITS}{three}server.2=d:1:2"), "zoo.cfg:7: server.2 is already defined in line 5"),
         (format!("dataDir=/d\n{LIMITS}{three}server.4=b:3:1"), "server.2 and server.4 both have b:1"),
