@@ -4,7 +4,7 @@
 //! leader therefore collects the digests of the actual trees at one zxid (see `leader::digests`). The rules are:
 //!
 //! - A member discards its tree only if a quorum agrees on another tree. The leader has one vote like any member.
-//! - One tree is no evidence against another, so two voters must agree even if a weight makes one of them a quorum.
+//! - Any single tree may be corrupt, so two voters must agree even if a weight makes one of them a quorum.
 //! - A tree that came from a leader's snapshot repeats that leader's errors. It counts towards no quorum until a quorum
 //!   without it, or the whole ensemble, has confirmed it.
 //! - A leader whose tree is disputed sends no snapshot, because that could overwrite the correct tree.

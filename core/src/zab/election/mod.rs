@@ -630,8 +630,9 @@ impl FastLeaderElection {
     /// Returns the initial vote for a round: this server's own if it is a candidate. A server without history always
     /// sends its own vote, whose zxid is `NO_HISTORY`.
     fn initial_vote(&self, now_ms: u64) -> ElectionVote {
-        // A voter without weight adopts any other vote, so a claim of its own would never count as failed. Members
-        // whose pending configuration gives it a weight would then vote for it in every round.
+        // A voter with weight 0 must not raise its rank after failed elections (see `fallback.rs`). It switches to any
+        // other candidate, so it would never record a failure of its own and lower that rank again. Members whose
+        // pending configuration gives it a weight would then vote for it in every round.
         let max_rank = if self.quorums.may_lead(self.me) { i64::MAX } else { 0 };
         let rank = self.fallback.rank(now_ms).min(max_rank);
         let ranked = ElectionVote { peer_epoch: self.own.peer_epoch + rank, ..self.own };
