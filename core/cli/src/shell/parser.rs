@@ -240,6 +240,17 @@ mod tests {
         assert_eq!(reconfig("reconfig -file x.cfg").file.as_deref(), Some("x.cfg"));
     }
 
+    /// Regression test: `reconfig -members "$A,$B,$C"` with an unset variable removed a member from the ensemble.
+    #[test]
+    fn reconfig_rejects_empty_list_entries() {
+        for flags in ["-members server.1=a,server.2=b,", "-remove 3 -add ''", "-add ,server.4=d", "-remove '3, ,4'"] {
+            match parse(&format!("reconfig {flags}")) {
+                Err(CommandParseError::Usage { detail, .. }) => assert!(detail.contains("empty entry"), "{detail}"),
+                other => panic!("{flags}: {other:?}"),
+            }
+        }
+    }
+
     #[test]
     fn json_flag_is_parsed_where_supported() {
         let json = |line: &str| parse_command(&words::split(line).unwrap(), "/").map(|parsed| parsed.json);

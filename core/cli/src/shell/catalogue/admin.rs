@@ -112,6 +112,12 @@ fn limits(args: &ParsedArgs) -> Result<QuotaLimitUpdates, String> {
 }
 
 fn reconfig(args: &ParsedArgs) -> Result<ReconfigArgs, String> {
+    // The server skips empty entries, so an unset variable in `-members "$A,$B,$C"` would remove a member.
+    for flag in ["members", "add", "remove"] {
+        if args.text(flag).is_some_and(|list| list.split(',').any(|entry| entry.trim().is_empty())) {
+            return Err(format!("-{flag} has an empty entry; check for an unset variable or an extra comma"));
+        }
+    }
     let text = |name| args.text(name).map(str::to_ascii_lowercase);
     let (members, joining, leaving) = (text("members"), text("add"), text("remove"));
     let file = args.text("file").map(str::to_owned);
