@@ -128,6 +128,15 @@ async fn every_form_of_failed_cd_disables_relative_paths() {
     }
 }
 
+/// Regression test: after a failed `cd` in a script, `pwd` printed an empty path.
+#[tokio::test(flavor = "multi_thread")]
+async fn pwd_fails_after_a_failed_cd() {
+    let server = Server::start().await.unwrap();
+    let output = run_with_input(cli(&server.connect_string()), b"cd /missing\npwd\npwd --json\ncd /\npwd\n");
+    assert_eq!(output.stdout, b"/\n", "{output:?}");
+    assert!(stderr(&output).contains("pwd: the last `cd` failed"), "{output:?}");
+}
+
 /// Regression test: in a script, `cd /jobs/$ID` with an unset variable changed to `/jobs`, which a following
 /// `deleteall .` deleted.
 #[tokio::test(flavor = "multi_thread")]

@@ -264,6 +264,9 @@ impl Shell {
                 path.clone_into(&mut self.directory);
                 Ok(())
             }
+            ShellCommand::Pwd if self.directory.is_empty() => {
+                Err(ShellError::usage("pwd: the last `cd` failed, so there is no current znode"))
+            }
             ShellCommand::Pwd if format.json => {
                 Ok(ShellOutputSettings::json(out, &serde_json::json!({ "path": self.directory }))?)
             }
