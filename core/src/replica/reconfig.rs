@@ -133,7 +133,7 @@ impl Replica {
         let (voters, min_voters) = (next.participant_count(), if self.config.standalone_enabled { 2 } else { 1 });
         if voters < min_voters {
             return Err(ReconfigRejection::bad_arguments(format!(
-                "{voters} voters would be left, but at least {min_voters} are required"
+                "the number of voters would be {voters}, but must be at least {min_voters}"
             )));
         }
         // Every member would save an invalid configuration to disk and then fail to restart.

@@ -185,7 +185,7 @@ fn rejected_reconfig_has_a_reason_for_the_log() {
         (replacing("server.1=a:1:2;1,foo"), "instead of `foo`"),
         (leaving("x"), "cannot remove `x`: not a numeric server id"),
         (joining("server.4=d:1:2;2181"), "server.4 would vote, but has not synced"),
-        (leaving("1,2"), "1 voters would be left, but at least 2"),
+        (leaving("1,2"), "voters would be 1, but must be at least 2"),
     ] {
         let actual = ensemble.member(leader).replica.validate_reconfig(&request).unwrap_err().reason;
         assert!(actual.contains(reason), "{request:?}: {actual}");
@@ -296,7 +296,7 @@ fn every_rejected_reconfig_is_logged_with_its_reason() {
     file.rewind().unwrap();
     let log = std::io::read_to_string(file).unwrap();
     let lines: Vec<&str> = log.lines().filter(|line| line.contains("reconfig request rejected")).collect();
-    let reasons = ["cannot remove `x`", "voters would be left", "write permission", "reconfigEnabled", "malformed"];
+    let reasons = ["cannot remove `x`", "number of voters", "write permission", "reconfigEnabled", "malformed"];
     assert_eq!(lines.len(), reasons.len(), "{log}");
     assert!(lines.iter().zip(reasons).all(|(line, reason)| line.contains(reason)), "{log}");
 }
