@@ -16,8 +16,10 @@ pub mod version_flags {
     pub const DISPUTES_LEADER: i32 = 1 << 29;
     /// The sender supports unguessable session passwords, and is not configured to use ZooKeeper's password scheme.
     pub const PROTECTS_SESSIONS: i32 = 1 << 28;
-    /// The learner does not have `reconfigEnabled`. The leader answers with the same flag only if it has that setting.
+    /// The learner does not have `reconfigEnabled`.
     pub const IGNORES_RECONFIG: i32 = 1 << 27;
+    /// The leader has `reconfigEnabled`. Sent only in reply to [`IGNORES_RECONFIG`], which uses the same bit.
+    pub const APPLIES_RECONFIG: i32 = IGNORES_RECONFIG;
     /// The learner's `currentEpoch` is at most the epoch in the election vote for this leader, so its history is not
     /// from a later epoch than the leader's. The leader may then safely skip past the learner's `acceptedEpoch`.
     pub const NO_NEWER_HISTORY: i32 = 1 << 26;

@@ -140,7 +140,7 @@ impl Leader {
                 flags |= version_flags::PROTECTS_SESSIONS;
             }
             if learner.ignores_reconfig && core.config.parse_reconfig.is_some() {
-                flags |= version_flags::IGNORES_RECONFIG;
+                flags |= version_flags::APPLIES_RECONFIG;
             }
             core.send(
                 link,

@@ -67,7 +67,7 @@ impl Learner {
         self.compares_digests = core.config.compares_digests && protocol_version & version_flags::COMPARES_DIGESTS != 0;
         self.leader_runs_menagerie = protocol_version & version_flags::RUNS_MENAGERIE != 0;
         self.protects_sessions = protocol_version & version_flags::PROTECTS_SESSIONS != 0;
-        self.checks_history_for_reconfigs = protocol_version & version_flags::IGNORES_RECONFIG != 0;
+        self.checks_history_for_reconfigs = protocol_version & version_flags::APPLIES_RECONFIG != 0;
         self.stage = LearnerStage::PersistingAcceptedEpoch { seq, newly_accepted };
         self.on_persisted(core);
         Ok(())

@@ -200,7 +200,7 @@ fn packet(tokens: &mut ZabScriptLineTokens<'_>) -> ZabPacket {
         }
         "LEADERINFO" => {
             let zxid = tokens.epoch();
-            let flags = if tokens.try_next() == Some("reconfig") { version_flags::IGNORES_RECONFIG } else { 0 };
+            let flags = if tokens.try_next() == Some("reconfig") { version_flags::APPLIES_RECONFIG } else { 0 };
             ZabPacket::LeaderInfo { zxid, protocol_version: PROTOCOL_VERSION | flags }
         }
         "ACKEPOCH" => ZabPacket::AckEpoch {
