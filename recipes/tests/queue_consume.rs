@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt};
-use menagerie_core::wire::{OpCode, Zxid};
+use menagerie_core::wire::{Acl, OpCode, Perms, Zxid};
 use menagerie_recipes::queue::{DeadLetterReason, Queue, QueueLayout};
 use menagerie_recipes::{GuardLossPolicy, HandlerError};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -150,6 +150,37 @@ async fn last_delivery_is_not_used_up_while_other_handlers_run() -> TestResult {
     let is_handed_back =
         |stat: &Option<(Zxid, i32)>| stat.is_some_and(|(czxid, version)| Some(czxid) != created && version == 1);
     eventually("the item is handed back uncounted", stat, is_handed_back).await?;
+    running.abort();
+    Ok(())
+}
+
+/// Regression test: a busy consumer without create permission could not hand back an item's last delivery, and released
+/// the item instead. That used up the delivery, so the item became a dead letter without its last attempt.
+#[tokio::test]
+async fn last_delivery_runs_if_it_cannot_be_handed_back() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("queue");
+    let queue = queue(&client, &path, QueueLayout::Curator).max_deliveries(2);
+    put(&queue, &["suspect", "slow"]).await?;
+    let suspect = queue.take().await?;
+    let item = suspect.item().to_owned();
+    let acl = vec![Acl::world(Perms::parse("drwa").ok_or("invalid permissions")?)];
+    client.set_acl(&path, acl, -1).await?;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let gate = Arc::new(Semaphore::new(0));
+    let handler_gate = Arc::clone(&gate);
+    let consumer = queue.consume(2, async move |job: String, _| {
+        started.send(job)?;
+        Ok(handler_gate.acquire().await.map(drop)?)
+    });
+    let running = tokio::spawn(consumer.run());
+    assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
+    suspect.nack().await?;
+    let version = async || Ok(client.exists(&item).await?.map(|stat| stat.version));
+    eventually("the item is claimed again", version, |version: &Option<i32>| *version != Some(1)).await?;
+    gate.add_permits(1);
+    wait_until_empty(&queue).await?;
+    assert_eq!(starts.try_recv().ok().as_deref(), Some("suspect"));
     running.abort();
     Ok(())
 }

@@ -157,7 +157,7 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
     ///
     /// The consumer takes no more items and releases the prefetched ones. Running handlers get the [grace
     /// period](Self::grace_period) to finish. They are then cancelled, and their deliveries do not count unless the
-    /// item's ACL [cannot be copied](super#access-control). If no server responds, this returns at most four seconds
+    /// item [cannot be recreated](super#access-control). If no server responds, this returns at most four seconds
     /// after the grace period.
     pub async fn run_until(self, shutdown: impl Future + Send + 'static) -> Result<(), Error> {
         let QueueConsumerBuilder { consumer, handler, concurrency, timeout, retry, grace_period } = self;
@@ -272,10 +272,14 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
             // Prefetched items would otherwise start first after the wait, and this item would never get to run alone.
             prefetcher.release_prefetched();
             // Do not hold the item while the other handlers finish, because one of them may crash.
-            ignore_loss(delivery.hand_back().await)?;
+            let kept = delivery.hand_back_or_keep().await.or_else(|error| ignore_loss(Err(error)).map(|()| None))?;
             let others = tokio::time::timeout(ISOLATION_TIMEOUT, self.acquire_slots(self.concurrency - 1)).await;
             if let Ok(Some(others)) = others {
                 slot.merge(others);
+            }
+            // The delivery could not be undone. Run it, or the item becomes a dead letter without its last attempt.
+            if let Some(delivery) = kept {
+                return Ok(Some((delivery, slot)));
             }
             has_waited = true;
         }

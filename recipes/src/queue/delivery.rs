@@ -247,16 +247,28 @@ impl<T> QueueDelivery<T> {
 
     /// Returns the item to the queue without counting this delivery. If that fails, releases it as `nack` does.
     pub(super) async fn hand_back(self) -> Result<(), Error> {
+        let Some(kept) = self.hand_back_or_keep().await? else { return Ok(()) };
+        kept.nack().await
+    }
+
+    /// Like `hand_back`, but returns this delivery, still locked and counted, if the item cannot be recreated, for
+    /// example because of an ACL or a quota.
+    pub(super) async fn hand_back_or_keep(self) -> Result<Option<Self>, Error> {
         let client = self.held.client().clone();
         let undone = ShutdownOutageTimeout::new(&client).run(self.undo_delivery(&client)).await;
-        if let Some(Err(error @ Error::Invalid(_))) = &undone {
-            warn!(item = self.item, %error, "cannot restore the queue item's delivery count; this delivery counts");
-        }
-        if !matches!(undone, Some(Ok(()))) {
-            return self.nack().await;
-        }
-        self.held.mark_released();
-        Ok(())
+        let error = match undone {
+            Some(Ok(())) => {
+                self.held.mark_released();
+                return Ok(None);
+            }
+            Some(Err(error @ Error::Invalid(_))) => error,
+            Some(Err(Error::Client(error))) if matches!(error.multi_failure(), Some((DELETE_OPS.., _))) => {
+                Error::Client(error)
+            }
+            _ => return self.nack().await.map(|()| None),
+        };
+        warn!(item = self.item, %error, "cannot restore the queue item's delivery count; this delivery counts");
+        Ok(Some(self))
     }
 
     /// Deletes the lock, and recreates the item with its previous delivery count.

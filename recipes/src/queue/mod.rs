@@ -36,7 +36,7 @@
 //! `digest` entries needs admin permission on the item. Without it, the item gets the moving client's default ACL.
 //! The move fails if that default is open although the item's ACL restricts reading or writing, or if the servers no
 //! longer accept the item's ACL. A take then skips the item with a warning instead of making it a dead letter, and a
-//! delivery that is handed back stays counted.
+//! delivery that is handed back stays counted. It also stays counted if the consumer may not create items.
 //!
 //! # Fencing
 //!
