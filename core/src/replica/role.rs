@@ -198,7 +198,8 @@ pub(super) struct ReplicaLearnerState {
     /// The session id of each forwarded sync, in the order in which the leader will answer them.
     pub(super) syncs: VecDeque<i64>,
     pub(super) revalidating: PendingRevalidations,
-    /// Connect requests whose password is checked again once this member has caught up with the leader.
+    /// Connect requests whose password is checked again once this member has caught up with the leader. A leader
+    /// also keeps such requests here, until a quorum has confirmed that it still leads.
     pub(super) catching_up: BTreeMap<ConnId, ConnectRequest>,
     pub(super) touch_timer: LearnerSessionReportTimer,
     /// The former owners of the sessions whose connections have closed since activity was last reported to the leader.

@@ -99,7 +99,7 @@ impl Replica {
     }
 
     /// Returns whether `request` has the password of its session. If not, the request is refused, or postponed until
-    /// this learner has caught up. A wrong password leaves the session's current connection open.
+    /// this member has caught up. A wrong password leaves the session's current connection open.
     fn check_password(&mut self, conn: ConnId, request: &ConnectRequest, has_caught_up: bool) -> bool {
         let session = request.session_id;
         // The password of a session is unknown until its creation has been applied here.
@@ -107,7 +107,9 @@ impl Replica {
         if !is_unknown && self.shared.accepts_password(request) {
             return true;
         }
-        if !self.is_leader() && !has_caught_up {
+        // A leader may have been replaced without noticing, and then lacks its successor's sessions and passwords.
+        let is_current = has_caught_up || (self.is_leader() && self.peer.is_quorum_by_itself());
+        if !is_current {
             self.learning.catching_up.insert(conn, request.clone());
             self.probe_for(Some(conn));
         } else if is_unknown && self.clients.sessions.check(session).is_ok() {

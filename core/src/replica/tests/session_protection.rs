@@ -1,4 +1,4 @@
-//! Tests of unguessable session passwords on a follower that lags.
+//! Tests of unguessable session passwords on a member that lags.
 
 use super::ensemble::TestEnsemble;
 use super::*;
@@ -41,4 +41,24 @@ fn lagging_follower_accepts_the_issued_password() {
     let (_, response) = resume_on_lagging_follower(|opened| opened.password.clone());
     assert!(response.timeout_ms > 0);
     assert_ne!(response.password.as_deref(), Some(&password(response.session_id)[..]));
+}
+
+/// Regression test: a leader that had been replaced without noticing reported its successor's sessions as expired.
+#[test]
+fn deposed_leader_does_not_report_a_newer_session_as_expired() {
+    let mut ensemble = TestEnsemble::with(|config| config.session_secret = Some(vec![config.server_id; 32].into()));
+    let first = ensemble.leader();
+    let mut deposed = ensemble.members.remove(&first).unwrap();
+    ensemble.kill(first);
+    ensemble.wait_for_election();
+    let successor = ensemble.leader();
+    let ConnectResponse { session_id, password, .. } = ensemble.connect(successor, OWNER, 0).unwrap();
+    assert!(deposed.shared.is_fresh(ensemble.now.monotonic_ms));
+    let request = ConnectRequest { session_id, password, ..ConnectRequest::default() };
+    deposed.replica.handle(ensemble.now, ReplicaInput::Connect { conn: OTHER, request });
+    assert!(!deposed.replica.outputs.iter().any(|output| matches!(output, ReplicaOutput::Connected { .. })));
+    deposed.replica.on_role_changed(ZabRole::Looking);
+    assert!(deposed.replica.outputs.contains(&ReplicaOutput::Close { conn: OTHER }));
+    // A leader with a quorum still rejects an unknown session.
+    assert_eq!(ensemble.connect(successor, OTHER, session_id + 1).unwrap().timeout_ms, 0);
 }
