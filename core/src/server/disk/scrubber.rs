@@ -22,7 +22,7 @@ use crate::server::config::directories::{disk, version_dir};
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, LogRollRequest};
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::storage::snapshot::SnapshotCompression;
-use crate::storage::{self, FileDamage, ScrubDirectories, ScrubPacer};
+use crate::storage::{self, FileDamage, RealDisk, ScrubDirectories, ScrubPacer};
 use crate::wire::Zxid;
 use crate::zab::ZabRole;
 
@@ -224,7 +224,7 @@ struct ScrubRateLimiter<'a> {
 
 impl ScrubPacer for ScrubRateLimiter<'_> {
     fn before_file(&mut self, path: &Path) {
-        evict_from_page_cache(path);
+        RealDisk::evict_from_page_cache(path);
     }
 
     fn after_read(&mut self, bytes: u64) -> bool {
@@ -238,17 +238,6 @@ impl ScrubPacer for ScrubRateLimiter<'_> {
         self.scrubber.sleep(owed)
     }
 }
-
-/// Asks the kernel to drop its cached copy of a file, which would hide damage on the device. A failure is harmless.
-#[cfg(target_os = "linux")]
-fn evict_from_page_cache(path: &Path) {
-    if let Ok(file) = std::fs::File::open(path) {
-        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn evict_from_page_cache(_: &Path) {}
 
 /// Returns whether `error` is a lack of memory or file descriptors, which says nothing about the file.
 fn is_resource_shortage(error: &storage::Error) -> bool {

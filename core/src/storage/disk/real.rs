@@ -22,6 +22,19 @@ pub struct RealDisk;
 #[derive(Debug)]
 struct RealFileWriter(File);
 
+impl RealDisk {
+    /// Asks the kernel to drop its cached copy of a file, which would hide damage on the device. Ignores errors.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn evict_from_page_cache(path: &Path) {
+        if let Ok(file) = File::open(path) {
+            let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+        }
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    pub(crate) fn evict_from_page_cache(_: &Path) {}
+}
+
 impl Disk for RealDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         let file = OpenOptions::new().write(true).create(true).truncate(true).mode(FILE_MODE).open(path)?;
@@ -74,7 +87,8 @@ impl Disk for RealDisk {
     }
 
     fn sync_file(&self, path: &Path) -> io::Result<()> {
-        File::open(path)?.sync_all()
+        // Linux reports a failed write only once, so the next start must not read the unwritten data from the cache.
+        File::open(path)?.sync_all().inspect_err(|_| Self::evict_from_page_cache(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

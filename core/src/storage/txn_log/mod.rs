@@ -213,9 +213,16 @@ impl TxnLog {
             Some(file) => file,
             None => self.new_file(first)?,
         };
+        let batch_start = file.position;
         file.write(&self.buffer, self.options.pre_alloc_bytes)?;
         if self.options.force_sync {
-            file.writer.sync_data().map_err(Error::io("sync", &file.path))?;
+            if let Err(error) = file.writer.sync_data() {
+                // Linux can keep the unwritten pages in its cache and mark them as clean. A restarted server would read
+                // the batch, fsync it without effect, and treat it as durable. So try to remove the batch, which this
+                // server has not acknowledged.
+                let _ = file.writer.set_len(batch_start);
+                return Err(Error::io("sync", &file.path)(error));
+            }
             if is_new {
                 disk::sync_parent(self.disk.as_ref(), &file.path)?;
             }

@@ -146,6 +146,42 @@ fn failed_write_or_fsync_stops_the_log_permanently() {
     }
 }
 
+/// A file on which only fsync fails.
+#[derive(Debug)]
+struct FailingFsyncFile(Box<dyn WritableFile>);
+
+impl WritableFile for FailingFsyncFile {
+    fn write_all(&mut self, bytes: &[u8]) -> std::io::Result<()> {
+        self.0.write_all(bytes)
+    }
+
+    fn write_at(&mut self, offset: u64, bytes: &[u8]) -> std::io::Result<()> {
+        self.0.write_at(offset, bytes)
+    }
+
+    fn set_len(&mut self, len: u64) -> std::io::Result<()> {
+        self.0.set_len(len)
+    }
+
+    fn sync_data(&mut self) -> std::io::Result<()> {
+        Err(std::io::ErrorKind::Other.into())
+    }
+}
+
+/// Regression test: a restarted server read the batch of a failed fsync from the page cache and continued after it.
+/// Linux does not retry the write, so the log had a gap after the next reboot.
+#[test]
+fn batch_of_a_failed_fsync_is_not_recovered() {
+    let mut fixture = TestTxnLog::new();
+    fixture.log(1..=2);
+    let mut file = fixture.log.file.take().unwrap();
+    file.writer = Box::new(FailingFsyncFile(file.writer));
+    fixture.log.file = Some(file);
+    fixture.log.append(Zxid(3), &entry(3)).unwrap();
+    assert!(matches!(fixture.log.sync(), Err(Error::Io { .. })));
+    assert_eq!(fixture.read(1).unwrap(), [1, 2]);
+}
+
 #[test]
 fn truncation_cuts_the_file_that_holds_the_zxid_and_removes_later_ones() {
     for to in 0..=9 {
