@@ -205,3 +205,18 @@ async fn oversized_value_for_a_missing_znode_fails_only_its_own_write() -> TestR
     assert_eq!(value.get().await?.value, small);
     Ok(())
 }
+
+/// Regression test: a call that was no longer polled, as in a `select!` whose other branch runs, held the allocator's
+/// mutex and blocked all other calls.
+#[tokio::test]
+async fn paused_id_request_does_not_block_other_callers() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let ids = IdAllocator::of(Counter::at(service.path("ids")).on(&client), 10);
+    proxy.partition().await;
+    let mut paused = ids.next().boxed();
+    assert!(poll!(&mut paused).is_pending());
+    proxy.heal();
+    let other = soon("the other caller gets an id", ids.next()).await??;
+    assert_eq!(BTreeSet::from([paused.await?, other]), BTreeSet::from([0, 1]));
+    Ok(())
+}

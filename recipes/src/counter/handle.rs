@@ -96,7 +96,7 @@ impl Counter {
     /// # Errors
     /// Returns [`Error::Malformed`] if the znode's data does not match the counter's layout.
     pub async fn get(&self) -> Result<i64, Error> {
-        let client = ambient::select(self.client.clone(), &self.path).await?;
+        let client = self.client().await?;
         match ZnodeCasRegister::new(&client, &self.path, true, self.parents).read().await? {
             Some((data, _)) => self.layout.decode(&self.path, &data),
             None => Ok(0),
@@ -145,7 +145,7 @@ impl Counter {
         description: String,
         next: impl Fn(i64) -> Option<i64> + Copy + Send + Sync + 'static,
     ) -> Result<Option<CounterUpdate>, Error> {
-        let client = ambient::select(self.client.clone(), &self.path).await?;
+        let client = self.client().await?;
         let Counter { layout, without_receipts, parents, .. } = *self;
         let register = BatchingCasRegister { client, path: self.path.clone(), without_receipts, parents };
         // A decode or overflow error only skips the write here. The last two lines repeat the computation and report
@@ -154,5 +154,9 @@ impl Counter {
         let before = register.update(description, layout.encode(&self.path, 0)?, apply).await?;
         let pre = layout.decode(&self.path, &before)?;
         next(pre).map(|post| layout.encode(&self.path, post).map(|_| CounterUpdate { pre, post })).transpose()
+    }
+
+    pub(super) async fn client(&self) -> Result<Client, Error> {
+        ambient::select(self.client.clone(), &self.path).await
     }
 }

@@ -1,7 +1,10 @@
 //! Unique IDs allocated in chunks from a counter.
 
-use tokio::sync::Mutex;
-use tracing::debug;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::oneshot;
+use tracing::{Instrument, debug};
 
 use super::Counter;
 use crate::common::error::Error;
@@ -19,7 +22,8 @@ use crate::common::error::Error;
 ///
 /// # Cancel safety
 ///
-/// Dropping the future of [`IdAllocator::next`] skips at most one chunk.
+/// Dropping the future of [`IdAllocator::next`] skips at most one chunk. A future that is no longer polled does not
+/// block other callers.
 ///
 /// # Examples
 ///
@@ -34,14 +38,21 @@ use crate::common::error::Error;
 pub struct IdAllocator {
     counter: Counter,
     chunk: u32,
-    /// The unused part of the current chunk: the next ID and the exclusive end.
-    reserved: Mutex<(i64, i64)>,
+    reserved: Arc<ReservedIds>,
+}
+
+#[derive(Debug, Default)]
+struct ReservedIds {
+    /// The unused part of the current chunk.
+    unused: Mutex<Range<i64>>,
+    /// Held while a chunk is being reserved.
+    reserving: tokio::sync::Mutex<()>,
 }
 
 impl IdAllocator {
     /// Creates an allocator that reserves `chunk` IDs at a time from `counter`.
     pub fn of(counter: Counter, chunk: u32) -> Self {
-        IdAllocator { counter, chunk, reserved: Mutex::new((0, 0)) }
+        IdAllocator { counter, chunk, reserved: Arc::default() }
     }
 
     /// Returns the next ID, reserving a new chunk if necessary.
@@ -55,19 +66,51 @@ impl IdAllocator {
         if self.chunk == 0 {
             return Err(Error::Invalid("the ID chunk size must be at least 1".to_owned()));
         }
-        let mut reserved = self.reserved.lock().await;
-        if reserved.0 == reserved.1 {
-            *reserved = self.reserve_chunk().await?;
+        if let Some(id) = self.reserved.take() {
+            return Ok(id);
         }
-        let id = reserved.0;
-        reserved.0 += 1;
-        Ok(id)
+        let client = self.counter.client().await?;
+        let (counter, chunk, reserved) = (self.counter.clone().on(&client), self.chunk, Arc::clone(&self.reserved));
+        let (mut sender, receiver) = oneshot::channel();
+        // Use a task, because the caller may stop polling this future while other callers wait for the reservation.
+        let task = async move {
+            let id = tokio::select! {
+                biased;
+                () = sender.closed() => return,
+                id = reserved.take_or_reserve(&counter, chunk) => id,
+            };
+            drop(sender.send(id));
+        };
+        client.spawn(task.in_current_span());
+        match receiver.await {
+            Ok(id) => id,
+            // The task is dropped when the client ends. Another attempt returns the client's error.
+            Err(_) => self.reserved.take_or_reserve(&self.counter.clone().on(&client), chunk).await,
+        }
+    }
+}
+
+impl ReservedIds {
+    fn take(&self) -> Option<i64> {
+        self.unused().next()
     }
 
-    async fn reserve_chunk(&self) -> Result<(i64, i64), Error> {
+    fn unused(&self) -> MutexGuard<'_, Range<i64>> {
+        // No code panics while holding this lock.
+        self.unused.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn take_or_reserve(&self, counter: &Counter, chunk: u32) -> Result<i64, Error> {
+        let _reserving = self.reserving.lock().await;
+        if let Some(id) = self.take() {
+            return Ok(id);
+        }
         loop {
-            match self.counter.add(i64::from(self.chunk)).await {
-                Ok(applied) => return Ok((applied.pre, applied.post)),
+            match counter.add(i64::from(chunk)).await {
+                Ok(applied) => {
+                    *self.unused() = (applied.pre + 1)..applied.post;
+                    return Ok(applied.pre);
+                }
                 Err(error @ Error::Indeterminate { .. }) => {
                     debug!(%error, "outcome of ID reservation unknown; skipping the chunk");
                 }
