@@ -4,7 +4,8 @@
 use crate::support::{
     AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, TestResult, TestService, expire_and_wait, soon, start_with_client,
 };
-use menagerie_core::client::Client;
+use futures_util::{FutureExt, poll};
+use menagerie_core::client::{CONNECT_VARIABLE, Client};
 use menagerie_recipes::{Error, GuardLossPolicy, Lock, ambient, init};
 
 /// Regression test: after an expiry, the replacement client connected to `MENAGERIE_CONNECT` or 127.0.0.1:2181 instead
@@ -46,5 +47,25 @@ async fn closed_ambient_client_is_not_replaced() -> TestResult {
     client.close().await?;
     let refused = Lock::acquire(service.path("lock")).await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_closed()), "{refused:?}");
+    Ok(())
+}
+
+/// Regression test: if the call that was connecting the ambient client was no longer polled, as in a `select!` whose
+/// other branch runs, all other users of the ambient client were blocked.
+#[tokio::test]
+async fn paused_first_use_does_not_block_the_ambient_client() -> TestResult {
+    const CHILD_VARIABLE: &str = "MENAGERIE_TEST_CHILD";
+    if std::env::var_os(CHILD_VARIABLE).is_some() {
+        let mut paused = ambient::client().boxed();
+        drop(poll!(&mut paused));
+        soon("the other caller gets the client", ambient::client()).await??.close().await?;
+        return Ok(());
+    }
+    // Run this test again in a new process, which has no ambient client yet.
+    let service = TestService::start().await?;
+    let mut child = tokio::process::Command::new(std::env::current_exe()?);
+    child.arg("paused_first_use_does_not_block_the_ambient_client");
+    let output = child.env(CHILD_VARIABLE, "1").env(CONNECT_VARIABLE, service.hosts()).output().await?;
+    assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
     Ok(())
 }

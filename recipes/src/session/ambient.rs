@@ -3,7 +3,10 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Shared, WeakShared};
 use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS};
+use tokio::runtime::{self, Handle};
 
 use crate::common::error::Error;
 use crate::common::paths::check_path;
@@ -23,8 +26,12 @@ struct ProcessWideClient {
 }
 
 static DEFAULT: Mutex<Option<ProcessWideClient>> = Mutex::new(None);
-/// Held while connecting, so that tasks that start concurrently share one session.
+/// Held while connecting, so that runtimes that start concurrently share one session.
 static CONNECTING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+/// The connection attempt of each runtime. Runtimes cannot share an attempt, because it uses its runtime's timer.
+static ATTEMPTS: Mutex<Vec<(Option<runtime::Id>, WeakShared<AmbientConnectFuture>)>> = Mutex::new(Vec::new());
+
+type AmbientConnectFuture = BoxFuture<'static, Result<Client, Error>>;
 
 /// Runs `work` with `client` as its ambient client. This is useful in tests and multi-tenant programs.
 ///
@@ -65,6 +72,24 @@ pub async fn client() -> Result<Client, Error> {
     if let Some(client) = existing() {
         return Ok(client);
     }
+    shared_attempt().await
+}
+
+/// Joins or starts the current runtime's connection attempt. Every caller polls the attempt, so a caller that is no
+/// longer polled does not block the others.
+fn shared_attempt() -> Shared<AmbientConnectFuture> {
+    let current = Handle::try_current().ok().map(|handle| handle.id());
+    let mut attempts = ATTEMPTS.lock().unwrap_or_else(PoisonError::into_inner);
+    attempts.retain(|(_, attempt)| attempt.upgrade().is_some_and(|attempt| attempt.peek().is_none()));
+    let running = attempts.iter().find(|(id, _)| *id == current).and_then(|(_, attempt)| attempt.upgrade());
+    running.unwrap_or_else(|| {
+        let attempt = connect_default().boxed().shared();
+        attempts.extend(attempt.downgrade().map(|weak| (current, weak)));
+        attempt
+    })
+}
+
+async fn connect_default() -> Result<Client, Error> {
     let _connecting = CONNECTING.lock().await;
     if let Some(client) = usable_default() {
         return Ok(client);
