@@ -10,14 +10,15 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
-    start_with_client,
+    FaultProxy, LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    eventually, expire_and_wait, poll_times, soon, start_with_client,
 };
+use futures_util::poll;
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::lock::{ExclusiveLock, Lock};
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
-use menagerie_recipes::{Error, RwLock};
+use menagerie_recipes::{Error, GuardLossReason, RwLock};
 
 /// The connection failure to inject during a sweep.
 #[derive(Debug, Clone, Copy)]
@@ -277,4 +278,26 @@ async fn children(client: &Client, path: &str) -> TestResult<Vec<String>> {
         Err(error) if error.is_no_node() => Ok(Vec::new()),
         names => Ok(names?),
     }
+}
+
+/// Regression test: if the session expired while an acquisition was not polled, the new guard did not report the loss
+/// until its monitor task ran. `run` and `with` therefore started their work without the lock.
+#[tokio::test]
+async fn acquisition_resumed_after_expiry_returns_a_lost_guard() -> TestResult {
+    let service = TestService::start().await?;
+    let path = service.path("lock");
+    service.create_znode(&path).await?;
+    // On this thread, the client's tasks run only while the test waits.
+    let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
+    let client = builder.dedicated_thread(false).connect().await?;
+    let mut paused = Lock::acquire(&path).on(&client).into_future();
+    for request in ["create", "getChildren"] {
+        assert!(poll!(&mut paused).is_pending(), "{request}");
+        // Replies arrive in order, so the request has completed once this returns.
+        client.exists(&path).await?;
+    }
+    expire_and_wait(&service, &client).await?;
+    let guard = soon("the acquisition completes", paused).await??;
+    assert_eq!(guard.lost().loss(), Some(GuardLossReason::SessionExpired));
+    Ok(())
 }

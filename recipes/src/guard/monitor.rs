@@ -270,12 +270,14 @@ impl GuardLossNotifier {
         GuardLossSignal { notifier: self.clone(), waiting: Box::pin(self.reported()) }
     }
 
-    /// Returns the reason for the loss, if any. Checks the deadline too, because after a pause of the process or a
-    /// suspend of the machine, the holder can run before the monitor task does.
+    /// Returns the reason for the loss, if any. Checks the session and its deadline too, because the holder can run
+    /// before the monitor task does: right after the acquisition, a pause of the process or a suspend of the machine.
     fn loss(&self) -> Option<GuardLossReason> {
-        let deadline = self.client.upgrade().and_then(|client| valid_until(&client));
-        if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
-            self.notify(GuardLossReason::DeadlinePassed);
+        match self.client.upgrade().map(|client| (valid_until(&client), client.state())) {
+            Some((_, SessionState::Expired)) => self.notify(GuardLossReason::SessionExpired),
+            Some((_, state)) if state.is_session_over() => self.notify(GuardLossReason::SessionClosed),
+            Some((Some(deadline), _)) if deadline <= Instant::now() => self.notify(GuardLossReason::DeadlinePassed),
+            _ => {}
         }
         *self.reason.borrow()
     }
@@ -313,8 +315,11 @@ async fn monitor<T>(
         biased;
         // If the guard was released or revoked, its znode is about to be deleted. Keep the watch until then: letting it
         // fire saves a `removeWatches` request, and the event arrives before the delete's reply. If the delete fails,
-        // the watch is removed here. A passed deadline starts no delete, so the task ends at once in that case.
-        loss = reported => if loss != GuardLossReason::DeadlinePassed { drop(removed.await) },
+        // the watch is removed here. A passed deadline or an ended session starts no delete, so the task ends at once.
+        loss = reported => match loss {
+            GuardLossReason::DeadlinePassed | GuardLossReason::SessionExpired | GuardLossReason::SessionClosed => {}
+            _ => drop(removed.await),
+        },
         loss = &mut node_loss => notifier.notify(loss),
         loss = state_loss(&mut states, policy) => notifier.notify(loss),
         loss = deadline_loss(&client, changes) => notifier.notify(loss),
