@@ -61,12 +61,18 @@ pub(super) fn snapshot(disk: &dyn Disk, argument: &Path) -> Result<CliSelectedSn
 /// `argument` is a file.
 ///
 /// # Errors
-/// Fails if the path does not exist or cannot be read.
+/// Fails if the path does not exist, or if it or its `version-2` cannot be read.
 pub(super) fn directory(disk: &dyn Disk, argument: &Path) -> Result<Option<PathBuf>, OfflineToolError> {
     match disk.list(argument) {
         Ok(_) => {
             let inner = argument.join(VERSION_DIR);
-            Ok(Some(if disk.list(&inner).is_ok() { inner } else { argument.to_owned() }))
+            match disk.list(&inner) {
+                Ok(_) => Ok(Some(inner)),
+                Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+                    Ok(Some(argument.to_owned()))
+                }
+                Err(source) => Err(storage::Error::Io { action: "read", path: inner, source }.into()),
+            }
         }
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(None),
         Err(source) => Err(storage::Error::Io { action: "read", path: argument.to_owned(), source }.into()),
@@ -160,5 +166,17 @@ mod tests {
         }
         let names: Vec<_> = logs(&storage::RealDisk, &arguments).unwrap().iter().map(|path| name(path)).collect();
         assert_eq!(names, ["log.1", "log.28", "log.100"]);
+    }
+
+    /// Regression test: an unreadable `version-2` counted as missing, so the tools reported that there were no files,
+    /// and `log verify --snapshots` passed without checking the end of the log.
+    #[test]
+    fn unreadable_version_directory_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let inner = dir.path().join(VERSION_DIR);
+        // Unlike a missing permission, a link to itself causes an error for root too.
+        std::os::unix::fs::symlink(&inner, &inner).unwrap();
+        let error = directory(&storage::RealDisk, dir.path()).unwrap_err().to_string();
+        assert!(error.contains(VERSION_DIR), "{error}");
     }
 }
