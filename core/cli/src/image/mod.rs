@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use menagerie_core::properties::{self, PropertyEntry};
 use menagerie_core::server::ServerConfig;
-use menagerie_core::server::config::ConfigError;
+use menagerie_core::server::config::{ConfigError, ConfigWarning};
 
 use settings::ZooCfgBuilder;
 use variables::{EnvVariables, contradiction, warning};
@@ -101,8 +101,22 @@ fn configure_with(mut variables: EnvVariables) -> Result<ServerConfig, ConfigErr
             let _ = fs::remove_file(file);
         }
     })?;
+    warnings.extend(unused_volume_warning(Path::new("/bitnami"), &config.data_dir));
     config.warnings.splice(..0, warnings);
     Ok(config)
+}
+
+/// Returns a warning if `volume` exists although `data_dir` is the default, which is an anonymous volume unless the
+/// user mounts one. Switching to `volume` instead could hide existing data.
+fn unused_volume_warning(volume: &Path, data_dir: &Path) -> Option<ConfigWarning> {
+    (data_dir == Path::new("/data") && volume.is_dir()).then(|| {
+        let message = format!(
+            "the data is stored in /data, not on the volume at {}: mount volumes at /data and /datalog, or the data \
+             is lost with the container",
+            volume.display()
+        );
+        warning("ZOO_DATA_DIR", &message)
+    })
 }
 
 /// Writes `zoo.cfg` and `myid` if they are missing, then loads the configuration. Appends each file that it wrote to

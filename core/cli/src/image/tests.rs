@@ -58,6 +58,14 @@ fn logs_stay_on_bitnamis_volume_if_the_data_directory_is_named() {
 }
 
 #[test]
+fn unused_volume_is_reported_only_with_the_default_data_directory() {
+    let volume = tempdir().unwrap();
+    assert!(unused_volume_warning(volume.path(), Path::new("/data")).is_some());
+    assert_eq!(unused_volume_warning(volume.path(), &volume.path().join("zookeeper/data")), None);
+    assert_eq!(unused_volume_warning(&volume.path().join("missing"), Path::new("/data")), None);
+}
+
+#[test]
 fn sibling_of_bitnamis_volume_keeps_the_default_log_directory() {
     let mut settings = ZooCfgBuilder::default();
     settings.set("dataDir", Some("/bitnami/zookeeper-snapshots"));
