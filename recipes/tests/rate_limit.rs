@@ -153,7 +153,7 @@ async fn waiter_notices_a_reset_after_the_clock_went_back() -> TestResult {
     let path = service.path("limit");
     let limit = RateLimit::at(&path, 10, Duration::from_secs(1)).on(&client);
     limit.acquire().await?;
-    // A clock that showed the year 2255 has granted a permit.
+    // Simulate a permit that was granted while the server's clock wrongly showed the year 2255.
     client.set_data(&path, "9000000000000000", -1).await?;
     wait_for_children(&service, &path, 0).await?;
     let reads = proxy.request_count(OpCode::GetData);

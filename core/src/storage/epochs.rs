@@ -159,7 +159,8 @@ mod tests {
         let (accepted, current) = (("acceptedEpoch", "6"), ("currentEpoch", "3"));
         let with = |zxid, tmp| read(zxid, &[accepted, current, ("currentEpoch.tmp", tmp)]);
         assert_eq!(with(Zxid::new(5, 2), "6"), Ok((6, 6)));
-        // A stale or truncated `currentEpoch.tmp` is ignored, and `acceptedEpoch` decides.
+        // A stale or truncated `currentEpoch.tmp` is ignored. The current epoch becomes that of the last logged zxid,
+        // which is allowed because `acceptedEpoch` is at least as high.
         assert_eq!(with(Zxid::new(5, 2), "2"), Ok((6, 5)));
         assert_eq!(with(Zxid::new(5, 2), ""), Ok((6, 5)));
         // `currentEpoch` is not behind the log, so `currentEpoch.tmp` is ignored.

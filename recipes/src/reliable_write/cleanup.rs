@@ -268,7 +268,7 @@ impl CleanupWorkerHandle {
         request.registered_name = name.map(|name| self.names.get_or_create(name.to_owned(), || ()));
         if let Err(refused) = self.requests.send(request) {
             // The send fails only if the runtime has shut down. The session then ends, which deletes its ephemeral
-            // znodes.
+            // znodes. A non-ephemeral znode may remain.
             debug!(target = ?refused.0.target, "runtime has shut down; cleanup skipped");
         }
     }

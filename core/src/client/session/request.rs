@@ -71,7 +71,7 @@ pub(crate) struct UnsentRequest<T, W> {
     pub(crate) watch: Option<WatchRegistration<W>>,
 }
 
-/// Kinds of request that need special handling.
+/// The kinds of request that manage the client's session. The session handles them differently from znode operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SpeciallyHandledRequestKind {
     /// Credentials, which use a reserved xid and are resent on every connection.

@@ -135,7 +135,8 @@ impl ConnectionPermit {
         }
     }
 
-    /// Counts a new session for this address. Returns `false` if the address has too many unclosed sessions.
+    /// Counts a new session for this address. Returns `false` instead if the address has recently opened too many
+    /// sessions without closing them. Older sessions do not count; see [`MAX_SESSIONS_PER_ADDRESS`].
     pub(crate) fn try_count_session(&self, now_ms: u64) -> bool {
         let mut counts = self.limiter.lock();
         counts.advance(now_ms / self.limiter.max_session_timeout_ms);

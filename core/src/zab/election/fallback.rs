@@ -221,7 +221,7 @@ impl FailedElectionTracker {
             if vote.is_claim() { ElectionFallbackRankOverride::Yielding } else { ElectionFallbackRankOverride::Normal };
     }
 
-    /// Makes this member lose the next round to any other candidate.
+    /// Makes this member lose the next round to any candidate that has not lowered its own rank too.
     pub(super) fn yield_turn(&mut self) {
         self.priority = ElectionFallbackRankOverride::Yielding;
     }

@@ -779,7 +779,7 @@ impl FastLeaderElection {
         }
     }
 
-    /// Makes this server lose the next election to any other candidate.
+    /// Makes this server lose the next election to any candidate that has not lowered its own rank too.
     pub(super) fn yield_turn(&mut self) {
         self.fallback.yield_turn();
     }

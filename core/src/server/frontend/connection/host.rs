@@ -61,7 +61,8 @@ pub(super) struct PendingRequestContext {
 #[derive(Debug)]
 struct AuditedWrite {
     request: AuditedRequest,
-    /// The connection's identities when the write arrived, with which it runs. A later login must not be listed.
+    /// The identities that the connection had when the write arrived. The write runs with these, so its audit record
+    /// must not list an identity from a later login.
     ids: Arc<[Id]>,
 }
 
