@@ -11,7 +11,7 @@ use super::error::ClientErrorCause;
 use super::net::connect_string;
 use super::net::connector::ServerConnector;
 use super::session::request::{
-    SessionCommand, SpeciallyHandledRequestKind, UnsentRequest, WatchId, WatchKind, WatchRegistration,
+    SessionCommand, SessionControlRequestKind, UnsentRequest, WatchId, WatchKind, WatchRegistration,
 };
 use super::task::chain::CrossSessionClientState;
 use super::task::chroot_state::ChrootStatus;
@@ -410,7 +410,7 @@ impl Client {
 pub(super) struct OutgoingRequest<'a, R> {
     pub(super) op: OpCode,
     pub(super) write: bool,
-    pub(super) special: Option<SpeciallyHandledRequestKind>,
+    pub(super) special: Option<SessionControlRequestKind>,
     /// The path as the application passed it.
     pub(super) path: &'a str,
     pub(super) record: R,

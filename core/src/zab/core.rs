@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::digests::TreeDigestTrustState;
 use super::epoch::{Epochs, NO_HISTORY};
-use super::members::MembershipState;
+use super::members::EnsembleMembership;
 use super::pending_writes::PendingDiskWrites;
 use super::recent_log::{InMemoryTxnLogTail, LogEntry};
 use super::{DiskWriteSeq, LinkId, ZabConfig, ZabDiskWrite, ZabOutput};
@@ -21,7 +21,7 @@ const MAX_TOUCHES: usize = 50_000;
 #[derive(Debug)]
 pub(super) struct ZabPeerCore {
     pub(super) config: ZabConfig,
-    pub(super) members: MembershipState,
+    pub(super) members: EnsembleMembership,
     pub(super) epochs: Epochs,
     /// The next epoch that this member leads must be above this one, which a learner has accepted. It is not
     /// persisted, because forgetting it only costs another election.
@@ -38,7 +38,7 @@ pub(super) struct ZabPeerCore {
 }
 
 impl ZabPeerCore {
-    pub(super) fn new(config: ZabConfig, members: MembershipState, epochs: Epochs, log: InMemoryTxnLogTail) -> Self {
+    pub(super) fn new(config: ZabConfig, members: EnsembleMembership, epochs: Epochs, log: InMemoryTxnLogTail) -> Self {
         ZabPeerCore {
             tree: TreeDigestTrustState { is_copy: config.is_unconfirmed_copy, ..TreeDigestTrustState::default() },
             config,

@@ -10,7 +10,7 @@ use super::election::{ElectionVote, FastLeaderElection};
 use super::epoch::{EpochInconsistencyError, Epochs, MAX_EPOCH};
 use super::leader::{Leader, ReadIndexRequest};
 use super::learner::Learner;
-use super::members::MembershipState;
+use super::members::EnsembleMembership;
 use super::recent_log::InMemoryTxnLogTail;
 use super::{
     AggregateLearnerStats, DiskWriteSeq, LearnerProgress, LinkId, ProposeError, RoleExitReason, ServerId, ZabConfig,
@@ -94,7 +94,7 @@ impl ZabPeer {
         if log.last().epoch() > epochs.accepted() {
             return Err(EpochInconsistencyError::LogAboveAccepted { last: log.last(), accepted: epochs.accepted() });
         }
-        let members = MembershipState::new(config.server_id, config.ensemble.clone());
+        let members = EnsembleMembership::new(config.server_id, config.ensemble.clone());
         let mut core = ZabPeerCore::new(config, members, epochs, log);
         core.oldest_snapshot = oldest_snapshot;
         core.log.assume_committed(core.log.provably_committed());
@@ -108,7 +108,7 @@ impl ZabPeer {
     /// negotiates no epoch, and never steps down.
     pub fn standalone(server_id: ServerId, last: Zxid, now_ms: u64) -> Self {
         let config = ZabConfig::new(server_id, EnsembleConfig::default());
-        let members = MembershipState::standalone(server_id);
+        let members = EnsembleMembership::standalone(server_id);
         // A standalone server has no learners to sync, so the window keeps no committed entries.
         let log = InMemoryTxnLogTail::new(last, Vec::new(), 0, 0);
         let mut peer = Self::looking(ZabPeerCore::new(config, members, Epochs::default(), log));

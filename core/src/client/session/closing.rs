@@ -10,7 +10,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::request::{
-    ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, SpeciallyHandledRequestKind,
+    ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, SessionControlRequestKind,
     UnsentRequest,
 };
 use super::{ClientConnectionPhase, ClientSessionStateMachine, NewOrResumedSession};
@@ -168,5 +168,5 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
 
 /// Returns a `closeSession` request.
 pub(super) fn close_request<T, W>() -> UnsentRequest<T, W> {
-    UnsentRequest::new(OpCode::CloseSession, false, Some(SpeciallyHandledRequestKind::Close), &EmptyRecord)
+    UnsentRequest::new(OpCode::CloseSession, false, Some(SessionControlRequestKind::Close), &EmptyRecord)
 }

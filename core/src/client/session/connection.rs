@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::closing::close_request;
 use super::outage::ConnectionOutageState;
-use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, SpeciallyHandledRequestKind};
+use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, SessionControlRequestKind};
 use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchRegistrationOutcome;
 use super::{
@@ -333,7 +333,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
                 // The session is disconnected, so there is no server watch to remove.
                 self.watches.resolve_pending(watch, WatchRegistrationOutcome::NotSet);
             }
-            if lost.special == Some(SpeciallyHandledRequestKind::Close) && !self.is_ended() {
+            if lost.special == Some(SessionControlRequestKind::Close) && !self.is_ended() {
                 self.pending.enqueue(close_request());
             }
             let unknown = || ClientErrorCause::ConnectionLoss { may_have_applied: true, reason: reason.clone() };

@@ -56,7 +56,7 @@ use login::ClientSaslLoginState;
 use pending::ClientRequestQueue;
 use request::{
     ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, RawCallResult, SessionCommand,
-    SpeciallyHandledRequestKind, UnsentRequest, WatchRegistration, append_frame, encode_frame,
+    SessionControlRequestKind, UnsentRequest, WatchRegistration, append_frame, encode_frame,
 };
 use watch_table::{ClientWatchTable, UnneededServerWatch, WatchRegistrationOutcome};
 
@@ -364,7 +364,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             let mut dropped = Vec::new();
             while out.len() < BATCH_BYTES && self.switch_deadline.is_none() {
                 let Some(request) = self.pending.next(&mut dropped) else { break };
-                if request.special == Some(SpeciallyHandledRequestKind::Auth) {
+                if request.special == Some(SessionControlRequestKind::Auth) {
                     request.responder.iter().for_each(|responder| responder.sent(xid::AUTH));
                     append_frame(out, &request.frame, xid::AUTH);
                     let start = out.len() - request.frame.len();
@@ -549,7 +549,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             && self.closing.is_none()
         {
             let record = CheckOrRemoveWatchesRequest { path: path.to_string(), kind: kind.code() };
-            let special = Some(SpeciallyHandledRequestKind::RemoveWatch);
+            let special = Some(SessionControlRequestKind::RemoveWatch);
             self.pending.enqueue(UnsentRequest::new(OpCode::RemoveWatches, false, special, &record));
         }
     }

@@ -8,8 +8,7 @@ use std::collections::VecDeque;
 use bytes::BytesMut;
 
 use super::request::{
-    CallResponder, ClientSessionElapsedTime, SpeciallyHandledRequestKind, UnsentRequest, WatchRegistration,
-    append_frame,
+    CallResponder, ClientSessionElapsedTime, SessionControlRequestKind, UnsentRequest, WatchRegistration, append_frame,
 };
 
 /// Factor by which the queue must grow before `sweep` scans it again for cancelled requests.
@@ -32,7 +31,7 @@ pub(crate) struct OutstandingRequest<T, W> {
     /// When the request was handed to the socket, or slightly earlier.
     pub(crate) sent_at: ClientSessionElapsedTime,
     pub(crate) write: bool,
-    pub(crate) special: Option<SpeciallyHandledRequestKind>,
+    pub(crate) special: Option<SessionControlRequestKind>,
     pub(crate) responder: Option<T>,
     pub(crate) watch: Option<WatchRegistration<W>>,
 }
@@ -59,7 +58,7 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
 
     /// Returns whether any unsent request is a call that the application made.
     pub(crate) fn has_queued_application_call(&self) -> bool {
-        self.queued.iter().any(|request| matches!(request.special, None | Some(SpeciallyHandledRequestKind::Auth)))
+        self.queued.iter().any(|request| matches!(request.special, None | Some(SessionControlRequestKind::Auth)))
     }
 
     /// Returns the number of requests that await a reply.
@@ -103,7 +102,7 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
     /// Takes all outstanding requests, oldest first, after a connection loss. Also discards queued watch removals,
     /// which applied only to that connection.
     pub(crate) fn take_outstanding(&mut self) -> VecDeque<OutstandingRequest<T, W>> {
-        self.queued.retain(|request| request.special != Some(SpeciallyHandledRequestKind::RemoveWatch));
+        self.queued.retain(|request| request.special != Some(SessionControlRequestKind::RemoveWatch));
         std::mem::take(&mut self.outstanding)
     }
 
@@ -154,7 +153,7 @@ mod tests {
     }
 
     fn request(
-        special: Option<SpeciallyHandledRequestKind>,
+        special: Option<SessionControlRequestKind>,
     ) -> (UnsentRequest<CancellableFakeCallResponder, ()>, CancellableFakeCallResponder) {
         let flag = CancellableFakeCallResponder::default();
         let mut request = UnsentRequest::new(OpCode::Sync, false, special, &EmptyRecord);
@@ -211,7 +210,7 @@ mod tests {
         let mut pending = ClientRequestQueue::new();
         pending.enqueue(request(None).0);
         write_all(&mut pending);
-        pending.enqueue(request(Some(SpeciallyHandledRequestKind::RemoveWatch)).0);
+        pending.enqueue(request(Some(SessionControlRequestKind::RemoveWatch)).0);
         pending.enqueue(request(None).0);
         assert_eq!(pending.take_outstanding().len(), 1);
         assert_eq!(pending.drain_queued().len(), 1);

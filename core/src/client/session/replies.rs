@@ -4,8 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::pending::OutstandingRequest;
 use super::request::{
-    ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, RawCallResult, SpeciallyHandledRequestKind,
-    WatchKind,
+    ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, RawCallResult, SessionControlRequestKind, WatchKind,
 };
 use super::watch_table::WatchRegistrationOutcome;
 use super::{ClientConnectionPhase, ClientSessionStateMachine};
@@ -109,9 +108,9 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             self.remove_from_server(removal);
         }
         match request.special {
-            Some(SpeciallyHandledRequestKind::Close) => return self.on_close_reply(code),
+            Some(SessionControlRequestKind::Close) => return self.on_close_reply(code),
             // An error is harmless here: the server does not have the watch, or does not support `removeWatches`.
-            Some(SpeciallyHandledRequestKind::RemoveWatch) if err != 0 => {
+            Some(SessionControlRequestKind::RemoveWatch) if err != 0 => {
                 tracing::debug!(%code, "watch not removed from the server");
             }
             _ => {}

@@ -64,7 +64,7 @@ pub(crate) struct UnsentRequest<T, W> {
     pub(crate) write: bool,
     /// Marks credentials, a watch removal, the chroot check or `closeSession`, for which the session has separate rules
     /// on a reply or a disconnect. `None` for all other requests.
-    pub(crate) special: Option<SpeciallyHandledRequestKind>,
+    pub(crate) special: Option<SessionControlRequestKind>,
     /// Receives the result. `None` for the session's internal requests.
     pub(crate) responder: Option<T>,
     /// The watch to register if the request succeeds, or if an `exists` finds no znode.
@@ -73,7 +73,7 @@ pub(crate) struct UnsentRequest<T, W> {
 
 /// The kinds of request that manage the client's session. The session handles them differently from znode operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SpeciallyHandledRequestKind {
+pub(crate) enum SessionControlRequestKind {
     /// Credentials, which use a reserved xid and are resent on every connection.
     Auth,
     /// A watch removal, which is valid only on the current connection.
@@ -121,7 +121,7 @@ impl<T, W> UnsentRequest<T, W> {
     pub(crate) fn new(
         op: OpCode,
         write: bool,
-        special: Option<SpeciallyHandledRequestKind>,
+        special: Option<SessionControlRequestKind>,
         record: &impl Encode,
     ) -> Self {
         UnsentRequest { frame: encode_frame(0, op, record), write, special, responder: None, watch: None }
@@ -132,7 +132,7 @@ impl<T: CallResponder, W> UnsentRequest<T, W> {
     /// Returns whether the caller has dropped or cancelled the call, so that it need not be sent. Credentials are
     /// always sent, because the client has already stored them for its later sessions.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.special != Some(SpeciallyHandledRequestKind::Auth)
+        self.special != Some(SessionControlRequestKind::Auth)
             && self.responder.as_ref().is_some_and(CallResponder::is_abandoned)
     }
 }

@@ -19,7 +19,7 @@ use monitor::{StalledElectionReport, VoterAvailabilityTracker};
 pub use monitor::UnavailableVoters;
 
 use super::epoch::NO_HISTORY;
-use super::members::{CandidateEligibility, MembershipState};
+use super::members::{CandidateEligibility, EnsembleMembership};
 use super::quorum::RequiredQuorums;
 use super::{ServerId, ZabConfig, ZabOutput};
 use crate::wire::Zxid;
@@ -140,7 +140,7 @@ pub(super) struct FastLeaderElection {
 
 impl FastLeaderElection {
     /// Creates the state of a server that has not started an election yet.
-    pub(super) fn new(config: &ZabConfig, members: &MembershipState) -> Self {
+    pub(super) fn new(config: &ZabConfig, members: &EnsembleMembership) -> Self {
         FastLeaderElection {
             me: config.server_id,
             is_voter: members.quorums().is_voter(config.server_id),
@@ -177,7 +177,7 @@ impl FastLeaderElection {
     }
 
     /// Updates the quorums when a configuration is activated or an election starts.
-    pub(super) fn set_members(&mut self, members: &MembershipState) {
+    pub(super) fn set_members(&mut self, members: &EnsembleMembership) {
         self.quorums = members.quorums().clone();
         self.is_voter = self.quorums.is_voter(self.me);
         self.config = members.current().to_string().into();

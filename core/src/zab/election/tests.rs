@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::wire::ensemble::EnsembleConfig;
-use crate::zab::members::MembershipState;
+use crate::zab::members::EnsembleMembership;
 
 const VOTERS: &str = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n";
 
@@ -18,7 +18,7 @@ fn looking(me: ServerId) -> TestElection {
 
 fn looking_in(me: ServerId, members: &str) -> TestElection {
     let config = ZabConfig::new(me, members.parse::<EnsembleConfig>().unwrap_or_default());
-    let members = MembershipState::new(me, config.ensemble.clone());
+    let members = EnsembleMembership::new(me, config.ensemble.clone());
     let mut looking = TestElection { election: FastLeaderElection::new(&config, &members), out: VecDeque::new() };
     looking.election.begin(0, 0, (Zxid::new(3, 5), 3), members.candidacy(false), &mut looking.out);
     looking
@@ -266,7 +266,7 @@ fn a_server_without_weight_never_claims_a_turn() {
 #[test]
 fn pending_member_withdraws_with_a_lowest_ranked_vote() {
     let active: EnsembleConfig = VOTERS.parse().unwrap_or_default();
-    let mut members = MembershipState::new(5, active.clone());
+    let mut members = EnsembleMembership::new(5, active.clone());
     let next = VOTERS.to_owned() + "server.5=e:1:2";
     assert!(members.propose(EnsembleConfig { version: 7, ..next.parse().unwrap_or_default() }));
     let mut election = FastLeaderElection::new(&ZabConfig::new(5, active), &members);

@@ -177,7 +177,7 @@ mod tests {
     use super::*;
     use crate::zab::ZabConfig;
     use crate::zab::epoch::Epochs;
-    use crate::zab::members::MembershipState;
+    use crate::zab::members::EnsembleMembership;
     use crate::zab::recent_log::InMemoryTxnLogTail;
 
     const LINK: LinkId = 5;
@@ -185,7 +185,7 @@ mod tests {
     /// Returns an established leader of a two-member ensemble with one active follower.
     fn established_leader() -> (ZabPeerCore, Leader) {
         let config = ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2".parse().unwrap());
-        let members = MembershipState::new(1, config.ensemble.clone());
+        let members = EnsembleMembership::new(1, config.ensemble.clone());
         let log = InMemoryTxnLogTail::new(Zxid::new(1, 0), Vec::new(), 9, 99);
         let core = ZabPeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
         let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);

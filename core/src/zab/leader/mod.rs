@@ -436,7 +436,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests may panic")]
     use super::*;
     use crate::zab::epoch::Epochs;
-    use crate::zab::members::MembershipState;
+    use crate::zab::members::EnsembleMembership;
     use crate::zab::recent_log::InMemoryTxnLogTail;
     use crate::zab::{ProposeError, RecoveredZabState, ZabConfig, ZabPeer};
 
@@ -447,7 +447,7 @@ mod tests {
     #[test]
     fn exhausted_counter_ends_the_epoch_unless_standalone() {
         let config = single_member_config();
-        let members = MembershipState::new(1, config.ensemble.clone());
+        let members = EnsembleMembership::new(1, config.ensemble.clone());
         let log = InMemoryTxnLogTail::new(Zxid::new(1, u32::MAX - 1), Vec::new(), 9, 99);
         let mut core = ZabPeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
         let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);

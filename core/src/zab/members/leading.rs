@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use super::MembershipState;
+use super::EnsembleMembership;
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::zab::quorum::QuorumVerifier;
 use crate::zab::{ProposeError, ServerId};
 
-impl MembershipState {
+impl EnsembleMembership {
     /// Checks that a reconfiguration to `next` can be proposed now. `follows` returns whether a server is synced with
     /// this leader.
     pub(in crate::zab) fn check_reconfig(

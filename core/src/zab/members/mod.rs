@@ -27,8 +27,9 @@ pub(super) enum CandidateEligibility {
     Always,
 }
 
+/// A member's active ensemble configuration, the pending one during a reconfiguration, and their quorums.
 #[derive(Debug)]
-pub(super) struct MembershipState {
+pub(super) struct EnsembleMembership {
     me: ServerId,
     current: EnsembleConfig,
     next: Option<EnsembleConfig>,
@@ -42,11 +43,11 @@ pub(super) struct MembershipState {
     reachable: EnsembleConfig,
 }
 
-impl MembershipState {
+impl EnsembleMembership {
     /// Creates the membership state of server `me`, with `current` as the active configuration.
     pub(super) fn new(me: ServerId, current: EnsembleConfig) -> Self {
         let quorums = Arc::new(RequiredQuorums::single(QuorumVerifier::of(&current)));
-        MembershipState {
+        EnsembleMembership {
             me,
             reported_version: current.version,
             changed: false,
@@ -60,7 +61,7 @@ impl MembershipState {
     /// Creates the membership state of a standalone server.
     pub(super) fn standalone(me: ServerId) -> Self {
         let quorums = Arc::new(RequiredQuorums::single(QuorumVerifier::majority(BTreeSet::from([me]))));
-        MembershipState { quorums, ..MembershipState::new(me, EnsembleConfig::default()) }
+        EnsembleMembership { quorums, ..EnsembleMembership::new(me, EnsembleConfig::default()) }
     }
 
     /// Returns the quorums that a decision requires.
@@ -212,13 +213,13 @@ mod tests {
         EnsembleConfig { version, ..lines.join("\n").parse().unwrap() }
     }
 
-    fn is_quorum(members: &MembershipState, ids: &[ServerId]) -> bool {
+    fn is_quorum(members: &EnsembleMembership, ids: &[ServerId]) -> bool {
         members.quorums().are_met(|id| ids.contains(&id))
     }
 
     #[test]
     fn pending_config_requires_joint_quorum_until_committed() {
-        let mut members = MembershipState::new(1, ensemble(&[1, 2, 3], 0));
+        let mut members = EnsembleMembership::new(1, ensemble(&[1, 2, 3], 0));
         assert!(members.propose(ensemble(&[3, 4, 5], 7)) && members.is_reconfig_pending());
         assert!(!is_quorum(&members, &[1, 2]) && !is_quorum(&members, &[4, 5]) && is_quorum(&members, &[2, 3, 4]));
         assert_eq!(members.activate(Zxid(6)), None);
@@ -229,7 +230,7 @@ mod tests {
 
     #[test]
     fn truncated_reconfig_is_discarded() {
-        let mut members = MembershipState::new(1, ensemble(&[1, 2, 3], 0));
+        let mut members = EnsembleMembership::new(1, ensemble(&[1, 2, 3], 0));
         members.propose(ensemble(&[3, 4, 5], 7));
         members.truncate(Zxid(6));
         assert!(is_quorum(&members, &[1, 2]) && !members.is_reconfig_pending());
@@ -240,7 +241,7 @@ mod tests {
     #[test]
     fn old_addresses_stay_reachable_until_reconfig_commits() {
         let text = |members: Option<&EnsembleConfig>| members.map(|all| all.to_string().replace(":participant", ""));
-        let mut members = MembershipState::new(1, ensemble(&[1, 2], 0));
+        let mut members = EnsembleMembership::new(1, ensemble(&[1, 2], 0));
         members.propose(EnsembleConfig { version: 7, .."server.1=h1:3:2\nserver.2=h2:1:2:observer".parse().unwrap() });
         let both = "server.1=h1:1:2|h1:3:2\nserver.2=h2:1:2\nversion=0";
         assert_eq!(text(members.newly_reachable()).as_deref(), Some(both));
@@ -251,7 +252,7 @@ mod tests {
 
     #[test]
     fn second_reconfig_implies_first_is_committed() {
-        let mut members = MembershipState::new(1, ensemble(&[1, 2, 3], 0));
+        let mut members = EnsembleMembership::new(1, ensemble(&[1, 2, 3], 0));
         members.propose(ensemble(&[4, 5, 6], 7));
         members.propose(ensemble(&[7, 8, 9], 9));
         assert!(is_quorum(&members, &[4, 5, 7, 8]), "the original configuration no longer counts");
@@ -261,7 +262,7 @@ mod tests {
 
     #[test]
     fn newer_config_from_a_peer_is_adopted() {
-        let mut members = MembershipState::new(1, ensemble(&[1, 2, 3], 5));
+        let mut members = EnsembleMembership::new(1, ensemble(&[1, 2, 3], 5));
         members.propose(ensemble(&[1, 2], 7));
         assert!(!members.adopt(&ensemble(&[4], 5)));
         assert!(members.adopt(&ensemble(&[4], 8)) && !members.is_reconfig_pending() && is_quorum(&members, &[4]));
@@ -280,7 +281,7 @@ mod tests {
                 version,
                 ..format!("server.1={own}\nserver.2=h2:1:2").parse().unwrap()
             };
-            let mut members = MembershipState::new(1, list(before, 0));
+            let mut members = EnsembleMembership::new(1, list(before, 0));
             members.propose(list(after, 7));
             assert_eq!(members.designate(Zxid(7), |_| Zxid(7)), leader, "{before}");
         }

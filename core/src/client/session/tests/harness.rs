@@ -335,7 +335,7 @@ impl SessionHarness {
         self.submit(UnsentRequest::new(
             OpCode::Auth,
             false,
-            Some(crate::client::session::request::SpeciallyHandledRequestKind::Auth),
+            Some(crate::client::session::request::SessionControlRequestKind::Auth),
             &EmptyRecord,
         ))
     }
