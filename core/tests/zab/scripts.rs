@@ -101,6 +101,7 @@ scenarios! {
     second_reconfig_activates_the_first
     single_member_elects_itself
     slow_observer_sync_does_not_extend_init_limit
+    snapshot_behind_the_shared_log_suspends_voting
     snapshot_with_pending_config_requires_the_active_config
     static_learner_keeps_its_configured_members
     static_learner_refuses_a_change_of_voters

@@ -335,6 +335,9 @@ impl Learner {
         core.emit(ZabOutput::Disconnect { link });
         self.stage = LearnerStage::Connecting { retry_at_ms: Some(now_ms + MIN_RECONNECT_DELAY_MS) };
         self.to_ack.clear();
+        if let RoleExitReason::TruncBelowOldestSnapshot { to, .. } = reason {
+            self.matched = to;
+        }
         (self.connect_attempts, self.is_reading, self.wants_snapshot) = (1, true, true);
         Ok(())
     }

@@ -100,6 +100,14 @@ impl Learner {
     ) -> Result<(), RoleExitReason> {
         match self.stage {
             LearnerStage::ReceivingSnapshot { zxid } if self.link == Some(link) => {
+                // A leader that is not established yet may not have applied all transactions that the two logs share.
+                // An earlier leader may have committed them with this member's ACK, so this member must not vote
+                // without them. NEWLEADER restores its vote. Refusing the snapshot could leave the leader no quorum.
+                if self.wants_snapshot && zxid < self.matched {
+                    core.lose_history(
+                        "it replaced its log with an older snapshot, and has not finished syncing".into(),
+                    );
+                }
                 core.install_snapshot(link, zxid, self.snapshot_members.take());
                 self.match_up_to(core, zxid);
                 self.snapshot_zxid = zxid;
