@@ -118,6 +118,7 @@ scenarios! {
     trunc_keeps_entries_that_the_leader_resends
     trunc_to_epoch_start_keeps_that_epochs_entries
     truncated_reconfig_no_longer_counts
+    unrequested_older_snapshot_suspends_voting
     unsolicited_ping_confirms_no_sync
     vote_is_resent_when_a_peer_starts_looking
     vote_received_before_the_election_is_replayed

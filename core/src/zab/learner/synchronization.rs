@@ -103,7 +103,8 @@ impl Learner {
                 // A leader that is not established yet may not have applied all transactions that the two logs share.
                 // An earlier leader may have committed them with this member's ACK, so this member must not vote
                 // without them. NEWLEADER restores its vote. Refusing the snapshot could leave the leader no quorum.
-                if self.wants_snapshot && zxid < self.matched {
+                // For an unrequested snapshot, `matched` is the end of the log, because any part of it may be shared.
+                if zxid < self.matched && core.epochs.has_history() {
                     core.lose_history(
                         "it replaced its log with an older snapshot, and has not finished syncing".into(),
                     );
