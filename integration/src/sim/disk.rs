@@ -243,6 +243,7 @@ impl SimDisk {
         // If the epoch files were never written, a server uses the epoch of its last transaction.
         let accepted = (*accepted).max(last.epoch()).max(*current);
         let epochs = Epochs::new(accepted, *current).map_err(|error| error.to_string())?;
+        let epochs = if self.durable.is_lost { epochs.with_history_lost() } else { epochs };
         let recent = log.len().saturating_sub(config.window_entries);
         let before = log[..recent].last().or(snapshot.last()).map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         let entries = log[recent..].iter().map(|(zxid, payload)| LogEntry { zxid: *zxid, payload: payload.clone() });
