@@ -30,6 +30,7 @@ macro_rules! scenarios {
 scenarios! {
     acks_before_data_loss_do_not_count
     acks_from_an_earlier_epoch_are_ignored
+    complete_snapshot_keeps_the_vote
     damaged_follower_resyncs_by_snapshot
     demoted_voter_reconnects_as_observer
     disk_log_sync_counts_towards_the_sync_limit

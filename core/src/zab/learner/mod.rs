@@ -86,6 +86,8 @@ pub(super) struct Learner {
     serving: bool,
     /// The epoch in the vote for the leader. The leader's `currentEpoch` is at least as high.
     vote_epoch: u32,
+    /// The zxid in the vote for the leader. No transaction that was committed before `vote_epoch` is above it.
+    vote_zxid: Zxid,
     /// The leader's epoch, once accepted.
     epoch: u32,
     /// The zxid up to which the local log is known to match the leader's.
@@ -127,7 +129,13 @@ impl Learner {
         core.emit(ZabOutput::Connect { leader });
         let transfer = if offers_history { LogTransferToLeaderState::Offered } else { LogTransferToLeaderState::None };
         let vote_epoch = epoch_in_vote(vote.peer_epoch);
-        Learner { transfer, vote_epoch, waits_for_turn: vote.is_fallback(), ..Self::unconnected(core, now_ms, leader) }
+        Learner {
+            transfer,
+            vote_epoch,
+            vote_zxid: vote.zxid,
+            waits_for_turn: vote.is_fallback(),
+            ..Self::unconnected(core, now_ms, leader)
+        }
     }
 
     /// Requests the history of `donor`, which has offered it on `link`. The request is an ACKEPOCH. `is_static`
@@ -151,6 +159,7 @@ impl Learner {
             waits_for_turn: false,
             serving: false,
             vote_epoch: 0,
+            vote_zxid: Zxid::ZERO,
             epoch: 0,
             matched: core.log.last(),
             snapshot_zxid: Zxid::ZERO,

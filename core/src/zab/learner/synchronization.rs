@@ -103,8 +103,7 @@ impl Learner {
                 // A leader that is not established yet may not have applied all transactions that the two logs share.
                 // An earlier leader may have committed them with this member's ACK, so this member must not vote
                 // without them. NEWLEADER restores its vote. Refusing the snapshot could leave the leader no quorum.
-                // For an unrequested snapshot, `matched` is the end of the log, because any part of it may be shared.
-                if zxid < self.matched && core.epochs.has_history() {
+                if zxid < self.last_possibly_committed() && core.epochs.has_history() {
                     core.lose_history(
                         "it replaced its log with an older snapshot, and has not finished syncing".into(),
                     );
@@ -117,6 +116,14 @@ impl Learner {
             _ if self.link == Some(link) => Err(RoleExitReason::Unexpected(crate::wire::quorum::kind::SNAP)),
             _ => Ok(()),
         }
+    }
+
+    /// Returns an upper bound for the committed transactions in this member's log, before a snapshot replaces it.
+    ///
+    /// Until the leader has sent a TRUNC, `matched` is the end of the log. That can be the start of an epoch instead of
+    /// a transaction, as on a former ZooKeeper leader. The vote then gives a tighter bound.
+    fn last_possibly_committed(&self) -> Zxid {
+        if self.matched <= Zxid::new(self.vote_epoch, 0) { self.matched.min(self.vote_zxid) } else { self.matched }
     }
 
     /// Refuses the snapshot on `link`, which contradicts this member's committed state. A member that has lost its
