@@ -404,9 +404,11 @@ impl SimWorld<ConsensusSimState> {
                 process.applied.retain(|(zxid, _)| zxid <= to);
                 process.verified = process.verified.min(process.applied.len());
             }
-            ZabDiskWrite::InstallSnapshot { link, .. } => {
+            ZabDiskWrite::InstallSnapshot { link, zxid } => {
                 snapshot = process.snapshots.remove(link).unwrap_or_default();
                 (process.applied, process.verified) = (snapshot.clone(), 0);
+                let epoch = process.peer.epochs().accepted();
+                self.oracle.check_snapshot(self.now_ms, at, &self.members[at].disk, epoch, *zxid)?;
             }
             _ => {}
         }

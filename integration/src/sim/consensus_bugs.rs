@@ -52,6 +52,8 @@ pub enum ConsensusBug {
     /// A newly elected leader that copies a learner's history gets the learner's `currentEpoch`, but not its
     /// transactions.
     CopyLacksTransactions,
+    /// A learner replaces its log with an older snapshot without recording that it must not vote.
+    LossNotPersisted,
 }
 
 impl ConsensusBug {
@@ -72,6 +74,7 @@ impl ConsensusBug {
             ConsensusBug::ZxidReused => {
                 is_leader && matches!(write, ZabDiskWrite::AcceptedEpoch(_) | ZabDiskWrite::CurrentEpoch(_))
             }
+            ConsensusBug::LossNotPersisted => matches!(write, ZabDiskWrite::HistoryLost { .. }),
             ConsensusBug::TruncSkipped => matches!(write, ZabDiskWrite::Truncate { .. }),
             _ => false,
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::QuorumVerifier;
 
-use super::disk::EncodedTxn;
+use super::disk::{EncodedTxn, SimDisk};
 use super::network::SimMemberIndex;
 use super::reconfig;
 use super::violation::{CommitChecker, SimViolation, violated};
@@ -105,6 +105,30 @@ impl ZabInvariantChecker {
         if applied < earlier {
             let detail = format!("member {at} leads epoch {epoch} with {applied} of {earlier} committed transactions");
             return violated(at_ms, "leader completeness", detail);
+        }
+        Ok(())
+    }
+
+    /// Checks that a snapshot at `zxid` from the leader of `epoch` removes no commit of an earlier epoch from member
+    /// `at`'s disk, unless that member gives up its vote.
+    ///
+    /// A superseded leader is exempt, because a later epoch may have committed transactions that it lacks.
+    pub fn check_snapshot(
+        &self,
+        at_ms: u64,
+        at: SimMemberIndex,
+        disk: &SimDisk,
+        epoch: u32,
+        zxid: Zxid,
+    ) -> Result<(), SimViolation> {
+        if epoch >= self.commits.last_epoch()
+            && !disk.may_be_marked_lost()
+            && let Some(next) = self.commits.txns().iter().find(|txn| txn.0 > zxid)
+            && next.0.epoch() < epoch
+            && disk.is_durable(next)
+        {
+            let detail = format!("member {at} replaces the committed {} with a snapshot at {zxid}", next.0);
+            return violated(at_ms, "snapshots keep commits", detail);
         }
         Ok(())
     }

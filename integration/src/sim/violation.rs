@@ -64,6 +64,11 @@ impl CommitChecker {
         self.leaders.len()
     }
 
+    /// Returns the newest epoch that had an active leader, or 0.
+    pub fn last_epoch(&self) -> u32 {
+        self.leaders.keys().next_back().copied().unwrap_or(0)
+    }
+
     /// Records that member `at` leads `epoch`, and checks that it is the only leader of that epoch.
     pub fn record_leader(&mut self, at_ms: u64, at: SimMemberIndex, epoch: u32) -> Result<(), SimViolation> {
         match self.leaders.insert(epoch, at) {
