@@ -12,10 +12,11 @@ const SEEDS: u64 = 60;
 const SEEDS_PER_BUG: u64 = 200;
 /// The planted bugs that take many seeds to find, each with the seed at which its search starts. If a change
 /// shifts the runs, get a new seed from `simulate --planted NAME --minutes 5`.
-const RARE_BUGS: [(ConsensusBug, u64); 3] = [
+const RARE_BUGS: [(ConsensusBug, u64); 4] = [
     (ConsensusBug::EpochBeforeHistory, 5447),
     (ConsensusBug::PortsChangedEarly, 778),
     (ConsensusBug::CopyLacksTransactions, 2242),
+    (ConsensusBug::LossNotPersisted, 28661),
 ];
 
 #[test]
