@@ -122,6 +122,14 @@ pub(super) enum RoleExitReason {
         /// The requested end of the log.
         to: Zxid,
     },
+    /// The leader's TRUNC would delete proposals whose ACKs it may still count. A later attempt may succeed.
+    #[error("cannot truncate to {to}: the leader may still count this member's ACKs up to {last}")]
+    WouldLoseAcked {
+        /// The last proposal in the local log.
+        last: Zxid,
+        /// The requested end of the log.
+        to: Zxid,
+    },
     /// The sync would start before a committed transaction. The leader may have it but not have applied it yet, so a
     /// later attempt may succeed.
     #[error("the leader's state at {at} is behind the committed transaction {committed}")]

@@ -4,7 +4,8 @@
 //! which history is right. The member keeps taking part in elections, but ignores votes for that leader for a time that
 //! doubles with each refusal. It then tries again, and repeats the error.
 //!
-//! The same backoff applies to a leader with a reconfiguration that this member would ignore.
+//! The same backoff applies to a leader with a reconfiguration that this member would ignore, and to one whose TRUNC
+//! would delete acknowledged proposals.
 
 use super::RoleExitReason;
 use super::peer::{RefusedToFollowLeaderState, ZabPeer, ZabRoleState};
@@ -48,6 +49,7 @@ impl ZabPeer {
             RoleExitReason::WouldLoseCommitted { .. }
             | RoleExitReason::DifferentTransaction(_)
             | RoleExitReason::ConflictingSnapshot => (config.init_ms(), true),
+            RoleExitReason::WouldLoseAcked { .. } => (config.tick_ms, false),
             RoleExitReason::IgnoredReconfig(_) => (config.init_ms(), false),
             _ => return,
         };

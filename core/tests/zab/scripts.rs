@@ -104,6 +104,7 @@ scenarios! {
     slow_observer_sync_does_not_extend_init_limit
     snapshot_behind_the_shared_log_suspends_voting
     snapshot_with_pending_config_requires_the_active_config
+    stale_vote_does_not_excuse_an_older_snapshot
     static_learner_keeps_its_configured_members
     static_learner_refuses_a_change_of_voters
     static_observer_accepts_a_change_of_voters
@@ -116,6 +117,7 @@ scenarios! {
     trunc_below_a_commit_that_is_sent_again_is_accepted
     trunc_below_committed_zxid_is_refused
     trunc_below_oldest_snapshot_requests_a_snapshot
+    trunc_below_the_window_keeps_acked_proposals
     trunc_keeps_entries_that_the_leader_resends
     trunc_to_epoch_start_keeps_that_epochs_entries
     truncated_reconfig_no_longer_counts

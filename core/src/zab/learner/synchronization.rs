@@ -61,6 +61,18 @@ impl Learner {
             .map_err(|reason| if may_lag { RoleExitReason::LeaderBehind { committed, at: start } } else { reason })
     }
 
+    /// Fails if the log ends with proposals that this follower may have acknowledged to the current leader.
+    ///
+    /// A TRUNC below the window cannot be applied lazily, because the entries to compare are not in memory. A ZooKeeper
+    /// leader still counts the earlier ACKs, so the follower must wait until that leader has committed more.
+    fn ensure_keeps_acked(&self, core: &ZabPeerCore, to: Zxid) -> Result<(), RoleExitReason> {
+        let last = core.log.last();
+        if !self.observer && core.epochs.current() == self.epoch && last > Zxid::new(self.epoch, 0) {
+            return Err(RoleExitReason::WouldLoseAcked { last, to });
+        }
+        Ok(())
+    }
+
     fn match_up_to(&mut self, core: &ZabPeerCore, zxid: Zxid) {
         debug_assert!(zxid <= core.log.last());
         (self.matched, self.committed) = (zxid, zxid);
@@ -71,6 +83,7 @@ impl Learner {
         if core.log.contains(to) || to < core.log.base() {
             if to < core.log.base() {
                 self.ensure_starts_after_committed(core, to)?;
+                self.ensure_keeps_acked(core, to)?;
                 truncate_log(core, to)?;
             }
             self.match_up_to(core, to);
@@ -103,7 +116,7 @@ impl Learner {
                 // A leader that is not established yet may not have applied all transactions that the two logs share.
                 // An earlier leader may have committed them with this member's ACK, so this member must not vote
                 // without them. NEWLEADER restores its vote. Refusing the snapshot could leave the leader no quorum.
-                if zxid < self.last_possibly_committed() && core.epochs.has_history() {
+                if zxid < self.last_possibly_committed(core) && core.epochs.has_history() {
                     core.lose_history(
                         "it replaced its log with an older snapshot, and has not finished syncing".into(),
                     );
@@ -121,9 +134,14 @@ impl Learner {
     /// Returns an upper bound for the committed transactions in this member's log, before a snapshot replaces it.
     ///
     /// Until the leader has sent a TRUNC, `matched` is the end of the log. That can be the start of an epoch instead of
-    /// a transaction, as on a former ZooKeeper leader. The vote then gives a tighter bound.
-    fn last_possibly_committed(&self) -> Zxid {
-        if self.matched <= Zxid::new(self.vote_epoch, 0) { self.matched.min(self.vote_zxid) } else { self.matched }
+    /// a transaction, as on a former ZooKeeper leader. The vote then gives a tighter bound, unless this member has
+    /// synced in a later epoch than the vote's: that epoch's leader may have committed more of the older transactions.
+    fn last_possibly_committed(&self, core: &ZabPeerCore) -> Zxid {
+        if core.epochs.current() <= self.vote_epoch && self.matched <= Zxid::new(self.vote_epoch, 0) {
+            self.matched.min(self.vote_zxid)
+        } else {
+            self.matched
+        }
     }
 
     /// Refuses the snapshot on `link`, which contradicts this member's committed state. A member that has lost its
