@@ -6,6 +6,8 @@
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::any::Any;
+use std::future::ready;
+use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -16,9 +18,9 @@ use crate::support::{
 use futures_util::poll;
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
-use menagerie_recipes::lock::{ExclusiveLock, Lock};
+use menagerie_recipes::lock::{ExclusiveLock, Lock, LockGuard};
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
-use menagerie_recipes::{Error, GuardLossReason, RwLock};
+use menagerie_recipes::{Election, Error, GuardLossReason, RwLock};
 
 /// The connection failure to inject during a sweep.
 #[derive(Debug, Clone, Copy)]
@@ -299,5 +301,38 @@ async fn acquisition_resumed_after_expiry_returns_a_lost_guard() -> TestResult {
     expire_and_wait(&service, &client).await?;
     let guard = soon("the acquisition completes", paused).await??;
     assert_eq!(guard.lost().loss(), Some(GuardLossReason::SessionExpired));
+    Ok(())
+}
+
+/// Regression test: `with` and `Election::run` called their closure before they checked the guard. Code that precedes
+/// the closure's `async` block therefore ran although the session was known to have expired.
+#[tokio::test]
+async fn closure_is_not_called_if_its_guard_is_already_lost() -> TestResult {
+    let service = TestService::start().await?;
+    let (lock, election) = (service.path("lock"), service.path("election"));
+    service.create_znode(&lock).await?;
+    service.create_znode(&election).await?;
+    // On this thread, the client's tasks run only while the test waits.
+    let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
+    let client = builder.dedicated_thread(false).connect().await?.bind_session();
+    let (mut has_held, mut has_led) = (false, false);
+    let mut holder = Box::pin(Lock::acquire(&lock).on(&client).with(|_: &LockGuard| {
+        has_held = true;
+        ready(Ok::<(), Error>(()))
+    }));
+    let leader = Election::run(&election, "a", |_| {
+        has_led = true;
+        ready(ControlFlow::Break(()))
+    });
+    let mut leader = leader.on(&client).into_future();
+    for request in ["create", "getChildren"] {
+        assert!(poll!(&mut holder).is_pending(), "{request}");
+        assert!(poll!(&mut leader).is_pending(), "{request}");
+        client.exists(&lock).await?;
+    }
+    expire_and_wait(&service, &client).await?;
+    assert!(soon("the holder ends", holder).await?.is_err());
+    assert!(soon("the leader ends", leader).await?.is_err());
+    assert_eq!((has_held, has_led), (false, false));
     Ok(())
 }

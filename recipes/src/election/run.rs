@@ -253,7 +253,8 @@ where
         let done = tokio::select! {
             biased;
             loss = leadership.lost() => Err(loss),
-            done = work(leadership.context().with_shutdown(shutdown)) => Ok(done),
+            // The `async` block delays the call until the branch above has been polled.
+            done = async { work(leadership.context().with_shutdown(shutdown)).await } => Ok(done),
         };
         // Check again: another thread can record the loss after `lost` was polled, and the work may have returned
         // because of that loss. After a loss, `Continue` therefore counts as a cancellation. `Break` still ends the

@@ -464,7 +464,9 @@ macro_rules! with {
             work: impl AsyncFnOnce(&$guard) -> Result<R, E>,
         ) -> Result<R, E> {
             let guard = self.await?;
-            let outcome = $crate::guard::held::until_lost(guard.path(), || guard.lost(), work(&guard)).await;
+            // The `async` block delays the call until the guard has been checked.
+            let work = async { work(&guard).await };
+            let outcome = $crate::guard::held::until_lost(guard.path(), || guard.lost(), work).await;
             $crate::guard::held::combine_results(outcome, $release(guard).await)
         }
     };
