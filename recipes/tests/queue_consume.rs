@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt};
-use menagerie_core::wire::{Acl, OpCode, Perms, Zxid};
+use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms, Zxid};
 use menagerie_recipes::queue::{DeadLetterReason, Queue, QueueLayout};
 use menagerie_recipes::{GuardLossPolicy, HandlerError};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -362,5 +362,58 @@ async fn item_that_panics_the_codec_becomes_a_dead_letter() -> TestResult {
     running.abort();
     let reasons: Vec<_> = queue.dead_letters().await?.into_iter().map(|dead| dead.reason).collect();
     assert_eq!(reasons, [DeadLetterReason::Unreadable("payload: the codec panicked: on purpose".to_owned())]);
+    Ok(())
+}
+
+/// Regression test: a last delivery that could not be handed back waited for the other handlers. A short disconnect
+/// during that wait made the item a dead letter without its last attempt.
+#[tokio::test]
+async fn kept_last_delivery_runs_after_a_disconnect() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("queue");
+    let queue = queue(&client, &path, QueueLayout::Curator).max_deliveries(2);
+    put(&queue, &["suspect", "slow"]).await?;
+    let suspect = queue.take().await?;
+    client.set_acl(&path, vec![Acl::world(Perms::parse("drwa").ok_or("invalid permissions")?)], -1).await?;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let consumer = queue.consume(2, async move |job: String, _| {
+        started.send(job)?;
+        pending().await
+    });
+    let running = tokio::spawn(consumer.run());
+    assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
+    let before = proxy.request_count(OpCode::GetAcl);
+    suspect.nack().await?;
+    let acl_reads = async || Ok(proxy.request_count(OpCode::GetAcl));
+    eventually("the hand-back starts", acl_reads, |count: &usize| *count > before).await?;
+    proxy.cut();
+    assert_eq!(soon("the next handler starts", starts.recv()).await?.as_deref(), Some("suspect"));
+    running.abort();
+    Ok(())
+}
+
+/// Regression test: the consumer did not check the item's lock between the payloads of a Curator batch. If the handler
+/// did not yield, it was called for all remaining payloads although another consumer could already have the item.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn next_payload_does_not_start_after_its_item_is_lost() -> TestResult {
+    const BATCH: &[u8] = &[0, 1, 0, 1, 1, 0, 0, 0, 1, b'a', 1, 0, 0, 0, 1, b'b', 2];
+    let (service, client) = start_with_client().await?;
+    let path = service.path("queue");
+    service.create_znode(&path).await?;
+    client.create(&format!("{path}/queue-"), BATCH, CreateMode::PersistentSequential).await?;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let consumer = queue(&client, &path, QueueLayout::Curator).consume(1, async move |job: String, _| {
+        let (resume, resumed) = oneshot::channel::<()>();
+        started.send((job, resume))?;
+        let _dropped = tokio::task::block_in_place(|| resumed.blocking_recv());
+        Ok(())
+    });
+    let running = tokio::spawn(consumer.run());
+    let blocked = soon("the handler starts", starts.recv()).await?;
+    expire_and_wait(&service, &client).await?;
+    drop(blocked);
+    let (job, _resume) = soon("the item is delivered again", starts.recv()).await?.ok_or("the consumer ended")?;
+    assert_eq!(job, "a");
+    running.abort();
     Ok(())
 }

@@ -278,8 +278,12 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
                 slot.merge(others);
             }
             // The delivery could not be undone. Run it, or the item becomes a dead letter without its last attempt.
-            if let Some(delivery) = kept {
-                return Ok(Some((delivery, slot)));
+            if let Some(mut delivery) = kept {
+                // The connection may have dropped during the wait.
+                match self.shutdown.run_until_requested(delivery.regain()).await {
+                    None | Some(Ok(true)) => return Ok(Some((delivery, slot))),
+                    Some(lost) => ignore_loss(lost.map(drop))?,
+                }
             }
             has_waited = true;
         }
@@ -298,11 +302,16 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
         }
         let attempt = delivery.attempt();
         let context = QueueHandlerContext { item: delivery.item().to_owned(), attempt, token: delivery.token() };
+        // Resolves to whether all payloads were handled.
         let call = async {
             for payload in payloads {
+                // The `select!` below cannot observe a loss between two calls that never yield.
+                if delivery.lost().loss().is_some() {
+                    return Ok(false);
+                }
                 (self.handler)(payload, context.clone()).await?;
             }
-            Ok(())
+            Ok(true)
         };
         let outcome = tokio::select! {
             biased;
@@ -314,8 +323,8 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
             () = unconstrained(self.cancelled.requested()) => None,
         };
         let error = match outcome {
-            None => return delivery.hand_back().await,
-            Some(Ok(())) => return delivery.ack().await,
+            None | Some(Ok(false)) => return delivery.hand_back().await,
+            Some(Ok(true)) => return delivery.ack().await,
             Some(Err(error)) => error,
         };
         let Some(delay) = self.retry.next_delay(attempt, &error) else { return delivery.reject(error.message()).await };

@@ -116,7 +116,7 @@ impl<T> QueueDelivery<T> {
 
     /// Checks that this consumer still owns the item's lock, waiting for a reconnect if necessary. Returns `false` if
     /// the lock is gone, and fails if the session has expired.
-    async fn regain(&mut self) -> Result<bool, Error> {
+    pub(super) async fn regain(&mut self) -> Result<bool, Error> {
         match self.held.regain().await {
             Err(Error::Lost { .. }) => Ok(false),
             regained => regained.map(|()| true),
