@@ -111,8 +111,8 @@ fn configure_with(mut variables: EnvVariables) -> Result<ServerConfig, ConfigErr
 fn unused_volume_warning(volume: &Path, data_dir: &Path) -> Option<ConfigWarning> {
     (data_dir == Path::new("/data") && volume.is_dir()).then(|| {
         let message = format!(
-            "the data is stored in /data, not on the volume at {}: mount volumes at /data and /datalog, or the data \
-             is lost with the container",
+            "the data is stored in /data, not on the volume at {0}: mount volumes at /data and /datalog, or the data \
+             is lost with the container. If both are mounted already, unmount {0}",
             volume.display()
         );
         warning("ZOO_DATA_DIR", &message)
