@@ -53,6 +53,11 @@ impl MemDisk {
         self.state().fault = None;
     }
 
+    /// Makes [`Disk::len`] fail for `path`. Other operations on the file still succeed.
+    pub fn fail_stat(&self, path: &Path) {
+        self.state().stat_fault = Some(path.to_owned());
+    }
+
     /// Makes a file's contents durable, as the operating system eventually does by itself.
     pub fn write_back(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
@@ -109,6 +114,9 @@ impl Disk for MemDisk {
     }
 
     fn len(&self, path: &Path) -> io::Result<u64> {
+        if self.state().stat_fault.as_deref() == Some(path) {
+            return Err(io::Error::other("injected stat failure"));
+        }
         self.state().file(path).map(|file| file.live.len)
     }
 

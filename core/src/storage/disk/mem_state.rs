@@ -47,6 +47,8 @@ pub(super) struct MemDiskState {
     pub(super) bytes_read: u64,
     /// The injected fault: the number of operations that still succeed, and the error for all later ones.
     pub(super) fault: Option<(u64, io::ErrorKind)>,
+    /// The path for which `Disk::len` fails.
+    pub(super) stat_fault: Option<PathBuf>,
     pub(super) ignores_sync_file: bool,
 }
 

@@ -245,7 +245,7 @@ impl TxnLog {
     /// Fails if `path` contains a transaction. An existing file may be overwritten only if a crash tore it before its
     /// first transaction was durable.
     fn check_safe_to_overwrite(&self, path: &Path) -> Result<(), Error> {
-        if self.disk.len(path).is_err() {
+        if !disk::exists(self.disk.as_ref(), path)? {
             return Ok(());
         }
         let mut reader = LogReader::open(&self.disk, path, self.options.max_entry_bytes)?;

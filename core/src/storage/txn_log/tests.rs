@@ -104,6 +104,18 @@ fn a_restart_opens_a_new_file_and_never_overwrites_transactions() {
 }
 
 #[test]
+fn log_is_not_overwritten_if_stat_fails() {
+    let mut fixture = TestTxnLog::new();
+    fixture.log(1..=2);
+    let (mut fixture, path) = (TestTxnLog::on(fixture.mem), TestTxnLog::path("log.1"));
+    let before = fixture.mem.contents(&path).unwrap();
+    fixture.mem.fail_stat(&path);
+    fixture.log.append(Zxid(1), &entry(1)).unwrap();
+    assert!(matches!(fixture.log.sync(), Err(Error::Io { .. })));
+    assert_eq!(fixture.mem.contents(&path).unwrap(), before);
+}
+
+#[test]
 fn file_torn_before_its_first_record_is_overwritten() {
     for bytes in [&b""[..], b"ZKLG", &[0; 40], b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0\0\0"] {
         let mem = MemDisk::new();
