@@ -6,7 +6,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use menagerie_core::storage::disk::WritableFile;
+use menagerie_core::storage::disk::{WritableFile, exists};
 use menagerie_core::storage::snapshot::SnapshotReader;
 use menagerie_core::storage::{
     Disk, Error, LogIterator, LogReader, RealDisk, SnapshotFile, WATERMARKS_FILE, base_snapshot, check_file_locations,
@@ -191,13 +191,13 @@ fn plan(
             log_dir.display()
         )));
     }
-    let watermarks = [WATERMARKS_FILE, commit_marker::FILE_NAME].map(|name| snap_dir.join(name));
-    Ok(TxnLogTruncatePlan {
-        watermarks: watermarks.into_iter().filter(|path| tool.disk.len(path).is_ok()).collect(),
-        snapshots,
-        logs,
-        cut,
-    })
+    let mut watermarks = Vec::new();
+    for path in [WATERMARKS_FILE, commit_marker::FILE_NAME].map(|name| snap_dir.join(name)) {
+        if exists(tool.disk.as_ref(), &path)? {
+            watermarks.push(path);
+        }
+    }
+    Ok(TxnLogTruncatePlan { watermarks, snapshots, logs, cut })
 }
 
 /// Checks that the log from the snapshot at `base` up to `to` can be decoded and has no gaps.
@@ -450,6 +450,29 @@ mod tests {
         snapshot::write(disk.as_ref(), dir, cursor, &BTreeMap::new(), &options, |visit| visit(&large)).unwrap();
         let refused = plan_of(5).err().map(|failure| failure.to_string()).unwrap_or_default();
         assert!(refused.contains("snapshot.4") && refused.contains("--max-buffer"), "{refused}");
+    }
+
+    /// Regression test: after a failed stat, the watermark file was left out of the backup but still removed.
+    #[test]
+    fn plan_fails_if_stat_of_the_watermarks_fails() {
+        let (disk, dir, mut out) = (fuzzy_fixture::disk(), Path::new(fuzzy_fixture::DIR), Vec::new());
+        let tool = OfflineToolContext { disk: Arc::new(disk.clone()), ..fuzzy_fixture::tool(&mut out) };
+        let log_options = TxnLogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: 1 << 20 };
+        let mut log = TxnLog::open(Arc::clone(&tool.disk), dir, log_options);
+        log.append(Zxid(6), &error_txn(6)).unwrap();
+        log.sync().unwrap();
+        let options = LogTruncateOptions {
+            dir: dir.to_owned(),
+            to: Zxid(6),
+            snapshots: None,
+            backup: None,
+            no_backup: false,
+            dry_run: true,
+            limits: RecordSizeLimitOptions { max_buffer: 1 << 20 },
+        };
+        plan(&tool, &options, dir, dir).unwrap();
+        disk.fail_stat(&dir.join(WATERMARKS_FILE));
+        assert!(plan(&tool, &options, dir, dir).is_err());
     }
 
     /// Regression test: truncating `.` created a hidden backup directory inside the data directory.

@@ -188,7 +188,10 @@ pub(super) fn remove_durably(disk: &dyn Disk, dir: &Path, name: &str) -> Result<
 }
 
 /// Returns whether the file at `path` exists.
-pub(super) fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
+///
+/// # Errors
+/// Returns [`Error::Io`] if the stat fails with any error other than `NotFound`.
+pub fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
     match disk.len(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         length => length.map(|_| true).map_err(Error::io("read", path)),
