@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Read;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -64,16 +64,29 @@ fn failed_backup_keeps_the_watermarks_and_the_damage_marker() {
     for marker in &markers {
         fs::write(marker, "").unwrap();
     }
-    // A directory cannot be created below a file, even by root.
-    let backup = logs.join("log.1/backup");
+    // A dangling link counts as missing, but not even root can create a directory with its name.
+    let backup = home.path().join("dangling");
+    symlink("missing", &backup).unwrap();
     wait_for_inherited_files(home.path());
     let mut command = menagerie();
     command.args(["log", "truncate", "--to", "0x30", "--backup"]).arg(&backup).arg(&logs);
     let output = command.output().unwrap();
-    assert!(!output.status.success() && stderr(&output).contains("log.1/backup"), "{output:?}");
+    assert!(!output.status.success() && stderr(&output).contains("cannot create"), "{output:?}");
     for marker in &markers {
         assert!(marker.exists(), "{}", marker.display());
     }
+}
+
+/// Regression test: a failed stat skipped the check that protects an earlier backup from being overwritten.
+#[test]
+fn truncate_refuses_if_stat_of_the_backup_directory_fails() {
+    let home = offline_files::prepare();
+    let backup = home.path().join("whole.after-0x30");
+    symlink(&backup, &backup).unwrap();
+    wait_for_inherited_files(home.path());
+    let args = ["log", "truncate", "--to", "0x30", "--dry-run"];
+    let output = menagerie().args(args).arg(home.path().join("whole")).output().unwrap();
+    assert!(output.status.code() == Some(3) && stderr(&output).contains("whole.after-0x30"), "{output:?}");
 }
 
 /// Regression test: `--snapshots` could name the data directory of another server, which then lost its newer snapshots

@@ -64,7 +64,9 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
         (Some(dir), false) => Some(dir.clone()),
         (None, false) => Some(default_backup(&log_dir, options.to)?),
     };
-    if let Some(dir) = backup.as_deref().filter(|dir| RealDisk.len(dir).is_ok()) {
+    if let Some(dir) = &backup
+        && exists(&RealDisk, dir)?
+    {
         return Err(OfflineToolError::Refused(format!(
             "{} already exists; choose another directory with --backup",
             dir.display()
