@@ -100,12 +100,23 @@ fn check_no_logs(dir: &Path) -> Result<(), OfflineToolError> {
     )))
 }
 
-fn report(out: &mut dyn Write, dir: &Path, txns: u64, fixed: u64) -> std::io::Result<()> {
-    match log_files(&RealDisk, dir).ok().and_then(|mut files| files.pop()) {
+fn report(out: &mut dyn Write, dir: &Path, txns: u64, fixed: u64) -> Result<(), OfflineToolError> {
+    match log_files(&RealDisk, dir)?.pop() {
         Some((_, path)) => {
             let txns = render::count(txns, "transaction");
-            writeln!(out, "{} contains {txns}, {fixed} of them with a new checksum", path.display())
+            writeln!(out, "{} contains {txns}, {fixed} of them with a new checksum", path.display())?;
         }
-        None => writeln!(out, "the log contains no transactions; nothing was written"),
+        None => writeln!(out, "the log contains no transactions; nothing was written")?,
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_listing_is_not_reported_as_an_empty_log() {
+        assert!(report(&mut Vec::<u8>::new(), Path::new("/dev/null"), 1, 1).is_err());
     }
 }
