@@ -136,9 +136,8 @@ fn recover_and_check_members(
 ) -> Result<RecoveredServerState, ServerError> {
     let (marker, directory) = (DataDirMarkerKind::EnsembleMember, version_dir(&config.data_dir));
     let has_other_voters = member.is_some_and(|member| member.ensemble.has_other_participant(member.server_id));
-    // Check the marker file before recovery, which may change the files. A read error is ignored here, because recovery
-    // reports an unreadable directory.
-    let is_former_member = !has_other_voters && marker.exists(disk().as_ref(), &directory).unwrap_or(false);
+    // Check the marker file before recovery, which may change the files.
+    let is_former_member = !has_other_voters && marker.exists(disk().as_ref(), &directory)?;
     // A member with `reconfigEnabled` may learn the voters from its data, so it is checked after recovery.
     let is_dynamic = member.is_some() && config.reconfig_enabled;
     // Without `myid`, the directory is taken for a copy of a member's data, such as a backup, and may start standalone.
@@ -698,6 +697,18 @@ mod tests {
         let report = crate::server::monitor::report::build(context, &context.shared.tree(), &ids, false);
         assert_eq!(report.members.len(), 5);
         server.stop().await;
+    }
+
+    /// Regression test: after a failed stat of `ensembleMember`, a former member could start without the other voters.
+    #[test]
+    fn start_fails_if_stat_of_the_member_marker_fails() {
+        let directory = tempfile::tempdir().unwrap();
+        let snapshot_dir = version_dir(directory.path());
+        disk().create_dir_all(&snapshot_dir).unwrap();
+        let marker = DataDirMarkerKind::EnsembleMember.path(&snapshot_dir);
+        std::os::unix::fs::symlink(&marker, &marker).unwrap();
+        let config = ServerConfig { server_id: Some(1), ..loopback_config(directory.path()) };
+        assert!(matches!(recover_and_check_members(&config, None), Err(ServerError::Storage(_))));
     }
 
     /// Regression test: a stopping server unlocked its data directories while the snapshot thread still wrote and
