@@ -129,7 +129,8 @@ fn load(
     created: &mut Vec<PathBuf>,
 ) -> Result<ServerConfig, ConfigError> {
     let mut create = |file: &Path, text: &str| {
-        if file.exists() { Ok(()) } else { write(file, text).map(|()| created.push(file.to_owned())) }
+        let exists = file.try_exists().map_err(|source| ConfigError::Write { file: file.to_owned(), source })?;
+        if exists { Ok(()) } else { write(file, text).map(|()| created.push(file.to_owned())) }
     };
     let text = settings.to_string();
     create(file, &text)?;

@@ -58,6 +58,17 @@ fn logs_stay_on_bitnamis_volume_if_the_data_directory_is_named() {
 }
 
 #[test]
+fn existing_files_are_not_replaced_if_stat_fails() {
+    for name in ["conf/zoo.cfg", "data/myid"] {
+        let home = tempdir().unwrap();
+        let file = home.path().join(name);
+        fs::create_dir(file.parent().unwrap()).unwrap();
+        std::os::unix::fs::symlink(&file, &file).unwrap();
+        assert!(matches!(configured(&home, ""), Err(ConfigError::Write { .. })) && file.is_symlink(), "{name}");
+    }
+}
+
+#[test]
 fn unused_volume_is_reported_only_with_the_default_data_directory() {
     let volume = tempdir().unwrap();
     assert!(unused_volume_warning(volume.path(), Path::new("/data")).is_some());
