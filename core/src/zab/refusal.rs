@@ -4,8 +4,7 @@
 //! which history is right. The member keeps taking part in elections, but ignores votes for that leader for a time that
 //! doubles with each refusal. It then tries again, and repeats the error.
 //!
-//! The same backoff applies to a leader with a reconfiguration that this member would ignore, and to one whose TRUNC
-//! would delete acknowledged proposals.
+//! The same backoff applies to a leader with a reconfiguration that this member would ignore.
 
 use super::RoleExitReason;
 use super::peer::{RefusedToFollowLeaderState, ZabPeer, ZabRoleState};
@@ -49,7 +48,11 @@ impl ZabPeer {
             RoleExitReason::WouldLoseCommitted { .. }
             | RoleExitReason::DifferentTransaction(_)
             | RoleExitReason::ConflictingSnapshot => (config.init_ms(), true),
-            RoleExitReason::WouldLoseAcked { .. } => (config.tick_ms, false),
+            // The leader soon commits the proposals or loses its quorum. A growing backoff would delay an election.
+            RoleExitReason::WouldLoseAcked { .. } => {
+                tracing::warn!(leader, %reason, "cannot sync until the leader commits its pending proposals; retrying");
+                return self.election.exclude(leader, now_ms.saturating_add(config.tick_ms));
+            }
             RoleExitReason::IgnoredReconfig(_) => (config.init_ms(), false),
             _ => return,
         };

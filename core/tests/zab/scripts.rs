@@ -102,6 +102,7 @@ scenarios! {
     second_reconfig_activates_the_first
     single_member_elects_itself
     slow_observer_sync_does_not_extend_init_limit
+    snapshot_after_a_lazy_trunc_suspends_voting
     snapshot_behind_the_shared_log_suspends_voting
     snapshot_with_pending_config_requires_the_active_config
     stale_vote_does_not_excuse_an_older_snapshot

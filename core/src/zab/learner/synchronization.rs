@@ -61,16 +61,10 @@ impl Learner {
             .map_err(|reason| if may_lag { RoleExitReason::LeaderBehind { committed, at: start } } else { reason })
     }
 
-    /// Fails if the log ends with proposals that this follower may have acknowledged to the current leader.
-    ///
-    /// A TRUNC below the window cannot be applied lazily, because the entries to compare are not in memory. A ZooKeeper
-    /// leader still counts the earlier ACKs, so the follower must wait until that leader has committed more.
-    fn ensure_keeps_acked(&self, core: &ZabPeerCore, to: Zxid) -> Result<(), RoleExitReason> {
-        let last = core.log.last();
-        if !self.observer && core.epochs.current() == self.epoch && last > Zxid::new(self.epoch, 0) {
-            return Err(RoleExitReason::WouldLoseAcked { last, to });
-        }
-        Ok(())
+    /// Returns whether the log ends with proposals that this follower may have acknowledged to the current leader. A
+    /// ZooKeeper leader still counts those ACKs after the follower has reconnected.
+    fn may_have_counted_acks(&self, core: &ZabPeerCore) -> bool {
+        !self.observer && core.epochs.current() == self.epoch && core.log.last() > Zxid::new(self.epoch, 0)
     }
 
     fn match_up_to(&mut self, core: &ZabPeerCore, zxid: Zxid) {
@@ -83,7 +77,10 @@ impl Learner {
         if core.log.contains(to) || to < core.log.base() {
             if to < core.log.base() {
                 self.ensure_starts_after_committed(core, to)?;
-                self.ensure_keeps_acked(core, to)?;
+                // This TRUNC cannot be applied lazily, because the entries to compare are not in memory.
+                if self.may_have_counted_acks(core) {
+                    return Err(RoleExitReason::WouldLoseAcked { last: core.log.last(), to });
+                }
                 truncate_log(core, to)?;
             }
             self.match_up_to(core, to);
@@ -137,7 +134,9 @@ impl Learner {
     /// a transaction, as on a former ZooKeeper leader. The vote then gives a tighter bound, unless this member has
     /// synced in a later epoch than the vote's: that epoch's leader may have committed more of the older transactions.
     fn last_possibly_committed(&self, core: &ZabPeerCore) -> Zxid {
-        if core.epochs.current() <= self.vote_epoch && self.matched <= Zxid::new(self.vote_epoch, 0) {
+        if self.may_have_counted_acks(core) {
+            core.log.last()
+        } else if core.epochs.current() <= self.vote_epoch && self.matched <= Zxid::new(self.vote_epoch, 0) {
             self.matched.min(self.vote_zxid)
         } else {
             self.matched
