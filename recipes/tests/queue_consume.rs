@@ -413,6 +413,8 @@ async fn next_payload_does_not_start_after_its_item_is_lost() -> TestResult {
     expire_and_wait(&service, &client).await?;
     drop(blocked);
     let (job, _resume) = soon("the item is delivered again", starts.recv()).await?.ok_or("the consumer ended")?;
+    // Close the channel before the handler resumes, so that its next call fails instead of blocking.
+    drop(starts);
     assert_eq!(job, "a");
     running.abort();
     Ok(())
