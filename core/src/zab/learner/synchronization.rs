@@ -62,7 +62,7 @@ impl Learner {
     }
 
     /// Returns whether the log ends with proposals that this follower may have acknowledged to the current leader. A
-    /// ZooKeeper leader still counts those ACKs after the follower has reconnected.
+    /// ZooKeeper leader still counts the ACKs after the follower has reconnected.
     fn may_have_counted_acks(&self, core: &ZabPeerCore) -> bool {
         !self.observer && core.epochs.current() == self.epoch && core.log.last() > Zxid::new(self.epoch, 0)
     }
