@@ -643,3 +643,25 @@ async fn status_above_the_server_limit_loses_its_oldest_records() -> TestResult 
     assert_eq!(status.history.last().map(|record| record.scheduled), Some(at(35 * HOUR)));
     Ok(())
 }
+
+/// Regression test: with a path of more than 235 bytes, a tick's key was rejected as an idempotency key.
+#[tokio::test]
+async fn key_of_a_long_path_is_a_valid_idempotency_key() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let tasks = TaskClient::new().root(service.path("jobs")).on(&client);
+    let mut keys = Vec::new();
+    for length in [235, 236, 237] {
+        let path = format!("{:x<length$}", service.path("hourly"));
+        let (clock, time) = watch::channel(at(0));
+        let schedule = Schedule::at(path.clone(), "@hourly")?.on(&client).manual_clock(time);
+        let mut hourly = HourlyScheduleFixture { schedule, clock, started: mpsc::channel(16), runners: JoinSet::new() };
+        hourly.add_runner(pending());
+        hourly.outcomes(&[]).await?;
+        let key = hourly.run_at(HOUR).await?.0.key();
+        let _task = tasks.submit_raw("report", "").key(key.clone()).await?;
+        assert_eq!(key.strip_suffix("@2027-01-01T01:00:00Z").map(|prefix| prefix == path), Some(length == 235));
+        keys.push(key);
+    }
+    assert_ne!(keys[1], keys[2]);
+    Ok(())
+}

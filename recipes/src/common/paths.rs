@@ -6,6 +6,9 @@ use uuid::Uuid;
 
 use super::error::Error;
 
+/// The maximum length in bytes of an idempotency key, which becomes part of a task's znode name.
+pub(crate) const MAX_KEY_BYTES: usize = 256;
+
 /// The name prefix of receipts, the short-lived znodes that make a write exactly-once.
 pub(crate) const RECEIPT_PREFIX: &str = "_r_";
 

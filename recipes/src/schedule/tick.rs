@@ -4,6 +4,8 @@ use jiff::Timestamp;
 use menagerie_core::client::Client;
 use tokio::time::Instant;
 
+use crate::common::fnv::FnvHasher;
+use crate::common::paths::MAX_KEY_BYTES;
 use crate::common::shutdown::ShutdownSignal;
 use crate::guard::fence::{FencedMulti, FencingToken};
 use crate::guard::monitor::{GuardLossSignal, valid_until};
@@ -37,8 +39,16 @@ impl ScheduleTick {
 
     /// Returns `<path>@<scheduled time>`, for use as an [idempotency
     /// key](crate::master_worker::SubmitTaskBuilder::key).
+    ///
+    /// If that would exceed a key's limit of 256 bytes, the path is replaced by its 64-bit FNV-1a hash in hexadecimal.
     pub fn key(&self) -> String {
-        format!("{}@{}", self.path, self.scheduled)
+        let key = format!("{}@{}", self.path, self.scheduled);
+        if key.len() <= MAX_KEY_BYTES {
+            return key;
+        }
+        let mut hasher = FnvHasher::new();
+        hasher.add(self.path.as_bytes());
+        format!("{:016x}@{}", hasher.0, self.scheduled)
     }
 
     /// Returns the run's fencing token, which is higher than that of every run that started earlier.

@@ -14,14 +14,12 @@ use super::handle::{TaskHandle, TaskOutputDecodeFn};
 use super::results::TaskResults;
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
+use crate::common::paths::MAX_KEY_BYTES;
 use crate::common::random;
 use crate::master_worker::batch::MAX_WRITE_ITEMS;
 use crate::master_worker::record::{TaskRecord, check_word, keyed_name};
 use crate::master_worker::span::TaskSubmitTracingSpan;
 use crate::reliable_write::acl::CopiedAcl;
-
-/// The maximum length of an idempotency key in bytes.
-const MAX_KEY_BYTES: usize = 256;
 
 /// The number of tasks that a bulk submit encodes ahead: one multi in flight, and the next one.
 const MAX_PENDING_SUBMITS: usize = 2 * MAX_WRITE_ITEMS;
