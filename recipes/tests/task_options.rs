@@ -523,6 +523,43 @@ async fn handler_does_not_resume_after_the_deadline() -> TestResult {
     Ok(())
 }
 
+/// Regression test: after a pause of the process, a blocking handler that was waiting for a thread could start, and
+/// `is_cancelled` returned `false`, until the worker's runtime noticed that the session may have expired.
+#[test]
+fn blocking_handler_does_not_start_after_the_deadline() -> TestResult {
+    let server_runtime = tokio::runtime::Runtime::new()?;
+    let cluster = server_runtime.block_on(MasterWorkerFixture::start())?;
+    let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).enable_all().build()?;
+    runtime.block_on(async {
+        let (report, reports) = std::sync::mpsc::channel::<&'static str>();
+        let report_start = report.clone();
+        let configure = |worker: Worker| {
+            worker.concurrency(2).handle_raw_blocking("blocking", move |input, _| {
+                let _ = report_start.send("the handler started");
+                Ok(input)
+            })
+        };
+        let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker_with(configure).await?);
+        worker.registered().await?;
+        let tasks = cluster.tasks().await?;
+        let (occupied, released) = std::sync::mpsc::channel::<()>();
+        drop(tokio::task::spawn_blocking(move || released.recv()));
+        let _blocking = tasks.submit_raw("blocking", "").await?;
+        eventually("the task is assigned", || cluster.assignments(), |assigned| assigned.len() == 1).await?;
+        // Attempts start in order, so the blocking handler is in the pool's queue when this task starts.
+        let _hanging = tasks.submit_raw("hang", "").await?;
+        let running = worker.started().await?;
+        // From here on no other async task runs, because this one does not yield.
+        let clock = crate::support::PausedClockGuard::stop()?;
+        let _ = futures_util::FutureExt::now_or_never(clock.advance(LONG_SESSION_TIMEOUT));
+        drop((clock, occupied));
+        drop(tokio::task::spawn_blocking(move || report.send("the queue is empty")));
+        assert_eq!(reports.recv()?, "the queue is empty");
+        assert!(running.is_cancelled());
+        Ok(())
+    })
+}
+
 /// Regression test: an outage that the worker's session survived counted as a death, so a task with one attempt became
 /// a dead letter.
 #[tokio::test]

@@ -8,6 +8,7 @@ use menagerie_core::wire::Zxid;
 use tokio::sync::Notify;
 
 use crate::guard::fence::{FencedMulti, FencingToken};
+use crate::guard::monitor::GuardLossSignal;
 use crate::master_worker::paths::MasterWorkerPaths;
 use crate::master_worker::transition::TaskAssignment;
 
@@ -49,6 +50,8 @@ pub(super) struct TaskAttempt {
     /// The czxid of the assignment znode.
     czxid: Zxid,
     registration: Arc<WorkerStateSharedWithTasks>,
+    /// The loss of the worker's registration.
+    lost: GuardLossSignal,
     /// Set by the handler's start or by a hand-back, whichever comes first. `mark_unstarted` clears it.
     is_claimed: AtomicBool,
     is_over: AtomicBool,
@@ -88,6 +91,11 @@ impl TaskContext {
     /// An async handler is then dropped at its next await point. A blocking handler should check this regularly and
     /// return. Its result is discarded.
     pub fn is_cancelled(&self) -> bool {
+        // A blocking handler can run before the worker's async tasks have noticed the loss, for example after a pause
+        // of the process.
+        if self.0.lost.loss().is_some() {
+            self.0.end();
+        }
         self.0.is_over.load(Ordering::Acquire)
     }
 
@@ -128,9 +136,10 @@ impl TaskAttempt {
         assignment: TaskAssignment,
         czxid: Zxid,
         registration: Arc<WorkerStateSharedWithTasks>,
+        lost: GuardLossSignal,
     ) -> Arc<Self> {
         let (is_claimed, is_over, progress) = (false.into(), false.into(), NO_PROGRESS.into());
-        Arc::new(TaskAttempt { assignment, czxid, registration, is_claimed, is_over, progress })
+        Arc::new(TaskAttempt { assignment, czxid, registration, lost, is_claimed, is_over, progress })
     }
 
     /// Returns `true` for the first caller only. This decides the race between starting the handler and handing the
@@ -139,8 +148,9 @@ impl TaskAttempt {
         !self.is_claimed.swap(true, Ordering::AcqRel)
     }
 
-    pub(super) fn end(&self) {
-        self.is_over.store(true, Ordering::Release);
+    /// Marks the attempt as over. Returns `false` if it was already over.
+    pub(super) fn end(&self) -> bool {
+        !self.is_over.swap(true, Ordering::AcqRel)
     }
 
     pub(super) fn has_progress(&self) -> bool {

@@ -57,10 +57,13 @@ impl<I: Send + 'static, O: Send + 'static> TaskHandlerCodecs<I, O> {
         F: Fn(I, TaskContext) -> Result<O, HandlerError> + Send + Sync + 'static,
     {
         let (TaskHandlerCodecs { decode, encode }, handler) = (self, Arc::new(handler));
-        Arc::new(move |payload, context, slot: TaskHandlerPermit| {
+        Arc::new(move |payload, context: TaskContext, slot: TaskHandlerPermit| {
             let handler = Arc::clone(&handler);
             let run = move || {
                 let input = decode(&payload).map_err(|error| codec_error("decode the input", &error))?;
+                if context.is_cancelled() {
+                    return Err(HandlerError::from("the attempt ended before its handler started"));
+                }
                 encode(&handler(input, context)?).map_err(|error| codec_error("encode the output", &error))
             };
             slot.run_blocking(run).boxed()
@@ -73,19 +76,23 @@ fn codec_error(action: &str, error: &CodecError) -> HandlerError {
 }
 
 /// Runs the handler for one attempt, in the task's span and with the task's timeout.
+///
+/// Returns `None` if the attempt was cancelled, because the handler may then have returned early.
 pub(super) async fn execute(
     handler: ErasedTaskHandler,
     context: TaskContext,
     slot: TaskHandlerPermit,
-) -> TaskHandlerResult {
+) -> Option<TaskHandlerResult> {
     let record = &context.0.assignment.record;
     if let Some(field) = record.invalid_fields.first() {
-        return Err(HandlerError::permanent(format!("the task has the unknown or invalid field {field:?}")));
+        return Some(Err(HandlerError::permanent(format!("the task has the unknown or invalid field {field:?}"))));
     }
     let (span, started) = (run_span(context.task(), record, context.attempt()), Instant::now());
     let call = async { handler(record.payload.clone(), context.clone(), slot).await };
     let result = run_attempt(record.options.timeout, call).instrument(span).await;
-    context.0.end();
+    if !context.0.end() {
+        return None;
+    }
     metrics::task_duration(&record.kind, if result.is_ok() { "done" } else { "failed" }, started.elapsed());
-    result
+    Some(result)
 }

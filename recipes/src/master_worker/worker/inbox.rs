@@ -353,11 +353,11 @@ impl<'a> WorkerTaskInbox<'a> {
             self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
             return;
         };
-        let attempt = TaskAttempt::new(assignment, czxid, Arc::clone(&self.registration));
+        let attempt = TaskAttempt::new(assignment, czxid, Arc::clone(&self.registration), self.lost.clone());
         let (slot, context) = (self.slots.acquire(), TaskContext(Arc::clone(&attempt)));
         let run = async move {
             let slot = slot.await;
-            if context.0.claim() { Some(execute(handler, context, slot).await) } else { None }
+            if context.0.claim() { execute(handler, context, slot).await } else { None }
         };
         let (lost, cancelled) = (self.lost.clone(), Arc::clone(&attempt));
         let handler = self.handlers.spawn(async move {
@@ -365,7 +365,7 @@ impl<'a> WorkerTaskInbox<'a> {
             // otherwise run before the worker's loop has noticed the loss and cancelled it.
             tokio::select! {
                 biased;
-                () = lost.map(move |_| cancelled.end()) => None,
+                _ = lost.map(move |_| cancelled.end()) => None,
                 result = run => result,
             }
         });
