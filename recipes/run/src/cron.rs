@@ -11,7 +11,7 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{MenagerieRunError, SubcommandResult, exit_code};
-use crate::job::{ChildCommandLine, PATH_VARIABLE, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
+use crate::job::{ChildCommandLine, PATH_VARIABLE, PreparedCommand, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
 use crate::session::MenagerieRunSession;
 use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::values;
@@ -128,19 +128,21 @@ async fn run_tick(
 ) -> Result<(), HandlerError> {
     let mut restarts_left = if options.retry_interrupted { MAX_RESTARTS } else { 0 };
     loop {
+        let mut command = options.command.build();
+        command.stdin(Stdio::null()).env(PATH_VARIABLE, &options.path);
+        command.env("MENAGERIE_TICK", tick.scheduled().to_string());
+        command.env(TOKEN_VARIABLE, tick.token().number().to_string());
+        let prepared = PreparedCommand::new(command).await?;
         tokio::select! {
             biased;
             () = tick.stop_requested() => return Err("the run was stopped before the command started".into()),
+            _ = tick.lost() => return Err("the leadership was lost before the command started".into()),
             // `signals` is subscribed only after the tick's start has been written to the server, so it lacks a
             // shutdown signal that arrived during that write. Check the schedule's shutdown state too.
             () = tick.shutdown_requested() => return Err("the runner shut down before the command started".into()),
             () = session.confirm() => {}
         }
-        let mut command = options.command.build();
-        command.stdin(Stdio::null()).env(PATH_VARIABLE, &options.path);
-        command.env("MENAGERIE_TICK", tick.scheduled().to_string());
-        command.env(TOKEN_VARIABLE, tick.token().number().to_string());
-        let mut job = RunningCommand::start(command).await?;
+        let mut job = prepared.spawn()?;
         // The queued signals arrived before this command started, and could kill it before it installs its handlers.
         // Only a shutdown still applies to it.
         while !signals.is_empty() {

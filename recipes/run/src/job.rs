@@ -92,11 +92,26 @@ pub(crate) struct RunningCommand {
     is_killed: bool,
 }
 
-impl RunningCommand {
-    pub(crate) async fn start(mut command: Command) -> Result<Self, MenagerieRunError> {
+/// A command that has not started yet, and its running watchdog.
+///
+/// Starting the watchdog takes time, so a caller checks its lock and its session between `new` and `spawn`.
+pub(crate) struct PreparedCommand {
+    command: Command,
+    watchdog: ProcessGroupWatchdog,
+    /// The time just before the watchdog started.
+    started: Instant,
+}
+
+impl PreparedCommand {
+    pub(crate) async fn new(command: Command) -> Result<Self, MenagerieRunError> {
         let started = Instant::now();
         let watchdog =
             ProcessGroupWatchdog::start().await.map_err(MenagerieRunError::io("start the watchdog process"))?;
+        Ok(PreparedCommand { command, watchdog, started })
+    }
+
+    pub(crate) fn spawn(self) -> Result<RunningCommand, MenagerieRunError> {
+        let PreparedCommand { mut command, watchdog, started } = self;
         let program = command.as_std().get_program().to_string_lossy().into_owned();
         let child = watchdog.spawn(&mut command).map_err(|source| MenagerieRunError::Spawn { program, source })?;
         let pid = pid_of(&child).map_err(MenagerieRunError::io("find the command's process"))?;
@@ -111,6 +126,13 @@ impl RunningCommand {
             is_shutting_down: false,
             is_killed: false,
         })
+    }
+}
+
+impl RunningCommand {
+    /// Starts a command that does not depend on a lock or on the session.
+    pub(crate) async fn start(command: Command) -> Result<Self, MenagerieRunError> {
+        PreparedCommand::new(command).await?.spawn()
     }
 
     /// Returns a future that writes `input` to the command's piped standard input, and closes it.

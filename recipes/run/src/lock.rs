@@ -11,7 +11,7 @@ use menagerie_recipes::{
 };
 
 use crate::error::{EXIT_NOT_ACQUIRED, MenagerieRunError, SubcommandResult, exit_code};
-use crate::job::{ChildCommandLine, ChildCommandOutcome, PATH_VARIABLE, RunningCommand, TOKEN_VARIABLE};
+use crate::job::{ChildCommandLine, ChildCommandOutcome, PATH_VARIABLE, PreparedCommand, TOKEN_VARIABLE};
 use crate::session::MenagerieRunSession;
 use crate::signals::ForwardedSignals;
 use crate::values;
@@ -169,6 +169,9 @@ async fn run_holding(
     session: &MenagerieRunSession,
     signals: &mut ForwardedSignals,
 ) -> Result<ChildCommandOutcome, MenagerieRunError> {
+    let mut command = command.build();
+    command.env(TOKEN_VARIABLE, held.token().number().to_string()).env(PATH_VARIABLE, path);
+    let prepared = PreparedCommand::new(command).await?;
     let confirmed = async {
         tokio::select! {
             biased;
@@ -179,9 +182,7 @@ async fn run_holding(
     if let Some(loss) = signals.unless_interrupted(confirmed).await? {
         return Ok(ChildCommandOutcome::Stopped { reason: loss.to_string(), was_shutting_down: false });
     }
-    let mut command = command.build();
-    command.env(TOKEN_VARIABLE, held.token().number().to_string()).env(PATH_VARIABLE, path);
-    let mut job = RunningCommand::start(command).await?;
+    let mut job = prepared.spawn()?;
     Ok(match job.supervise(signals, session.doubt_or(held.lost())).await? {
         // After a pause of this process, the command's exit can be noticed before the loss.
         ChildCommandOutcome::Exited(_) if !held.is_valid() => {

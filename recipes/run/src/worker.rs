@@ -16,7 +16,9 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{MenagerieRunError, SubcommandResult, exit_code};
-use crate::job::{ChildCommandLine, OUTPUT_TIMEOUT, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until};
+use crate::job::{
+    ChildCommandLine, OUTPUT_TIMEOUT, PreparedCommand, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until,
+};
 use crate::session::MenagerieRunSession;
 use crate::signals::ForwardedSignals;
 use crate::tasks::MasterWorkerRootOptions;
@@ -143,17 +145,22 @@ impl TaskCommandRunner {
         Err("the attempt was cancelled".into())
     }
 
-    /// Runs the command once. Returns `None` if it was stopped because the session might be about to expire.
+    /// Runs the command once. Returns `None` if the attempt was cancelled before the command started, or if the command
+    /// was stopped because the session might be about to expire.
     ///
     /// The worker cancels an attempt by dropping this future. The command is therefore supervised in a spawned task,
     /// which outlives the future and can stop the command gracefully.
     #[expect(clippy::disallowed_methods, reason = "`worker` waits until the task has dropped `failures`")]
     async fn run_command(self, input: Bytes, context: &TaskContext) -> Result<Option<Bytes>, HandlerError> {
-        self.session.confirm().await;
         let mut command = self.command.build();
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).env(TOKEN_VARIABLE, context.token().number().to_string());
         command.env("MENAGERIE_TASK", context.task()).env("MENAGERIE_ATTEMPT", context.attempt().to_string());
-        let job = match RunningCommand::start(command).await {
+        let prepared = PreparedCommand::new(command).await;
+        self.session.confirm().await;
+        if context.is_cancelled() {
+            return Ok(None);
+        }
+        let job = match prepared.and_then(PreparedCommand::spawn) {
             Ok(job) => job,
             Err(error) => {
                 // A command that cannot start is this worker's fault, not the task's. Shut the worker down, which

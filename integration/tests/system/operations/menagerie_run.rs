@@ -762,6 +762,21 @@ fn worker_outage_that_the_session_survives_uses_no_attempt() -> TestResult {
     })
 }
 
+/// Regression test: the runner started its command although it had lost the lock while it was starting the watchdog.
+#[test]
+fn command_does_not_start_if_the_lock_is_lost_while_the_watchdog_starts() -> TestResult {
+    // strace suspends the runner at its first pipe, which is for the watchdog. The second runner gets the lock when the
+    // first one's session has expired. It deletes `job`, so an attempt to start that command gives exit code 127.
+    let script = r"
+        touch job; chmod +x job
+        strace -D -o trace -e trace=pipe2 -e inject=pipe2:signal=STOP:when=1 \
+            menagerie-run --session-timeout 4s lock /x -- ./job &
+        until grep -qs 'stopped by SIGSTOP' trace; do sleep 0.05; done
+        menagerie-run lock /x -- rm job
+        kill -CONT $!; wait $!; echo $?";
+    check_with_strace(script, "123\n")
+}
+
 #[test]
 fn tls_and_sasl_work_as_in_the_shell() -> TestResult {
     let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
