@@ -490,3 +490,18 @@ async fn panicking_filter_is_reported() -> TestResult {
     assert!(matches!(cache.events().next().await, Some(Err(Error::Invalid(_)))));
     Ok(())
 }
+
+/// Regression test: if the codec panicked on one payload, the whole cache stopped updating.
+#[tokio::test]
+async fn codec_panic_makes_only_its_znode_unreadable() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = create_tree(&service, &client).await?;
+    let bad = format!("{root}/b");
+    client.set_data(&bad, "bad", Version::Any).await?;
+    let cache = CacheBuilder::<String>::new(root, crate::queue::PanickingCodec).on(&client).await?;
+    soon("the load ends", cache.ready()).await??;
+    let snapshot = cache.snapshot();
+    assert_eq!(snapshot.unreadable().map(|(path, _)| path).collect::<Vec<_>>(), [bad.as_str()]);
+    client.set_data(&bad, "good", Version::Any).await?;
+    CacheEventReplayer::default().apply_until(&mut cache.events(), "+b=good").await
+}

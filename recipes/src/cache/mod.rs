@@ -111,8 +111,8 @@ impl<T: Send + Sync + 'static> Cache<T> {
     ///
     /// # Errors
     /// Returns [`Error::Client`] if the client was closed or the server rejects the watch, and `Error::Unsupported` if
-    /// the server has no persistent watches (before ZooKeeper 3.6). Returns [`Error::Invalid`] if the codec or the
-    /// filter panics, which stops the cache.
+    /// the server has no persistent watches (before ZooKeeper 3.6). Returns [`Error::Invalid`] if the filter panics,
+    /// which stops the cache. A panic in the codec only makes that znode [unreadable](CacheSnapshot::unreadable).
     ///
     /// # Cancel safety
     /// This method is cancel safe.

@@ -67,7 +67,12 @@ pub(crate) type DynCodec<T> = Arc<dyn Codec<T> + Send + Sync>;
 
 /// Decodes `bytes`, and turns a panic of the codec into an error, so that one bad payload cannot end a background task.
 pub(crate) fn decode_catching_panic<T>(codec: &DynCodec<T>, bytes: &Bytes) -> Result<T, CodecError> {
-    catch_unwind(AssertUnwindSafe(|| codec.decode(bytes)))
+    catch_codec_panic(|| codec.decode(bytes))
+}
+
+/// Calls `decode`, and turns its panic into an error.
+pub(crate) fn catch_codec_panic<T>(decode: impl FnOnce() -> Result<T, CodecError>) -> Result<T, CodecError> {
+    catch_unwind(AssertUnwindSafe(decode))
         .unwrap_or_else(|panic| Err(CodecError::new(format!("the codec panicked: {}", panic_message(&*panic)))))
 }
 

@@ -17,6 +17,7 @@ use tracing::{debug, debug_span};
 use super::scope::CacheMirrorScope;
 use super::snapshot::{CacheEntry, CacheSnapshot, descendants};
 use super::{CacheMirrorState, DecodeFn};
+use crate::common::codec::catch_codec_panic;
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::until_answered;
 use crate::session::binding::next_session;
@@ -58,7 +59,7 @@ impl<T: Send + Sync + 'static> CacheMirrorUpdater<T> {
             () = self.view.closed() => {}
             end = AssertUnwindSafe(self.follow(client)).catch_unwind() => {
                 let end = end.unwrap_or_else(|_| {
-                    Error::Invalid(format!("the cache of {} stopped: its codec or filter panicked", self.scope.root()))
+                    Error::Invalid(format!("the cache of {} stopped: its filter panicked", self.scope.root()))
                 });
                 debug!(root = &**self.scope.root(), error = %end, "tree mirror stopped");
                 self.view.send_modify(|view| {
@@ -285,7 +286,7 @@ impl<T: Send + Sync + 'static> CacheMirrorUpdater<T> {
     fn entry(&self, path: &Arc<str>, data: &Bytes, stat: Stat, known: &CacheSnapshot<T>) -> CacheEntry<T> {
         match known.entries.get(path) {
             Some(entry) if entry.matches_stat(&stat) => entry.clone(),
-            _ => CacheEntry::read(path, stat, (self.decode)(data)),
+            _ => CacheEntry::read(path, stat, catch_codec_panic(|| (self.decode)(data))),
         }
     }
 }
