@@ -30,6 +30,7 @@ macro_rules! scenarios {
 scenarios! {
     acks_before_data_loss_do_not_count
     acks_from_an_earlier_epoch_are_ignored
+    acks_truncated_from_an_observer_do_not_count
     complete_snapshot_keeps_the_vote
     damaged_follower_resyncs_by_snapshot
     demoted_voter_reconnects_as_observer

@@ -46,6 +46,8 @@ impl Leader {
                 }
                 return self.synchronize(core, now_ms, link);
             }
+            // An observer may have acknowledged these proposals while it was a follower.
+            self.broadcast.withdraw_acks_after(id, history_end);
             LearnerSyncPlan::Trunc { to: history_end }
         } else if core.forces_snapshots() && last <= core.log.delivered() {
             LearnerSyncPlan::Snap
