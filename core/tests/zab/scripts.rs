@@ -8,6 +8,8 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic and read script files")]
 
 use super::script;
+use crate::log_capture::LogCapture;
+use crate::subscriber::set_subscriber;
 
 /// Defines one test per script, named after the script's file.
 macro_rules! scenarios {
@@ -128,4 +130,15 @@ scenarios! {
     vote_is_resent_when_a_peer_starts_looking
     vote_received_before_the_election_is_replayed
     voter_that_rejoins_after_a_later_round_counts_again
+}
+
+/// Regression test: a member with intact files logged only `moved damaged data aside`, which suggests a faulty disk.
+#[test]
+fn older_snapshot_logs_why_the_files_are_moved_aside() {
+    let log = LogCapture::default();
+    let _guard = set_subscriber(log.clone());
+    script::check_script("unrequested_older_snapshot_suspends_voting");
+    let lines = log.take();
+    let is_explanation = |line: &String| line.starts_with("WARN") && line.contains("snapshot is older");
+    assert!(lines.iter().any(is_explanation), "{lines:?}");
 }

@@ -114,6 +114,12 @@ impl Learner {
                 // An earlier leader may have committed them with this member's ACK, so this member must not vote
                 // without them. NEWLEADER restores its vote. Refusing the snapshot could leave the leader no quorum.
                 if zxid < self.last_possibly_committed(core) && core.epochs.has_history() {
+                    tracing::warn!(
+                        snapshot = %zxid,
+                        last_logged = %core.log.last(),
+                        "the leader's snapshot is older than this member's log; keeping the intact files in \
+                         damaged.<zxid>, and not voting until the sync has finished"
+                    );
                     core.lose_history(
                         "it replaced its log with an older snapshot, and has not finished syncing".into(),
                     );
