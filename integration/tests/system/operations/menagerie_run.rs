@@ -770,8 +770,8 @@ fn command_does_not_start_if_the_lock_is_lost_while_the_watchdog_starts() -> Tes
     let script = r"
         touch job; chmod +x job
         strace -D -o trace -e trace=pipe2 -e inject=pipe2:signal=STOP:when=1 \
-            menagerie-run --session-timeout 4s lock /x -- ./job &
-        until grep -qs 'stopped by SIGSTOP' trace; do sleep 0.05; done
+            menagerie-run --session-timeout 10s lock /x -- ./job &
+        until grep -qs 'stopped by SIGSTOP' trace; do kill -0 $! || exit; sleep 0.05; done
         menagerie-run lock /x -- rm job
         kill -CONT $!; wait $!; echo $?";
     check_with_strace(script, "123\n")
