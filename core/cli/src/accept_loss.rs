@@ -32,6 +32,9 @@ until there is a leader. Start with the member that has the most data left, whic
 quorum of empty members would elect an empty tree. A running member restarts by itself. The old files are moved to \
 version-2/damaged.<zxid>.
 
+This command does not read an existing damaged.<zxid>. If the member was interrupted while it synced, that directory \
+may have more data: first see \"An older snapshot from the leader\" in the book.
+
 Exit codes: 0 accepted, 1 refused or failed, 2 bad arguments or configuration.";
 
 /// Runs the command and returns its exit code. `jvm_flags` are the flags that the server is started with.
