@@ -398,7 +398,11 @@ async fn scenario_23_brief_disconnects_keep_one_leader_and_the_same_znode() -> T
         let second = tokio::spawn(second.into_future());
         wait_for_children(&service, &path, 2).await?;
         let names = service.children(&path).await?;
-        for _ in 0..DISCONNECTS {
+        let started = async || Ok(terms_started.load(Ordering::SeqCst));
+        let terms_after = |disconnects| if policy == GuardLossPolicy::Suspended { 1 + disconnects } else { 1 };
+        for disconnects in 0..DISCONNECTS {
+            // The role changes before the work starts. A disconnect in between would skip this term's work.
+            eventually("the term starts", started, |started| *started >= terms_after(disconnects)).await?;
             proxy.partition().await;
             let mut states = flaky.states();
             soon("the leader is disconnected", states.wait_for(|state| !state.is_connected())).await?;
@@ -413,9 +417,7 @@ async fn scenario_23_brief_disconnects_keep_one_leader_and_the_same_znode() -> T
         assert_eq!(service.children(&path).await?, names, "no znode may be recreated");
         let is_next = |role: &CandidateRole| *role == CandidateRole::Follower { position: 1 };
         wait_for_role(&mut follower, "the other candidate still follows", is_next).await?;
-        let terms = if policy == GuardLossPolicy::Suspended { 1 + DISCONNECTS } else { 1 };
-        // The role changes before the work starts.
-        let started = async || Ok(terms_started.load(Ordering::SeqCst));
+        let terms = terms_after(DISCONNECTS);
         let started = eventually("the last term starts", started, |started| *started >= terms).await?;
         assert_eq!(started, terms, "{policy:?}");
         service.expire(&flaky).await?;
