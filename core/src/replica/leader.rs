@@ -381,9 +381,9 @@ impl Replica {
 }
 
 const MINUTE_MS: u64 = 60_000;
-/// Maximum number of expired znodes collected per scan. After a scan that hits this limit, the next one starts as soon
-/// as they are deleted.
-const MAX_REAP_BATCH: usize = 10_000;
+/// Maximum number of expired znodes collected per scan. Containers may fill only half of the batch, so that they cannot
+/// starve the TTL znodes. After a scan that hits either limit, the next one starts as soon as the batch is deleted.
+pub(super) const MAX_REAP_BATCH: usize = if cfg!(test) { 100 } else { 10_000 };
 
 /// The state for deleting empty containers and expired TTL znodes, like ZooKeeper's `ContainerManager`. The leader
 /// scans for them periodically and deletes them at a limited rate.
@@ -392,6 +392,8 @@ pub(super) struct ContainerAndTtlReaper {
     found: VecDeque<String>,
     /// Progress of the current scan, which can span several event-loop iterations.
     scan: ContainerAndTtlScanProgress,
+    /// Whether the current scan has skipped candidates because of `MAX_REAP_BATCH`.
+    has_skipped: bool,
     /// When the current round of deletions began, in monotonic milliseconds. Together with `deleted`, the number of
     /// deletions since then, it enforces the rate limit.
     since_ms: u64,
@@ -414,6 +416,7 @@ impl ContainerAndTtlReaper {
         ContainerAndTtlReaper {
             found: VecDeque::new(),
             scan: ContainerAndTtlScanProgress::Idle,
+            has_skipped: false,
             since_ms: 0,
             deleted: 0,
             next_scan_ms: now.monotonic_ms + config.container_check_interval_ms,
@@ -478,14 +481,23 @@ impl Replica {
         }
     }
 
-    /// Continues the scan. Deletions begin once it has visited every candidate or found `MAX_REAP_BATCH` expired
-    /// znodes.
+    /// Continues the scan. Deletions begin once it has visited every candidate or filled its batch.
     fn scan(&mut self, now: MonotonicAndWallTime, after: Option<ContainerAndTtlScanCursor>) {
         let shared = std::sync::Arc::clone(&self.shared);
         let tree = shared.tree();
-        let (mut left, mut last) = (self.config.work_per_iteration, after);
+        let (mut left, mut last, mut next) = (self.config.work_per_iteration, after, ContainerAndTtlScanProgress::Idle);
         for (cursor, node) in tree.reap_candidates(after) {
-            if left == 0 || self.leading.reaper.found.len() == MAX_REAP_BATCH {
+            if left == 0 {
+                next = ContainerAndTtlScanProgress::After(last);
+                break;
+            }
+            let is_container = matches!(cursor, ContainerAndTtlScanCursor::Container(_));
+            if self.leading.reaper.found.len() >= if is_container { MAX_REAP_BATCH / 2 } else { MAX_REAP_BATCH } {
+                self.leading.reaper.has_skipped = true;
+                if is_container {
+                    // Continue with the first TTL znode.
+                    next = ContainerAndTtlScanProgress::After(Some(ContainerAndTtlScanCursor::Container(u32::MAX)));
+                }
                 break;
             }
             (left, last) = (left - 1, Some(cursor));
@@ -497,14 +509,13 @@ impl Replica {
             }
         }
         self.work.add(self.config.work_per_iteration - left);
-        let is_full = self.leading.reaper.found.len() == MAX_REAP_BATCH;
-        if left == 0 && !is_full {
-            self.leading.reaper.scan = ContainerAndTtlScanProgress::After(last);
+        self.leading.reaper.scan = next;
+        if next != ContainerAndTtlScanProgress::Idle {
             return;
         }
-        self.leading.reaper.scan = ContainerAndTtlScanProgress::Idle;
+        let has_skipped = std::mem::take(&mut self.leading.reaper.has_skipped);
         self.leading.reaper.next_scan_ms =
-            now.monotonic_ms + if is_full { 0 } else { self.config.container_check_interval_ms };
+            now.monotonic_ms + if has_skipped { 0 } else { self.config.container_check_interval_ms };
         // Start no earlier than the previous round's next deletion time, so that the rate limit holds across scans.
         self.leading.reaper.since_ms = self.leading.reaper.next_deletion_ms().max(now.monotonic_ms);
         self.leading.reaper.deleted = 0;

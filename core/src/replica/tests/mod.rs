@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
 
-use super::leader::ContainerAndTtlReaper;
+use super::leader::{ContainerAndTtlReaper, MAX_REAP_BATCH};
 use super::read::{self, ReadRequestContext};
 use super::*;
 use crate::state::auth::AclVerdictCache;
@@ -38,7 +38,13 @@ use crate::wire::{Acl, ErrorCode, Id, Perms, WatchEventType};
 impl SharedReplicaState {
     /// Returns an empty state, for tests that do not inspect the sink's replies and watch events.
     pub(crate) fn for_tests() -> Self {
-        Self::new(DataTree::new(), BTreeMap::new(), Box::new(RecordingReplyAndEventSink::default()))
+        Self::with_tree_for_tests(DataTree::new(), TreeIntegrityStatus::Exact)
+    }
+
+    pub(crate) fn with_tree_for_tests(tree: DataTree, status: TreeIntegrityStatus) -> Self {
+        let shared = Self::new(tree, BTreeMap::new(), Box::new(RecordingReplyAndEventSink::default()));
+        shared.set_tree_status(status);
+        shared
     }
 }
 
@@ -543,6 +549,46 @@ fn reaper_obeys_the_rate_limit_and_the_never_used_timeout() {
     }
     // `/later` is found by the next scan, and its deletion still obeys the rate limit.
     assert_eq!(left, [4, 3, 3, 2, 2, 1, 1, 0]);
+}
+
+/// Regression test: expired containers filled every batch of the reaper, so no TTL znode was deleted until they were
+/// all gone. A backlog of TTL znodes must not delay containers either.
+#[test]
+fn backlog_of_one_kind_of_expired_znode_does_not_starve_the_other() {
+    let add = |member: &mut TestReplica, session: i64, path: String, is_container: bool| {
+        if is_container {
+            member.call(session, OpCode::CreateContainer, &create(&path, 4));
+        } else {
+            let request = CreateTtlRequest { path, data: None, acl: Acl::open(), flags: 5, ttl_ms: 1 };
+            member.call(session, OpCode::CreateTtl, &request);
+        }
+    };
+    let run_until = |member: &mut TestReplica, session: i64, end_ms: u64| {
+        while member.now.monotonic_ms < end_ms {
+            member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, member.now.monotonic_ms)]));
+            member.now.wall_ms += 500;
+            member.advance_to(member.now.monotonic_ms + 500);
+            member.run_until_idle();
+        }
+    };
+    for backlog_is_containers in [true, false] {
+        let mut member = TestReplica::new();
+        // The first scan starts after one minute, and the backlog then takes four minutes to delete.
+        member.replica.config.container_max_per_minute = MAX_REAP_BATCH as u64;
+        member.replica.config.container_max_never_used_ms = 1;
+        member.replica.leading.reaper = ContainerAndTtlReaper::new(member.now, &member.replica.config);
+        let session = member.connect(CONN, 0, None).session_id;
+        for number in 0..4 * MAX_REAP_BATCH {
+            add(&mut member, session, format!("/backlog{number}"), backlog_is_containers);
+        }
+        run_until(&mut member, session, 61_000);
+        add(&mut member, session, "/other".to_owned(), !backlog_is_containers);
+        assert!(member.shared.tree().node("/other").is_some());
+        run_until(&mut member, session, 150_000);
+        assert!(member.shared.tree().node("/other").is_none(), "backlog of containers: {backlog_is_containers}");
+        run_until(&mut member, session, 310_000);
+        assert_eq!(member.shared.tree().len(), DataTree::new().len(), "the backlog remains");
+    }
 }
 
 /// A TTL znode that is written between the reaper's scan and its scheduled deletion is kept. Also checks that a scan
