@@ -15,12 +15,12 @@ use super::space::{
     DiskSpaceMonitor, FreeAndReservedSpace, FreeDiskSpaceProbe, MEASUREMENT_TTL, SnapshotSpaceReservation, file_sizes,
     resume_margin,
 };
-use crate::replica::SharedReplicaState;
+use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
 use crate::server::config::directories::disk;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender};
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::storage::snapshot::{SnapshotCompression, SnapshotReader, compressed_size};
+use crate::storage::snapshot::{SnapshotCompression, SnapshotReader, sizes_with_compression};
 use crate::storage::{self, LogIterator, SnapshotFile};
 use crate::wire::Zxid;
 use crate::zab::ZabInput;
@@ -175,6 +175,12 @@ impl DiskSpaceReclaimer {
         let (job, events, log_end) = (Arc::clone(&self.job), events.clone(), snapshotter.durable());
         // Count the attempt as failed until it succeeds, because it may not even start.
         job.failures.fetch_add(1, Ordering::Relaxed);
+        if job.shared.tree_status() == TreeIntegrityStatus::Fuzzy {
+            // The job will be skipped, and the tree stays fuzzy until there is space to log more transactions. Free
+            // that space by deleting the files that the leader's snapshot has replaced.
+            let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &job.gauge;
+            snapshotter.run_purge(|| storage::purge_superseded(disk().as_ref(), snapshot_dir, log_dir));
+        }
         snapshotter.start_job(move |snapshotter| job.run(snapshotter, &events, log_end, reservation));
     }
 }
@@ -195,7 +201,6 @@ impl DiskSpaceReclaimJob {
         };
         let mut remaining = purge();
         if remaining.as_ref().is_some_and(|shortage| !shortage.snapshot_fits)
-            && self.compressed_permille.load(Ordering::Relaxed) == UNCOMPRESSED_PERMILLE
             && let Some(permille) = self.measure_compression()
         {
             self.compressed_permille.store(permille, Ordering::Relaxed);
@@ -283,13 +288,13 @@ impl DiskSpaceReclaimJob {
     }
 
     /// Returns the size ratio, in thousandths, that compression would give the newest snapshot. Returns `None` unless
-    /// compression is on and that snapshot is uncompressed, like one from the leader.
+    /// compression is on and that snapshot has another format, like an uncompressed one from the leader.
     fn measure_compression(&self) -> Option<u64> {
         let (disk, compression) = (disk(), self.compression?);
         let newest = storage::snapshot_files(disk.as_ref(), &self.gauge.snapshot_dir).ok()?.pop();
-        let path = newest.filter(|file| file.compression.is_none())?.path;
-        let bytes = compressed_size(disk.as_ref(), &path, compression).ok()?;
-        Some((bytes * UNCOMPRESSED_PERMILLE).div_ceil(disk.len(&path).ok()?.max(1)))
+        let file = newest.filter(|file| file.compression != self.compression)?;
+        let (uncompressed, compressed) = sizes_with_compression(disk.as_ref(), &file, compression).ok()?;
+        Some((compressed * UNCOMPRESSED_PERMILLE).div_ceil(uncompressed.max(1)))
     }
 
     /// Estimates the size of the next snapshot, in bytes. New data may compress less well than the last snapshot did,
@@ -347,6 +352,64 @@ impl DiskSpaceReclaimJob {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
+    use crate::server::config::directories::version_dir;
+    use crate::server::disk::purge::PurgeSchedule;
+    use crate::server::mailbox;
+    use crate::state::tree::DataTree;
+    use crate::wire::Acl;
+    use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
+
+    /// Runs one attempt to free space in `home`, on a disk that has room only for a compressed snapshot. New snapshots
+    /// use gzip. The existing snapshot has `compression`, and `permille` is the last measured compression ratio.
+    fn reclaim(home: &Path, status: TreeIntegrityStatus, compression: Option<SnapshotCompression>, permille: u64) {
+        let (data_dir, data_log_dir, dir) = (home.to_owned(), home.to_owned(), version_dir(home));
+        let mut config =
+            ServerConfig { data_dir, data_log_dir, snapshot_compression: compression, ..ServerConfig::default() };
+        let (mut tree, path, data) = (DataTree::new(), "/large".to_owned(), Some(vec![1_u8; 200_000].into()));
+        let txn = Txn::Create(false, CreateTxn { path, data, acl: Acl::open(), ephemeral: false, parent_cversion: -1 });
+        tree.apply(&TxnHeader { zxid: Zxid(1), kind: txn.kind().code(), ..TxnHeader::default() }, &txn, &mut vec![]);
+        let (shared, metrics) = (Arc::new(SharedReplicaState::with_tree_for_tests(tree, status)), Arc::default());
+        let schedule = Some(PurgeSchedule { delay: Duration::ZERO, interval: Duration::MAX });
+        std::fs::create_dir_all(&dir).unwrap();
+        Snapshotter::new(&config, schedule, Arc::clone(&shared), Arc::clone(&metrics)).write().unwrap();
+        // This log follows the snapshot, so only a new snapshot could make it unnecessary.
+        std::fs::write(dir.join("log.2"), vec![0; 100_000]).unwrap();
+
+        config.snapshot_compression = Some(SnapshotCompression::Gzip);
+        let snapshotter = Arc::new(Snapshotter::new(&config, schedule, Arc::clone(&shared), Arc::clone(&metrics)));
+        let mut space = DiskSpaceMonitor::new(&config, Arc::clone(&metrics));
+        space.gauge.stats = |_| Some([100_000, 1 << 20, u64::MAX]);
+        let mut reclaimer = DiskSpaceReclaimer::new(&config, &space, &shared, &metrics);
+        reclaimer.job.compressed_permille.store(permille, Ordering::Relaxed);
+        assert!(reclaimer.is_due(&snapshotter));
+        reclaimer.start(&snapshotter, &mut space, &mailbox::open().0);
+        snapshotter.join();
+    }
+
+    /// Regression test: writes stayed paused although a compressed snapshot would fit. The server kept an outdated
+    /// compression ratio after it had received an uncompressed snapshot, and measured none after a change of format.
+    #[test]
+    fn compression_is_measured_if_the_newest_snapshot_has_another_format() {
+        for (compression, permille) in [(None, 900), (Some(SnapshotCompression::Snappy), UNCOMPRESSED_PERMILLE)] {
+            let home = tempfile::tempdir().unwrap();
+            reclaim(home.path(), TreeIntegrityStatus::Exact, compression, permille);
+            assert!(version_dir(home.path()).join("snapshot.1.gz").exists(), "{compression:?}");
+        }
+    }
+
+    /// Regression test: a member whose disk filled up right after it had installed the leader's snapshot kept the
+    /// replaced files. Its tree stayed fuzzy until it could log more transactions, so it never finished the sync.
+    #[test]
+    fn superseded_files_are_purged_while_the_tree_is_fuzzy() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = version_dir(home.path());
+        let [replaced, _] = storage::superseded_directories(&dir);
+        std::fs::create_dir_all(&replaced).unwrap();
+        std::fs::write(replaced.join("log.1"), vec![0; 100_000]).unwrap();
+        reclaim(home.path(), TreeIntegrityStatus::Fuzzy, None, UNCOMPRESSED_PERMILLE);
+        assert!(!replaced.join("log.1").exists());
+        assert!(dir.join("snapshot.1").exists() && dir.join("log.2").exists() && !dir.join("snapshot.1.gz").exists());
+    }
 
     /// Regression test: only a timer triggered the check, so a fast writer could fill a small disk between two checks.
     #[test]

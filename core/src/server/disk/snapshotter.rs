@@ -259,7 +259,7 @@ impl Snapshotter {
         self.log_changed.notify_all();
     }
 
-    fn join(&self) {
+    pub(super) fn join(&self) {
         let writing = lock(&self.writing).take();
         if let Some(thread) = writing {
             let set_awaited = |is_awaited| {

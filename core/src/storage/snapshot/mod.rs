@@ -16,4 +16,6 @@ pub use image::{LoadedSnapshotImage, appears_complete, detect_compression, read,
 pub use items::SnapshotItem;
 pub use reader::{SnapshotDigest, SnapshotReader};
 pub(super) use receive::save_stream;
-pub use write::{SnapshotWriteOptions, WrittenSnapshot, compressed_size, write, write_once_logged, write_stream};
+pub use write::{
+    SnapshotWriteOptions, WrittenSnapshot, sizes_with_compression, write, write_once_logged, write_stream,
+};

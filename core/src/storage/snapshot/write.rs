@@ -1,7 +1,7 @@
 //! Writes a fuzzy snapshot while the server keeps serving requests.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::BytesMut;
@@ -11,7 +11,7 @@ use super::body::{END_MARKER, write_body};
 use crate::state::tree::{DataTree, SnapshotCursor};
 use crate::storage::compression::{CompressingWriter, SnapshotCompression};
 use crate::storage::disk::{self, WritableFile};
-use crate::storage::{Disk, Error, checksum, file_names};
+use crate::storage::{Disk, Error, SnapshotFile, checksum, file_names};
 use crate::wire::Zxid;
 use crate::wire::jute::{Encode, JuteWrite};
 use crate::wire::persistence::{FORMAT_VERSION, FileHeader, SNAPSHOT_MAGIC};
@@ -130,18 +130,27 @@ pub fn write_stream(
     })
 }
 
-/// Returns the size in bytes that the file at `path` would have with `compression`. Writes nothing.
+/// Returns the sizes in bytes that `file` would have without compression, and with `compression`. Writes nothing.
 ///
 /// # Errors
 /// Returns [`Error::Io`].
-pub fn compressed_size(disk: &dyn Disk, path: &Path, compression: SnapshotCompression) -> Result<u64, Error> {
-    let mut file = disk.read_from(path, 0).map_err(Error::io("read", path))?;
-    let (mut sink, mut buffer) = (io::sink(), vec![0; BUFFER_BYTES]);
-    let mut out = ChecksumWriter::new(&mut sink, path, Some(compression));
-    while let count @ 1.. = file.read(&mut buffer).map_err(Error::io("read", path))? {
-        out.write(&buffer[..count])?;
+pub fn sizes_with_compression(
+    disk: &dyn Disk,
+    file: &SnapshotFile,
+    compression: SnapshotCompression,
+) -> Result<(u64, u64), Error> {
+    let path = &file.path;
+    let mut input = disk.read_from(path, 0).map_err(Error::io("read", path))?;
+    if let Some(format) = file.compression {
+        input = format.decoder(BufReader::new(input));
     }
-    out.finish()
+    let (mut sink, mut buffer, mut uncompressed) = (io::sink(), vec![0; BUFFER_BYTES], 0);
+    let mut out = ChecksumWriter::new(&mut sink, path, Some(compression));
+    while let count @ 1.. = input.read(&mut buffer).map_err(Error::io("read", path))? {
+        out.write(&buffer[..count])?;
+        uncompressed += count as u64;
+    }
+    Ok((uncompressed, out.finish()?))
 }
 
 impl WritableFile for io::Sink {
