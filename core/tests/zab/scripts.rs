@@ -38,6 +38,7 @@ scenarios! {
     demoted_voter_reconnects_as_observer
     disk_log_sync_counts_towards_the_sync_limit
     disk_log_sync_falls_back_to_snapshot
+    disk_log_sync_is_retried_while_the_tree_is_disputed
     election_ignores_votes_after_data_loss
     empty_member_loses_its_vote_to_an_earlier_epoch
     epoch_ack_after_data_loss_does_not_count

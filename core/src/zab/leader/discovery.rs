@@ -53,6 +53,11 @@ impl Leader {
             }
             learner.offers_history = is_voter && info.protocol_version & version_flags::OFFERS_HISTORY != 0;
         }
+        if core.is_tree_disputed() {
+            // A snapshot would be withheld, and this learner's digest may be needed to end the dispute. So try the
+            // on-disk log again, even if an earlier search was interrupted.
+            self.needs_snapshot.remove(&info.server_id);
+        }
         if let LeaderPhase::Discovery { accepted: known, highest } = &mut self.phase {
             *highest = accepted.max(*highest);
             if is_voter {

@@ -180,11 +180,15 @@ fn request(tokens: &mut ZabScriptLineTokens<'_>) -> ForwardedRequest {
 
 /// Parses `3 1 1:5`: the server id, the accepted epoch and, optionally, the version of the learner's active
 /// configuration. `static-donor` after the version means that it lacks `reconfigEnabled` and offers its history.
+/// `disputes` means that its tree differs from the leader's.
 fn learner_info(tokens: &mut ZabScriptLineTokens<'_>) -> (LearnerInfo, Zxid) {
     let (server_id, zxid) = (tokens.id(), tokens.epoch());
     let config_version = tokens.try_next().map_or(0, |version| self::zxid(version).0);
-    let is_static_donor = tokens.try_next() == Some("static-donor");
-    let flags = if is_static_donor { version_flags::IGNORES_RECONFIG | version_flags::OFFERS_HISTORY } else { 0 };
+    let flags = match tokens.try_next() {
+        Some("static-donor") => version_flags::IGNORES_RECONFIG | version_flags::OFFERS_HISTORY,
+        Some("disputes") => version_flags::DISPUTES_LEADER,
+        _ => 0,
+    };
     (LearnerInfo { server_id, protocol_version: PROTOCOL_VERSION | flags, config_version }, zxid)
 }
 
