@@ -39,11 +39,11 @@
 //!
 //! # Cost
 //!
-//! Without contention, taking permits costs one read and two writes. Sampling the server's clock adds one write and one
-//! read, on a handle's first use on each connection and then at most once a minute. Concurrent callers on one client
-//! share these requests, even if they use separate handles. While no permit is available, each waiting client reads
-//! once per permit. After the server's clock was set back, it reads once a second, or once per `per / count` if that is
-//! longer.
+//! Without contention, taking permits costs one read and two writes. Sampling the server's clock adds one `sync`, one
+//! write and one read, on a handle's first use on each connection and then at most once a minute. Concurrent callers on
+//! one client share these requests, even if they use separate handles. While no permit is available, each waiting
+//! client reads once per permit. After the server's clock was set back, it reads once a second, or once per
+//! `per / count` if that is longer.
 //!
 //! # Znode layout
 //!
@@ -226,13 +226,22 @@ impl RateLimit {
         let mut register = ZnodeCasRegister::new(client, &self.path, false, self.parents);
         let description = format!("acquiring a permit from {}", self.path);
         loop {
-            let Some((data, stat)) = register.read().await? else {
+            // Sampling the clock writes the data back. On a lagging server, that data could be from a deleted znode.
+            let needs_sample = self.clock.now_ms(client).is_none();
+            let Some((data, stat)) = if needs_sample { register.read_latest().await } else { register.read().await }?
+            else {
                 register.create_if_missing(&encode(Duration::ZERO)).await?;
                 continue;
             };
             let granted_until = self.decode(&data)?;
             *batch_end = callers.next_id();
-            let Some(now) = self.now(client, &data, &stat).await? else { continue };
+            let Some(now) = self.now(client, &stat) else {
+                // If the sample has expired during the read, read again with a `sync`.
+                if needs_sample {
+                    self.sample_clock(client, &data, &stat).await?;
+                }
+                continue;
+            };
             // Allow a burst: grants may run up to `count` intervals ahead of the clock. Because the interval is rounded
             // up, `per` could be too short for a full burst.
             let (start, horizon) = (granted_until.max(now), now + interval * self.count);
@@ -255,21 +264,23 @@ impl RateLimit {
         }
     }
 
-    /// Returns the server's time. Returns `None` if a write was needed to read the clock, which makes `stat` stale.
-    async fn now(&self, client: &Client, data: &Bytes, stat: &Stat) -> Result<Option<Duration>, Error> {
-        if let Some(now_ms) = self.clock.now_ms(client) {
-            // A write that is later than the estimate proves that the estimate lags, as after a suspend of this machine
-            // or a forward step of the server's clock. Without a correction, callers would wait for the whole lag.
-            let now_ms =
-                if stat.mtime.unsigned_abs() > now_ms { self.clock.record_sample(client, stat) } else { now_ms };
-            return Ok(Some(Duration::from_millis(now_ms)));
-        }
+    /// Returns the server's time, or `None` if there is no recent sample of its clock.
+    fn now(&self, client: &Client, stat: &Stat) -> Option<Duration> {
+        let now_ms = self.clock.now_ms(client)?;
+        // A write that is later than the estimate proves that the estimate lags, as after a suspend of this machine or
+        // a forward step of the server's clock. Without a correction, callers would wait for the whole lag.
+        let now_ms = if stat.mtime.unsigned_abs() > now_ms { self.clock.record_sample(client, stat) } else { now_ms };
+        Some(Duration::from_millis(now_ms))
+    }
+
+    /// Samples the server's clock by writing `data` back, unless the znode has changed. This makes `stat` stale.
+    async fn sample_clock(&self, client: &Client, data: &Bytes, stat: &Stat) -> Result<(), Error> {
         match until_answered(|| client.set_data(&self.path, data.clone(), Version::Is(stat.version))).await {
             Ok(written) => drop(self.clock.record_sample(client, &written)),
             Err(error) if error.is_bad_version() || error.is_no_node() => {}
             Err(error) => return Err(error.into()),
         }
-        Ok(None)
+        Ok(())
     }
 
     fn decode(&self, data: &Bytes) -> Result<Duration, Error> {

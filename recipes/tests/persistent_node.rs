@@ -13,7 +13,7 @@ use menagerie_recipes::{Error, MissingParentPolicy, NodeConflictPolicy, Persiste
 
 use crate::support::{
     FaultProxy, ProxyFault, TestResult, TestService, eventually, expire_and_wait, skip_time, soon, start_with_client,
-    start_with_proxy,
+    start_with_follower, start_with_proxy,
 };
 
 /// Returns the data of `path`, or `None` if the znode does not exist.
@@ -465,5 +465,27 @@ async fn abandoned_updates_do_not_accumulate_while_displaced() -> TestResult {
     assert!(retained < 100, "{retained} updates are still in memory");
     other.delete(&path, Version::Any).await?;
     eventually("the newest update is written", || data(&other, &path), |data| data.as_deref() == Some("999")).await?;
+    Ok(())
+}
+
+/// Regression test: a lagging server still showed the keeper's own znode. Another session's znode had replaced it at
+/// the same version, so `set` overwrote that znode's data. A `set` of unchanged data reported success.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn set_on_a_lagging_server_keeps_the_znode_of_another_session() -> TestResult {
+    let (service, follower, fast, slow) = start_with_follower().await?;
+    for new_data in ["changed", "ours"] {
+        let path = service.path(new_data);
+        let node = PersistentNode::start(&path, PersistentNodeKind::Ephemeral, "ours").on(&slow).await?;
+        service.lag(follower).await?;
+        fast.delete(&path, Version::Any).await?;
+        fast.create(&path, "theirs", CreateMode::Ephemeral).await?;
+        let mut set = Box::pin(node.set(new_data));
+        assert!(tokio::time::timeout(Duration::from_millis(500), &mut set).await.is_err(), "{new_data}");
+        service.catch_up();
+        slow.sync(&path).await?;
+        assert_eq!(data(&fast, &path).await?.as_deref(), Some("theirs"));
+        fast.delete(&path, Version::Any).await?;
+        soon("`set` returns once the path is free", set).await??;
+    }
     Ok(())
 }

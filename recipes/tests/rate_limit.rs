@@ -4,10 +4,11 @@
 use std::time::{Duration, Instant};
 
 use crate::support::{
-    PausedClockGuard, ProxyFault, TestResult, TestService, poll_once, soon, start_with_client, start_with_proxy,
-    wait_for_children, wait_for_requests,
+    PausedClockGuard, ProxyFault, TestResult, TestService, poll_once, soon, start_with_client, start_with_follower,
+    start_with_proxy, wait_for_children, wait_for_requests,
 };
-use menagerie_core::wire::OpCode;
+use menagerie_core::client::Version;
+use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::{Error, RateLimit};
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -203,5 +204,25 @@ async fn limiter_can_be_the_parent_of_another_limiter() -> TestResult {
         assert!(limit.try_acquire().await?, "{name}");
         assert!(!limit.try_acquire().await?, "{name}");
     }
+    Ok(())
+}
+
+/// Regression test: to sample the clock, a client of a lagging server wrote the time of a deleted znode into its
+/// successor. That undid the operator's reset, and withheld all permits again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_of_a_lagging_server_does_not_undo_a_reset() -> TestResult {
+    const YEAR_2100_MICROS: &str = "4102444800000000";
+    let (service, follower, fast, slow) = start_with_follower().await?;
+    let path = service.path("limit");
+    service.create_znode(&service.path("other")).await?;
+    slow.create(&path, YEAR_2100_MICROS, CreateMode::Persistent).await?;
+    service.lag(follower).await?;
+    fast.delete(&path, Version::Any).await?;
+    fast.create(&path, "0", CreateMode::Persistent).await?;
+    let limit = RateLimit::at(&path, 1, Duration::from_secs(1)).on(&slow);
+    let mut attempt = Box::pin(limit.try_acquire());
+    assert!(tokio::time::timeout(Duration::from_millis(500), &mut attempt).await.is_err());
+    service.catch_up();
+    assert!(soon("`try_acquire` returns", attempt).await??);
     Ok(())
 }

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, eventually, poll_once, soon, start_with_client, start_with_proxy,
-    wait_for_children, wait_for_fault, wait_for_requests,
+    FaultProxy, ProxyFault, TestResult, TestService, eventually, poll_once, soon, start_with_client,
+    start_with_follower, start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -371,5 +371,21 @@ async fn try_upgrade_reports_a_deleted_znode_despite_other_contenders() -> TestR
     client.delete(reader.path(), Version::Any).await?;
     let outcome = reader.try_upgrade().await;
     assert!(matches!(outcome, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{outcome:?}");
+    Ok(())
+}
+
+/// Regression test: `try_upgrade` failed because a lagging server still listed a reader that had released the lock.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn try_upgrade_on_a_lagging_server_ignores_a_former_reader() -> TestResult {
+    let (service, follower, fast, slow) = start_with_follower().await?;
+    let path = service.path("lock");
+    let former = RwLock::at(&path).on(&fast).read().await?;
+    let reader = RwLock::at(&path).on(&slow).read().await?;
+    service.lag(follower).await?;
+    former.release().await?;
+    let mut upgrade = Box::pin(reader.try_upgrade());
+    assert!(tokio::time::timeout(Duration::from_millis(500), &mut upgrade).await.is_err());
+    service.catch_up();
+    assert!(soon("`try_upgrade` returns", upgrade).await??.is_ok());
     Ok(())
 }

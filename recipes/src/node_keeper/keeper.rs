@@ -353,7 +353,15 @@ async fn reconcile_forever(
     };
     let (mut was_written, mut quota_backoff) = (false, Backoff::new());
     loop {
-        match reconciler.reconcile(|| desired.latest(), set_status).await {
+        let step = async {
+            // A lagging server may show the keeper's znode after another one has replaced it at the same version, or
+            // may show the desired data after it was overwritten.
+            if !desired.waiting.is_empty() || !desired.updates.is_empty() {
+                reconciler.sync().await?;
+            }
+            reconciler.reconcile(|| desired.latest(), set_status).await
+        };
+        match step.await {
             Ok(()) => {
                 (was_written, quota_backoff) = (true, Backoff::new());
                 desired.confirm_written();

@@ -320,7 +320,7 @@ impl NodeReconciler {
     }
 
     /// Syncs the server with the leader, so that the next read is up to date.
-    async fn sync(&mut self) -> Result<(), Error> {
+    pub(crate) async fn sync(&mut self) -> Result<(), Error> {
         until_answered(|| self.spec.client.sync(&self.spec.path)).await?;
         self.is_synced = true;
         Ok(())

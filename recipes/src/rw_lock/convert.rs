@@ -11,7 +11,7 @@ use tracing::debug;
 use super::naming::RwLockContenderNamingScheme;
 use super::{ReadGuard, RwLockGuard, RwLockMode, WriteGuard};
 use crate::common::error::{Error, GuardLossReason};
-use crate::common::retry::children_or_empty;
+use crate::common::retry::{children_or_empty, until_answered};
 use crate::common::{number, random};
 use crate::guard::held::HeldResource;
 use crate::wait_queue::queue::contenders;
@@ -84,7 +84,11 @@ impl ReadGuard {
     /// Dropping the future releases the lock.
     pub async fn try_upgrade(self) -> Result<Result<WriteGuard, ReadGuard>, Error> {
         if !self.is_alone(&[self.path()]).await? {
-            return Ok(Err(self));
+            // A lagging server may still list a contender that has left.
+            until_answered(|| self.client().sync(self.path())).await?;
+            if !self.is_alone(&[self.path()]).await? {
+                return Ok(Err(self));
+            }
         }
         let replacement = self.replacement(RwLockMode::Read, RwLockMode::Write)?;
         let cleanup = replacement.arm();
