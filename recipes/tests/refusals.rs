@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use crate::support::task_cluster::MasterWorkerFixture;
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, eventually, lead_until_lost, soon, start_with_proxy,
-    total_requests, wait_for_children, wait_for_requests,
+    LONG_SESSION_TIMEOUT, TestResult, TestService, eventually, lead_until_lost, soon, start_with_proxy,
+    start_with_watch_limit, total_requests, wait_for_children, wait_for_requests,
 };
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
@@ -100,29 +100,68 @@ async fn reject_fails_if_the_dead_letter_is_refused() -> TestResult {
     Ok(())
 }
 
-/// Regression test: a contender that could not read its own znode lost it at once, and started over in a tight loop.
+fn is_watch_refused<T>(result: &Result<T, Error>) -> bool {
+    matches!(result, Err(Error::Lost { loss: GuardLossReason::WatchRefused, .. }))
+}
+
+/// Regression test: a contender that could not read its own znode lost it at once, and started over forever.
 #[tokio::test]
-async fn contender_with_an_unreadable_znode_backs_off() -> TestResult {
+async fn contender_with_an_unreadable_znode_fails() -> TestResult {
     let service = TestService::start().await?;
     let paths = ["a", "b"].map(|name| service.path(name));
     for path in &paths {
         service.create_znode(path).await?;
     }
-    let mut campaigns = Vec::new();
-    for is_election in [true, false] {
-        let proxy = FaultProxy::start(service.hosts()).await?;
-        let builder = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-        let client = builder.acl(unreadable()?).connect().await?;
-        if is_election {
-            let work = |_| std::future::pending::<ControlFlow<()>>();
-            drop(timeout(WINDOW, Election::run(&paths[0], "host-1", work).on(&client)).await);
-        } else {
-            drop(timeout(WINDOW, Lock::acquire_all(paths.clone()).on(&client)).await);
+    let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
+    let client = builder.acl(unreadable()?).connect().await?;
+    let election = Election::run(&paths[0], "host-1", |_| std::future::pending::<ControlFlow<()>>()).on(&client);
+    let ended = soon("the election ends", election.into_future()).await?;
+    assert!(is_watch_refused(&ended), "{ended:?}");
+    let acquired = soon("`acquire_all` returns", Lock::acquire_all(paths).on(&client).into_future()).await?;
+    assert!(is_watch_refused(&acquired), "{acquired:?}");
+    Ok(())
+}
+
+/// Regression test: a consumer that could not watch its item's lock cancelled and restarted the handler in a tight
+/// loop, or used up the item's deliveries without running it.
+#[tokio::test]
+async fn consumer_with_an_unreadable_lock_fails_and_keeps_the_delivery_count() -> TestResult {
+    let service = TestService::start().await?;
+    let (open, path) = (service.client().await?, service.path("queue"));
+    let queue = Queue::<u32>::at(&path).on(&open);
+    // The first delivery creates the directory of locks with the open ACL.
+    queue.put_all(&[1, 2]).await?;
+    queue.take().await?.ack().await?;
+    let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
+    let client = builder.acl(unreadable()?).connect().await?;
+    let consumer = Queue::<u32>::at(&path).on(&client).consume(1, |_, _| std::future::pending());
+    let ended = soon("the consumer fails", consumer.run()).await?;
+    assert!(is_watch_refused(&ended), "{ended:?}");
+    assert_eq!(soon("the item is free", queue.take()).await??.attempt(), 1);
+    Ok(())
+}
+
+/// Regression test: at the server's limit on watches, a member acquired and lost an item in a tight loop, and kept its
+/// assignment, so no other member got the item.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partition_member_fails_if_it_cannot_watch_an_item() -> TestResult {
+    let (_directory, _server, client) = start_with_watch_limit(2).await?;
+    let items = (0..16).map(|number| format!("item-{number}"));
+    let mut shares = Partitioner::join("/p", "a", items).on(&client).rebalance_delay(Duration::ZERO).await?;
+    let mut work = futures_util::stream::FuturesUnordered::new();
+    let until_error = async {
+        loop {
+            tokio::select! {
+                Some(()) = work.next() => {}
+                share = shares.next() => match share {
+                    Some(Ok(share)) => work.push(async move { share.lost().map(drop).await }),
+                    end => return end,
+                },
+            }
         }
-        campaigns.push(proxy.request_count(OpCode::Create2));
-        client.close().await?;
-    }
-    assert!(campaigns.iter().all(|creates| *creates <= 16), "{campaigns:?}");
+    };
+    let end = soon("the stream ends", until_error).await?.ok_or("the stream ended without an error")?;
+    assert!(is_watch_refused(&end), "{end:?}");
     Ok(())
 }
 

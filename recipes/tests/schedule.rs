@@ -11,13 +11,13 @@ use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::schedule::{
     ScheduleOverlapPolicy, ScheduleStatus, ScheduleTick, ScheduleTickOutcome, TimeZone, Timestamp,
 };
-use menagerie_recipes::{Error, GuardLossPolicy, HandlerError, Schedule};
+use menagerie_recipes::{Error, GuardLossPolicy, GuardLossReason, HandlerError, Schedule};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::support::{
     LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, eventually, lock_ignoring_poison, skip_time, soon,
-    start_with_client, start_with_proxy, wait_for_children, wait_for_fault,
+    start_with_client, start_with_proxy, start_with_watch_limit, wait_for_children, wait_for_fault,
 };
 
 /// The rules of Europe/Berlin, which need no time zone database. In 2027 they change on 28 March and 31 October.
@@ -663,5 +663,15 @@ async fn key_of_a_long_path_is_a_valid_idempotency_key() -> TestResult {
         keys.push(key);
     }
     assert_ne!(keys[1], keys[2]);
+    Ok(())
+}
+
+/// Regression test: a runner that could not watch its own znode rejoined the election forever, and ran no tick.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn run_fails_if_the_server_refuses_the_watch() -> TestResult {
+    let (_directory, _server, client) = start_with_watch_limit(0).await?;
+    let schedule = Schedule::at("/hourly", "@hourly")?.on(&client);
+    let ended = soon("`run` fails", schedule.run(|_| ready(Ok(())))).await?;
+    assert!(matches!(ended, Err(Error::Lost { loss: GuardLossReason::WatchRefused, .. })), "{ended:?}");
     Ok(())
 }

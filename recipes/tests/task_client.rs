@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use crate::support::task_cluster::{MasterWorkerFixture, completed};
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, expire_and_wait, soon, wait_for_fault,
-    wait_for_partition,
+    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, expire_and_wait, soon,
+    start_with_watch_limit, wait_for_fault, wait_for_partition,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
 use menagerie_core::client::{Client, CreateOptions, Version};
-use menagerie_core::server::{Server, ServerConfig};
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
 use menagerie_recipes::Error;
 use menagerie_recipes::master_worker::{Master, TaskClient, TaskStatus, Worker};
@@ -291,17 +290,7 @@ async fn connection_losses_do_not_make_a_write_too_large() -> TestResult {
 /// Regression test: at the server's limit on watches, `status` failed for a finished task, which needs no watch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_of_a_finished_task_needs_no_watch() -> TestResult {
-    let (directory, mut config) = (tempfile::tempdir()?, ServerConfig::default().with_tick_time_ms(2000));
-    (config.data_dir, config.data_log_dir) = (directory.path().into(), directory.path().into());
-    config.client_address = Some("127.0.0.1:0".parse()?);
-    (config.pre_alloc_kb, config.client_watch_limit_kb) = (256, Some(0));
-    let server = Server::start(config).await?;
-    let client = Client::builder()
-        .hosts(server.address().to_string())
-        .session_timeout(LONG_SESSION_TIMEOUT)
-        .dedicated_thread(false)
-        .connect()
-        .await?;
+    let (_directory, _server, client) = start_with_watch_limit(0).await?;
     let task = TaskClient::new().on(&client).submit_raw("echo", "").await?;
     assert!(task.status().try_next().await.is_err(), "the server accepted a watch");
     assert!(task.cancel().await?);

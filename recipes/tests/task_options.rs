@@ -648,7 +648,7 @@ async fn errors_say_why_a_task_or_a_dead_letter_may_be_missing() -> TestResult {
         assert!(message.starts_with("task-7 does not exist") && message.contains("has expired"), "{message}");
     }
     let message = tasks.requeue_raw("task-7").await.err().ok_or("the dead letter exists")?.to_string();
-    assert!(message.starts_with("task-7 has no dead letter"), "{message}");
+    assert!(message.starts_with("task-7 has no dead letter") && message.contains("root"), "{message}");
     Ok(())
 }
 

@@ -135,10 +135,12 @@ pub(crate) async fn leader(
         let guard = signals.unless_interrupted(campaign.into_future()).await??;
         match run_holding(&guard, &options.path, &options.command, session, signals).await? {
             ChildCommandOutcome::Exited(status) => return Ok(exit_code(status)),
-            ChildCommandOutcome::Stopped { reason, was_shutting_down: true } => {
+            ChildCommandOutcome::Stopped { reason, was_shutting_down }
+                if was_shutting_down || guard.lost().loss() == Some(GuardLossReason::WatchRefused) =>
+            {
                 return Err(MenagerieRunError::Lost { path: options.path.clone(), reason });
             }
-            ChildCommandOutcome::Stopped { reason, was_shutting_down: false } => {
+            ChildCommandOutcome::Stopped { reason, .. } => {
                 note!("lost {}: {reason}; stopped the command, and campaigning again", options.path);
                 signals.unless_interrupted(resign(guard, session)).await??;
             }

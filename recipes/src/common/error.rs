@@ -222,7 +222,10 @@ pub enum Error {
         task: String,
     },
     /// A task has no dead letter. Nothing was requeued.
-    #[error("{task} has no dead letter; it has not failed, or its dead letter was requeued, deleted or has expired")]
+    #[error(
+        "{task} has no dead letter; it has not failed, its dead letter was requeued, deleted or has expired, or the \
+         name or root is wrong"
+    )]
     DeadLetterNotFound {
         /// The name of the task.
         task: String,
@@ -256,6 +259,11 @@ impl Error {
     /// the server checks the parent's ACL before it looks up the znode.
     pub(crate) fn is_rejection(&self) -> bool {
         matches!(self, Error::Client(source) if !is_session_over(source))
+    }
+
+    /// Returns `true` if a hold ended because the server refused to watch its znode. A retry would end in the same way.
+    pub(crate) fn is_watch_refused(&self) -> bool {
+        matches!(self, Error::Lost { loss: GuardLossReason::WatchRefused, .. })
     }
 
     pub(crate) fn is_quota_exceeded(&self) -> bool {
@@ -376,9 +384,9 @@ pub enum GuardLossReason {
     /// The session can no longer be used, for example because the client was closed or its runtime shut down.
     #[error("the client was closed")]
     SessionClosed,
-    /// The server refused to let the holder read and watch its own znode, usually because of an ACL, so a deletion
-    /// could not be detected. The session continues.
-    #[error("the server refused to watch the znode; check that its ACL lets this client read it")]
+    /// The server refused to let the holder read and watch its own znode, because of an ACL or its limit on watches, so
+    /// a deletion could not be detected. The session continues.
+    #[error("the server refused to watch the znode; check that its ACL lets this client read it, and the watch limit")]
     WatchRefused,
     /// Another client deleted the znode.
     #[error("the znode was deleted")]

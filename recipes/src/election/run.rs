@@ -160,6 +160,7 @@ where
     ///   after `ControlFlow::Continue` or a revocation, the leader's znode remains until the ACL is repaired or the
     ///   session ends.
     /// - [`Error::Client`] or [`Error::Indeterminate`] if the id is [too large](Error#oversized-writes).
+    /// - [`Error::Lost`] with [`GuardLossReason::WatchRefused`] if the leader cannot watch its own znode.
     ///
     /// Session expiry is not an error: the run continues in a new session, unless the client is bound or
     /// single-session.
@@ -210,9 +211,9 @@ where
             Err(Error::SessionExpired | Error::Lost { loss: GuardLossReason::SessionExpired, .. }) => {
                 session = next_session(&client)?;
             }
-            Err(Error::Lost { loss, .. }) => {
+            Err(Error::Lost { loss, .. }) if loss != GuardLossReason::WatchRefused => {
                 debug!(%loss, "candidate znode lost; campaigning again");
-                // The loss may recur at once, for example if the ACL does not let the leader watch its znode.
+                // The loss may recur at once, for example if another client keeps deleting the znode.
                 shutdown.run_until_requested(backoff.pause()).await;
             }
             Err(error) => return Err(error),

@@ -348,6 +348,14 @@ impl HeldResource {
         }
     }
 
+    /// Fails if the server has refused to watch the znode. Acquiring the resource again would fail in the same way.
+    pub(crate) fn check_watch(&self) -> Result<(), Error> {
+        match self.monitor.loss() {
+            Some(loss @ GuardLossReason::WatchRefused) => Err(Error::lost(&self.path, loss)),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns `true` if `revoke_after` has elapsed since a revocation request arrived.
     fn has_grace_period_ended(&self) -> bool {
         let grace_period = self.revocation_requested_at.get().zip(self.hold_options.revoke_after);

@@ -11,7 +11,7 @@ use menagerie_core::client::{
 use menagerie_core::wire::{Stat, Zxid};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::{Instrument, Span, debug};
+use tracing::{Instrument, Span, warn};
 
 use crate::common::error::{Error, GuardLossReason, is_session_over};
 use crate::common::metrics;
@@ -151,7 +151,7 @@ async fn node_loss_after_read(
             Err(error) if error.is_retryable() => retry::pause_after(&error).await,
             Err(error) if is_session_over(&error) => return GuardLossReason::SessionClosed,
             Err(error) => {
-                debug!(path = node.path, %error, "cannot watch the held znode");
+                warn!(path = node.path, %error, "server refused the watch on a held znode; treating the znode as lost");
                 return GuardLossReason::WatchRefused;
             }
         }

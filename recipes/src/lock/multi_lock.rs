@@ -86,7 +86,7 @@ impl MultiLockBuilder {
                 return Ok(held);
             }
             // One lock was lost before all were acquired. Back off, because that may happen on every attempt, for
-            // example if the ACL does not let the holder watch its znode.
+            // example if the lease is too short.
             backoff.pause().await;
         }
     }
@@ -116,6 +116,7 @@ impl MultiLockBuilder {
             return Ok(Some(held));
         }
         while let Some(guard) = held.guards.pop() {
+            guard.check_watch()?;
             // If the znode cannot be deleted, the next attempt would wait behind it, possibly forever.
             if let Err(error @ Error::Client(_)) = guard.release().await {
                 return Err(error);
@@ -132,7 +133,8 @@ impl IntoFuture for MultiLockBuilder {
     /// Acquires the locks one at a time, in path order. The timeout covers all of them.
     ///
     /// If a lock is lost before all are held, releases the others and starts over. On the first error, releases the
-    /// locks acquired so far in reverse order. If the server rejects a release, fails instead of starting over.
+    /// locks acquired so far in reverse order. If the server rejects a release, or refuses to watch a lock's znode,
+    /// fails instead of starting over.
     ///
     /// Each lock's [lease](MultiLockBuilder::lease) starts when that lock is acquired. A lease that is shorter than the
     /// time to acquire the remaining locks makes every attempt start over. A zero lease fails with [`Error::Invalid`].

@@ -182,7 +182,7 @@ impl PartitionMemberTask {
 
 /// Returns `true` if `error` only means that an item's lock was lost, so it can be acquired again.
 fn is_loss(error: &Error) -> bool {
-    matches!(error, Error::Lost { .. }) || error.is_session_over()
+    (matches!(error, Error::Lost { .. }) && !error.is_watch_refused()) || error.is_session_over()
 }
 
 /// Waits until the member's znode can no longer be maintained, and returns the cause.

@@ -142,7 +142,8 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
     /// # Errors
     /// Fails if the client has ended, if the server rejects a request, or if the queue has items of another layout.
     /// Returns [`Error::Invalid`] if a failed item cannot be delayed or rejected because its ACL
-    /// [cannot be copied](super#access-control). The errors of handlers are not returned.
+    /// [cannot be copied](super#access-control), and [`Error::Lost`] if the server refuses to watch an item's lock. The
+    /// errors of handlers are not returned.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the running handlers and returns their items to the queue. Their deliveries count;
@@ -323,7 +324,10 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
             () = unconstrained(self.cancelled.requested()) => None,
         };
         let error = match outcome {
-            None | Some(Ok(false)) => return delivery.hand_back().await,
+            None | Some(Ok(false)) => {
+                let watched = delivery.check_watch();
+                return watched.and(delivery.hand_back().await);
+            }
             Some(Ok(true)) => return delivery.ack().await,
             Some(Err(error)) => error,
         };
@@ -345,6 +349,7 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
 /// reports that.
 fn ignore_loss(settled: Result<(), Error>) -> Result<(), Error> {
     match settled {
+        Err(error) if error.is_watch_refused() => Err(error),
         Err(
             error @ (Error::Lost { .. } | Error::SessionExpired | Error::Indeterminate { .. } | Error::Timeout { .. }),
         ) => {

@@ -86,7 +86,7 @@ impl<T> QueueDelivery<T> {
     /// the delivery limit.
     pub(super) async fn count_if_prefetched(&mut self, backlog: &QueueBacklogCache) -> Result<bool, Error> {
         let Some(owner) = self.prefetched_by.take() else { return self.regain().await };
-        if self.held.lost().loss().is_some() {
+        if self.held.lost().loss().is_some_and(|loss| loss != GuardLossReason::WatchRefused) {
             return Ok(false);
         }
         let (client, previous) = (self.held.client().clone(), self.version.wrapping_sub(1));
@@ -118,6 +118,8 @@ impl<T> QueueDelivery<T> {
     /// the lock is gone, and fails if the session has expired.
     pub(super) async fn regain(&mut self) -> Result<bool, Error> {
         match self.held.regain().await {
+            // The lock still exists. Deliver the item, so that the caller sees the refusal through `lost`.
+            Err(error) if error.is_watch_refused() => Ok(true),
             Err(Error::Lost { .. }) => Ok(false),
             regained => regained.map(|()| true),
         }

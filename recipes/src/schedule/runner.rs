@@ -59,6 +59,8 @@ impl Schedule {
     /// - [`Error::Malformed`] or [`Error::ForeignNames`] if the path is used for something else.
     /// - [`Error::Client`] if the client was closed or the server rejects a request. A write that exceeds a quota is
     ///   retried instead, until there is space or a shutdown begins.
+    /// - [`Error::Lost`] with [`GuardLossReason::WatchRefused`] if the runner cannot watch its own znode, because of
+    ///   the znode's ACL or the server's limit on watches.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the active runs and leaves the election in the background.
@@ -100,7 +102,7 @@ impl Schedule {
                 Err(Error::SessionExpired | Error::Lost { loss: GuardLossReason::SessionExpired, .. }) => {
                     session = next_session(&client)?;
                 }
-                Err(Error::Lost { loss, .. }) => {
+                Err(Error::Lost { loss, .. }) if loss != GuardLossReason::WatchRefused => {
                     debug!(path = self.path, %loss, "runner znode lost; rejoining");
                     shutdown.run_until_requested(backoff.pause()).await;
                 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures_util::future::Either;
 use menagerie_core::client::{Client, SessionState};
-use menagerie_core::server::ServerId;
+use menagerie_core::server::{Server, ServerConfig, ServerId};
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::election::ElectionWinnerContext;
 
@@ -52,6 +52,23 @@ pub(crate) async fn start_with_follower() -> TestResult<(TestService, ServerId, 
     let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
     let (on_leader, on_follower) = (service.client_at(leader).await?, service.client_at(follower).await?);
     Ok((service, follower, on_leader, on_follower))
+}
+
+/// Starts a server that allows each client `limit_kb` KiB of watches, and connects a client. Also returns the server's
+/// data directory.
+pub(crate) async fn start_with_watch_limit(limit_kb: u64) -> TestResult<(tempfile::TempDir, Server, Client)> {
+    let (directory, mut config) = (tempfile::tempdir()?, ServerConfig::default().with_tick_time_ms(2000));
+    (config.data_dir, config.data_log_dir) = (directory.path().into(), directory.path().into());
+    config.client_address = Some("127.0.0.1:0".parse()?);
+    (config.pre_alloc_kb, config.client_watch_limit_kb) = (256, Some(limit_kb));
+    let server = Server::start(config).await?;
+    let client = Client::builder()
+        .hosts(server.address().to_string())
+        .session_timeout(LONG_SESSION_TIMEOUT)
+        .dedicated_thread(false)
+        .connect()
+        .await?;
+    Ok((directory, server, client))
 }
 
 /// Expires the client's session and waits until the client has noticed.

@@ -581,6 +581,16 @@ fn leader_exits_if_it_cannot_resign() -> TestResult {
     check(script, "exited\n")
 }
 
+/// Regression test: if it could not watch its own znode, `leader` won, resigned and campaigned again in a tight loop.
+#[test]
+fn leader_exits_if_it_cannot_watch_its_znode() -> TestResult {
+    let script = r"
+        menagerie cli create /x >/dev/null 2>&1
+        menagerie-run leader /x --acl world:anyone:cdwa -- sleep 600 2>log; echo $?
+        grep -c 'campaigning again' log; true";
+    check(script, "123\n0\n")
+}
+
 #[test]
 fn cancelling_a_task_kills_its_command() -> TestResult {
     let script = r"
