@@ -292,6 +292,57 @@ fn truncate_without_snapshots_suggests_the_option() {
     assert!(stderr(&output).contains("contains no snapshot") && stderr(&output).contains("--snapshots"), "{output:?}");
 }
 
+/// Regression test: given a `dataDir` whose logs are elsewhere, the tool removed the later snapshots and reported
+/// success. The server then replayed the whole log.
+#[test]
+fn truncate_without_logs_suggests_the_log_directory() {
+    let home = offline_files::prepare();
+    let (_, snapshots) = separate_directories(home.path());
+    wait_for_inherited_files(home.path());
+    let args = ["log", "truncate", "--to", "0x0", "--dry-run"];
+    let output = menagerie().args(args).arg(&snapshots).output().unwrap();
+    assert!(output.status.code() == Some(3) && stderr(&output).contains("pass the dataLogDir"), "{output:?}");
+    // An operator who has lost the logs can still go back to a snapshot.
+    run_ok(menagerie().args(args).arg(&snapshots).arg("--snapshots").arg(&snapshots));
+}
+
+/// Regression test: `--replay` did not mention wrong digests if a later one matched, for example because a corrupted
+/// value was overwritten.
+#[test]
+fn replay_reports_a_mismatch_that_a_later_transaction_hides() {
+    let home = tempfile::tempdir().unwrap();
+    let mut tree = DataTree::new();
+    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
+    snapshot::write(&RealDisk, home.path(), cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+    let options = TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() };
+    let mut log = TxnLog::open(Arc::new(RealDisk), home.path().to_owned(), options);
+    for (zxid, error) in [(1, 0), (2, 1), (3, 0)] {
+        let create =
+            CreateTxn { path: format!("/{zxid}"), acl: Acl::open(), parent_cversion: -1, ..CreateTxn::default() };
+        let txn = Txn::Create(false, create);
+        let header = TxnHeader { zxid: Zxid(zxid), kind: txn.kind().code(), ..TxnHeader::default() };
+        tree.apply(&header, &txn, &mut Vec::new());
+        let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: tree.digest() as i64 ^ error });
+        log.append(Zxid(zxid), &TxnRecord { header, txn, digest }.to_bytes()).unwrap();
+    }
+    log.sync().unwrap();
+    for (format, expected) in
+        [(None, "1 earlier digest differed, from 0x2"), (Some("--json"), "\"firstResolved\":\"0x2\"")]
+    {
+        let output =
+            menagerie().args(["snapshot", "verify", "--replay"]).args(format).arg(home.path()).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
+    }
+}
+
+/// Regression test: `snapshot verify` described an intact log as a snapshot that was not written to its end.
+#[test]
+fn verify_says_that_a_log_is_not_a_snapshot() {
+    let output =
+        menagerie().args(["snapshot", "verify"]).arg(offline_files::vectors().join("log.4d")).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("it is not a snapshot"), "{output:?}");
+}
+
 /// Regression test: the watermark files were deleted, but appeared neither in the plan nor in the backup.
 #[test]
 fn truncate_moves_the_watermark_files_to_the_backup() {

@@ -601,10 +601,12 @@ impl LogReplay {
 
     fn count(&mut self, expected: u64) {
         if self.tree.digest() == expected {
-            // The tree is right now, so earlier mismatches came from a wrong digest in the log, or from a snapshot that
-            // was taken of a tree that was itself still fuzzy.
-            self.digests =
-                RecoveryDigestReport { matched: self.digests.matched + 1, ..RecoveryDigestReport::default() };
+            // The tree is right now, so earlier mismatches came from a wrong digest in the log, from a corrupt value
+            // that has been overwritten, or from a snapshot that was taken of a tree that was itself still fuzzy.
+            let digests = &mut self.digests;
+            digests.matched += 1;
+            digests.resolved += std::mem::take(&mut digests.mismatched);
+            digests.first_resolved = digests.first_resolved.or(digests.first_mismatch.take());
         } else {
             self.digests.mismatched += 1;
             self.digests.first_mismatch.get_or_insert(self.tree.last_zxid());

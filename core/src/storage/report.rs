@@ -65,6 +65,10 @@ pub struct RecoveryDigestReport {
     pub mismatched: u64,
     /// Zxid of the first digest counted in `mismatched`, or `None` if that count is 0.
     pub first_mismatch: Option<Zxid>,
+    /// Number of stored digests that did not match the tree, although a later one did.
+    pub resolved: u64,
+    /// Zxid of the first digest counted in `resolved`, or `None` if that count is 0.
+    pub first_resolved: Option<Zxid>,
 }
 
 impl RecoveryReport {

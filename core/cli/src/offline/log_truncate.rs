@@ -10,7 +10,8 @@ use menagerie_core::storage::disk::{WritableFile, exists};
 use menagerie_core::storage::snapshot::SnapshotReader;
 use menagerie_core::storage::{
     Disk, Error, LogIterator, LogReader, RealDisk, SnapshotFile, WATERMARKS_FILE, base_snapshot, check_file_locations,
-    check_no_pending_snapshot, commit_marker, durable_zxids, forget_history, lock, logs_to_truncate, snapshot_files,
+    check_no_pending_snapshot, commit_marker, durable_zxids, forget_history, lock, log_files, logs_to_truncate,
+    snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::DIGEST_VERSION;
@@ -166,6 +167,13 @@ fn plan(
         return Err(OfflineToolError::Refused(format!(
             "{} contains no snapshot; if dataDir differs from dataLogDir, pass the dataDir as --snapshots",
             snap_dir.display()
+        )));
+    }
+    if options.snapshots.is_none() && log_files(tool.disk.as_ref(), log_dir)?.is_empty() {
+        return Err(OfflineToolError::Refused(format!(
+            "{} contains no log; if dataDir differs from dataLogDir, pass the dataLogDir as DIR and the dataDir as \
+             --snapshots. If the logs are lost, pass this directory as both",
+            log_dir.display()
         )));
     }
     let base = base_snapshot(tool.disk.as_ref(), snap_dir, to, max_buffer, |path| tool.start_progress(path))?;

@@ -60,6 +60,9 @@ fn verify(
         Ok(recovered) => recovered,
         Err(error @ Error::Corrupt { .. }) => {
             tool.progress.finish_and_clear();
+            // Recovery checks the end of the file first, but a wrong header shows that this is another kind of file.
+            let opened = SnapshotReader::open(tool.disk.as_ref(), &snapshot.file, options.limits.max_buffer);
+            let error = opened.err().filter(|header| header.offset() == Some(0)).unwrap_or(error);
             print_damage(tool.out, snapshot, &error, options.json)?;
             if error.exceeds_limit() {
                 tool.out.flush()?;
@@ -202,6 +205,10 @@ fn print_text(
             writeln!(out, "  a delete or ACL change during the snapshot could explain this; confirm with --replay")?;
         }
     }
+    if let Some(first) = report.digests.first_resolved {
+        let digests = render::count(report.digests.resolved, "earlier digest");
+        writeln!(out, "  {digests} differed, from {first}, but a later one matches; do not truncate into that range")?;
+    }
     if report.missing_acls > 0 {
         let znodes = render::count(report.missing_acls as u64, "znode");
         writeln!(out, "  the ACL of {znodes} is missing; only the log after the snapshot can restore it")?;
@@ -249,6 +256,10 @@ fn print_json(
         "gaps": report.gaps.len(),
         "missingAcls": report.missing_acls,
     });
+    if let Some(first) = report.digests.first_resolved {
+        object["digestsResolved"] = report.digests.resolved.into();
+        object["firstResolved"] = first.to_string().into();
+    }
     if let Some(end) = lost_end {
         object["expectedLastZxid"] = end.to_string().into();
     }
