@@ -69,3 +69,27 @@ fn restore_refuses_a_zxid_below_the_member_list_version() {
         assert_eq!(stderr(&output).contains("--epochs-ahead 2001"), code == 1, "{output:?}");
     }
 }
+
+/// Regression test: `restore` called an export a damaged snapshot, and did not name the command that reads it.
+#[test]
+fn restore_of_an_export_points_to_import() {
+    let home = tempfile::tempdir().unwrap();
+    let [export, config] = ["app.jsonl", "zoo.cfg"].map(|name| home.path().join(name));
+    std::fs::write(&export, "{\"export\":1,\"root\":\"/a\"}\n{\"end\":true,\"znodes\":0}\n").unwrap();
+    std::fs::write(&config, format!("dataDir={}\nclientPort=1\n", home.path().display())).unwrap();
+    for target in [config.to_str().unwrap(), "--server=http://127.0.0.1:1"] {
+        let output = menagerie().arg("restore").arg(&export).arg(target).output().unwrap();
+        assert!(output.status.code() == Some(1) && stderr(&output).contains("`import`"), "{output:?}");
+    }
+}
+
+/// Regression test: `backup` accepted the list of URLs that `restore` takes as one URL, or failed without a reason.
+#[test]
+fn backup_refuses_a_list_of_servers() {
+    let home = tempfile::tempdir().unwrap();
+    for list in ["http://127.0.0.1:1,http://127.0.0.1:2", "127.0.0.1:1,127.0.0.1:2", "http://[::1]:1/,http://[::1]:2/"]
+    {
+        let output = menagerie().args(["backup", "--server", list]).arg(home.path().join("b")).output().unwrap();
+        assert!(output.status.code() == Some(2) && stderr(&output).contains("only one URL"), "{output:?}");
+    }
+}

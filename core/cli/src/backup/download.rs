@@ -28,6 +28,7 @@ pub struct BackupOptions {
     file: PathBuf,
     /// URL of any member's HTTP port
     #[arg(long, alias = "connect", value_name = "URL", default_value = "http://127.0.0.1:8080")]
+    #[arg(value_parser = single_url)]
     server: Uri,
     #[command(flatten)]
     http: AdminHttpClientOptions,
@@ -37,6 +38,14 @@ pub struct BackupOptions {
     /// Accept a fuzzy snapshot, which Apache ZooKeeper sends if clients write during the backup
     #[arg(long)]
     allow_fuzzy: bool,
+}
+
+/// Parses a URL. Rejects the comma-separated list that `restore` takes, which can also parse as one URL.
+fn single_url(text: &str) -> Result<Uri, String> {
+    if text.contains(',') {
+        return Err("give only one URL; every member has all the data".to_owned());
+    }
+    text.parse::<Uri>().map_err(|error| error.to_string())
 }
 
 pub(super) async fn run(options: &BackupOptions) -> Result<String, BackupCommandError> {

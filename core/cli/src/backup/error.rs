@@ -45,6 +45,8 @@ pub(super) enum BackupCommandError {
     PartlyRestored(String),
     #[error("the backup was restored, but these servers are not serving yet: {0}. Check their logs")]
     NotServing(String),
+    #[error("{} is an export, not a backup. Load it with the command `import` of `menagerie cli`", .0.display())]
+    IsExport(PathBuf),
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
     #[error(

@@ -8,7 +8,8 @@ mod http;
 mod restore;
 mod upload;
 
-use std::io::{self, Write};
+use std::fs::File;
+use std::io::{self, Read, Write};
 use std::path::Path;
 
 use error::BackupCommandError;
@@ -41,9 +42,19 @@ pub async fn run_backup(options: BackupOptions) -> u8 {
 /// Blocks the calling thread while it restores a data directory.
 pub async fn run_restore(options: &RestoreCommandOptions, jvm_flags: &str) -> u8 {
     report(match &options.config {
+        _ if is_export(&options.file) => Err(BackupCommandError::IsExport(options.file.clone())),
         Some(config) => restore::run(options, config, jvm_flags),
         None => upload::run(&options.file, &options.history, &options.upload).await,
     })
+}
+
+/// Returns whether `file` is a regular file that begins like the output of the shell's `export`.
+fn is_export(file: &Path) -> bool {
+    const EXPORT_PREFIX: &[u8] = br#"{"export":"#;
+    let mut start = [0; EXPORT_PREFIX.len()];
+    file.is_file()
+        && File::open(file).and_then(|mut file| file.read_exact(&mut start)).is_ok()
+        && start == EXPORT_PREFIX
 }
 
 /// Reads and verifies a backup on another thread, so that the caller can react to signals meanwhile.

@@ -107,7 +107,8 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
         flags: &[FlagSpec::switch("f", "overwrite the file if it exists"), JSON],
         args: "path [file]",
         summary: "write a subtree as JSON Lines",
-        notes: "  Without a file, prints to standard output. /zookeeper is skipped unless you name a path in it.\n  \
+        notes: "  Without a file, or with -, prints to standard output.\n  \
+                /zookeeper is skipped unless you name a path in it.\n  \
                 Clients cannot recognise container and TTL znodes, so these are exported as persistent.",
         parse: |args| {
             let path = args.path(false)?;

@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, BufReader, Read};
 
+use menagerie_core::wire::persistence::SNAPSHOT_MAGIC;
+
 use super::super::super::record::{ExportLine, ExportedZnode};
 use crate::shell::error::ShellError;
 use crate::text::count;
@@ -130,6 +132,9 @@ impl ExportFileReader {
         if length == 0 {
             return Ok(None);
         }
+        if self.line_number == 1 && line.starts_with(&SNAPSHOT_MAGIC.to_be_bytes()) {
+            return Err(self.error_at_line("this is a backup or a snapshot (load it with `menagerie restore`)"));
+        }
         ExportLine::parse(&line).map(Some).map_err(|message| self.error_at_line(message))
     }
 
@@ -171,6 +176,12 @@ mod tests {
         assert!(
             ValidatedExportFile::check("/nowhere/x").unwrap_err().to_string().starts_with("cannot read /nowhere/x")
         );
+    }
+
+    /// Regression test: the error for a backup was a JSON syntax error.
+    #[test]
+    fn backup_is_refused_with_a_pointer_to_restore() {
+        assert!(check("ZKSN\0\0\0\x02").unwrap_err().contains("`menagerie restore`"));
     }
 
     #[test]
