@@ -12,9 +12,11 @@ use menagerie_core::client::Client;
 use menagerie_core::replica::read::{self, ReadRequestContext};
 use menagerie_core::replica::{
     MonotonicAndWallTime, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaInput, ReplicaOutput,
-    ReplyAndWatchEventSink, RequestRoute, SharedReplicaState, route,
+    ReplyAndWatchEventSink, RequestHandlerKind, SharedReplicaState, route,
 };
-use menagerie_core::security::sasl::{DigestLogin, DigestMd5Challenge, JaasConfig, SaslServiceKind, SaslUsers};
+use menagerie_core::security::sasl::{
+    DigestMd5Challenge, DigestMd5Credentials, JaasConfig, SaslServiceKind, SaslUsers,
+};
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::FourLetterWhitelist;
 use menagerie_core::server::config::sasl::PrincipalMapping;
@@ -175,7 +177,7 @@ impl ReplicaFuzzHarness {
         let Ok(header) = RequestHeader::decode(&mut reader) else { return };
         let (body, xid) = (reader.rest(), header.xid);
         match route(header.op) {
-            (RequestRoute::Read, Some(op)) => {
+            (RequestHandlerKind::Read, Some(op)) => {
                 let caller = ReadRequestContext { conn: 1, session: self.session, ids: &self.ids, auth: &self.auth };
                 let mut out = BytesMut::new();
                 read::serve(&self.shared, &self.shared.tree(), caller, xid, op, &body, &mut out);
@@ -185,7 +187,7 @@ impl ReplicaFuzzHarness {
                     assert!(matches!(frame::take(&mut out, 64 << 20), Ok(Some(_))), "{op:?}: no frame");
                 }
             }
-            (RequestRoute::Replica, Some(op)) if op != OpCode::CloseSession => {
+            (RequestHandlerKind::Replica, Some(op)) if op != OpCode::CloseSession => {
                 let ids = Arc::clone(&self.ids);
                 self.feed(ReplicaInput::Request(ReplicaClientRequest {
                     conn: 1,
@@ -196,7 +198,7 @@ impl ReplicaFuzzHarness {
                     body,
                 }));
             }
-            (RequestRoute::Auth, _) => {
+            (RequestHandlerKind::Auth, _) => {
                 if let Ok(packet) = AuthPacket::from_bytes(&body) {
                     let _ = auth::authenticate(&self.auth, &packet.scheme, packet.auth.as_deref(), "127.0.0.1");
                 }
@@ -373,7 +375,7 @@ pub(crate) fn logins(bytes: &[u8]) {
         if let Ok(proved) = DigestMd5Challenge::new(service, "nonce").verify(bytes, &users) {
             assert_eq!(proved.user, "bob");
         }
-        if let Ok(answer) = DigestLogin::new("bob", "bobsecret").respond(service, bytes, "another") {
+        if let Ok(answer) = DigestMd5Credentials::new("bob", "bobsecret").respond(service, bytes, "another") {
             assert!(!answer.is_confirmed_by(bytes), "a challenge must not be accepted as the server's proof");
         }
     }

@@ -106,7 +106,7 @@ impl SequenceHandle {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub struct UniqueSequenceName {
+pub struct SequenceNumberAndName {
     /// The unique number.
     pub number: u64,
     /// The prefix followed by the number, zero-padded to 10 digits (19 digits after the server's counter ends). Names
@@ -114,7 +114,7 @@ pub struct UniqueSequenceName {
     pub text: String,
 }
 
-impl fmt::Display for UniqueSequenceName {
+impl fmt::Display for SequenceNumberAndName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }
@@ -152,12 +152,12 @@ impl NextSequenceNumberBuilder {
         self
     }
 
-    async fn get(self) -> Result<UniqueSequenceName, Error> {
+    async fn get(self) -> Result<SequenceNumberAndName, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         across_sessions(&client, |session| self.get_in(session)).await
     }
 
-    async fn get_in(&self, client: Client) -> Result<UniqueSequenceName, Error> {
+    async fn get_in(&self, client: Client) -> Result<SequenceNumberAndName, Error> {
         let naming = LockNaming::Custom { before: "_c_".to_owned(), marker: "-name-".to_owned() };
         let queue = WaitQueue {
             client,
@@ -173,7 +173,7 @@ impl NextSequenceNumberBuilder {
             WaitQueueChildKind::Contender(sequence) => {
                 let number =
                     if is_overflowed(sequence) { short_synthetic_number(entry.czxid()) } else { sequence as u64 };
-                Ok(UniqueSequenceName { number, text: format!("{}{number:010}", self.prefix) })
+                Ok(SequenceNumberAndName { number, text: format!("{}{number:010}", self.prefix) })
             }
             _ => Err(Error::Malformed { path: entry.path().to_owned(), detail: "expected a sequence number" }),
         }
@@ -181,7 +181,7 @@ impl NextSequenceNumberBuilder {
 }
 
 impl IntoFuture for NextSequenceNumberBuilder {
-    type Output = Result<UniqueSequenceName, Error>;
+    type Output = Result<SequenceNumberAndName, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Generates the next name.

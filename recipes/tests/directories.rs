@@ -23,10 +23,10 @@ use menagerie_recipes::{
 use crate::support::{LONG_SESSION_TIMEOUT, TestResult, TestService, eventually, expire_and_wait, soon};
 
 /// Type-erased guards that are kept only to be dropped later.
-type BoxedGuards = Vec<Box<dyn Any>>;
+type RetainedTestGuards = Vec<Box<dyn Any>>;
 
 /// Uses a range of recipes, each in its own directory under `/app`, and returns their guards.
-async fn use_all_recipes(client: &Client) -> TestResult<BoxedGuards> {
+async fn use_all_recipes(client: &Client) -> TestResult<RetainedTestGuards> {
     let queue = Queue::<String>::at("/app/queue").on(client).layout(QueueLayout::Native);
     queue.put(&"item".to_owned()).await?;
     DoubleBarrier::enter("/app/double", 1).on(client).await?.leave().await?;

@@ -176,8 +176,8 @@ async fn role_channel_tracks_the_candidate() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -> TestResult {
-    struct DropNotifier(mpsc::UnboundedSender<&'static str>);
-    impl Drop for DropNotifier {
+    struct LeaderWorkDropNotifier(mpsc::UnboundedSender<&'static str>);
+    impl Drop for LeaderWorkDropNotifier {
         fn drop(&mut self) {
             let _ = self.0.send("dropped");
         }
@@ -189,7 +189,7 @@ async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -
         let events_tx = events_tx.clone();
         async move {
             let _ = events_tx.send("begun");
-            let _guard = DropNotifier(events_tx);
+            let _guard = LeaderWorkDropNotifier(events_tx);
             std::future::pending::<ControlFlow<()>>().await
         }
     })

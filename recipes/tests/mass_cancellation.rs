@@ -34,13 +34,13 @@ fn acquisition(client: &Client, path: &str, number: usize) -> AcquireFuture {
 
 /// A client whose `ACQUISITIONS` acquisitions were all cancelled while a lagging member had not yet answered their
 /// create requests.
-struct MassCancelFixture {
+struct MassAcquireCancelFixture {
     service: TestService,
     proxy: FaultProxy,
     client: Client,
 }
 
-impl MassCancelFixture {
+impl MassAcquireCancelFixture {
     async fn start() -> TestResult<Self> {
         let service = TestService::ensemble(3).await?;
         for name in ["lock", "rw", "semaphore", "semaphore/locks"] {
@@ -61,7 +61,7 @@ impl MassCancelFixture {
             assert!(one.as_mut().poll(&mut context).is_pending());
         }
         wait_for_requests(&proxy, OpCode::Create2, ACQUISITIONS).await?;
-        Ok(MassCancelFixture { service, proxy, client })
+        Ok(MassAcquireCancelFixture { service, proxy, client })
     }
 
     /// Waits until all contender znodes are removed, and returns the number of listings that the client sent.
@@ -78,7 +78,7 @@ impl MassCancelFixture {
 /// cancellations, other clients waited 52 s for the lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn promise_01_mass_cancellation_does_not_block_other_clients() -> TestResult {
-    let fixture = MassCancelFixture::start().await?;
+    let fixture = MassAcquireCancelFixture::start().await?;
     fixture.service.catch_up();
     // The directories are also empty before the creates are applied, so wait for the deletes first.
     wait_for_requests(&fixture.proxy, OpCode::Delete, ACQUISITIONS).await?;
@@ -94,7 +94,7 @@ async fn promise_01_mass_cancellation_does_not_block_other_clients() -> TestResu
 /// workers, a task on a preempted worker can miss the shared listing, and then correctly sends one of its own.
 #[tokio::test]
 async fn lost_replies_cost_one_listing_per_directory() -> TestResult {
-    let fixture = MassCancelFixture::start().await?;
+    let fixture = MassAcquireCancelFixture::start().await?;
     fixture.proxy.cut();
     fixture.service.catch_up();
     // The directories are also empty before the creates are applied, so wait for the cleanup to start.

@@ -8,7 +8,7 @@ use menagerie_core::inspect::split::CONFLICT_ADVICE;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::members::{self, EnsembleConnectOptions, MemberStatus, ServersToQueryOptions, SrvrSummary};
+use crate::members::{self, EnsembleConnectOptions, PolledMemberStatus, ServersToQueryOptions, SrvrSummary};
 use crate::pipe;
 use crate::text::{escape, positive};
 
@@ -78,11 +78,11 @@ impl StatusTimeoutOptions {
 /// server also fails if it is in read-only mode, or not in the same ensemble as another one. The exit code is
 /// also 1 if the output cannot be written.
 pub(crate) async fn status(options: &StatusCliOptions) -> u8 {
-    let passes = |members: &Vec<MemberStatus>| {
+    let passes = |members: &Vec<PolledMemberStatus>| {
         members.iter().filter(|it| it.is_named).all(|it| it.has_quorum() && it.conflict.is_none())
     };
     // Load the options again for each attempt, because a starting container may not have written zoo.cfg yet.
-    let attempt = async |timeout: Duration| -> Result<Vec<MemberStatus>, Box<dyn Error>> {
+    let attempt = async |timeout: Duration| -> Result<Vec<PolledMemberStatus>, Box<dyn Error>> {
         let mut poller = options.ensemble.poller()?;
         let members = poller.poll(timeout).await;
         poller.close().await;

@@ -302,7 +302,7 @@ fn truncate_without_logs_suggests_the_log_directory() {
     let args = ["log", "truncate", "--to", "0x0", "--dry-run"];
     let output = menagerie().args(args).arg(&snapshots).output().unwrap();
     assert!(output.status.code() == Some(3) && stderr(&output).contains("pass the dataLogDir"), "{output:?}");
-    // An operator who has lost the logs can still go back to a snapshot.
+    // If the logs are lost, naming the directory twice still goes back to a snapshot.
     run_ok(menagerie().args(args).arg(&snapshots).arg("--snapshots").arg(&snapshots));
 }
 

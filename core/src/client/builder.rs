@@ -181,7 +181,7 @@ impl ClientBuilder {
     /// ```
     #[cfg(feature = "sasl")]
     pub fn sasl(self, user: impl Into<String>, password: impl Into<Secret>) -> Self {
-        self.sasl_login(crate::security::sasl::DigestLogin::new(user, password))
+        self.sasl_login(crate::security::sasl::DigestMd5Credentials::new(user, password))
     }
 
     /// Like [`ClientBuilder::sasl`], but takes a prepared login, such as one from a Java client's JAAS file.
@@ -195,7 +195,7 @@ impl ClientBuilder {
     /// # Ok(()) }
     /// ```
     #[cfg(feature = "sasl")]
-    pub fn sasl_login(mut self, login: crate::security::sasl::DigestLogin) -> Self {
+    pub fn sasl_login(mut self, login: crate::security::sasl::DigestMd5Credentials) -> Self {
         self.connector.login = Some(Arc::new(login));
         self
     }

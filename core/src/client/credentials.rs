@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use super::builder::ClientBuilder;
 use crate::properties;
 use crate::security::kerberos::{KerberosEnvVars, KerberosError};
-use crate::security::sasl::{DigestLogin, JaasConfig, KerberosConfig};
+use crate::security::sasl::{DigestMd5Credentials, JaasConfig, KerberosConfig};
 use crate::security::tls::{TlsConfig, TlsConfigError};
 
 /// A JAAS or properties file that is unreadable or invalid.
@@ -27,7 +27,7 @@ pub enum SaslCredentials {
     /// No authentication.
     None,
     /// DIGEST-MD5.
-    Password(DigestLogin),
+    Password(DigestMd5Credentials),
     /// Kerberos.
     Kerberos(KerberosConfig),
 }

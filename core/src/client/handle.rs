@@ -408,7 +408,7 @@ impl Client {
 }
 
 /// A request about to be queued.
-pub(super) struct OutgoingRequest<'a, R> {
+pub(super) struct UnencodedClientRequest<'a, R> {
     pub(super) op: OpCode,
     pub(super) write: bool,
     pub(super) special: Option<SessionControlRequestKind>,
@@ -427,7 +427,7 @@ impl Client {
         record: impl Encode,
         decode_reply: ReplyDecoder<T>,
     ) -> Call<T> {
-        self.submit(OutgoingRequest { op, write: false, special: None, path, record, watch: None }, decode_reply)
+        self.submit(UnencodedClientRequest { op, write: false, special: None, path, record, watch: None }, decode_reply)
     }
 
     /// Queues a write of `path`.
@@ -438,13 +438,13 @@ impl Client {
         record: impl Encode,
         decode_reply: ReplyDecoder<T>,
     ) -> Call<T> {
-        self.submit(OutgoingRequest { op, write: true, special: None, path, record, watch: None }, decode_reply)
+        self.submit(UnencodedClientRequest { op, write: true, special: None, path, record, watch: None }, decode_reply)
     }
 
     /// Queues a request.
     pub(super) fn submit<T, R: Encode>(
         &self,
-        outgoing: OutgoingRequest<'_, R>,
+        outgoing: UnencodedClientRequest<'_, R>,
         decode_reply: ReplyDecoder<T>,
     ) -> Call<T> {
         self.submit_to(&self.shared(), outgoing, decode_reply)
@@ -454,10 +454,10 @@ impl Client {
     pub(super) fn submit_to<T, R: Encode>(
         &self,
         session: &SharedSessionState,
-        outgoing: OutgoingRequest<'_, R>,
+        outgoing: UnencodedClientRequest<'_, R>,
         decode_reply: ReplyDecoder<T>,
     ) -> Call<T> {
-        let OutgoingRequest { op, write, special, path, record, watch } = outgoing;
+        let UnencodedClientRequest { op, write, special, path, record, watch } = outgoing;
         let mut request = UnsentRequest::new(op, write, special, &record);
         // A watch must also fit in `setWatches`. Otherwise the server would close every later connection.
         let restore_bytes = watch.map_or(0, |_| rewatch::single_watch_bytes(&self.chroot.to_server_path(path)));

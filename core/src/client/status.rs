@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use super::task::published::PublishedSessionStatus;
-use super::{Client, ClientUnavailableReason, ConnectFailure, HostConnectFailure, SessionState, WaitLabelGuard};
+use super::task::published::SessionDriverStatus;
+use super::{Client, ClientUnavailableReason, ClientWaitLabelGuard, ConnectFailure, HostConnectFailure, SessionState};
 use crate::wire::Zxid;
 
 /// A snapshot of a session. See [`Client::status`].
@@ -45,7 +45,7 @@ impl Client {
     ///
     /// Calls that the task has not received yet are not counted.
     pub fn status(&self) -> SessionStatus {
-        let PublishedSessionStatus { session, server, .. } = self.shared().published();
+        let SessionDriverStatus { session, server, .. } = self.shared().published();
         let state = self.state();
         SessionStatus {
             state,
@@ -102,11 +102,11 @@ impl Client {
         }
     }
 
-    /// Records a resource that the application is waiting for, until the [`WaitLabelGuard`] is dropped.
+    /// Records a resource that the application is waiting for, until the [`ClientWaitLabelGuard`] is dropped.
     ///
     /// The client lists these labels in its outage warnings. Recipes such as locks and queues set them automatically.
-    pub fn label_wait(&self, label: impl Into<String>) -> WaitLabelGuard {
-        WaitLabelGuard::register(&self.inner.chain.wait_labels, label.into())
+    pub fn label_wait(&self, label: impl Into<String>) -> ClientWaitLabelGuard {
+        ClientWaitLabelGuard::register(&self.inner.chain.wait_labels, label.into())
     }
 }
 

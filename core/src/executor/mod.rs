@@ -28,12 +28,12 @@ use worker::ExecutorThreadPool;
 
 /// The owner of an executor's threads. After it is dropped, they exit once every task has finished.
 pub(crate) struct ServerTaskExecutor {
-    spawner: TaskSpawner,
+    spawner: ServerTaskSpawner,
 }
 
 /// A handle that spawns tasks on a [`ServerTaskExecutor`], from any thread.
 #[derive(Clone)]
-pub(crate) struct TaskSpawner {
+pub(crate) struct ServerTaskSpawner {
     pool: Arc<ExecutorThreadPool>,
     tasks: TaskTracker,
 }
@@ -46,11 +46,14 @@ impl ServerTaskExecutor {
 
     fn with_client_threads(max_client_threads: usize) -> io::Result<Self> {
         Ok(ServerTaskExecutor {
-            spawner: TaskSpawner { pool: ExecutorThreadPool::start(max_client_threads)?, tasks: TaskTracker::new() },
+            spawner: ServerTaskSpawner {
+                pool: ExecutorThreadPool::start(max_client_threads)?,
+                tasks: TaskTracker::new(),
+            },
         })
     }
 
-    pub(crate) fn spawner(&self) -> &TaskSpawner {
+    pub(crate) fn spawner(&self) -> &ServerTaskSpawner {
         &self.spawner
     }
 
@@ -64,7 +67,7 @@ impl ServerTaskExecutor {
 
 impl Drop for ServerTaskExecutor {
     fn drop(&mut self) {
-        let TaskSpawner { pool, tasks } = self.spawner.clone();
+        let ServerTaskSpawner { pool, tasks } = self.spawner.clone();
         tasks.close();
         let stop_when_done = async move {
             tasks.wait().await;
@@ -74,7 +77,7 @@ impl Drop for ServerTaskExecutor {
     }
 }
 
-impl TaskSpawner {
+impl ServerTaskSpawner {
     /// Runs `future` to completion in the background. A panic ends only that task.
     pub(crate) fn spawn(&self, class: ExecutorTaskClass, future: impl Future<Output: Send + 'static> + Send + 'static) {
         self.spawn_untracked(class, self.tasks.track_future(future)).detach();

@@ -13,7 +13,7 @@ use super::*;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-impl TaskSpawner {
+impl ServerTaskSpawner {
     /// Returns an executor that all unit tests share.
     pub(crate) fn for_tests() -> Self {
         static EXECUTOR: LazyLock<ServerTaskExecutor> = LazyLock::new(|| ServerTaskExecutor::start().unwrap());

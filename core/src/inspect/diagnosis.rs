@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::activity::{
-    ActivityReportClientInfo, ContendedLock, MemberReport, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP,
+    ActivityReportClientInfo, ContendedLockReport, MemberReport, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP,
 };
 use super::split::CONFLICT_ADVICE;
 use super::text::duration;
@@ -183,8 +183,8 @@ pub fn diagnose(members: &[MemberDiagnosisInput<'_>]) -> Vec<DiagnosticFinding> 
 /// Merges the stuck locks of all reports by path. The holder's address comes from the member that it is connected to.
 ///
 /// The most recently stuck lock is first, because a lock that has been held for long is often just a leader election.
-pub fn merge_locks(reports: &[&MemberReport]) -> Vec<ContendedLock> {
-    let mut locks: Vec<ContendedLock> = Vec::new();
+pub fn merge_locks(reports: &[&MemberReport]) -> Vec<ContendedLockReport> {
+    let mut locks: Vec<ContendedLockReport> = Vec::new();
     for lock in reports.iter().flat_map(|report| &report.locks) {
         let Some(same) = locks.iter_mut().find(|same| same.path == lock.path) else {
             locks.push(lock.clone());
@@ -624,7 +624,8 @@ mod tests {
     #[test]
     fn stuck_lock_is_reported_once_with_the_address_from_the_holders_member() {
         let mut reports = ensemble();
-        let lock = |holder, held_ms| vec![ContendedLock { path: "/lock".to_owned(), holder, held_ms, waiters: 4 }];
+        let lock =
+            |holder, held_ms| vec![ContendedLockReport { path: "/lock".to_owned(), holder, held_ms, waiters: 4 }];
         reports[1].locks = lock(client(7), 5000);
         reports[0].locks = lock(session_only(7), 6000);
         reports[2].locks = lock(session_only(7), 5000);

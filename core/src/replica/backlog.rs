@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::wire::quorum::ZabPacket;
-use crate::zab::{self, LinkId};
+use crate::zab::{self, QuorumLinkId};
 
 /// Backlog size limits, in entries and in payload bytes. Above either limit, the caller should stop feeding new inputs.
 const MAX_ENTRIES: usize = 10_000;
@@ -18,7 +18,7 @@ pub(super) struct ZabOutputBacklog {
     bytes: usize,
     /// Number of queued entries per link. A link is listed from the time a snapshot for it is queued until all its
     /// entries are processed, so that later packets cannot overtake the snapshot.
-    queued_per_link: BTreeMap<LinkId, usize>,
+    queued_per_link: BTreeMap<QuorumLinkId, usize>,
     /// Number of queued role changes.
     role_changes: usize,
     /// An output that runs only after all queued entries, and that holds back all later outputs.
@@ -116,7 +116,7 @@ fn payload_bytes(output: &zab::ZabOutput) -> usize {
 }
 
 /// Returns the link that `output` applies to, if any.
-fn link_of(output: &zab::ZabOutput) -> Option<LinkId> {
+fn link_of(output: &zab::ZabOutput) -> Option<QuorumLinkId> {
     match output {
         zab::ZabOutput::SendSnapshot { link, .. }
         | zab::ZabOutput::Send { link, .. }
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
     use crate::wire::Zxid;
 
-    fn send(link: LinkId) -> zab::ZabOutput {
+    fn send(link: QuorumLinkId) -> zab::ZabOutput {
         zab::ZabOutput::Send { link, packet: ZabPacket::UpToDate }
     }
 

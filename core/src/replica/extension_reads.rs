@@ -52,25 +52,25 @@ pub(super) fn announce(
 }
 
 /// The request record of a read of one znode, with the filter of a `filteredList`.
-pub(super) struct ZnodeReadRequest<'a> {
+pub(super) struct ZnodeReadRequestBody<'a> {
     pub(super) path: Cow<'a, str>,
     pub(super) watch: bool,
     /// Whether to list only the ephemeral children, or only the others. `None` lists all children.
     ephemeral: Option<bool>,
 }
 
-impl<'a> ZnodeReadRequest<'a> {
+impl<'a> ZnodeReadRequestBody<'a> {
     /// Decodes the record of `op` from `reader`, whose input must be `body`. Returns `None` if it is malformed.
     pub(super) fn decode(op: OpCode, body: &Bytes, reader: &mut JuteReader<'a>) -> Option<Self> {
         let (path, watch) = (reader.required_str().ok()?, reader.bool().ok()?);
         if op != OpCode::FilteredList {
-            return Some(ZnodeReadRequest { path, watch, ephemeral: None });
+            return Some(ZnodeReadRequestBody { path, watch, ephemeral: None });
         }
         // The filter is a single byte, for which Jute's reader has no method.
         let filter = *body.get(reader.position())?;
         reader.bool().ok()?;
         let ephemeral = *[None, Some(false), Some(true)].get(usize::from(filter))?;
-        Some(ZnodeReadRequest { path, watch, ephemeral })
+        Some(ZnodeReadRequestBody { path, watch, ephemeral })
     }
 
     /// Appends the names of the children that pass the filter.
@@ -113,7 +113,7 @@ pub(super) fn keeper_multi_read<'t>(
             return Ok(());
         }
         let op = OpCode::from_i32(header.op).filter(is_read).ok_or(ErrorCode::MarshallingError)?;
-        let read = ZnodeReadRequest::decode(op, body, &mut reader).ok_or(ErrorCode::MarshallingError)?;
+        let read = ZnodeReadRequestBody::decode(op, body, &mut reader).ok_or(ErrorCode::MarshallingError)?;
         meter.charge(OPERATION_COST)?;
         let found = readable(&read.path, meter);
         let err = found.as_ref().err().map_or(0, |code| code.code());

@@ -1,7 +1,7 @@
 //! The writes that ZooKeeper does not have: `createIfNotExists`, `checkNotExists` and `removeRecursive`.
 //!
 //! A request with one of them is logged as an ordinary multi of creates, deletes and checks, which ZooKeeper can read.
-//! The member that received the request keeps a [`MultiOpResultKind`] per operation, to build the reply from that
+//! The member that received the request keeps a [`MultiOpReplyFormat`] per operation, to build the reply from that
 //! transaction.
 
 use bytes::BytesMut;
@@ -117,7 +117,7 @@ fn no_change(path: String) -> Txn {
 
 /// How the result of one operation is derived from the transaction.
 #[derive(Debug)]
-pub(super) enum MultiOpResultKind {
+pub(super) enum MultiOpReplyFormat {
     /// An operation whose transaction determines the form of the result.
     Standard,
     /// A `create2`, which the transaction does not distinguish from a `create`.
@@ -129,24 +129,24 @@ pub(super) enum MultiOpResultKind {
 
 /// Returns how to derive each operation's result from the transaction, or `None` if the multi has only operations that
 /// ZooKeeper has too.
-pub(super) fn reply_steps(multi: &MultiRequest) -> Option<Box<[MultiOpResultKind]>> {
+pub(super) fn reply_steps(multi: &MultiRequest) -> Option<Box<[MultiOpReplyFormat]>> {
     let is_extension = |op: &MultiOp| {
         matches!(op.op_code(), OpCode::CreateIfNotExists | OpCode::CheckNotExists | OpCode::RemoveRecursive)
     };
     let step = |op: &MultiOp| match op {
-        MultiOp::Create(OpCode::Create2, _) => MultiOpResultKind::Create2,
-        MultiOp::Create(OpCode::CreateIfNotExists, _) => MultiOpResultKind::CreateIfNotExists,
-        MultiOp::RemoveRecursive(request) => MultiOpResultKind::RemoveRecursive(request.clone()),
-        _ => MultiOpResultKind::Standard,
+        MultiOp::Create(OpCode::Create2, _) => MultiOpReplyFormat::Create2,
+        MultiOp::Create(OpCode::CreateIfNotExists, _) => MultiOpReplyFormat::CreateIfNotExists,
+        MultiOp::RemoveRecursive(request) => MultiOpReplyFormat::RemoveRecursive(request.clone()),
+        _ => MultiOpReplyFormat::Standard,
     };
     multi.ops.iter().any(is_extension).then(|| multi.ops.iter().map(step).collect())
 }
 
 /// Returns an upper bound on the number of znodes in `tree` that the leader visits for the recursive deletes among
 /// `steps`. Stops counting at `max`.
-pub(super) fn visited_znodes(tree: &DataTree, steps: &[MultiOpResultKind], max: usize) -> usize {
+pub(super) fn visited_znodes(tree: &DataTree, steps: &[MultiOpReplyFormat], max: usize) -> usize {
     steps.iter().fold(0, |total, step| {
-        let MultiOpResultKind::RemoveRecursive(request) = step else { return total };
+        let MultiOpReplyFormat::RemoveRecursive(request) = step else { return total };
         let limit = (request.limit as u32 as usize).min(max - total);
         total + tree.descendants_count_up_to(&request.path, limit).unwrap_or(0).min(limit)
     })
@@ -155,33 +155,33 @@ pub(super) fn visited_znodes(tree: &DataTree, steps: &[MultiOpResultKind], max: 
 /// Returns the result of each requested operation, given its mapping in `steps` and the applied `txns` with their
 /// `outcomes`. `standard` converts an outcome as for an ordinary multi.
 pub(super) fn results(
-    steps: &[MultiOpResultKind],
+    steps: &[MultiOpReplyFormat],
     txns: &[Txn],
     outcomes: Vec<TxnOutcome>,
     standard: fn(&Txn, TxnOutcome) -> MultiResult,
 ) -> Vec<MultiResult> {
     let mut applied = txns.iter().zip(outcomes);
-    let result = |step: &MultiOpResultKind| {
+    let result = |step: &MultiOpReplyFormat| {
         let (txn, outcome) = applied.find(|(txn, _)| !is_descendant_delete(step, txn))?;
         Some(match (step, txn, outcome) {
-            (MultiOpResultKind::Create2, _, TxnOutcome::Created { path, stat }) => {
+            (MultiOpReplyFormat::Create2, _, TxnOutcome::Created { path, stat }) => {
                 MultiResult::Created { path: path.to_string(), stat: Some(stat) }
             }
-            (MultiOpResultKind::CreateIfNotExists, _, TxnOutcome::Created { path, .. }) => {
+            (MultiOpReplyFormat::CreateIfNotExists, _, TxnOutcome::Created { path, .. }) => {
                 MultiResult::Created { path: path.to_string(), stat: None }
             }
-            (MultiOpResultKind::CreateIfNotExists, Txn::Check { path, .. }, TxnOutcome::Checked) => {
+            (MultiOpReplyFormat::CreateIfNotExists, Txn::Check { path, .. }, TxnOutcome::Checked) => {
                 MultiResult::Created { path: path.clone(), stat: None }
             }
-            (MultiOpResultKind::RemoveRecursive(_), _, TxnOutcome::Checked) => MultiResult::Deleted,
+            (MultiOpReplyFormat::RemoveRecursive(_), _, TxnOutcome::Checked) => MultiResult::Deleted,
             (_, _, outcome) => standard(txn, outcome),
         })
     };
     steps.iter().map_while(result).collect()
 }
 
-fn is_descendant_delete(step: &MultiOpResultKind, txn: &Txn) -> bool {
-    matches!((step, txn), (MultiOpResultKind::RemoveRecursive(root), Txn::Delete { path }) if *path != root.path)
+fn is_descendant_delete(step: &MultiOpReplyFormat, txn: &Txn) -> bool {
+    matches!((step, txn), (MultiOpReplyFormat::RemoveRecursive(root), Txn::Delete { path }) if *path != root.path)
 }
 
 /// Appends the reply to the request `op`, which is a multi or a single operation.

@@ -8,7 +8,7 @@
 //! The following limits apply to a session only while another session with a lighter load has written within
 //! `ACTIVE_MS`:
 //!
-//! - a connection may have writes of cost `WINDOW_COST` in flight, plus a burst ([`InFlightWriteWindow`]);
+//! - a connection may have writes of cost `WINDOW_COST` in flight, plus a burst ([`FairnessWriteWindow`]);
 //! - a request above `HUGE_COST` delays the session's next such request, in proportion to the excess. It cannot be
 //!   interrupted, so the only way to keep it out of other clients' 99th percentile is to make it rare.
 
@@ -57,7 +57,7 @@ const READ_COST_PER_COST: usize = 2048;
 
 /// Whether a write may be dispatched now, or when to ask again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WriteDelayDecision {
+pub enum FairnessDelayDecision {
     /// Dispatch the write now.
     Now,
     /// Ask again after the next reply to a write of this connection.
@@ -68,7 +68,7 @@ pub enum WriteDelayDecision {
 
 /// The cost of one connection's writes in flight.
 #[derive(Debug, Default)]
-pub struct InFlightWriteWindow {
+pub struct FairnessWriteWindow {
     in_flight: u64,
     /// The tokens that are missing from the burst bucket.
     burst_used: u64,
@@ -76,7 +76,7 @@ pub struct InFlightWriteWindow {
     answered_ms: u64,
 }
 
-impl InFlightWriteWindow {
+impl FairnessWriteWindow {
     /// Estimates the cost of a write request of `bytes` bytes from its size. See also [`Self::min_cost`].
     pub fn estimate(op: OpCode, bytes: usize) -> u64 {
         let bytes_per_cost = if op == OpCode::Multi { MULTI_BYTES_PER_COST } else { WRITE_BYTES_PER_COST };
@@ -95,24 +95,30 @@ impl InFlightWriteWindow {
 
     /// Decides when `session` may dispatch a write of the estimated `cost`. Does not lock `load` if the writes in
     /// flight, including this one, cost at most `WINDOW_COST`.
-    pub fn admit(&mut self, load: &SessionFairnessTracker, session: i64, cost: u64, now_ms: u64) -> WriteDelayDecision {
+    pub fn admit(
+        &mut self,
+        load: &SessionFairnessTracker,
+        session: i64,
+        cost: u64,
+        now_ms: u64,
+    ) -> FairnessDelayDecision {
         if self.in_flight + cost <= WINDOW_COST {
-            return WriteDelayDecision::Now;
+            return FairnessDelayDecision::Now;
         }
         let state = load.lock();
         if cost >= HUGE_COST {
             return match state.pause_end_ms(session, now_ms) {
                 // An earlier write that is still in flight may add to this write's delay. Its actual cost is recorded
                 // only when it commits, so wait for its reply.
-                Some(_) if self.in_flight > 0 => WriteDelayDecision::AfterReply,
-                Some(end_ms) if end_ms > now_ms => WriteDelayDecision::At(end_ms),
-                _ => WriteDelayDecision::Now,
+                Some(_) if self.in_flight > 0 => FairnessDelayDecision::AfterReply,
+                Some(end_ms) if end_ms > now_ms => FairnessDelayDecision::At(end_ms),
+                _ => FairnessDelayDecision::Now,
             };
         }
         if self.in_flight == 0 || !state.has_light_writer(session, now_ms) || self.take_burst(cost) {
-            WriteDelayDecision::Now
+            FairnessDelayDecision::Now
         } else {
-            WriteDelayDecision::AfterReply
+            FairnessDelayDecision::AfterReply
         }
     }
 
@@ -259,7 +265,7 @@ impl SessionFairnessState {
 
 #[cfg(test)]
 mod tests {
-    use super::WriteDelayDecision::{AfterReply, At, Now};
+    use super::FairnessDelayDecision::{AfterReply, At, Now};
     use super::*;
 
     const POLITE: i64 = 1;
@@ -268,7 +274,7 @@ mod tests {
     const SECOND_COST: u64 = HUGE_COST + 1_000 * COST_PER_PAUSE_MS;
 
     /// Dispatches up to 1,000 small writes, and returns how many were admitted.
-    fn fill(window: &mut InFlightWriteWindow, load: &SessionFairnessTracker, now_ms: u64) -> u64 {
+    fn fill(window: &mut FairnessWriteWindow, load: &SessionFairnessTracker, now_ms: u64) -> u64 {
         let mut admitted = 0;
         while admitted < 1_000 && window.admit(load, GREEDY, 1, now_ms) == Now {
             window.add(1, now_ms);
@@ -285,7 +291,7 @@ mod tests {
         // The version has the same bytes as the opcode.
         let check = MultiOp::Check(PathVersionRequest { path: "/a".into(), version: OpCode::RemoveRecursive.code() });
         let remove = MultiOp::RemoveRecursive(RemoveRecursiveRequest { path: "/a".into(), limit: 1 });
-        let min_cost = |ops| InFlightWriteWindow::min_cost(OpCode::Multi, &MultiRequest { ops }.to_bytes());
+        let min_cost = |ops| FairnessWriteWindow::min_cost(OpCode::Multi, &MultiRequest { ops }.to_bytes());
         assert_eq!((min_cost(vec![check.clone()]), min_cost(vec![check, remove])), (0, HUGE_COST));
     }
 
@@ -293,16 +299,16 @@ mod tests {
     fn flood_is_unrestricted_alone_and_among_equals() {
         let load = SessionFairnessTracker::default();
         load.record_writes([(GREEDY, 1)], 0);
-        assert_eq!(fill(&mut InFlightWriteWindow::default(), &load, 0), 1_000);
+        assert_eq!(fill(&mut FairnessWriteWindow::default(), &load, 0), 1_000);
         load.record_writes([(3, 1)], 0);
         load.record_writes([(3, 1); 100], 1);
         load.record_writes([(3, 1)], 2);
-        assert_eq!(fill(&mut InFlightWriteWindow::default(), &load, 2), 1_000);
+        assert_eq!(fill(&mut FairnessWriteWindow::default(), &load, 2), 1_000);
     }
 
     #[test]
     fn flood_gets_one_burst_and_then_a_small_window_while_a_light_session_writes() {
-        let (load, mut window) = (SessionFairnessTracker::default(), InFlightWriteWindow::default());
+        let (load, mut window) = (SessionFairnessTracker::default(), FairnessWriteWindow::default());
         load.record_writes([(POLITE, 1), (GREEDY, 1)], 0);
         assert_eq!(fill(&mut window, &load, 0), WINDOW_COST + MAX_BURST_COST);
         window.remove(WINDOW_COST + MAX_BURST_COST, 500);
@@ -314,7 +320,7 @@ mod tests {
 
     #[test]
     fn huge_writes_go_one_at_a_time_and_pause_once_the_allowance_is_used() {
-        let (load, mut window) = (SessionFairnessTracker::default(), InFlightWriteWindow::default());
+        let (load, mut window) = (SessionFairnessTracker::default(), FairnessWriteWindow::default());
         for _ in 0..3 {
             assert_eq!(window.admit(&load, GREEDY, HUGE_COST, 0), Now);
             load.record_writes([(GREEDY, SECOND_COST), (POLITE, 1)], 0);
@@ -329,7 +335,7 @@ mod tests {
 
     #[test]
     fn pause_is_limited_and_applies_only_beside_a_lighter_session() {
-        let (load, mut window) = (SessionFairnessTracker::default(), InFlightWriteWindow::default());
+        let (load, mut window) = (SessionFairnessTracker::default(), FairnessWriteWindow::default());
         load.record_writes([(GREEDY, 100 * SECOND_COST), (3, 50 * SECOND_COST)], 0);
         assert_eq!(window.admit(&load, GREEDY, HUGE_COST, 0), Now);
         load.record_writes([(4, 10 * MAX_LIGHT_COST)], 0);

@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::extension_writes::{DELETE_OVERHEAD_BYTES, MultiOpResultKind, reply_steps};
+use super::extension_writes::{DELETE_OVERHEAD_BYTES, MultiOpReplyFormat, reply_steps};
 use super::reply::DeferredReply;
-use super::request::{DecodedWriteRequest, RequestRoute, decode_body, route};
+use super::request::{DecodedWriteRequest, RequestHandlerKind, decode_body, route};
 use super::session_identity::creates_identity_record;
 use super::sessions::RequestAwaitingSessionClose;
 use super::validate::WriteValidator;
@@ -25,13 +25,13 @@ use crate::wire::proto::{PathOnlyMessage, ReconfigRequest};
 use crate::wire::quorum::{ForwardedRequest, SessionTouch};
 use crate::wire::txn::{DIGEST_VERSION, SessionPassword, Txn, TxnDigest, TxnHeader, TxnRecord};
 use crate::wire::{ErrorCode, OpCode, StatPersisted, Zxid};
-use crate::zab::{self, LinkId, ZabRole};
+use crate::zab::{self, QuorumLinkId, ZabRole};
 
 /// A session revalidation result for a learner, held back until the zxid `after` is applied.
 #[derive(Debug)]
 pub(super) struct RevalidationReply {
     after: Zxid,
-    link: LinkId,
+    link: QuorumLinkId,
     session: i64,
     valid: bool,
 }
@@ -39,7 +39,7 @@ pub(super) struct RevalidationReply {
 impl Replica {
     /// Handles a request forwarded by a learner. Unless this leadership is ending, a forwarded write always produces a
     /// transaction, if only an error transaction, because the learner waits for it.
-    pub(super) fn on_forwarded_request(&mut self, link: LinkId, forwarded: ForwardedRequest) {
+    pub(super) fn on_forwarded_request(&mut self, link: QuorumLinkId, forwarded: ForwardedRequest) {
         if !self.may_propose() {
             return;
         }
@@ -80,7 +80,7 @@ impl Replica {
                 self.reject_forwarded(session, cxid, ErrorCode::SessionMoved);
             }
             Some(OpCode::CloseSession) => self.close_session(session, cxid, TxnOrigin::Internal),
-            Some(op) if route(op.code()).0 == RequestRoute::Replica => {
+            Some(op) if route(op.code()).0 == RequestHandlerKind::Replica => {
                 let ids = ids.unwrap_or_default().into();
                 let txn = self.prepare(now, &ReplicaClientRequest { conn: 0, session, ids, xid: cxid, op, body });
                 self.propose(now, session, cxid, txn, TxnOrigin::Internal);
@@ -124,7 +124,7 @@ impl Replica {
     ///
     /// The reply waits until all current proposals are applied. Otherwise the learner could mistake a transaction from
     /// the session's previous connection for the result of a request on the new one.
-    pub(super) fn revalidate_session(&mut self, link: LinkId, session: i64, timeout_ms: i32) {
+    pub(super) fn revalidate_session(&mut self, link: QuorumLinkId, session: i64, timeout_ms: i32) {
         let wanted_ms = u64::try_from(timeout_ms).unwrap_or(0);
         let valid = self.clients.sessions.touch_with_timeout(session, wanted_ms, self.now.monotonic_ms).is_ok();
         if !valid && let Some(deferred) = self.expedite_close(session) {
@@ -180,7 +180,7 @@ impl Replica {
         if !self.may_propose() || self.handle_local_session_request(&request) {
             return;
         }
-        let is_read = route(op.code()).0 == RequestRoute::Read;
+        let is_read = route(op.code()).0 == RequestHandlerKind::Read;
         if !self.is_leader() {
             if is_read {
                 return self.reply_after_forwarded(session, DeferredReply::Read(request));
@@ -229,7 +229,7 @@ impl Replica {
         &mut self,
         now: MonotonicAndWallTime,
         request: &ReplicaClientRequest,
-    ) -> (Txn, Option<Box<[MultiOpResultKind]>>) {
+    ) -> (Txn, Option<Box<[MultiOpReplyFormat]>>) {
         let (mut steps, mut op_sizes) = (None, Vec::new());
         self.leading.pending.begin();
         // Two kinds of write are exempt from the data size limit. One creates the znode that records a session's
@@ -255,7 +255,7 @@ impl Replica {
         &mut self,
         now: MonotonicAndWallTime,
         request: &ReplicaClientRequest,
-        steps: &mut Option<Box<[MultiOpResultKind]>>,
+        steps: &mut Option<Box<[MultiOpReplyFormat]>>,
         op_sizes: &mut Vec<u64>,
     ) -> Result<Txn, ErrorCode> {
         if request.op == OpCode::Reconfig && !self.config.reconfig_enabled {

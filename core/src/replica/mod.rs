@@ -55,10 +55,12 @@ use crate::state::session::SessionIdGenerator;
 use crate::state::tree::PendingTreeOverlay;
 use crate::wire::txn::TxnRecord;
 use crate::wire::{OpCode, Secret, Zxid};
-use crate::zab::{self, DiskWriteSeq, EpochInconsistencyError, LinkId, RecoveredZabState, ServerId, ZabPeer, ZabRole};
+use crate::zab::{
+    self, DiskWriteSeq, EpochInconsistencyError, QuorumLinkId, RecoveredZabState, ServerId, ZabPeer, ZabRole,
+};
 use backlog::ZabOutputBacklog;
 use digests::TreeDigestCheckState;
-use extension_writes::MultiOpResultKind;
+use extension_writes::MultiOpReplyFormat;
 use freshness::ReplicaStalenessTracker;
 use learner::LearnerSessionReportTimer;
 use reply::{DeferredReply, ReplyBatch};
@@ -69,7 +71,7 @@ pub use io::{FatalTxnApplyError, ReplicaInput, ReplicaOutput};
 pub use reconfig::decode_reconfig;
 #[cfg(feature = "server")]
 pub(crate) use reply::accept_response;
-pub use request::{ReplicaClientRequest, RequestRoute, route};
+pub use request::{ReplicaClientRequest, RequestHandlerKind, route};
 #[cfg(feature = "server")]
 pub(crate) use sessions::is_client_ahead;
 pub use shared::{ReplicaCounters, ReplyAndWatchEventSink, SharedReplicaState, TreeIntegrityStatus};
@@ -192,7 +194,7 @@ enum TxnOrigin {
     Internal,
     /// A request from a client of this member. `steps` is set if the request uses an operation that ZooKeeper lacks,
     /// such as `removeRecursive`, and maps the transaction to each operation's result.
-    Request { conn: ConnId, xid: i32, op: OpCode, steps: Option<Box<[MultiOpResultKind]>> },
+    Request { conn: ConnId, xid: i32, op: OpCode, steps: Option<Box<[MultiOpReplyFormat]>> },
     /// A connect request that opens a new session.
     Connect { conn: ConnId, timeout_ms: i32, read_only: Option<bool> },
     /// An operator action. `conn` has no session, and gets only the error code.
@@ -216,7 +218,7 @@ enum SessionOwner {
     Local { conn: ConnId, timeout_ms: i32, reported_ms: u64 },
     /// A learner of this leader, identified by its link. The entry is kept when the link closes, so requests for the
     /// session that arrive on any other link are rejected until the session is resumed there.
-    Learner(LinkId),
+    Learner(QuorumLinkId),
     /// The client's connection to this leader was lost. Requests that learners forward from the session's earlier
     /// connections are stale and are rejected, until the session is resumed on a learner.
     Disconnected,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::extension_reads::{self, ZnodeReadRequest};
+use super::extension_reads::{self, ZnodeReadRequestBody};
 use super::read_cost::{
     ENTRY_COST, MULTI_READ_BYTE_COST, OPERATION_COST, REQUEST_COST, ReadCostMeter, SET_WATCHES_BYTE_COST, ZNODE_COST,
 };
@@ -291,7 +291,7 @@ fn filtered_list(
     meter: &mut ReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
-    let request = ZnodeReadRequest::decode(OpCode::FilteredList, body, &mut JuteReader::new(body))
+    let request = ZnodeReadRequestBody::decode(OpCode::FilteredList, body, &mut JuteReader::new(body))
         .ok_or(ErrorCode::MarshallingError)?;
     let node = readable_node(tree, caller, &request.path, meter)?;
     meter.charge_children(&node)?;

@@ -17,7 +17,7 @@ use super::sessions::SessionCloseQueue;
 use super::validate::QuotaWarningLimiter;
 use super::{
     ConnId, MonotonicAndWallTime, PendingTxn, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaOutput,
-    RequestRoute, SessionOwner, TxnOrigin, route,
+    RequestHandlerKind, SessionOwner, TxnOrigin, route,
 };
 use crate::state::session::{DeterministicIdMap, SessionPasswordTable, SessionTracker, derive_password};
 use crate::state::tree::PendingTreeOverlay;
@@ -333,7 +333,7 @@ impl Replica {
     /// Handles a request in read-only mode. Anything other than a read or `closeSession` fails with `NOTREADONLY`.
     pub(super) fn on_read_only_request(&mut self, request: ReplicaClientRequest) {
         let ReplicaClientRequest { conn, session, xid, op, .. } = request;
-        if route(op.code()).0 == RequestRoute::Read {
+        if route(op.code()).0 == RequestHandlerKind::Read {
             return self.reply_now([DeferredReply::Read(request)]);
         }
         if op != OpCode::CloseSession {

@@ -15,7 +15,7 @@ use crate::wire::Zxid;
 use crate::wire::proto::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
 use crate::wire::quorum::ForwardedRequest;
 use crate::wire::txn::{SessionPassword, Txn, TxnHeader};
-use crate::zab::{LinkId, ZabRole};
+use crate::zab::{QuorumLinkId, ZabRole};
 
 /// Returns whether the client may have seen a transaction that a member in `role` has yet to apply after `applied`.
 ///
@@ -260,11 +260,11 @@ pub(super) enum RequestAwaitingSessionClose {
     /// A request from a client of this member.
     Local(ReplicaClientRequest),
     /// A request forwarded by a learner.
-    Forwarded(LinkId, ForwardedRequest),
+    Forwarded(QuorumLinkId, ForwardedRequest),
     /// An attempt to resume the session on this member.
     Connect(ConnId, ConnectRequest),
     /// An attempt to resume the session on a learner, with the timeout in milliseconds.
-    Revalidate(LinkId, i32),
+    Revalidate(QuorumLinkId, i32),
 }
 
 impl SessionCloseQueue {

@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::config::directories::{disk, version_dir};
 use super::config::dynamic_config::DynamicConfigFiles;
 use super::config::exposure;
-use super::context::actions::OperatorActionContext;
+use super::context::actions::SharedOperatorActionState;
 use super::context::client_tls::ClientTlsAcceptor;
 use super::context::damage::{self, DataLossStatusPublisher};
 use super::context::registry::{ConnectionRegistry, ReplyAndWatchEventRouter};
@@ -34,7 +34,7 @@ use super::driver::event_loop::EventLoop;
 use super::driver::group_commit::AdaptiveGroupCommitState;
 use super::driver::held_proposals::GroupCommitProposalBuffer;
 use super::driver::loop_task;
-use super::driver::peers::{DiskReceivedSnapshotStore, LocalReconfigResources, ZabNetworkDriver};
+use super::driver::peers::{DiskReceivedSnapshotStore, ReconfigUpdateTargets, ZabNetworkDriver};
 use super::frontend::client_port::ClientPortListeners;
 use super::frontend::listener;
 use super::mailbox::{self, EventLoopInput, EventLoopInputReceiver, EventLoopInputSender};
@@ -43,7 +43,7 @@ use super::telemetry::audit::{self, AuditLog};
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::{RequestActivityMetrics, ServerMetrics, ZabMetricsRecorder};
 use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError};
-use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, TaskSpawner};
+use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, ServerTaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
 use crate::storage::{self, DataDirMarkerKind, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
@@ -292,7 +292,7 @@ async fn open_quorum(
     events: EventLoopInputSender,
     client_port: watch::Sender<Option<HostPort>>,
     write_throttle: WriteThrottle,
-    executor: &TaskSpawner,
+    executor: &ServerTaskSpawner,
 ) -> Result<ZabNetworkDriver, ServerError> {
     let snapshots =
         DiskReceivedSnapshotStore::new(version_dir(&config.data_dir), recover_options(config), events.clone());
@@ -312,7 +312,7 @@ async fn open_quorum(
     };
     let readers = LearnerLogReaders::new(location, events);
     let history = (readers, config.quorum.snapshot_size_factor);
-    let own = LocalReconfigResources { id: config.server_id, files, client_port, write_throttle };
+    let own = ReconfigUpdateTargets { id: config.server_id, files, client_port, write_throttle };
     Ok(ZabNetworkDriver::new(quorum, snapshots, history, own))
 }
 
@@ -376,7 +376,7 @@ fn assemble(
         write_throttle,
         large_requests: Arc::new(LargeRequestLimiter::new(&config.throttle)),
         connect_requests: ConnectRequestThrottle::new(config.throttle.connect_requests.clone()),
-        actions: OperatorActionContext::default(),
+        actions: SharedOperatorActionState::default(),
         trace_mask: AtomicI64::new(DEFAULT_TRACE_MASK),
         stop: CancellationToken::new(),
         tasks: TaskTracker::new(),
@@ -554,7 +554,7 @@ fn snapshot_policy(config: &ServerConfig) -> SnapshotPolicy {
 ///
 /// The disk thread unlocks the data directories last, after it has joined the snapshot thread.
 fn start_write_path(
-    executor: &TaskSpawner,
+    executor: &ServerTaskSpawner,
     (event_loop, event_receiver): (EventLoop, EventLoopInputReceiver),
     mut writer: DiskWriter,
     failed: &CancellationToken,

@@ -38,7 +38,7 @@ pub trait ScrubPacer {
 
 /// A reason why a restart could not recover the state from the newest snapshot.
 #[derive(Debug)]
-pub struct FileDamage {
+pub struct ScrubDamageReport {
     /// The newest snapshot, if it is damaged.
     pub snapshot: Option<SnapshotFile>,
     /// Whether the log is damaged or a file is missing. The snapshot may be damaged as well.
@@ -63,12 +63,12 @@ impl ScrubDirectories {
     /// # Errors
     /// Returns the damage. The log is verified even if the snapshot is damaged, because a restart reads the last log
     /// file even if a new snapshot covers it.
-    pub fn scrub(&self, durable: &[Zxid], pacer: &mut impl ScrubPacer) -> Result<(), Box<FileDamage>> {
+    pub fn scrub(&self, durable: &[Zxid], pacer: &mut impl ScrubPacer) -> Result<(), Box<ScrubDamageReport>> {
         match self.scrub_snapshot(|mut all| all.pop(), pacer) {
             Ok(None) => Ok(()),
             Ok(Some(base)) => self
                 .scrub_log(base.zxid, durable, pacer)
-                .map_err(|error| Box::new(FileDamage { snapshot: None, is_log_damaged: true, error })),
+                .map_err(|error| Box::new(ScrubDamageReport { snapshot: None, is_log_damaged: true, error })),
             Err(mut damage) => {
                 if let Some(base) = &damage.snapshot {
                     damage.is_log_damaged = self.scrub_log(base.zxid, durable, pacer).is_err();
@@ -90,7 +90,7 @@ impl ScrubDirectories {
         &self,
         compression: Option<SnapshotCompression>,
         pacer: &mut impl ScrubPacer,
-    ) -> Result<Option<SnapshotFile>, Box<FileDamage>> {
+    ) -> Result<Option<SnapshotFile>, Box<ScrubDamageReport>> {
         self.scrub_snapshot(
             |all| all.into_iter().max_by_key(|file| (file.zxid, file.compression == compression)),
             pacer,
@@ -102,10 +102,11 @@ impl ScrubDirectories {
         &self,
         select: impl FnOnce(Vec<SnapshotFile>) -> Option<SnapshotFile>,
         pacer: &mut impl ScrubPacer,
-    ) -> Result<Option<SnapshotFile>, Box<FileDamage>> {
+    ) -> Result<Option<SnapshotFile>, Box<ScrubDamageReport>> {
         let none = || Error::SnapshotsGone { dir: self.snap_dir.clone() };
         let newest = snapshot_files(self.disk.as_ref(), &self.snap_dir).and_then(|all| select(all).ok_or_else(none));
-        let file = newest.map_err(|error| Box::new(FileDamage { snapshot: None, is_log_damaged: true, error }))?;
+        let file =
+            newest.map_err(|error| Box::new(ScrubDamageReport { snapshot: None, is_log_damaged: true, error }))?;
         pacer.before_file(&file.path);
         let mut read = || -> Result<Option<SnapshotFile>, Error> {
             let (mut reader, mut offset) = (SnapshotReader::open(self.disk.as_ref(), &file, self.max_entry_bytes)?, 0);
@@ -117,7 +118,8 @@ impl ScrubDirectories {
             }
             Ok(Some(file.clone()))
         };
-        read().map_err(|error| Box::new(FileDamage { snapshot: Some(file.clone()), is_log_damaged: false, error }))
+        read()
+            .map_err(|error| Box::new(ScrubDamageReport { snapshot: Some(file.clone()), is_log_damaged: false, error }))
     }
 
     fn scrub_log(&self, base: Zxid, durable: &[Zxid], pacer: &mut impl ScrubPacer) -> Result<(), Error> {
@@ -181,7 +183,7 @@ impl ScrubDirectories {
     /// Returns [`Error::Io`]. The remaining files still yield the full state.
     pub fn retire(
         &self,
-        damage: &FileDamage,
+        damage: &ScrubDamageReport,
         rolled: Zxid,
         fresh: &SnapshotFile,
         name: &str,
@@ -274,7 +276,7 @@ mod tests {
         (disk, files)
     }
 
-    fn scrub(files: &ScrubDirectories) -> Option<Box<FileDamage>> {
+    fn scrub(files: &ScrubDirectories) -> Option<Box<ScrubDamageReport>> {
         files.scrub(&DURABLE, &mut StopAfterBytesScrubPacer(u64::MAX)).err()
     }
 

@@ -16,7 +16,7 @@ const STAT_BYTES: usize = 60;
 
 /// An error from decoding a stream, without the name of the file.
 #[derive(Debug)]
-pub(super) enum StreamDecodeError {
+pub(super) enum JuteStreamDecodeError {
     /// Reading from the stream failed.
     Io(io::Error),
     /// The stream contains invalid data.
@@ -178,20 +178,20 @@ impl<S: ChecksumRead> JuteStreamDecoder<S> {
     }
 
     /// Creates a format error at the current offset.
-    pub(super) fn format_error(&self, reason: impl Into<Cow<'static, str>>) -> StreamDecodeError {
-        StreamDecodeError::at(self.offset, reason)
+    pub(super) fn format_error(&self, reason: impl Into<Cow<'static, str>>) -> JuteStreamDecodeError {
+        JuteStreamDecodeError::at(self.offset, reason)
     }
 
-    pub(super) fn int(&mut self) -> Result<i32, StreamDecodeError> {
+    pub(super) fn int(&mut self) -> Result<i32, JuteStreamDecodeError> {
         Ok(i32::from_be_bytes(self.array()?))
     }
 
-    pub(super) fn long(&mut self) -> Result<i64, StreamDecodeError> {
+    pub(super) fn long(&mut self) -> Result<i64, JuteStreamDecodeError> {
         Ok(i64::from_be_bytes(self.array()?))
     }
 
     /// Reads a buffer into `out`, replacing its contents. Returns false if the buffer is null.
-    pub(super) fn buffer(&mut self, out: &mut Vec<u8>) -> Result<bool, StreamDecodeError> {
+    pub(super) fn buffer(&mut self, out: &mut Vec<u8>) -> Result<bool, JuteStreamDecodeError> {
         out.clear();
         let length = self.int()?;
         if length == -1 {
@@ -206,7 +206,7 @@ impl<S: ChecksumRead> JuteStreamDecoder<S> {
     }
 
     /// Reads a string that must not be null. Overwrites `scratch`.
-    pub(super) fn string(&mut self, scratch: &mut Vec<u8>) -> Result<String, StreamDecodeError> {
+    pub(super) fn string(&mut self, scratch: &mut Vec<u8>) -> Result<String, JuteStreamDecodeError> {
         if !self.buffer(scratch)? {
             return Err(self.format_error("a required string is null"));
         }
@@ -214,7 +214,7 @@ impl<S: ChecksumRead> JuteStreamDecoder<S> {
     }
 
     /// Reads the element count of a vector. A null vector has a count of 0.
-    pub(super) fn count(&mut self) -> Result<i32, StreamDecodeError> {
+    pub(super) fn count(&mut self) -> Result<i32, JuteStreamDecodeError> {
         match self.int()? {
             -1 => Ok(0),
             count if count < 0 => Err(self.format_error(format!("invalid element count {count}"))),
@@ -222,7 +222,7 @@ impl<S: ChecksumRead> JuteStreamDecoder<S> {
         }
     }
 
-    pub(super) fn acl(&mut self) -> Result<Vec<Acl>, StreamDecodeError> {
+    pub(super) fn acl(&mut self) -> Result<Vec<Acl>, JuteStreamDecodeError> {
         let mut scratch = Vec::new();
         let mut acl = Vec::new();
         for _ in 0..self.count()? {
@@ -234,7 +234,7 @@ impl<S: ChecksumRead> JuteStreamDecoder<S> {
         Ok(acl)
     }
 
-    pub(super) fn stat(&mut self) -> Result<StatPersisted, StreamDecodeError> {
+    pub(super) fn stat(&mut self) -> Result<StatPersisted, JuteStreamDecodeError> {
         let bytes = self.array::<STAT_BYTES>()?;
         let mut stat = &bytes[..];
         Ok(StatPersisted {
@@ -251,27 +251,27 @@ impl<S: ChecksumRead> JuteStreamDecoder<S> {
     }
 
     /// Reads up to `limit` remaining bytes.
-    pub(super) fn rest(&mut self, limit: u64) -> Result<Vec<u8>, StreamDecodeError> {
+    pub(super) fn rest(&mut self, limit: u64) -> Result<Vec<u8>, JuteStreamDecodeError> {
         self.source.rest(limit).map_err(|error| self.classify_error(error))
     }
 
     /// Classifies a read error. An early end of file or a decompression error means corruption; the rest are I/O
     /// failures.
-    fn classify_error(&self, error: io::Error) -> StreamDecodeError {
+    fn classify_error(&self, error: io::Error) -> JuteStreamDecodeError {
         match error.kind() {
             io::ErrorKind::UnexpectedEof => self.format_error("it ends too early"),
             io::ErrorKind::InvalidData => self.format_error(format!("it cannot be uncompressed: {error}")),
-            _ => StreamDecodeError::Io(error),
+            _ => JuteStreamDecodeError::Io(error),
         }
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], StreamDecodeError> {
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], JuteStreamDecodeError> {
         let mut bytes = [0; N];
         self.fill(&mut bytes)?;
         Ok(bytes)
     }
 
-    fn fill(&mut self, bytes: &mut [u8]) -> Result<(), StreamDecodeError> {
+    fn fill(&mut self, bytes: &mut [u8]) -> Result<(), JuteStreamDecodeError> {
         if let Err(error) = self.source.take(bytes) {
             return Err(self.classify_error(error));
         }
@@ -280,16 +280,16 @@ impl<S: ChecksumRead> JuteStreamDecoder<S> {
     }
 }
 
-impl StreamDecodeError {
+impl JuteStreamDecodeError {
     /// Creates a format error at `offset`.
     pub(super) fn at(offset: u64, reason: impl Into<Cow<'static, str>>) -> Self {
-        StreamDecodeError::Format { offset, reason: reason.into() }
+        JuteStreamDecodeError::Format { offset, reason: reason.into() }
     }
 }
 
-impl From<io::Error> for StreamDecodeError {
+impl From<io::Error> for JuteStreamDecodeError {
     fn from(error: io::Error) -> Self {
-        StreamDecodeError::Io(error)
+        JuteStreamDecodeError::Io(error)
     }
 }
 
@@ -344,9 +344,8 @@ mod tests {
                 100,
             );
             assert_eq!(read(&mut input), expected, "with {capacity} bytes at once");
-            assert!(
-                matches!(input.int(), Err(StreamDecodeError::Format { reason, .. }) if reason == "it ends too early")
-            );
+            let end = input.int();
+            assert!(matches!(end, Err(JuteStreamDecodeError::Format { reason, .. }) if reason == "it ends too early"));
         }
     }
 }

@@ -9,7 +9,7 @@ use super::epoch::{Epochs, NO_HISTORY};
 use super::members::EnsembleMembership;
 use super::pending_writes::PendingDiskWrites;
 use super::recent_log::{InMemoryTxnLogTail, LogEntry};
-use super::{DiskWriteSeq, LinkId, ZabConfig, ZabDiskWrite, ZabOutput};
+use super::{DiskWriteSeq, QuorumLinkId, ZabConfig, ZabDiskWrite, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{SessionTouch, TreeDigestVerdict, ZabPacket};
@@ -64,7 +64,7 @@ impl ZabPeerCore {
         self.outputs.push_back(output);
     }
 
-    pub(super) fn send(&mut self, link: LinkId, packet: ZabPacket) {
+    pub(super) fn send(&mut self, link: QuorumLinkId, packet: ZabPacket) {
         self.outputs.push_back(ZabOutput::Send { link, packet });
     }
 
@@ -111,7 +111,7 @@ impl ZabPeerCore {
     }
 
     /// Replaces the log with a snapshot. `members` is the configuration stored in the snapshot.
-    pub(super) fn install_snapshot(&mut self, link: LinkId, zxid: Zxid, members: Option<EnsembleConfig>) {
+    pub(super) fn install_snapshot(&mut self, link: QuorumLinkId, zxid: Zxid, members: Option<EnsembleConfig>) {
         self.log.reset(zxid);
         self.oldest_snapshot = zxid;
         self.replace_members(members);

@@ -1,6 +1,6 @@
 //! The events that drive the Zab state machine. Independent of the transport.
 
-use super::{DiskWriteSeq, LinkId, LogEntry, ServerId};
+use super::{DiskWriteSeq, LogEntry, QuorumLinkId, ServerId};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{ForwardedRequest, SessionTouch, VoteNotification, ZabPacket};
@@ -59,12 +59,12 @@ pub enum ZabInput {
     /// A peer connected to the quorum port.
     Accepted {
         /// The connection's id. The caller must never reuse it, for inbound or outbound connections.
-        link: LinkId,
+        link: QuorumLinkId,
     },
     /// The connection requested by [`super::ZabOutput::Connect`] was established.
     Connected {
         /// The connection's id, unique as in [`ZabInput::Accepted`].
-        link: LinkId,
+        link: QuorumLinkId,
         /// The server that was dialled.
         leader: ServerId,
     },
@@ -76,32 +76,32 @@ pub enum ZabInput {
     /// A packet arrived on a quorum connection. Packets on one connection arrive in the order they were sent.
     Packet {
         /// The connection on which the packet arrived.
-        link: LinkId,
+        link: QuorumLinkId,
         /// The received packet.
         packet: ZabPacket,
     },
     /// Part of a packet or snapshot was transferred, which shows that the peer is alive.
     LinkActivity {
         /// The connection on which data was transferred.
-        link: LinkId,
+        link: QuorumLinkId,
     },
     /// Completes one [`super::ZabOutput::Flush`]. Each request gets one completion, in request order.
     Flushed {
         /// The connection whose queued data was written to the socket.
-        link: LinkId,
+        link: QuorumLinkId,
     },
     /// The snapshot after a SNAP packet arrived completely, including its signature. The caller keeps it until
     /// [`super::ZabDiskWrite::InstallSnapshot`] names the link, or until the link has closed and all outputs so far
     /// have been executed.
     SnapshotReceived {
         /// The connection on which the snapshot arrived.
-        link: LinkId,
+        link: QuorumLinkId,
     },
     /// The configuration stored in `/zookeeper/config` of the snapshot received on this link. If reconfiguration is
     /// enabled, this must precede [`ZabInput::SnapshotReceived`].
     SnapshotMembers {
         /// The connection on which the snapshot is being received.
-        link: LinkId,
+        link: QuorumLinkId,
         /// The configuration stored in the snapshot.
         members: EnsembleConfig,
     },
@@ -109,7 +109,7 @@ pub enum ZabInput {
     /// [`ZabInput::SnapshotReceived`].
     SnapshotConflicts {
         /// The connection on which the snapshot is being received.
-        link: LinkId,
+        link: QuorumLinkId,
     },
     /// Snapshots are about to be purged, so the log can no longer be truncated below this zxid.
     Purging {
@@ -120,7 +120,7 @@ pub enum ZabInput {
     /// leader requests the rest later.
     History {
         /// The learner's link.
-        link: LinkId,
+        link: QuorumLinkId,
         /// The logged transactions: at least one, with no gaps. If the DIFF has not begun, they should be preceded by
         /// the learner's last transaction. The DIFF then carries its fingerprint, which lets the learner detect an
         /// unrelated history.
@@ -131,12 +131,12 @@ pub enum ZabInput {
     /// reconnects.
     NoHistory {
         /// The learner's link.
-        link: LinkId,
+        link: QuorumLinkId,
     },
     /// A quorum connection closed, for any reason.
     LinkClosed {
         /// The connection that closed.
-        link: LinkId,
+        link: QuorumLinkId,
     },
 
     /// The answer to [`super::ZabOutput::DigestRequested`].
@@ -171,7 +171,7 @@ pub enum ZabInput {
     /// The leader's answer to [`super::ZabOutput::RevalidateSession`].
     SessionRevalidated {
         /// The link of the learner that asked.
-        link: LinkId,
+        link: QuorumLinkId,
         /// The id of the session that was checked.
         session: i64,
         /// Whether the session is still valid.
@@ -181,7 +181,7 @@ pub enum ZabInput {
     /// committed. The reply precedes the commits of later proposals.
     AnswerSync {
         /// The link of the learner that asked. If `None`, the reply is [`super::ZabOutput::Synced`].
-        link: Option<LinkId>,
+        link: Option<QuorumLinkId>,
     },
     /// Starts a probe, which measures how far this member lags: [`super::ZabOutput::ProbeAnswered`] follows once all
     /// transactions committed so far have been emitted. Dropped unless this member is an established leader or has

@@ -67,7 +67,7 @@ use error::RoleExitReason;
 pub type ServerId = i64;
 
 /// The id of a quorum port connection (a link), assigned by the caller.
-pub type LinkId = u64;
+pub type QuorumLinkId = u64;
 
 /// The sequence number of a disk write, counted from 1 since startup.
 pub type DiskWriteSeq = u64;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{DiskWriteSeq, LinkId, ServerId};
+use super::{DiskWriteSeq, QuorumLinkId, ServerId};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{ForwardedRequest, SessionTouch, TreeDigestVerdict, VoteNotification, ZabPacket};
@@ -69,7 +69,7 @@ pub enum ZabDiskWrite {
     /// nothing has changed, or the snapshot is installed and no transaction of the old log follows it.
     InstallSnapshot {
         /// The link on which the snapshot arrived.
-        link: LinkId,
+        link: QuorumLinkId,
         /// The last zxid included in the snapshot.
         zxid: Zxid,
     },
@@ -104,7 +104,7 @@ pub enum ZabOutput {
     /// Send a packet on a quorum connection. Packets on one link must arrive in order or not at all.
     Send {
         /// The link to send on.
-        link: LinkId,
+        link: QuorumLinkId,
         /// The packet to send.
         packet: ZabPacket,
     },
@@ -113,7 +113,7 @@ pub enum ZabOutput {
     /// packets on the link must follow the snapshot.
     SendSnapshot {
         /// The learner's link.
-        link: LinkId,
+        link: QuorumLinkId,
         /// The zxid up to which the snapshot is complete. It may also contain parts of later transactions.
         zxid: Zxid,
     },
@@ -122,13 +122,13 @@ pub enum ZabOutput {
     /// `max_inflight_bytes` or more are unflushed.
     Flush {
         /// The learner's link.
-        link: LinkId,
+        link: QuorumLinkId,
     },
     /// Learner: pause or resume reading from the leader. Packets already read must still be delivered. This bounds
     /// memory use when the learner's disk is slower than the leader's write rate.
     SetReading {
         /// The link to the leader.
-        link: LinkId,
+        link: QuorumLinkId,
         /// `true` to resume reading, `false` to pause.
         on: bool,
     },
@@ -138,7 +138,7 @@ pub enum ZabOutput {
     /// committed.
     ReadHistory {
         /// The learner's link.
-        link: LinkId,
+        link: QuorumLinkId,
         /// The last zxid that the learner already had or has been sent. The range starts after it.
         after: Zxid,
         /// The last zxid of the range, which is the last one before the in-memory window.
@@ -150,7 +150,7 @@ pub enum ZabOutput {
     /// Close the link after sending its queued packets. No further input about the link is needed.
     Disconnect {
         /// The link to close.
-        link: LinkId,
+        link: QuorumLinkId,
     },
 
     /// Apply a committed transaction. Transactions are delivered once, in zxid order and without gaps. A transaction
@@ -209,7 +209,7 @@ pub enum ZabOutput {
     /// Leader: a learner forwarded a client request.
     ForwardedRequest {
         /// The learner's link, needed to reply to a `sync`.
-        link: LinkId,
+        link: QuorumLinkId,
         /// The forwarded client request.
         request: ForwardedRequest,
     },
@@ -221,7 +221,7 @@ pub enum ZabOutput {
     /// Leader: a learner asks whether a session is still valid. Reply with [`super::ZabInput::SessionRevalidated`].
     RevalidateSession {
         /// The learner's link.
-        link: LinkId,
+        link: QuorumLinkId,
         /// The id of the session to check.
         session: i64,
         /// The session timeout, in milliseconds.

@@ -13,8 +13,8 @@ use super::learner::Learner;
 use super::members::EnsembleMembership;
 use super::recent_log::InMemoryTxnLogTail;
 use super::{
-    AggregateLearnerStats, DiskWriteSeq, LearnerProgress, LinkId, ProposeError, RoleExitReason, ServerId, ZabConfig,
-    ZabInput, ZabOutput, ZabRole, invariants,
+    AggregateLearnerStats, DiskWriteSeq, LearnerProgress, ProposeError, QuorumLinkId, RoleExitReason, ServerId,
+    ZabConfig, ZabInput, ZabOutput, ZabRole, invariants,
 };
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
@@ -64,7 +64,7 @@ pub struct ZabPeer {
     pub(super) state: ZabRoleState,
     pub(super) resignation: ZabShutdownState,
     /// Learners that connected before this server's election ended, each with its first packet.
-    pub(super) early_learners: BTreeMap<LinkId, Option<ZabPacket>>,
+    pub(super) early_learners: BTreeMap<QuorumLinkId, Option<ZabPacket>>,
     pub(super) refusals: LeaderSyncRefusals,
     /// The time at which `early_learners` last became non-empty.
     pub(super) early_learners_since_ms: u64,
@@ -553,7 +553,7 @@ impl ZabPeer {
         }
     }
 
-    fn on_accepted(&mut self, now_ms: u64, link: LinkId) {
+    fn on_accepted(&mut self, now_ms: u64, link: QuorumLinkId) {
         match &mut self.state {
             ZabRoleState::Leading(leader) if !leader.is_donor() => leader.on_accepted(&self.core, now_ms, link),
             // Other members may finish the election first and connect before this server knows that it won.
@@ -567,7 +567,7 @@ impl ZabPeer {
         }
     }
 
-    fn on_packet(&mut self, now_ms: u64, link: LinkId, packet: ZabPacket) -> Result<(), RoleExitReason> {
+    fn on_packet(&mut self, now_ms: u64, link: QuorumLinkId, packet: ZabPacket) -> Result<(), RoleExitReason> {
         match &mut self.state {
             ZabRoleState::Leading(leader) => leader.on_packet(&mut self.core, now_ms, link, packet)?,
             ZabRoleState::Learning(learner) => learner.on_packet(&mut self.core, now_ms, link, packet)?,
@@ -671,7 +671,7 @@ impl ZabPeer {
 
     /// Ends the current role. Returns whether it had served clients, or `None` if there was no role.
     pub(super) fn leave_role(&mut self, reason: RoleExitReason) -> Option<bool> {
-        let (served, links): (bool, Vec<LinkId>) = match &self.state {
+        let (served, links): (bool, Vec<QuorumLinkId>) = match &self.state {
             ZabRoleState::Looking => return None,
             ZabRoleState::Leading(leader) => (leader.is_established(), leader.links().collect()),
             ZabRoleState::Learning(learner) => (learner.is_serving(), learner.link().into_iter().collect()),

@@ -43,9 +43,9 @@ const HEALTHY: FakeEnsembleState = FakeEnsembleState { is_up: true, zxid: 0x57, 
 
 /// A connector that simulates all servers of the service.
 #[derive(Debug)]
-struct FakeServers(watch::Sender<FakeEnsembleState>);
+struct FakeEnsembleConnector(watch::Sender<FakeEnsembleState>);
 
-impl Connect for FakeServers {
+impl Connect for FakeEnsembleConnector {
     fn connect(&self, _host: HostPort) -> ConnectFuture {
         let service = self.0.subscribe();
         Box::pin(async {
@@ -59,9 +59,9 @@ impl Connect for FakeServers {
     }
 }
 
-impl FakeServers {
+impl FakeEnsembleConnector {
     fn start(service: FakeEnsembleState) -> Arc<Self> {
-        Arc::new(FakeServers(watch::Sender::new(service)))
+        Arc::new(FakeEnsembleConnector(watch::Sender::new(service)))
     }
 
     /// Changes the service's state and drops all connections.
@@ -128,7 +128,7 @@ fn warnings(lines: &LogCapture) -> Vec<String> {
 
 /// Returns a client that is bound to its first session and has seen the service's last zxid, its captured log, and the
 /// guard that keeps the capture active.
-async fn connected(servers: &Arc<FakeServers>) -> (Client, LogCapture, tracing::subscriber::DefaultGuard) {
+async fn connected(servers: &Arc<FakeEnsembleConnector>) -> (Client, LogCapture, tracing::subscriber::DefaultGuard) {
     let lines = LogCapture::default();
     let guard = set_subscriber(lines.clone());
     let client = servers.client("one:1,two:2").await.bind_session();
@@ -140,7 +140,7 @@ async fn connected(servers: &Arc<FakeServers>) -> (Client, LogCapture, tracing::
 
 #[tokio::test(start_paused = true)]
 async fn outage_is_logged_periodically_until_the_client_reconnects() {
-    let servers = FakeServers::start(HEALTHY);
+    let servers = FakeEnsembleConnector::start(HEALTHY);
     let (client, lines, _guard) = connected(&servers).await;
     servers.set_state(FakeEnsembleState { is_up: false, ..HEALTHY });
     let wait_label = client.label_wait("lock /jobs");
@@ -177,7 +177,7 @@ async fn outage_is_logged_periodically_until_the_client_reconnects() {
 #[tokio::test(start_paused = true)]
 async fn servers_behind_the_client_are_reported() {
     for zxid in [0x0, 0x56] {
-        let servers = FakeServers::start(HEALTHY);
+        let servers = FakeEnsembleConnector::start(HEALTHY);
         let (client, lines, _guard) = connected(&servers).await;
         servers.set_state(FakeEnsembleState { zxid, session: 8, ..HEALTHY });
         tokio::time::sleep(TIMEOUT).await;
@@ -204,7 +204,7 @@ async fn servers_behind_the_client_are_reported() {
 /// its data and started a new epoch, so its zxids are higher than the client's but it has no record of the session.
 #[tokio::test(start_paused = true)]
 async fn early_session_expiry_is_reported_as_possible_data_loss() {
-    let servers = FakeServers::start(HEALTHY);
+    let servers = FakeEnsembleConnector::start(HEALTHY);
     let (client, lines, _guard) = connected(&servers).await;
     servers.set_state(FakeEnsembleState { zxid: 0x1_0000_0000, session: 8, ..HEALTHY });
     assert_eq!(client.states().ended().await, SessionState::Expired);
@@ -223,7 +223,7 @@ async fn early_session_expiry_is_reported_as_possible_data_loss() {
 async fn missing_chroot_is_reported() {
     let lines = LogCapture::default();
     let _guard = set_subscriber(lines.clone());
-    let servers = FakeServers::start(FakeEnsembleState { has_znodes: false, ..HEALTHY });
+    let servers = FakeEnsembleConnector::start(FakeEnsembleState { has_znodes: false, ..HEALTHY });
     let client = servers.client("one:1,two:2/app").await;
     let error = client.get_data("/a").await.unwrap_err();
     assert!(error.is_no_node());
@@ -247,7 +247,7 @@ async fn missing_chroot_is_reported() {
 /// Regression test: a chroot that was deleted and then recreated was still reported as missing.
 #[tokio::test(start_paused = true)]
 async fn recreated_chroot_is_not_reported_as_missing() {
-    let servers = FakeServers::start(HEALTHY);
+    let servers = FakeEnsembleConnector::start(HEALTHY);
     let client = servers.client("one:1/app").await;
     tokio::time::sleep(MARGIN).await;
 
@@ -264,7 +264,7 @@ async fn recreated_chroot_is_not_reported_as_missing() {
 /// Regression test: a program started without a server got no error for 15 s, its session timeout.
 #[tokio::test(start_paused = true)]
 async fn a_refused_connection_is_reported_at_once() {
-    let servers = FakeServers::start(FakeEnsembleState { is_up: false, ..HEALTHY });
+    let servers = FakeEnsembleConnector::start(FakeEnsembleState { is_up: false, ..HEALTHY });
     // A duplicate host must not delay the error.
     let builder = servers.builder("one:1,two:2,two:2");
     let began = Instant::now();
@@ -283,7 +283,7 @@ async fn a_refused_connection_is_reported_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn established_client_keeps_retrying_refused_connections() {
-    let servers = FakeServers::start(HEALTHY);
+    let servers = FakeEnsembleConnector::start(HEALTHY);
     let client = servers.client("one:1").await;
     servers.set_state(FakeEnsembleState { is_up: false, ..HEALTHY });
     let session = client.session().unwrap();
@@ -297,7 +297,7 @@ async fn established_client_keeps_retrying_refused_connections() {
 
 #[tokio::test(start_paused = true)]
 async fn connect_timeout_and_close_errors_include_the_cause() {
-    let servers = FakeServers::start(FakeEnsembleState { is_up: false, ..HEALTHY });
+    let servers = FakeEnsembleConnector::start(FakeEnsembleState { is_up: false, ..HEALTHY });
     let builder = servers.builder("one:1").wait_for_servers();
     let error = builder.connect().await.unwrap_err();
     let text = "no session within the connect timeout: no server available: one:1: connection refused";
@@ -314,7 +314,7 @@ async fn connect_timeout_and_close_errors_include_the_cause() {
 /// Regression test: with a session timeout of `Duration::MAX`, two seconds without a server ended the client.
 #[tokio::test(start_paused = true)]
 async fn longest_session_timeout_survives_an_outage() {
-    let servers = FakeServers::start(FakeEnsembleState { is_up: false, ..HEALTHY });
+    let servers = FakeEnsembleConnector::start(FakeEnsembleState { is_up: false, ..HEALTHY });
     let client = servers.builder("one:1").session_timeout(Duration::MAX).connect_lazily().unwrap();
     tokio::time::sleep(Duration::from_secs(5)).await;
     servers.set_state(HEALTHY);
@@ -324,7 +324,7 @@ async fn longest_session_timeout_survives_an_outage() {
 
 /// A connector that takes five seconds for each attempt, as name resolution does while the first name server is down.
 #[derive(Debug)]
-struct SlowConnector(Arc<FakeServers>);
+struct SlowConnector(Arc<FakeEnsembleConnector>);
 
 impl Connect for SlowConnector {
     fn connect(&self, host: HostPort) -> ConnectFuture {
@@ -340,7 +340,7 @@ impl Connect for SlowConnector {
 /// five seconds, so a client with a slow resolver never connected.
 #[tokio::test(start_paused = true)]
 async fn client_connects_when_every_attempt_takes_seconds() {
-    let servers = FakeServers::start(HEALTHY);
+    let servers = FakeEnsembleConnector::start(HEALTHY);
     for hosts in ["a:1,b:2,c:3", "a:1,b:2,c:3,d:4,e:5,f:6,g:7"] {
         let connector = Arc::new(SlowConnector(Arc::clone(&servers)));
         let client = servers.builder(hosts).connector(connector).session_timeout(TIMEOUT).connect().await.unwrap();
@@ -351,7 +351,7 @@ async fn client_connects_when_every_attempt_takes_seconds() {
 /// A connector whose host on port 1 accepts at once but does not serve. The other hosts take two seconds to accept.
 #[derive(Debug)]
 struct BrokenFirstHostConnector {
-    servers: Arc<FakeServers>,
+    servers: Arc<FakeEnsembleConnector>,
     /// Whether the broken host stays silent, instead of closing the connection.
     hangs: bool,
 }
@@ -377,7 +377,7 @@ impl Connect for BrokenFirstHostConnector {
 /// attempts to the healthy servers, so the client never connected.
 #[tokio::test(start_paused = true)]
 async fn fast_broken_host_does_not_cancel_slow_attempts() {
-    let servers = FakeServers::start(HEALTHY);
+    let servers = FakeEnsembleConnector::start(HEALTHY);
     for hangs in [false, true] {
         let connector = Arc::new(BrokenFirstHostConnector { servers: Arc::clone(&servers), hangs });
         let builder = servers.builder("a:1,b:2,c:3").connector(connector).session_timeout(TIMEOUT);
@@ -387,7 +387,7 @@ async fn fast_broken_host_does_not_cancel_slow_attempts() {
 
 #[tokio::test(start_paused = true)]
 async fn host_removed_during_a_handshake_is_not_used() {
-    let servers = FakeServers::start(HEALTHY);
+    let servers = FakeEnsembleConnector::start(HEALTHY);
     // The seed decides whether the attempt to the healthy host starts before the handshake with the broken one.
     for seed in 0..8 {
         let connector = Arc::new(BrokenFirstHostConnector { servers: Arc::clone(&servers), hangs: true });
@@ -403,7 +403,7 @@ async fn host_removed_during_a_handshake_is_not_used() {
 /// Regression test: the task that warns of a missing chroot kept the client, and so its session, open.
 #[tokio::test(start_paused = true)]
 async fn dropping_a_client_with_a_missing_chroot_closes_it() {
-    let servers = FakeServers::start(FakeEnsembleState { has_znodes: false, ..HEALTHY });
+    let servers = FakeEnsembleConnector::start(FakeEnsembleState { has_znodes: false, ..HEALTHY });
     let client = servers.client("one:1/app").await;
     tokio::time::sleep(MARGIN).await;
     let weak = client.downgrade();

@@ -21,13 +21,13 @@ use menagerie_core::wire::Zxid;
 
 use super::support::{DumpedNode, GeneratedClientOp, TxnGenerator, dump};
 use super::zookeeper_files::{DIR as SNAP, zookeeper_disk};
-use traced_disk::TracedDisk;
+use traced_disk::OpOrderRecordingDisk;
 
 const LOG: &str = "/logs/version-2";
 const LAST: i64 = 12;
 
 /// The last zxid, the znodes by path, and the session timeouts by session id.
-type ZxidZnodesAndSessions = (Zxid, BTreeMap<String, DumpedNode>, BTreeMap<i64, i32>);
+type DumpedStoreState = (Zxid, BTreeMap<String, DumpedNode>, BTreeMap<i64, i32>);
 
 /// A store with the transactions up to [`LAST`] in two log files, and snapshots at zxids 0 and 8. One more transaction
 /// is appended but not synced.
@@ -37,7 +37,7 @@ struct StoreFixture {
     log_dir: &'static str,
     store: LogAndSnapshotStore,
     /// The expected state after each transaction, indexed by zxid.
-    states: Vec<ZxidZnodesAndSessions>,
+    states: Vec<DumpedStoreState>,
 }
 
 impl StoreFixture {
@@ -103,11 +103,11 @@ fn step(at: i64) -> GeneratedClientOp {
     }
 }
 
-fn state_of(history: &TxnGenerator) -> ZxidZnodesAndSessions {
+fn state_of(history: &TxnGenerator) -> DumpedStoreState {
     (history.zxid, dump(&history.tree), history.sessions.clone())
 }
 
-fn state(recovered: &RecoveredData) -> ZxidZnodesAndSessions {
+fn state(recovered: &RecoveredData) -> DumpedStoreState {
     assert_eq!(recovered.report.digests.mismatched, 0, "{}", recovered.report);
     assert!(recovered.report.gaps.is_empty());
     (recovered.last_zxid, dump(&recovered.tree), recovered.sessions.clone())
@@ -117,7 +117,7 @@ fn state(recovered: &RecoveredData) -> ZxidZnodesAndSessions {
 struct SnapSyncFixture {
     zxid: Zxid,
     bytes: Vec<u8>,
-    state: ZxidZnodesAndSessions,
+    state: DumpedStoreState,
 }
 
 impl SnapSyncFixture {
@@ -147,7 +147,7 @@ const CRASH_POLICIES: [fn(u64) -> u64; 4] = [|_| 0, |all| all, |all| all / 2, |a
 fn at_every_operation(
     log_dir: &'static str,
     act: impl Fn(&mut StoreFixture) -> Result<(), Error>,
-    check: impl Fn(&StoreFixture, bool, ZxidZnodesAndSessions),
+    check: impl Fn(&StoreFixture, bool, DumpedStoreState),
 ) -> u64 {
     for failing in 0.. {
         let mut is_done = false;
@@ -232,7 +232,7 @@ fn logged(fixture: &StoreFixture, suffixes: &[&str]) -> BTreeSet<i64> {
 #[test]
 fn sync_with_a_leader_loses_no_transaction_at_any_crash_point() {
     let check = |suffixes: &'static [&'static str]| {
-        move |fixture: &StoreFixture, _: bool, _: ZxidZnodesAndSessions| {
+        move |fixture: &StoreFixture, _: bool, _: DumpedStoreState| {
             assert!(logged(fixture, suffixes).is_superset(&(1..=LAST).collect()));
         }
     };
@@ -500,7 +500,7 @@ fn received_snapshot_survives_truncation_and_reload() {
 #[test]
 fn each_step_is_durable_before_the_next_one_depends_on_it() {
     let fixture = StoreFixture::new(LOG);
-    let traced = TracedDisk { disk: fixture.mem.clone(), trace: Arc::default() };
+    let traced = OpOrderRecordingDisk { disk: fixture.mem.clone(), trace: Arc::default() };
     let (disk, trace): (Arc<dyn Disk>, _) = (Arc::new(traced.clone()), traced.trace);
     let (image, options) = (SnapSyncFixture::new(Zxid(50), 9), StorageRecoveryOptions::default());
     let mut store = open(&disk, LOG);

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{
-    Epochs, InMemoryTxnLogTail, LinkId, RecoveredZabState, ServerId, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole,
+    Epochs, InMemoryTxnLogTail, QuorumLinkId, RecoveredZabState, ServerId, ZabConfig, ZabInput, ZabOutput, ZabPeer,
+    ZabRole,
 };
 
 /// An upper bound on the steps that any test needs to become idle.
@@ -19,16 +20,16 @@ const MAX_STEPS: usize = 100_000;
 
 /// A one-directional FIFO channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum SimChannelId {
+enum InMemoryZabChannelId {
     Disk(ServerId),
     Votes(ServerId, ServerId),
     Dial(ServerId, ServerId),
-    Link(LinkId, ServerId),
+    Link(QuorumLinkId, ServerId),
 }
 
 /// An event queued on a channel.
 #[derive(Debug)]
-enum TestNetworkEvent {
+enum InMemoryZabNetworkEvent {
     Input(ZabInput),
     Dialled,
 }
@@ -42,9 +43,9 @@ pub(crate) struct TestMember {
 pub(crate) struct InMemoryZabNetwork {
     pub(crate) now_ms: u64,
     pub(crate) members: BTreeMap<ServerId, TestMember>,
-    channels: BTreeMap<SimChannelId, VecDeque<TestNetworkEvent>>,
+    channels: BTreeMap<InMemoryZabChannelId, VecDeque<InMemoryZabNetworkEvent>>,
     /// The endpoints of each link: the connecting member, then the accepting member.
-    links: BTreeMap<LinkId, [ServerId; 2]>,
+    links: BTreeMap<QuorumLinkId, [ServerId; 2]>,
     /// Whether empty votes (notifications that name no leader) are delivered to LOOKING members. ZooKeeper ignores
     /// them.
     pub(crate) delivers_empty_votes: bool,
@@ -138,11 +139,14 @@ impl InMemoryZabNetwork {
             return false;
         };
         match (channel, event) {
-            (SimChannelId::Dial(from, to), _) => self.connect(from, to),
-            (SimChannelId::Disk(to) | SimChannelId::Votes(_, to), TestNetworkEvent::Input(input)) => {
+            (InMemoryZabChannelId::Dial(from, to), _) => self.connect(from, to),
+            (
+                InMemoryZabChannelId::Disk(to) | InMemoryZabChannelId::Votes(_, to),
+                InMemoryZabNetworkEvent::Input(input),
+            ) => {
                 self.deliver(to, input);
             }
-            (SimChannelId::Link(link, from), TestNetworkEvent::Input(input)) => {
+            (InMemoryZabChannelId::Link(link, from), InMemoryZabNetworkEvent::Input(input)) => {
                 let to = self.links.get(&link).and_then(|ends| ends.iter().find(|end| **end != from));
                 if let Some(to) = to.copied() {
                     self.deliver(to, input);
@@ -158,15 +162,18 @@ impl InMemoryZabNetwork {
         self.members.remove(&id);
         for peer in self.ids() {
             self.enqueue(
-                SimChannelId::Votes(id, peer),
-                TestNetworkEvent::Input(ZabInput::ElectionLinkDown { peer: id }),
+                InMemoryZabChannelId::Votes(id, peer),
+                InMemoryZabNetworkEvent::Input(ZabInput::ElectionLinkDown { peer: id }),
             );
         }
         let involves_member = |ends: &[ServerId; 2]| ends.contains(&id);
-        let links: Vec<LinkId> =
+        let links: Vec<QuorumLinkId> =
             self.links.iter().filter(|(_, ends)| involves_member(ends)).map(|(link, _)| *link).collect();
         for link in links {
-            self.enqueue(SimChannelId::Link(link, id), TestNetworkEvent::Input(ZabInput::LinkClosed { link }));
+            self.enqueue(
+                InMemoryZabChannelId::Link(link, id),
+                InMemoryZabNetworkEvent::Input(ZabInput::LinkClosed { link }),
+            );
         }
     }
 
@@ -177,7 +184,7 @@ impl InMemoryZabNetwork {
         (self.rng % below as u64) as usize
     }
 
-    fn enqueue(&mut self, channel: SimChannelId, event: TestNetworkEvent) {
+    fn enqueue(&mut self, channel: InMemoryZabChannelId, event: InMemoryZabNetworkEvent) {
         self.channels.entry(channel).or_default().push_back(event);
     }
 
@@ -185,7 +192,7 @@ impl InMemoryZabNetwork {
         if !self.members.contains_key(&to) {
             return self.deliver(from, ZabInput::ConnectFailed { leader: to });
         }
-        let link = self.links.len() as LinkId + 1;
+        let link = self.links.len() as QuorumLinkId + 1;
         self.links.insert(link, [from, to]);
         self.deliver(to, ZabInput::Accepted { link });
         self.deliver(from, ZabInput::Connected { link, leader: to });
@@ -201,28 +208,40 @@ impl InMemoryZabNetwork {
         let member = self.members.get_mut(&id).unwrap();
         match output {
             ZabOutput::Persist { seq, .. } => {
-                self.enqueue(SimChannelId::Disk(id), TestNetworkEvent::Input(ZabInput::Persisted { through: seq }));
+                self.enqueue(
+                    InMemoryZabChannelId::Disk(id),
+                    InMemoryZabNetworkEvent::Input(ZabInput::Persisted { through: seq }),
+                );
             }
             ZabOutput::Notify { to, notification } => {
                 let is_looking = self.members.get(&to).is_some_and(|member| member.role == ZabRole::Looking);
                 if self.delivers_empty_votes || !is_looking || notification.leader != i64::MIN {
                     self.enqueue(
-                        SimChannelId::Votes(id, to),
-                        TestNetworkEvent::Input(ZabInput::Notification { from: id, notification }),
+                        InMemoryZabChannelId::Votes(id, to),
+                        InMemoryZabNetworkEvent::Input(ZabInput::Notification { from: id, notification }),
                     );
                 }
             }
             ZabOutput::Connect { leader } => {
-                self.enqueue(SimChannelId::Dial(id, leader), TestNetworkEvent::Dialled);
+                self.enqueue(InMemoryZabChannelId::Dial(id, leader), InMemoryZabNetworkEvent::Dialled);
             }
             ZabOutput::Send { link, packet } => {
-                self.enqueue(SimChannelId::Link(link, id), TestNetworkEvent::Input(ZabInput::Packet { link, packet }));
+                self.enqueue(
+                    InMemoryZabChannelId::Link(link, id),
+                    InMemoryZabNetworkEvent::Input(ZabInput::Packet { link, packet }),
+                );
             }
             ZabOutput::Flush { link } => {
-                self.enqueue(SimChannelId::Disk(id), TestNetworkEvent::Input(ZabInput::Flushed { link }));
+                self.enqueue(
+                    InMemoryZabChannelId::Disk(id),
+                    InMemoryZabNetworkEvent::Input(ZabInput::Flushed { link }),
+                );
             }
             ZabOutput::Disconnect { link } => {
-                self.enqueue(SimChannelId::Link(link, id), TestNetworkEvent::Input(ZabInput::LinkClosed { link }));
+                self.enqueue(
+                    InMemoryZabChannelId::Link(link, id),
+                    InMemoryZabNetworkEvent::Input(ZabInput::LinkClosed { link }),
+                );
             }
             ZabOutput::Committed { zxid, .. } => member.committed.push(zxid),
             ZabOutput::RoleChanged(role) => member.role = role,

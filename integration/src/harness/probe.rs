@@ -2,12 +2,12 @@
 //! lines omit values that always differ between servers (times and session ids) and include everything else, even
 //! zxids. They are only compared with each other; there is no model of the correct reply.
 //!
-//! [`compare`] runs one [`ReplyComparisonScript`] against both ZooKeeper and Menagerie.
+//! [`compare`] runs one [`RequestReplyRecorder`] against both ZooKeeper and Menagerie.
 
 use std::io;
 
 use bytes::Bytes;
-use menagerie_core::security::sasl::{DigestLogin, SaslServiceKind};
+use menagerie_core::security::sasl::{DigestMd5Credentials, SaslServiceKind};
 use menagerie_core::wire::jute::{Decode, DecodeError, Encode};
 use menagerie_core::wire::proto::{
     AuthPacket, Create2Response, ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response,
@@ -69,7 +69,7 @@ impl ReplyFormattingSession {
 
     /// Authenticates with SASL and returns the last reply, formatted. The session must have no watches.
     pub fn sasl_login(&mut self, user: &str, password: &'static str) -> io::Result<String> {
-        let login = DigestLogin::new(user, password);
+        let login = DigestMd5Credentials::new(user, password);
         let (header, challenge) = self.send_token(Secret::default())?;
         let Some(challenge) = challenge.filter(|_| header.err == 0) else {
             return self.format_reply(&header, SASL, &NO_TOKEN);
@@ -183,13 +183,13 @@ impl ReplyFormattingSession {
 
 /// A sequence of requests to one server. Each is recorded as a line of the form `label: reply`.
 #[derive(Debug)]
-pub struct ReplyComparisonScript {
+pub struct RequestReplyRecorder {
     port: u16,
     probe: ReplyFormattingSession,
     lines: Vec<String>,
 }
 
-impl ReplyComparisonScript {
+impl RequestReplyRecorder {
     /// Opens a session.
     pub fn new(server: &ServerProcess) -> TestResult<Self> {
         let port = server.port();
@@ -228,7 +228,7 @@ impl ReplyComparisonScript {
         Ok(())
     }
 
-    /// Authenticates with SASL. A rejection is handled as in [`ReplyComparisonScript::authenticate`].
+    /// Authenticates with SASL. A rejection is handled as in [`RequestReplyRecorder::authenticate`].
     pub fn sasl_login(&mut self, user: &str, password: &'static str) -> TestResult {
         let reply = self.probe.sasl_login(user, password)?;
         let label = format!("log in {user} {password}");
@@ -291,12 +291,12 @@ impl ReplyComparisonScript {
 /// Panics if any reply differs between the servers.
 pub fn compare(
     settings: &[(&str, &str)],
-    script: impl Fn(&mut ReplyComparisonScript) -> TestResult,
+    script: impl Fn(&mut RequestReplyRecorder) -> TestResult,
 ) -> TestResult<Vec<String>> {
     let settings: Vec<_> = settings.iter().copied().chain([LONG_SESSIONS]).collect();
     let run = |software: ServerSoftware| -> TestResult<Vec<String>> {
         let server = ServerProcess::start_with(software, &settings)?;
-        let mut steps = ReplyComparisonScript::new(&server)?;
+        let mut steps = RequestReplyRecorder::new(&server)?;
         script(&mut steps).map_err(|error| format!("after {:#?}: {error}\n{}", steps.lines, server.log_tail()))?;
         Ok(steps.lines)
     };

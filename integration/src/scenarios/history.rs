@@ -155,14 +155,14 @@ pub struct RecipeHistoryRecorder {
 
 #[derive(Debug)]
 struct RecipeHistoryStore {
-    backend: RecipeHistoryFileOrMemory,
+    backend: RecipeHistoryBackend,
     next_id: AtomicI64,
     /// The text of each `Fact` event, by subject and in the order of recording.
     facts: Mutex<BTreeMap<String, Vec<String>>>,
 }
 
 #[derive(Debug)]
-enum RecipeHistoryFileOrMemory {
+enum RecipeHistoryBackend {
     File { writer: File, reader: Mutex<RecipeHistoryFileReader> },
     Memory { start: Instant, last_time: AtomicI64, lines: Mutex<Vec<RecipeHistoryLine>> },
 }
@@ -183,7 +183,7 @@ impl RecipeHistoryRecorder {
     pub fn open(folder: &Path, client: &str, process: u32) -> io::Result<Self> {
         let writer = File::options().create(true).append(true).open(folder.join(FILE))?;
         Ok(Self::new(
-            RecipeHistoryFileOrMemory::File { writer, reader: Mutex::new(RecipeHistoryFileReader::open(folder)?) },
+            RecipeHistoryBackend::File { writer, reader: Mutex::new(RecipeHistoryFileReader::open(folder)?) },
             client,
             process,
         ))
@@ -192,10 +192,10 @@ impl RecipeHistoryRecorder {
     /// Creates an in-memory history on tokio's clock, which the simulation pauses.
     pub fn simulated() -> Self {
         let (last_time, lines) = Default::default();
-        Self::new(RecipeHistoryFileOrMemory::Memory { start: Instant::now(), last_time, lines }, "simulation", 0)
+        Self::new(RecipeHistoryBackend::Memory { start: Instant::now(), last_time, lines }, "simulation", 0)
     }
 
-    fn new(backend: RecipeHistoryFileOrMemory, client: &str, process: u32) -> Self {
+    fn new(backend: RecipeHistoryBackend, client: &str, process: u32) -> Self {
         let next_id = AtomicI64::new(i64::from(process) * 1_000_000 + 1);
         RecipeHistoryRecorder {
             store: Arc::new(RecipeHistoryStore { backend, next_id, facts: Mutex::default() }),
@@ -210,7 +210,7 @@ impl RecipeHistoryRecorder {
 
     /// Returns whether this is the simulation, in which all actors share one thread and are never killed.
     pub fn is_simulated(&self) -> bool {
-        matches!(self.store.backend, RecipeHistoryFileOrMemory::Memory { .. })
+        matches!(self.store.backend, RecipeHistoryBackend::Memory { .. })
     }
 
     /// Returns a new positive id. Ids are unique across processes as long as each process takes at most a million.
@@ -221,7 +221,7 @@ impl RecipeHistoryRecorder {
     /// Returns the time in nanoseconds. In the simulation each call returns a higher value, so that events at the
     /// same virtual instant keep their order.
     pub fn now(&self) -> i64 {
-        let RecipeHistoryFileOrMemory::Memory { start, last_time, .. } = &self.store.backend else {
+        let RecipeHistoryBackend::Memory { start, last_time, .. } = &self.store.backend else {
             return clock::now();
         };
         last_time.fetch_max(start.elapsed().as_nanos() as i64, Ordering::Relaxed);
@@ -233,10 +233,10 @@ impl RecipeHistoryRecorder {
         let line =
             RecipeHistoryLine { at: self.now(), client: self.client.clone(), subject: subject.to_owned(), event };
         match &self.store.backend {
-            RecipeHistoryFileOrMemory::File { writer, .. } => {
+            RecipeHistoryBackend::File { writer, .. } => {
                 (&*writer).write_all(format!("{line}\n").as_bytes()).unwrap_or_else(|error| abort(&error));
             }
-            RecipeHistoryFileOrMemory::Memory { lines, .. } => {
+            RecipeHistoryBackend::Memory { lines, .. } => {
                 self.index(&line);
                 lock(lines).push(line);
             }
@@ -250,7 +250,7 @@ impl RecipeHistoryRecorder {
 
     /// Returns the facts that any client has recorded on `subject` so far, oldest first.
     pub fn facts(&self, subject: &str) -> Vec<String> {
-        if let RecipeHistoryFileOrMemory::File { reader, .. } = &self.store.backend {
+        if let RecipeHistoryBackend::File { reader, .. } = &self.store.backend {
             // The lock is held while indexing, so that no other thread answers from an incomplete index.
             let mut reader = lock(reader);
             for line in reader.next_lines_with(" fact ").unwrap_or_else(|error| abort(&error)) {
@@ -268,7 +268,7 @@ impl RecipeHistoryRecorder {
     /// Returns the lines of a simulated history, starting at index `from`. Returns nothing if the history is in a file,
     /// which a [`RecipeHistoryFileReader`] can read.
     pub fn simulated_lines(&self, from: usize) -> Vec<RecipeHistoryLine> {
-        let RecipeHistoryFileOrMemory::Memory { lines, .. } = &self.store.backend else { return Vec::new() };
+        let RecipeHistoryBackend::Memory { lines, .. } = &self.store.backend else { return Vec::new() };
         lock(lines).iter().skip(from).cloned().collect()
     }
 

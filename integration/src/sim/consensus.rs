@@ -6,7 +6,7 @@ use bytes::Bytes;
 use menagerie_core::wire::ensemble::{self, EnsembleConfig};
 use menagerie_core::wire::quorum::{ServerState, ZabPacket};
 use menagerie_core::zab::{
-    DiskWriteSeq, LinkId, QuorumVerifier, ZabConfig, ZabDiskWrite, ZabInput, ZabOutput, ZabPeer, ZabRole,
+    DiskWriteSeq, QuorumLinkId, QuorumVerifier, ZabConfig, ZabDiskWrite, ZabInput, ZabOutput, ZabPeer, ZabRole,
 };
 
 use super::command::RunnableSimulation;
@@ -78,7 +78,7 @@ pub struct ConsensusSimState {
 #[derive(Debug)]
 pub enum ConsensusSimEvent {
     /// A member resumes reading from a link.
-    ResumeLink(SimMemberIndex, LinkId),
+    ResumeLink(SimMemberIndex, QuorumLinkId),
     /// A client sends a write to every member that considers itself the leader.
     Propose,
 }
@@ -94,9 +94,9 @@ pub struct SimZabVolatileState {
     /// The addresses that this member listens on and connects to.
     addresses: EnsembleConfig,
     /// Snapshots that have been received and not yet installed.
-    snapshots: BTreeMap<LinkId, Vec<EncodedTxn>>,
+    snapshots: BTreeMap<QuorumLinkId, Vec<EncodedTxn>>,
     /// The links that backpressure has paused, with their unread messages.
-    paused_links: BTreeMap<LinkId, VecDeque<SimLinkMessage>>,
+    paused_links: BTreeMap<QuorumLinkId, VecDeque<SimLinkMessage>>,
     /// The time since which writes have been waiting without any fsync completing.
     disk_stalled_ms: Option<u64>,
 }
@@ -244,7 +244,7 @@ impl SimWorldCallbacks<ConsensusSimState> for SimWorld<ConsensusSimState> {
         self.draw_latency()
     }
 
-    fn receive(&mut self, link: LinkId, to: SimMemberIndex, message: SimLinkMessage) -> Result<(), SimViolation> {
+    fn receive(&mut self, link: QuorumLinkId, to: SimMemberIndex, message: SimLinkMessage) -> Result<(), SimViolation> {
         let Some(unread) = self.process(to).and_then(|process| process.paused_links.get_mut(&link)) else {
             return self.deliver(link, to, message);
         };
@@ -254,7 +254,7 @@ impl SimWorldCallbacks<ConsensusSimState> for SimWorld<ConsensusSimState> {
 
     fn store_snapshot(
         &mut self,
-        link: LinkId,
+        link: QuorumLinkId,
         to: SimMemberIndex,
         snapshot: Vec<EncodedTxn>,
     ) -> Option<EnsembleConfig> {
@@ -374,7 +374,7 @@ impl SimWorld<ConsensusSimState> {
     }
 
     /// Returns true if `packet` is a new leader's LEADERINFO for a server that votes only in a proposed configuration.
-    fn is_for_proposed_voter(&self, at: SimMemberIndex, link: LinkId, packet: &ZabPacket) -> bool {
+    fn is_for_proposed_voter(&self, at: SimMemberIndex, link: QuorumLinkId, packet: &ZabPacket) -> bool {
         let member = &self.members[at];
         let (ZabPacket::LeaderInfo { zxid, .. }, Some(process)) = (packet, &member.running) else { return false };
         let recipient = self.network.other_end(link, at).map(|to| self.members[to].id);

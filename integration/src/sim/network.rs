@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use menagerie_core::zab::LinkId;
+use menagerie_core::zab::QuorumLinkId;
 
 /// A member's index in the simulation, which is its server id minus one.
 pub type SimMemberIndex = usize;
@@ -43,8 +43,8 @@ impl SimConnectFailureMode {
 /// The links between members, and the directions that partitions block.
 #[derive(Debug, Default)]
 pub struct SimNetwork {
-    links: BTreeMap<LinkId, SimQuorumLink>,
-    next: LinkId,
+    links: BTreeMap<QuorumLinkId, SimQuorumLink>,
+    next: QuorumLinkId,
     cut: BTreeSet<(SimMemberIndex, SimMemberIndex)>,
     blocked_votes: BTreeSet<(SimMemberIndex, SimMemberIndex)>,
     /// The pairs of learner and leader that cannot connect.
@@ -55,7 +55,7 @@ pub struct SimNetwork {
 
 impl SimNetwork {
     /// Opens a link from `from` to `to`.
-    pub fn open_link(&mut self, from: SimMemberIndex, to: SimMemberIndex) -> LinkId {
+    pub fn open_link(&mut self, from: SimMemberIndex, to: SimMemberIndex) -> QuorumLinkId {
         self.next += 1;
         let link = SimQuorumLink { ends: [from, to], open: [true; 2], arrives_ms: [0; 2], has_lost_data: [false; 2] };
         self.links.insert(self.next, link);
@@ -65,7 +65,7 @@ impl SimNetwork {
     /// Returns the recipient and the arrival time of a message, or `None` if `from` has closed the link.
     ///
     /// The arrival time is `arrives_ms`, or later if that is needed to keep the stream in order.
-    pub fn send(&mut self, link: LinkId, from: SimMemberIndex, arrives_ms: u64) -> Option<(SimMemberIndex, u64)> {
+    pub fn send(&mut self, link: QuorumLinkId, from: SimMemberIndex, arrives_ms: u64) -> Option<(SimMemberIndex, u64)> {
         let link = self.links.get_mut(&link)?;
         let end = link.end(from)?;
         if !link.open[end] {
@@ -78,7 +78,7 @@ impl SimNetwork {
 
     /// Returns true if a message that reaches `to` now is delivered: the receiving end is open and the stream has lost
     /// nothing. If a partition blocks the message, the stream is marked as having lost data.
-    pub fn try_deliver(&mut self, link: LinkId, to: SimMemberIndex) -> bool {
+    pub fn try_deliver(&mut self, link: QuorumLinkId, to: SimMemberIndex) -> bool {
         let Some(link) = self.links.get_mut(&link) else { return false };
         let Some(end) = link.end(to) else { return false };
         let sender = 1 - end;
@@ -90,7 +90,7 @@ impl SimNetwork {
     }
 
     /// Closes the end of member `at`. Returns the member at the other end if that end is still open.
-    pub fn close(&mut self, link: LinkId, at: SimMemberIndex) -> Option<SimMemberIndex> {
+    pub fn close(&mut self, link: QuorumLinkId, at: SimMemberIndex) -> Option<SimMemberIndex> {
         let link = self.links.get_mut(&link)?;
         let end = link.end(at)?;
         link.open[end] = false;
@@ -98,13 +98,13 @@ impl SimNetwork {
     }
 
     /// Returns the links that member `at` has open.
-    pub fn links_of(&self, at: SimMemberIndex) -> Vec<LinkId> {
+    pub fn links_of(&self, at: SimMemberIndex) -> Vec<QuorumLinkId> {
         let is_open = |link: &SimQuorumLink| link.end(at).is_some_and(|end| link.open[end]);
         self.links.iter().filter(|(_, link)| is_open(link)).map(|(id, _)| *id).collect()
     }
 
     /// Returns the peer of member `at` on `link`.
-    pub fn other_end(&self, link: LinkId, at: SimMemberIndex) -> Option<SimMemberIndex> {
+    pub fn other_end(&self, link: QuorumLinkId, at: SimMemberIndex) -> Option<SimMemberIndex> {
         let link = self.links.get(&link)?;
         Some(link.ends[1 - link.end(at)?])
     }
@@ -125,7 +125,7 @@ impl SimNetwork {
     }
 
     /// Returns true if member `at` is the accepting end of `link`, which is the leader's end.
-    pub fn has_accepted(&self, link: LinkId, at: SimMemberIndex) -> bool {
+    pub fn has_accepted(&self, link: QuorumLinkId, at: SimMemberIndex) -> bool {
         self.links.get(&link).is_some_and(|link| link.ends[1] == at)
     }
 

@@ -8,14 +8,14 @@ use menagerie_core::zab::QuorumVerifier;
 use super::disk::{EncodedTxn, SimDisk};
 use super::network::SimMemberIndex;
 use super::reconfig;
-use super::violation::{CommitChecker, SimViolation, violated};
+use super::violation::{SimCommitChecker, SimViolation, violated};
 use super::world::{SimMember, SimulatedSystem};
 
 /// The checker of the consensus simulation.
 #[derive(Debug)]
 pub struct ZabInvariantChecker {
     /// The committed transactions and the leader of each epoch.
-    pub commits: CommitChecker,
+    pub commits: SimCommitChecker,
     proposed: BTreeMap<Zxid, bytes::Bytes>,
     /// The epochs that each member has acknowledged.
     epoch_acks: BTreeSet<(SimMemberIndex, u32)>,
@@ -26,7 +26,7 @@ impl ZabInvariantChecker {
     /// Creates an oracle for an ensemble with the initial `quorum`.
     pub fn new(quorum: QuorumVerifier) -> Self {
         let (proposed, epoch_acks) = Default::default();
-        ZabInvariantChecker { commits: CommitChecker::new(quorum), proposed, epoch_acks, ignored_configs: 0 }
+        ZabInvariantChecker { commits: SimCommitChecker::new(quorum), proposed, epoch_acks, ignored_configs: 0 }
     }
 
     /// Returns the number of epochs that began without a quorum of the configuration proposed in the leader's log.

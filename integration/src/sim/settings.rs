@@ -12,16 +12,16 @@ use super::nemesis::SimFault;
 
 /// Draws the settings for one start of one member.
 #[derive(Debug)]
-pub(super) struct RandomServerSettings {
+pub(super) struct SimSettingsGenerator {
     /// Selects the settings that vary. It yields the same sequence for all starts in a run.
     selection: fastrand::Rng,
     values: fastrand::Rng,
 }
 
-impl RandomServerSettings {
+impl SimSettingsGenerator {
     pub(super) fn new(seed: u64, id: i64, incarnation: u64) -> Self {
         let values = fastrand::Rng::with_seed(seed ^ (id.unsigned_abs() << 56) ^ (incarnation << 40));
-        RandomServerSettings { selection: fastrand::Rng::with_seed(seed.reverse_bits()), values }
+        SimSettingsGenerator { selection: fastrand::Rng::with_seed(seed.reverse_bits()), values }
     }
 
     /// Varies the limits and timeouts of Zab. `syncLimit` never exceeds the value that the checks assume.

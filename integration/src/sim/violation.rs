@@ -35,7 +35,7 @@ pub fn violated<T>(at_ms: u64, invariant: &'static str, detail: String) -> Resul
 
 /// The global sequence of committed transactions, and the leader of each epoch.
 #[derive(Debug)]
-pub struct CommitChecker {
+pub struct SimCommitChecker {
     txns: Vec<EncodedTxn>,
     /// The quorum system of the last committed configuration.
     quorum: QuorumVerifier,
@@ -43,10 +43,10 @@ pub struct CommitChecker {
     leaders: BTreeMap<u32, SimMemberIndex>,
 }
 
-impl CommitChecker {
+impl SimCommitChecker {
     /// Creates an empty history for an ensemble with the initial `quorum`.
     pub fn new(quorum: QuorumVerifier) -> Self {
-        CommitChecker { txns: Vec::new(), quorum, reconfigurations: 0, leaders: BTreeMap::new() }
+        SimCommitChecker { txns: Vec::new(), quorum, reconfigurations: 0, leaders: BTreeMap::new() }
     }
 
     /// Returns the committed transactions in order.

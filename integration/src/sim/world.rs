@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::quorum::{VoteNotification, ZabPacket};
-use menagerie_core::zab::{DiskWriteSeq, LinkId, ZabConfig, ZabInput, ZabOutput};
+use menagerie_core::zab::{DiskWriteSeq, QuorumLinkId, ZabConfig, ZabInput, ZabOutput};
 
 use super::disk::{EncodedTxn, SimDisk};
 use super::event_queue::SimEventQueue;
@@ -16,7 +16,7 @@ use super::hierarchy::draw_hierarchy;
 use super::nemesis::SimFault;
 use super::network::{SimConnectFailureMode, SimMemberIndex, SimNetwork};
 use super::options::SimOptions;
-use super::settings::{RandomServerSettings, is_fault_enabled};
+use super::settings::{SimSettingsGenerator, is_fault_enabled};
 use super::violation::SimViolation;
 
 /// `tickTime` of simulated members, in milliseconds.
@@ -96,11 +96,15 @@ pub trait SimWorldCallbacks<M: SimulatedSystem> {
     fn link_delay(&mut self) -> u64;
 
     /// Handles the arrival of a message on a peer link, usually with [`SimWorld::deliver`].
-    fn receive(&mut self, link: LinkId, to: SimMemberIndex, message: SimLinkMessage) -> Result<(), SimViolation>;
+    fn receive(&mut self, link: QuorumLinkId, to: SimMemberIndex, message: SimLinkMessage) -> Result<(), SimViolation>;
 
     /// Stores a received snapshot until the member installs it. Returns the last reconfiguration in it.
-    fn store_snapshot(&mut self, link: LinkId, to: SimMemberIndex, snapshot: Vec<EncodedTxn>)
-    -> Option<EnsembleConfig>;
+    fn store_snapshot(
+        &mut self,
+        link: QuorumLinkId,
+        to: SimMemberIndex,
+        snapshot: Vec<EncodedTxn>,
+    ) -> Option<EnsembleConfig>;
 
     /// Checks that the ensemble has recovered from all faults, and returns the statistics of the run.
     fn finish(&mut self) -> Result<M::Report, SimViolation>;
@@ -132,11 +136,11 @@ pub enum SimEvent<E> {
     /// A learner's attempt to connect to a leader completes. The fields are the learner and the leader.
     Connect(SimMemberIndex, SimMemberIndex),
     /// A message arrives on a link.
-    Receive(SimMemberIndex, LinkId, SimLinkMessage),
+    Receive(SimMemberIndex, QuorumLinkId, SimLinkMessage),
     /// All earlier messages on a link have been sent.
-    Flushed(SimMemberIndex, u64, LinkId),
+    Flushed(SimMemberIndex, u64, QuorumLinkId),
     /// A log read for a learner completes. The range starts after the first zxid and ends with the second.
-    LogRead(SimMemberIndex, u64, LinkId, Zxid, Zxid),
+    LogRead(SimMemberIndex, u64, QuorumLinkId, Zxid, Zxid),
     /// A member's election connection to a peer closes. The fields are the member and the peer.
     PeerDown(SimMemberIndex, SimMemberIndex),
     /// A member's election connection to a peer opens. The fields are the member and the peer.
@@ -197,9 +201,9 @@ impl<M: SimulatedSystem> SimMember<M> {
 
     /// Draws the Zab settings for this start, and returns the source of the other settings. Does nothing unless the run
     /// has random settings.
-    pub(super) fn draw_settings(&mut self, options: &SimOptions<M::Bug>) -> Option<RandomServerSettings> {
+    pub(super) fn draw_settings(&mut self, options: &SimOptions<M::Bug>) -> Option<SimSettingsGenerator> {
         let mut settings =
-            options.has_random_settings.then(|| RandomServerSettings::new(options.seed, self.id, self.incarnation))?;
+            options.has_random_settings.then(|| SimSettingsGenerator::new(options.seed, self.id, self.incarnation))?;
         settings.vary_zab(&mut self.config);
         Some(settings)
     }
@@ -531,7 +535,7 @@ where
     }
 
     /// Sends a message on a peer link.
-    pub fn send(&mut self, from: SimMemberIndex, link: LinkId, message: SimLinkMessage) {
+    pub fn send(&mut self, from: SimMemberIndex, link: QuorumLinkId, message: SimLinkMessage) {
         if matches!(message, SimLinkMessage::Packet(ZabPacket::AckEpoch { .. }))
             && self.network.has_accepted(link, from)
         {
@@ -544,7 +548,12 @@ where
     }
 
     /// Passes a message to a member, unless the member is down or the link has lost data.
-    pub fn deliver(&mut self, link: LinkId, to: SimMemberIndex, message: SimLinkMessage) -> Result<(), SimViolation> {
+    pub fn deliver(
+        &mut self,
+        link: QuorumLinkId,
+        to: SimMemberIndex,
+        message: SimLinkMessage,
+    ) -> Result<(), SimViolation> {
         if !self.members[to].is_up() || !self.network.try_deliver(link, to) {
             return Ok(());
         }
@@ -585,7 +594,7 @@ where
         self.zab_input(from, ZabInput::Connected { link, leader })
     }
 
-    fn disconnect(&mut self, at: SimMemberIndex, link: LinkId) {
+    fn disconnect(&mut self, at: SimMemberIndex, link: QuorumLinkId) {
         self.send(at, link, SimLinkMessage::Closed);
         self.network.close(link, at);
     }

@@ -10,9 +10,9 @@ use rustix::process::Signal;
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::error::{MenagerieRunError, SubcommandResult, exit_code};
+use crate::error::{MenagerieRunCliError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, PATH_VARIABLE, PreparedCommand, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
-use crate::session::MenagerieRunSession;
+use crate::session::MenagerieRunCliSession;
 use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::values;
 
@@ -91,7 +91,7 @@ impl CronCliOptions {
 
 pub(crate) async fn cron(
     options: &CronCliOptions,
-    session: &MenagerieRunSession,
+    session: &MenagerieRunCliSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let schedule = options.schedule()?.on(&session.client);
@@ -111,7 +111,7 @@ pub(crate) async fn cron(
                     shutdown.send_replace(());
                 }
             }
-            ended = &mut running => return ended.map(|()| 0).map_err(MenagerieRunError::from),
+            ended = &mut running => return ended.map(|()| 0).map_err(MenagerieRunCliError::from),
         }
     }
 }
@@ -122,7 +122,7 @@ pub(crate) async fn cron(
 /// so this function restarts the command in that case.
 async fn run_tick(
     options: &CronCliOptions,
-    session: &MenagerieRunSession,
+    session: &MenagerieRunCliSession,
     tick: ScheduleTick,
     mut signals: broadcast::Receiver<Signal>,
 ) -> Result<(), HandlerError> {

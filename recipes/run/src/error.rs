@@ -18,10 +18,10 @@ const EXIT_NOT_FOUND: u8 = 127;
 const EXIT_SIGNAL_BASE: i32 = 128;
 
 /// The exit code of a subcommand, or the reason why it failed.
-pub(crate) type SubcommandResult = Result<u8, MenagerieRunError>;
+pub(crate) type SubcommandResult = Result<u8, MenagerieRunCliError>;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum MenagerieRunError {
+pub(crate) enum MenagerieRunCliError {
     /// An invalid argument, or a file that cannot be used.
     #[error("{0}")]
     Usage(String),
@@ -39,27 +39,29 @@ pub(crate) enum MenagerieRunError {
     Recipe(#[from] menagerie_recipes::Error),
 }
 
-impl MenagerieRunError {
+impl MenagerieRunCliError {
     pub(crate) fn usage(message: impl Display) -> Self {
-        MenagerieRunError::Usage(message.to_string())
+        MenagerieRunCliError::Usage(message.to_string())
     }
 
     /// Returns a function for `map_err` that names the `action` that failed.
     pub(crate) fn io(action: &'static str) -> impl Fn(io::Error) -> Self {
-        move |source| MenagerieRunError::Io { action, source }
+        move |source| MenagerieRunCliError::Io { action, source }
     }
 
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
-            MenagerieRunError::NoServer { .. } => EXIT_NO_SERVER,
-            MenagerieRunError::Recipe(menagerie_recipes::Error::Client(error)) if error.is_connection_loss() => {
+            MenagerieRunCliError::NoServer { .. } => EXIT_NO_SERVER,
+            MenagerieRunCliError::Recipe(menagerie_recipes::Error::Client(error)) if error.is_connection_loss() => {
                 EXIT_NO_SERVER
             }
-            MenagerieRunError::Lost { .. } => EXIT_LOST,
-            MenagerieRunError::Spawn { source, .. } if source.kind() == io::ErrorKind::NotFound => EXIT_NOT_FOUND,
-            MenagerieRunError::Spawn { .. } => EXIT_CANNOT_EXECUTE,
-            MenagerieRunError::Interrupted(signal) => (EXIT_SIGNAL_BASE + signal.as_raw()) as u8,
-            MenagerieRunError::Usage(_) | MenagerieRunError::Io { .. } | MenagerieRunError::Recipe(_) => EXIT_FAILURE,
+            MenagerieRunCliError::Lost { .. } => EXIT_LOST,
+            MenagerieRunCliError::Spawn { source, .. } if source.kind() == io::ErrorKind::NotFound => EXIT_NOT_FOUND,
+            MenagerieRunCliError::Spawn { .. } => EXIT_CANNOT_EXECUTE,
+            MenagerieRunCliError::Interrupted(signal) => (EXIT_SIGNAL_BASE + signal.as_raw()) as u8,
+            MenagerieRunCliError::Usage(_) | MenagerieRunCliError::Io { .. } | MenagerieRunCliError::Recipe(_) => {
+                EXIT_FAILURE
+            }
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::error::MenagerieRunError;
+use crate::error::MenagerieRunCliError;
 use crate::processes::{ProcfsProcessList, kill_groups};
 use crate::session::CommandStopDeadline;
 use crate::signals::{ForwardedSignals, is_shutdown};
@@ -60,7 +60,7 @@ impl ChildCommandLine {
     }
 
     /// Fails if the program is missing or not executable, without running it.
-    pub(crate) fn check_executable(&self) -> Result<(), MenagerieRunError> {
+    pub(crate) fn check_executable(&self) -> Result<(), MenagerieRunCliError> {
         let name = self.words.first().cloned().unwrap_or_default();
         let program = name.to_string_lossy().into_owned();
         let files: Vec<PathBuf> = if program.contains('/') {
@@ -74,7 +74,7 @@ impl ChildCommandLine {
             return Ok(());
         }
         let errno = if files.iter().any(|file| file.exists()) { Errno::ACCESS } else { Errno::NOENT };
-        Err(MenagerieRunError::Spawn { program, source: errno.into() })
+        Err(MenagerieRunCliError::Spawn { program, source: errno.into() })
     }
 }
 
@@ -103,18 +103,18 @@ pub(crate) struct PreparedCommand {
 }
 
 impl PreparedCommand {
-    pub(crate) async fn new(command: Command) -> Result<Self, MenagerieRunError> {
+    pub(crate) async fn new(command: Command) -> Result<Self, MenagerieRunCliError> {
         let started = Instant::now();
         let watchdog =
-            ProcessGroupWatchdog::start().await.map_err(MenagerieRunError::io("start the watchdog process"))?;
+            ProcessGroupWatchdog::start().await.map_err(MenagerieRunCliError::io("start the watchdog process"))?;
         Ok(PreparedCommand { command, watchdog, started })
     }
 
-    pub(crate) fn spawn(self) -> Result<RunningCommand, MenagerieRunError> {
+    pub(crate) fn spawn(self) -> Result<RunningCommand, MenagerieRunCliError> {
         let PreparedCommand { mut command, watchdog, started } = self;
         let program = command.as_std().get_program().to_string_lossy().into_owned();
-        let child = watchdog.spawn(&mut command).map_err(|source| MenagerieRunError::Spawn { program, source })?;
-        let pid = pid_of(&child).map_err(MenagerieRunError::io("find the command's process"))?;
+        let child = watchdog.spawn(&mut command).map_err(|source| MenagerieRunCliError::Spawn { program, source })?;
+        let pid = pid_of(&child).map_err(MenagerieRunCliError::io("find the command's process"))?;
         watchdog.add(&[pid]);
         Ok(RunningCommand {
             child,
@@ -131,7 +131,7 @@ impl PreparedCommand {
 
 impl RunningCommand {
     /// Starts a command that does not depend on a lock or on the session.
-    pub(crate) async fn start(command: Command) -> Result<Self, MenagerieRunError> {
+    pub(crate) async fn start(command: Command) -> Result<Self, MenagerieRunCliError> {
         PreparedCommand::new(command).await?.spawn()
     }
 
@@ -198,8 +198,8 @@ impl RunningCommand {
 
     /// Waits for the command to exit, gives its remaining processes a few seconds to exit too, and then kills them.
     /// Cancel safe.
-    pub(crate) async fn wait(&mut self) -> Result<ExitStatus, MenagerieRunError> {
-        let status = self.child.wait().await.map_err(MenagerieRunError::io("wait for the command"))?;
+    pub(crate) async fn wait(&mut self) -> Result<ExitStatus, MenagerieRunCliError> {
+        let status = self.child.wait().await.map_err(MenagerieRunCliError::io("wait for the command"))?;
         if self.is_killed {
             return Ok(status);
         }
@@ -242,7 +242,7 @@ impl RunningCommand {
     pub(crate) async fn forward_signals(
         &mut self,
         signals: &mut ForwardedSignals,
-    ) -> Result<ExitStatus, MenagerieRunError> {
+    ) -> Result<ExitStatus, MenagerieRunCliError> {
         loop {
             tokio::select! {
                 biased;
@@ -259,7 +259,7 @@ impl RunningCommand {
         &mut self,
         signals: &mut ForwardedSignals,
         doubt: impl Future<Output = CommandStopDeadline>,
-    ) -> Result<ChildCommandOutcome, MenagerieRunError> {
+    ) -> Result<ChildCommandOutcome, MenagerieRunCliError> {
         let doubt = tokio::select! {
             biased;
             doubt = doubt => doubt,

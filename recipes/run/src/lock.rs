@@ -10,9 +10,9 @@ use menagerie_recipes::{
     Client, Election, Error, GuardLossPolicy, GuardLossReason, HeldResource, Lock, RwLock, Semaphore,
 };
 
-use crate::error::{EXIT_NOT_ACQUIRED, MenagerieRunError, SubcommandResult, exit_code};
+use crate::error::{EXIT_NOT_ACQUIRED, MenagerieRunCliError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, ChildCommandOutcome, PATH_VARIABLE, PreparedCommand, TOKEN_VARIABLE};
-use crate::session::MenagerieRunSession;
+use crate::session::MenagerieRunCliSession;
 use crate::signals::ForwardedSignals;
 use crate::values;
 
@@ -103,7 +103,7 @@ impl LockCliOptions {
 
 pub(crate) async fn lock(
     options: &LockCliOptions,
-    session: &MenagerieRunSession,
+    session: &MenagerieRunCliSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let guard = match signals.unless_interrupted(Box::pin(options.acquire(&session.client))).await? {
@@ -119,14 +119,14 @@ pub(crate) async fn lock(
             Ok(exit_code(status))
         }
         ChildCommandOutcome::Stopped { reason, .. } => {
-            Err(MenagerieRunError::Lost { path: options.path.clone(), reason })
+            Err(MenagerieRunCliError::Lost { path: options.path.clone(), reason })
         }
     }
 }
 
 pub(crate) async fn leader(
     options: &RunAsLeaderCliOptions,
-    session: &MenagerieRunSession,
+    session: &MenagerieRunCliSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let id = options.id.clone().unwrap_or_else(values::process_name);
@@ -138,7 +138,7 @@ pub(crate) async fn leader(
             ChildCommandOutcome::Stopped { reason, was_shutting_down }
                 if was_shutting_down || guard.lost().loss() == Some(GuardLossReason::WatchRefused) =>
             {
-                return Err(MenagerieRunError::Lost { path: options.path.clone(), reason });
+                return Err(MenagerieRunCliError::Lost { path: options.path.clone(), reason });
             }
             ChildCommandOutcome::Stopped { reason, .. } => {
                 note!("lost {}: {reason}; stopped the command, and campaigning again", options.path);
@@ -150,7 +150,7 @@ pub(crate) async fn leader(
 
 /// Resigns a lost leadership. Fails if its znode remains, because all candidates would wait behind that znode until the
 /// session ends.
-async fn resign(guard: LeadershipGuard, session: &MenagerieRunSession) -> Result<(), Error> {
+async fn resign(guard: LeadershipGuard, session: &MenagerieRunCliSession) -> Result<(), Error> {
     // The server checks the ACL first, so it can refuse to delete a znode that no longer exists.
     let may_exist = guard.lost().loss() != Some(GuardLossReason::NodeDeleted);
     let resigned = guard.resign();
@@ -168,9 +168,9 @@ async fn run_holding(
     held: &HeldResource,
     path: &str,
     command: &ChildCommandLine,
-    session: &MenagerieRunSession,
+    session: &MenagerieRunCliSession,
     signals: &mut ForwardedSignals,
-) -> Result<ChildCommandOutcome, MenagerieRunError> {
+) -> Result<ChildCommandOutcome, MenagerieRunCliError> {
     let mut command = command.build();
     command.env(TOKEN_VARIABLE, held.token().number().to_string()).env(PATH_VARIABLE, path);
     let prepared = PreparedCommand::new(command).await?;

@@ -8,8 +8,8 @@ use clap::{CommandFactory, Parser, Subcommand};
 use futures_util::FutureExt;
 use tracing_subscriber::EnvFilter;
 
-use crate::error::{MenagerieRunError, SubcommandResult};
-use crate::session::{ConnectCliOptions, MenagerieRunSession};
+use crate::error::{MenagerieRunCliError, SubcommandResult};
+use crate::session::{ConnectCliOptions, MenagerieRunCliSession};
 use crate::signals::ForwardedSignals;
 use crate::{cron, lock, register, tasks, watch, watchdog, worker};
 
@@ -108,12 +108,12 @@ enum LongRunningSubcommand {
     #[command(after_help = CRON_HELP)]
     Cron(cron::CronCliOptions),
     /// Run a command, and list it in service discovery
-    Register(register::RegisterServiceOptions),
+    Register(register::RegisterServiceCliOptions),
     /// Run a command now, and after each change of a znode
     #[command(after_help = WATCH_HELP)]
     Watch(watch::WatchCliOptions),
     /// Assign tasks to workers; one of the running masters is active
-    Master(tasks::MasterWorkerRootOptions),
+    Master(tasks::MasterWorkerRootCliOptions),
     /// Run a command for each task of one kind
     #[command(after_help = WORKER_HELP)]
     Worker(worker::TaskWorkerCliOptions),
@@ -138,7 +138,7 @@ enum TaskSubcommand {
 /// Parses the command line, runs the subcommand, and returns the exit code of the process.
 pub fn run() -> ExitCode {
     let code = try_run().unwrap_or_else(|error| {
-        if !matches!(error, MenagerieRunError::Interrupted(_)) {
+        if !matches!(error, MenagerieRunCliError::Interrupted(_)) {
             note!("{error}");
         }
         error.exit_code()
@@ -148,7 +148,7 @@ pub fn run() -> ExitCode {
 
 fn try_run() -> SubcommandResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(MenagerieRunError::io("start the async runtime"))?;
+    let runtime = runtime.map_err(MenagerieRunCliError::io("start the async runtime"))?;
     if std::env::args_os().nth(1).is_some_and(|argument| argument == watchdog::ARGUMENT) {
         let _context = runtime.enter();
         return watchdog::run();
@@ -161,7 +161,7 @@ fn try_run() -> SubcommandResult {
     connect
         .kerberos_environment()
         .ensure_set()
-        .map_err(MenagerieRunError::io("restart with the Kerberos environment"))?;
+        .map_err(MenagerieRunCliError::io("restart with the Kerberos environment"))?;
     if std::env::var_os(LOG_VARIABLE).is_some() {
         start_logging(EnvFilter::from_env(LOG_VARIABLE));
     }
@@ -176,7 +176,7 @@ fn try_run() -> SubcommandResult {
         }
         CliCommand::Man { directory } => clap_mangen::generate_to(Cli::command(), directory)
             .map(|()| 0)
-            .map_err(MenagerieRunError::io("write the manual")),
+            .map_err(MenagerieRunCliError::io("write the manual")),
     };
     // Do not wait for blocking threads: one may still be resolving a host name.
     runtime.shutdown_background();
@@ -186,7 +186,7 @@ fn try_run() -> SubcommandResult {
 async fn run_service(command: &LongRunningSubcommand, connect: &ConnectCliOptions) -> SubcommandResult {
     let mut signals = ForwardedSignals::install()?;
     let outcome = Box::pin(connect_and_serve(command, connect, &mut signals)).await;
-    signals.reraise_sigint(outcome.as_ref().map_or_else(MenagerieRunError::exit_code, |code| *code));
+    signals.reraise_sigint(outcome.as_ref().map_or_else(MenagerieRunCliError::exit_code, |code| *code));
     outcome
 }
 
@@ -203,7 +203,7 @@ async fn connect_and_serve(
         LongRunningSubcommand::Worker(options) => options.command.check_executable()?,
         _ => {}
     }
-    let session: &MenagerieRunSession = &signals.unless_interrupted(connect.connect()).await??;
+    let session: &MenagerieRunCliSession = &signals.unless_interrupted(connect.connect()).await??;
     // `lock` logs nothing by default: it shares standard error with a short command, and reports each failure itself.
     if !matches!(command, LongRunningSubcommand::Lock(_)) {
         start_logging(EnvFilter::new("warn"));
@@ -244,7 +244,7 @@ fn start_logging(filter: EnvFilter) {
 }
 
 /// Shortens clap's message to its first paragraph and one hint, on one line.
-fn usage_error(error: &clap::Error) -> MenagerieRunError {
+fn usage_error(error: &clap::Error) -> MenagerieRunCliError {
     let text = error.to_string();
     let lines: Vec<&str> = text.lines().map(str::trim).take_while(|line| !line.is_empty()).collect();
     let mut tips = text.lines().filter_map(|line| line.trim().strip_prefix("tip: "));
@@ -256,7 +256,7 @@ fn usage_error(error: &clap::Error) -> MenagerieRunError {
         None if lacks_separator => "put `--` before the command",
         None => "see --help",
     };
-    MenagerieRunError::Usage(format!("{}; {hint}", lines.join(" ").trim_start_matches("error: ")))
+    MenagerieRunCliError::Usage(format!("{}; {hint}", lines.join(" ").trim_start_matches("error: ")))
 }
 
 #[cfg(test)]

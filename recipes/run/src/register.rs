@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, RunningCommand, STOP_TIMEOUT};
-use crate::session::MenagerieRunSession;
+use crate::session::MenagerieRunCliSession;
 use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::values;
 
@@ -27,7 +27,7 @@ const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The options of `register`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct RegisterServiceOptions {
+pub(crate) struct RegisterServiceCliOptions {
     /// The name of the service
     #[arg(value_parser = values::znode_name)]
     service: String,
@@ -60,8 +60,8 @@ pub(crate) struct RegisterServiceOptions {
     command: ChildCommandLine,
 }
 
-impl RegisterServiceOptions {
-    async fn register(&self, session: &MenagerieRunSession) -> Result<ServiceRegistrationGuard<()>, Error> {
+impl RegisterServiceCliOptions {
+    async fn register(&self, session: &MenagerieRunCliSession) -> Result<ServiceRegistrationGuard<()>, Error> {
         let address = self.address.clone().unwrap_or_else(values::host_name);
         if !self.no_probe && timeout(PROBE_NOTICE_DELAY, wait_for_port(&address, self.port)).await.is_err() {
             note!("not registered yet: {address}:{} accepts no connection; check --address and --port", self.port);
@@ -97,8 +97,8 @@ async fn is_port_open(host: &str, port: u16) -> bool {
 }
 
 pub(crate) async fn register(
-    options: &RegisterServiceOptions,
-    session: &MenagerieRunSession,
+    options: &RegisterServiceCliOptions,
+    session: &MenagerieRunCliSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let mut job = RunningCommand::start(options.command.build()).await?;
@@ -155,13 +155,13 @@ async fn wait_for_failure(registration: Option<&ServiceRegistrationGuard<()>>) -
 mod tests {
     use clap::Args;
 
-    use super::RegisterServiceOptions;
+    use super::RegisterServiceCliOptions;
 
     /// Regression test: with `--no-probe`, an empty `--address`, as from an unset variable, was published to clients.
     #[test]
     fn empty_address_is_rejected() {
         for (address, is_valid) in [("web1", true), ("", false)] {
-            let command = RegisterServiceOptions::augment_args(clap::Command::new("register"));
+            let command = RegisterServiceCliOptions::augment_args(clap::Command::new("register"));
             let args = ["register", "web", "--port", "80", "--no-probe", "--address", address, "--", "true"];
             assert_eq!(command.try_get_matches_from(args).is_ok(), is_valid, "{address:?}");
         }

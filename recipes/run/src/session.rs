@@ -19,7 +19,7 @@ use menagerie_recipes::{ErrorCode, GuardLossSignal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::error::MenagerieRunError;
+use crate::error::MenagerieRunCliError;
 use crate::values;
 
 const ACL_VARIABLE: &str = "MENAGERIE_ACL";
@@ -41,7 +41,7 @@ const TERM_PERCENT: u32 = 50;
 const KILL_PERCENT: u32 = 65;
 
 /// The alias makes clap parse the whole list from one value. It would treat a `Vec` field as a repeatable option.
-type AclEntries = Vec<Acl>;
+type AclListCliArg = Vec<Acl>;
 
 /// The options that all subcommands share.
 #[derive(Debug, clap::Args)]
@@ -73,7 +73,7 @@ pub(crate) struct ConnectCliOptions {
     /// Create znodes with this ACL, such as `auth::cdrwa,world:anyone:r`. By default, they are open to everyone
     #[arg(long, global = true, value_name = "ACL", help_heading = "Connection")]
     #[arg(value_parser = acl::parse, env = ACL_VARIABLE, hide_env_values = true)]
-    acl: Option<AclEntries>,
+    acl: Option<AclListCliArg>,
 }
 
 impl ConnectCliOptions {
@@ -81,7 +81,7 @@ impl ConnectCliOptions {
         SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.client_configuration.as_deref())
     }
 
-    pub(crate) async fn connect(&self) -> Result<MenagerieRunSession, MenagerieRunError> {
+    pub(crate) async fn connect(&self) -> Result<MenagerieRunCliSession, MenagerieRunCliError> {
         let properties = self.client_configuration.as_deref();
         let builder = Client::builder().hosts(&self.server).session_timeout(self.session_timeout);
         let builder = match self.connect_timeout {
@@ -89,24 +89,25 @@ impl ConnectCliOptions {
             None => builder.connect_timeout(DEFAULT_CONNECT_TIMEOUT),
         };
         let builder = builder.acl(self.acl.clone().unwrap_or_else(Acl::open));
-        let credentials = SaslCredentials::read(self.jaas.as_deref(), properties).map_err(MenagerieRunError::usage)?;
-        let builder = credentials.apply_to(builder).map_err(MenagerieRunError::usage)?;
-        let builder = builder.properties_from(properties).map_err(MenagerieRunError::usage)?;
+        let credentials =
+            SaslCredentials::read(self.jaas.as_deref(), properties).map_err(MenagerieRunCliError::usage)?;
+        let builder = credentials.apply_to(builder).map_err(MenagerieRunCliError::usage)?;
+        let builder = builder.properties_from(properties).map_err(MenagerieRunCliError::usage)?;
         // `confirmed` holds the send time of the last request that the ensemble's leader answered, normally a `sync`.
         // Creating the session is the first such request.
         let (sender, confirmed) = watch::channel(Instant::now());
         let client = builder.connect().await.map_err(|error| {
             if error.is_refused() || error.is_timeout() {
-                MenagerieRunError::NoServer { hosts: self.server.clone(), reason: error.reason().to_string() }
+                MenagerieRunCliError::NoServer { hosts: self.server.clone(), reason: error.reason().to_string() }
             } else if error.code() == Some(ErrorCode::BadArguments) {
                 // The message already names the connect string, or the other invalid setting.
-                MenagerieRunError::usage(error.reason())
+                MenagerieRunCliError::usage(error.reason())
             } else {
-                MenagerieRunError::usage(format_args!("cannot connect to {}: {}", self.server, error.reason()))
+                MenagerieRunCliError::usage(format_args!("cannot connect to {}: {}", self.server, error.reason()))
             }
         })?;
         client.spawn(keep_syncing(client.downgrade(), sender));
-        let session = MenagerieRunSession { client, confirmed };
+        let session = MenagerieRunCliSession { client, confirmed };
         if let Err(error) = self.check_acl(&session.client).await {
             session.close().await;
             return Err(error);
@@ -117,12 +118,12 @@ impl ConnectCliOptions {
     /// Fails if the server rejects `--acl`. Only the server knows its schemes and the identities of this connection.
     ///
     /// The first create would report this too late: `register`, for example, has started its command by then.
-    async fn check_acl(&self, client: &Client) -> Result<(), MenagerieRunError> {
+    async fn check_acl(&self, client: &Client) -> Result<(), MenagerieRunCliError> {
         let Some(acl) = &self.acl else { return Ok(()) };
         let limit = self.connect_timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT);
         let Ok(is_rejected) = timeout(limit, is_acl_rejected(client, acl)).await else {
             let reason = "the request that checks the ACL timed out".to_owned();
-            return Err(MenagerieRunError::NoServer { hosts: self.server.clone(), reason });
+            return Err(MenagerieRunCliError::NoServer { hosts: self.server.clone(), reason });
         };
         if !is_rejected {
             return Ok(());
@@ -132,7 +133,7 @@ impl ConnectCliOptions {
         } else {
             ""
         };
-        Err(MenagerieRunError::Usage(format!(
+        Err(MenagerieRunCliError::Usage(format!(
             "the server rejects the ACL in --acl or {ACL_VARIABLE}: {auth_hint}each entry needs a valid id and a \
              scheme that is enabled on the server"
         )))
@@ -159,13 +160,13 @@ pub(crate) struct CommandStopDeadline {
 }
 
 #[derive(Clone)]
-pub(crate) struct MenagerieRunSession {
+pub(crate) struct MenagerieRunCliSession {
     pub(crate) client: Client,
     /// The send time of the last answered sync.
     confirmed: watch::Receiver<Instant>,
 }
 
-impl MenagerieRunSession {
+impl MenagerieRunCliSession {
     /// Returns the time at which the last answered sync is `percent` of the session timeout old.
     fn deadline(&self, percent: u32) -> Instant {
         *self.confirmed.borrow() + self.client.negotiated_timeout() * percent / 100

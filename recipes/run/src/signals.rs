@@ -8,7 +8,7 @@ use std::task::Poll;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
-use crate::error::MenagerieRunError;
+use crate::error::MenagerieRunCliError;
 
 const FORWARDED: [Signal; 6] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
 /// Signals that are discarded, because a suspended runner could not stop its command. The terminal sends TTIN and TTOU
@@ -30,7 +30,7 @@ impl ForwardedSignals {
     ///
     /// On Linux, a signal that this process inherited as ignored, as under `nohup`, gets no handler, so it stays
     /// ignored for the command too. SIGCHLD is the exception.
-    pub(crate) fn install() -> Result<Self, MenagerieRunError> {
+    pub(crate) fn install() -> Result<Self, MenagerieRunCliError> {
         // If SIGCHLD was inherited as ignored, the kernel would discard the command's exit status.
         drop(catch(Signal::CHILD)?);
         let ignored = ignored_mask();
@@ -40,7 +40,7 @@ impl ForwardedSignals {
         }
         let receivers = FORWARDED.into_iter().filter(is_handled).map(|signal| Ok((signal, catch(signal)?)));
         Ok(ForwardedSignals {
-            receivers: receivers.collect::<Result<_, MenagerieRunError>>()?,
+            receivers: receivers.collect::<Result<_, MenagerieRunCliError>>()?,
             has_received_sigint: false,
         })
     }
@@ -83,18 +83,18 @@ impl ForwardedSignals {
     pub(crate) async fn unless_interrupted<T>(
         &mut self,
         work: impl Future<Output = T>,
-    ) -> Result<T, MenagerieRunError> {
+    ) -> Result<T, MenagerieRunCliError> {
         tokio::select! {
             biased;
-            signal = self.interrupt() => Err(MenagerieRunError::Interrupted(signal)),
+            signal = self.interrupt() => Err(MenagerieRunCliError::Interrupted(signal)),
             output = work => Ok(output),
         }
     }
 }
 
 /// Replaces the default action of `signal` permanently. The signal is discarded if the receiver is dropped.
-fn catch(signal: Signal) -> Result<unix::Signal, MenagerieRunError> {
-    unix::signal(SignalKind::from_raw(signal.as_raw())).map_err(MenagerieRunError::io("install a signal handler"))
+fn catch(signal: Signal) -> Result<unix::Signal, MenagerieRunCliError> {
+    unix::signal(SignalKind::from_raw(signal.as_raw())).map_err(MenagerieRunCliError::io("install a signal handler"))
 }
 
 /// Returns the ignored signals, with bit `n - 1` for signal `n`. It is empty on systems without Linux's `/proc`.

@@ -6,10 +6,10 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use menagerie_recipes::master_worker::{TaskClient, TaskResults};
+use menagerie_recipes::master_worker::{TaskClient, TaskResultStream};
 use menagerie_recipes::{Bytes, Client};
 
-use crate::error::{EXIT_TASK_FAILED, MenagerieRunError, SubcommandResult, explain};
+use crate::error::{EXIT_TASK_FAILED, MenagerieRunCliError, SubcommandResult, explain};
 use crate::values;
 
 /// How long `submit --wait` waits before it checks that a master and a worker are running.
@@ -17,13 +17,13 @@ const NOTICE_DELAY: Duration = Duration::from_secs(3);
 
 /// The option that selects a master-worker cluster.
 #[derive(Debug, clap::Args)]
-pub(crate) struct MasterWorkerRootOptions {
+pub(crate) struct MasterWorkerRootCliOptions {
     /// The root znode of the job queue; masters, workers and clients must use the same one
     #[arg(long, value_name = "PATH", default_value = "/", value_parser = values::znode_path)]
     pub(crate) root: String,
 }
 
-impl MasterWorkerRootOptions {
+impl MasterWorkerRootCliOptions {
     fn tasks(&self, client: &Client) -> TaskClient {
         TaskClient::new().on(client).root(&self.root)
     }
@@ -65,7 +65,7 @@ pub(crate) struct SubmitCliOptions {
     delay: Option<Duration>,
 
     #[command(flatten)]
-    cluster: MasterWorkerRootOptions,
+    cluster: MasterWorkerRootCliOptions,
 }
 
 /// The options of `tasks`.
@@ -76,7 +76,7 @@ pub(crate) struct ListTasksCliOptions {
     dead: bool,
 
     #[command(flatten)]
-    cluster: MasterWorkerRootOptions,
+    cluster: MasterWorkerRootCliOptions,
 }
 
 /// The options of the subcommands that act on existing tasks.
@@ -87,7 +87,7 @@ pub(crate) struct TaskSelectionCliOptions {
     names: Vec<String>,
 
     #[command(flatten)]
-    cluster: MasterWorkerRootOptions,
+    cluster: MasterWorkerRootCliOptions,
 }
 
 pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> SubcommandResult {
@@ -106,7 +106,7 @@ pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> Subco
     }
     let mut input = Vec::new();
     // Blocking is harmless here: the session has its own thread, and this process runs no command.
-    io::stdin().read_to_end(&mut input).map_err(MenagerieRunError::io("read the standard input"))?;
+    io::stdin().read_to_end(&mut input).map_err(MenagerieRunCliError::io("read the standard input"))?;
     let tasks = options.cluster.tasks(client);
     if !options.lines {
         let mut builder = with_options!(tasks.submit_raw(&options.kind, input));
@@ -145,7 +145,7 @@ pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> Subco
 async fn wait_for_outputs(
     options: &SubmitCliOptions,
     tasks: &TaskClient,
-    results: TaskResults<Bytes>,
+    results: TaskResultStream<Bytes>,
 ) -> SubcommandResult {
     tokio::select! {
         biased;
@@ -171,7 +171,7 @@ pub(crate) async fn result(options: &TaskSelectionCliOptions, client: &Client) -
 }
 
 /// Prints the outputs in the order in which the tasks finish, and a message for each task that has none.
-async fn print_outputs(results: TaskResults<Bytes>) -> SubcommandResult {
+async fn print_outputs(results: TaskResultStream<Bytes>) -> SubcommandResult {
     // Delete each task only after its output is printed, so that a failed write leaves the task on the server.
     let (mut results, mut code) = (results.delete_on_next_poll(), 0);
     while let Some((_, outcome)) = results.next().await {
@@ -227,11 +227,11 @@ pub(crate) async fn requeue(options: &TaskSelectionCliOptions, client: &Client) 
 }
 
 /// Prints `text` as one line, even if it quotes an error message of several lines.
-fn print_line(text: &str) -> Result<(), MenagerieRunError> {
+fn print_line(text: &str) -> Result<(), MenagerieRunCliError> {
     print((text.replace('\n', " ") + "\n").as_bytes())
 }
 
-pub(crate) fn print(bytes: &[u8]) -> Result<(), MenagerieRunError> {
+pub(crate) fn print(bytes: &[u8]) -> Result<(), MenagerieRunCliError> {
     let mut stdout = io::stdout().lock();
-    stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(MenagerieRunError::io("write the output"))
+    stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(MenagerieRunCliError::io("write the output"))
 }

@@ -8,9 +8,9 @@ use menagerie_recipes::cache::{CacheBuilder, CacheEvent, CacheSnapshot};
 use menagerie_recipes::codec::RawCodec;
 use menagerie_recipes::{Bytes, Error};
 
-use crate::error::{MenagerieRunError, SubcommandResult, exit_code};
+use crate::error::{MenagerieRunCliError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, PATH_VARIABLE, RunningCommand, feed_until};
-use crate::session::MenagerieRunSession;
+use crate::session::MenagerieRunCliSession;
 use crate::signals::ForwardedSignals;
 use crate::values;
 
@@ -31,7 +31,7 @@ pub(crate) struct WatchCliOptions {
 
 pub(crate) async fn watch(
     options: &WatchCliOptions,
-    session: &MenagerieRunSession,
+    session: &MenagerieRunCliSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let builder = CacheBuilder::<Bytes>::new(&options.path, RawCodec).on(&session.client);
@@ -77,7 +77,7 @@ async fn run_once(
     options: &WatchCliOptions,
     snapshot: &CacheSnapshot<Bytes>,
     signals: &mut ForwardedSignals,
-) -> Result<Option<u8>, MenagerieRunError> {
+) -> Result<Option<u8>, MenagerieRunCliError> {
     let node = snapshot.get(&options.path);
     let version = node.map(|node| node.stat.version.to_string()).unwrap_or_default();
     let mut command = options.command.build();

@@ -17,7 +17,7 @@ use rustix::process::{self, Pid, Signal};
 use tokio::io::AsyncReadExt;
 use tokio::process::{Child, Command};
 
-use crate::error::{MenagerieRunError, SubcommandResult};
+use crate::error::{MenagerieRunCliError, SubcommandResult};
 use crate::processes::{MARKER_VARIABLE, ProcfsProcessList, kill_groups};
 use crate::signals::ForwardedSignals;
 
@@ -86,10 +86,10 @@ pub(crate) fn pid_of(child: &Child) -> io::Result<Pid> {
 /// Runs the watchdog process. Must be called inside a runtime.
 pub(crate) fn run() -> SubcommandResult {
     if process::getpgrp() != process::getpid() {
-        return Err(MenagerieRunError::usage(format_args!("{ARGUMENT} is for internal use")));
+        return Err(MenagerieRunCliError::usage(format_args!("{ARGUMENT} is for internal use")));
     }
     let _forwarded = ForwardedSignals::install()?;
-    io::stdout().write_all(b"\n").map_err(MenagerieRunError::io("notify the runner"))?;
+    io::stdout().write_all(b"\n").map_err(MenagerieRunCliError::io("notify the runner"))?;
     let mut input = String::new();
     // Block until the runner closes the pipe or dies. A read error is treated in the same way.
     let _ = io::stdin().read_to_string(&mut input);
@@ -99,6 +99,6 @@ pub(crate) fn run() -> SubcommandResult {
     let commands = ids.next().map_or_else(|| list().possible_commands(watchdog), |command| vec![command]);
     kill_groups(list, |_| (), &[vec![watchdog], commands].concat(), &ids.collect::<Vec<_>>(), watchdog);
     process::kill_current_process_group(Signal::KILL)
-        .map_err(|error| MenagerieRunError::io("kill the command")(error.into()))?;
+        .map_err(|error| MenagerieRunCliError::io("kill the command")(error.into()))?;
     Ok(0)
 }

@@ -15,13 +15,13 @@ use tokio::process::ChildStdout;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::error::{MenagerieRunError, SubcommandResult, exit_code};
+use crate::error::{MenagerieRunCliError, SubcommandResult, exit_code};
 use crate::job::{
     ChildCommandLine, OUTPUT_TIMEOUT, PreparedCommand, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until,
 };
-use crate::session::MenagerieRunSession;
+use crate::session::MenagerieRunCliSession;
 use crate::signals::ForwardedSignals;
-use crate::tasks::MasterWorkerRootOptions;
+use crate::tasks::MasterWorkerRootCliOptions;
 use crate::values;
 
 /// The maximum size of a command's output, which is about the default size limit of a znode. The worker also rejects a
@@ -50,15 +50,15 @@ pub(crate) struct TaskWorkerCliOptions {
     grace_period: Duration,
 
     #[command(flatten)]
-    cluster: MasterWorkerRootOptions,
+    cluster: MasterWorkerRootCliOptions,
 
     #[command(flatten)]
     pub(crate) command: ChildCommandLine,
 }
 
 pub(crate) async fn master(
-    cluster: &MasterWorkerRootOptions,
-    session: &MenagerieRunSession,
+    cluster: &MasterWorkerRootCliOptions,
+    session: &MenagerieRunCliSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let (shutdown, requested) = oneshot::channel();
@@ -68,7 +68,7 @@ pub(crate) async fn master(
 
 pub(crate) async fn worker(
     options: &TaskWorkerCliOptions,
-    session: &MenagerieRunSession,
+    session: &MenagerieRunCliSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let mut worker = Worker::new().on(&session.client).root(&options.cluster.root);
@@ -95,7 +95,7 @@ pub(crate) async fn worker(
         }
     };
     let mut outcome = run_until_signal(worker.run_until(requested).boxed_local(), shutdown, signals).await;
-    if matches!(outcome, Err(MenagerieRunError::Interrupted(_))) {
+    if matches!(outcome, Err(MenagerieRunCliError::Interrupted(_))) {
         return outcome;
     }
     // Wait even after an error, because exiting kills the commands. The channel closes when the last one has ended.
@@ -125,10 +125,10 @@ async fn run_until_signal(
 #[derive(Clone)]
 struct TaskCommandRunner {
     command: ChildCommandLine,
-    session: MenagerieRunSession,
+    session: MenagerieRunCliSession,
     /// Reports that the command cannot be started. Each running command keeps a clone of this sender, so the channel
     /// stays open until the last command has ended.
-    failures: mpsc::Sender<MenagerieRunError>,
+    failures: mpsc::Sender<MenagerieRunCliError>,
     /// Requests the shutdown of the worker.
     stop: Arc<Notify>,
 }
@@ -200,7 +200,7 @@ impl TaskCommandRunner {
 async fn wait_or_stop(
     job: &mut RunningCommand,
     mut cancelled: watch::Receiver<()>,
-) -> Result<ExitStatus, MenagerieRunError> {
+) -> Result<ExitStatus, MenagerieRunCliError> {
     tokio::select! {
         biased;
         _ = cancelled.changed() => {}
@@ -214,7 +214,7 @@ async fn wait_or_stop(
 async fn run_job(
     mut job: RunningCommand,
     input: Bytes,
-    session: &MenagerieRunSession,
+    session: &MenagerieRunCliSession,
     cancelled: watch::Receiver<()>,
 ) -> Result<Option<Bytes>, HandlerError> {
     let (running, ended) = oneshot::channel();

@@ -11,7 +11,7 @@ use crate::common::codec::Codec;
 use crate::common::error::Error;
 use crate::common::paths::is_receipt;
 use crate::session::ambient::{self, on_client};
-use crate::watch::mirror::{CacheMirrorScope, DecodeFn, PathFilter, TreeMirror};
+use crate::watch::mirror::{CacheDataDecodeFn, CacheMirrorScope, PathFilter, TreeMirror};
 
 /// A builder for a [`Cache`]. Await it to open the cache.
 ///
@@ -36,7 +36,7 @@ pub struct CacheBuilder<T> {
     max_depth: usize,
     filter: PathFilter,
     has_root: bool,
-    decode: DecodeFn<T>,
+    decode: CacheDataDecodeFn<T>,
 }
 
 impl<T> CacheBuilder<T> {
@@ -54,7 +54,7 @@ impl<T> CacheBuilder<T> {
     /// # Ok(()) });
     /// ```
     pub fn new(path: impl Into<String>, codec: impl Codec<T> + Send + Sync + 'static) -> Self {
-        let decode: DecodeFn<T> = Arc::new(move |bytes| codec.decode(bytes));
+        let decode: CacheDataDecodeFn<T> = Arc::new(move |bytes| codec.decode(bytes));
         let filter: PathFilter = Arc::new(|path| !is_receipt(path));
         CacheBuilder { client: None, path: path.into(), max_depth: usize::MAX, filter, has_root: true, decode }
     }

@@ -258,7 +258,7 @@ mod tests {
     #[test]
     fn json_codec_rejects_non_finite_floats_and_deep_nesting() {
         #[derive(serde::Serialize, serde::Deserialize)]
-        struct Asymmetric {
+        struct AsymmetricSerdeTestValue {
             #[serde(rename(serialize = "new"))]
             old: u8,
             optional: Option<f64>,
@@ -272,7 +272,10 @@ mod tests {
         assert!(JsonCodec.encode(&nested(128)).is_err());
         let decoded: serde_json::Value = JsonCodec.decode(&JsonCodec.encode(&nested(127)).unwrap()).unwrap();
         assert_eq!(decoded, nested(127));
-        assert_eq!(JsonCodec.encode(&Asymmetric { old: 1, optional: None }).unwrap(), r#"{"new":1,"optional":null}"#);
+        assert_eq!(
+            JsonCodec.encode(&AsymmetricSerdeTestValue { old: 1, optional: None }).unwrap(),
+            r#"{"new":1,"optional":null}"#
+        );
     }
 
     #[test]

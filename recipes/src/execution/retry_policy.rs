@@ -7,7 +7,7 @@ use crate::common::random;
 
 /// A limit on attempts, and an exponential backoff with jitter between them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct RetryPolicy {
+pub(crate) struct HandlerRetryPolicy {
     /// The maximum number of attempts, including the first one.
     pub(crate) max_attempts: u32,
     /// The backoff after the first failure. It doubles with each further failure.
@@ -15,13 +15,13 @@ pub(crate) struct RetryPolicy {
     pub(crate) max_backoff: Duration,
 }
 
-impl Default for RetryPolicy {
+impl Default for HandlerRetryPolicy {
     fn default() -> Self {
-        RetryPolicy { max_attempts: 3, backoff: Duration::from_secs(1), max_backoff: Duration::from_mins(5) }
+        HandlerRetryPolicy { max_attempts: 3, backoff: Duration::from_secs(1), max_backoff: Duration::from_mins(5) }
     }
 }
 
-impl RetryPolicy {
+impl HandlerRetryPolicy {
     /// Returns the delay before the next attempt, or `None` if the job must go to the dead letters.
     ///
     /// `failures` includes the attempt that ended with `error`. The delay is a random 50% to 100% of the exponential
@@ -43,7 +43,8 @@ mod tests {
 
     #[test]
     fn backoff_doubles_up_to_its_limit_with_jitter() {
-        let (policy, error) = (RetryPolicy { max_attempts: 100, ..RetryPolicy::default() }, HandlerError::from("busy"));
+        let (policy, error) =
+            (HandlerRetryPolicy { max_attempts: 100, ..HandlerRetryPolicy::default() }, HandlerError::from("busy"));
         for (failures, seconds) in [(1, 1), (2, 2), (3, 4), (10, 300), (99, 300)] {
             let backoff = Duration::from_secs(seconds);
             let delays: Vec<_> = (0..20).filter_map(|_| policy.next_delay(failures, &error)).collect();

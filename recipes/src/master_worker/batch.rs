@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::common::error::is_session_over;
 use crate::common::request_size::{MIN_SERVER_LIMIT_BYTES, SIZE_PROBES, exceeds_server_limit, is_too_large};
 use crate::common::retry::{pause_after, until_answered};
-use crate::reliable_write::acl::CopiedAcl;
+use crate::reliable_write::acl::AclForZnodeCopy;
 
 /// The maximum number of items in one multi. An item is the list of operations for one task.
 pub(super) const MAX_WRITE_ITEMS: usize = 256;
@@ -33,7 +33,7 @@ const TARGET_REPLY_BYTES: usize = 2 << 20;
 pub(super) enum MasterWorkerMultiOp {
     Check(String, Version),
     Create(String, Bytes),
-    CreateTask(String, Bytes, CreateMode, CopiedAcl),
+    CreateTask(String, Bytes, CreateMode, AclForZnodeCopy),
     Set(String, Bytes, Version),
     Delete(String),
 }
@@ -57,7 +57,9 @@ impl MasterWorkerMultiOp {
         let (path, integers, payload) = match self {
             MasterWorkerMultiOp::Check(path, _) | MasterWorkerMultiOp::Delete(path) => (path, 2, 0),
             MasterWorkerMultiOp::Set(path, data, _) => (path, 3, data.len()),
-            MasterWorkerMultiOp::Create(path, data) => (path, 4, data.len() + CopiedAcl::default().size_for(client)),
+            MasterWorkerMultiOp::Create(path, data) => {
+                (path, 4, data.len() + AclForZnodeCopy::default().size_for(client))
+            }
             MasterWorkerMultiOp::CreateTask(path, data, _, acl) => (path, 4, data.len() + acl.size_for(client)),
         };
         OP_HEADER_BYTES + integers * size_of::<i32>() + client.complete_path(path).len() + payload

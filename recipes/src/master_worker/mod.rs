@@ -189,7 +189,7 @@ pub use event::{MasterEvent, WorkerEvent};
 pub use kind::TaskKind;
 pub use master::Master;
 pub use submitter::{
-    CompletedTask, DeadLetter, SubmitAllTasksBuilder, SubmitTaskBuilder, TaskClient, TaskHandle, TaskResults,
+    CompletedTask, DeadLetter, SubmitAllTasksBuilder, SubmitTaskBuilder, TaskClient, TaskHandle, TaskResultStream,
     TaskStatus,
 };
 pub use worker::{TaskContext, Worker};

@@ -11,7 +11,7 @@ use super::paths::TASK_PREFIX;
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::random;
-use crate::execution::retry_policy::RetryPolicy;
+use crate::execution::retry_policy::HandlerRetryPolicy;
 use crate::reliable_write::mark;
 
 /// The number of bytes kept from an error message.
@@ -41,7 +41,7 @@ pub(super) struct TaskOptions {
     /// The time from the znode's `mtime` until the task may start. A retry replaces it with the backoff.
     pub(super) delay: Duration,
     pub(super) timeout: Option<Duration>,
-    pub(super) retry: RetryPolicy,
+    pub(super) retry: HandlerRetryPolicy,
     pub(super) result_ttl: Option<Duration>,
     /// The identifier of the submitter's span.
     pub(super) link: Option<u64>,
@@ -80,9 +80,9 @@ impl TaskAttemptHistory {
 
 impl TaskRecord {
     pub(super) fn encode(&self) -> Bytes {
-        let (TaskRecord { options, history, .. }, default) = (self, RetryPolicy::default());
+        let (TaskRecord { options, history, .. }, default) = (self, HandlerRetryPolicy::default());
         let retry = options.retry;
-        let mut line = KeyValueLineBuilder::default();
+        let mut line = MasterWorkerRecordEncoder::default();
         line.field("id", self.id);
         line.field("priority", unless(options.priority, 0));
         line.field("delay_ms", unless(options.delay, Duration::ZERO).map(to_millis));
@@ -156,7 +156,7 @@ impl TaskOutcomeRecord {
             TaskOutcomeRecord::Failed { worker, attempts, message } => ("failed", worker, attempts, message.as_bytes()),
             TaskOutcomeRecord::Cancelled => return Bytes::from_static(b"cancelled"),
         };
-        let mut line = KeyValueLineBuilder::default();
+        let mut line = MasterWorkerRecordEncoder::default();
         line.field("attempts", unless(*attempts, 1));
         line.finish(&format!("{verb} {worker}"), rest)
     }
@@ -200,7 +200,7 @@ pub(super) struct WorkerRecord {
 impl WorkerRecord {
     pub(super) fn encode(&self) -> Bytes {
         let kinds = self.kinds.as_ref().map(|kinds| kinds.iter().map(String::as_str).collect::<Vec<_>>().join(","));
-        let mut line = KeyValueLineBuilder::default();
+        let mut line = MasterWorkerRecordEncoder::default();
         line.field("slots", Some(self.slots));
         line.field("prefetch", unless(self.prefetch, 0));
         line.field("kinds", kinds);
@@ -269,9 +269,9 @@ pub(super) fn default_name() -> String {
 
 /// Builds a line that starts with `name=value` fields.
 #[derive(Default)]
-struct KeyValueLineBuilder(String);
+struct MasterWorkerRecordEncoder(String);
 
-impl KeyValueLineBuilder {
+impl MasterWorkerRecordEncoder {
     fn field(&mut self, name: &str, value: Option<impl Display>) {
         if let Some(value) = value {
             let _infallible = write!(self.0, "{name}={value} ");

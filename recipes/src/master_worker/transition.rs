@@ -16,7 +16,7 @@ use crate::common::error::Error as RecipeError;
 use crate::common::metrics;
 use crate::common::retry::until_answered;
 use crate::execution::error::HandlerError;
-use crate::reliable_write::acl::CopiedAcl;
+use crate::reliable_write::acl::AclForZnodeCopy;
 
 /// A task is isolated after it was assigned to this many workers that died.
 const MAX_SHARED_DEATHS: u32 = 2;
@@ -325,7 +325,7 @@ pub(super) async fn make_room_for_dead_letter(client: &Client, paths: &MasterWor
 async fn rename_dead_letter(client: &Client, path: &str) -> Result<(), RecipeError> {
     // The dead letter may be replaced between these reads, for example during a reconnect. Read the data last, so that
     // the multi is least likely to delete a newer dead letter and keep the data of an older one.
-    let options = CopiedAcl::read(client, path).await?.options(CreateMode::Persistent);
+    let options = AclForZnodeCopy::read(client, path).await?.options(CreateMode::Persistent);
     let Some((znodes, _)) = dead_letter_znodes(client, path).await? else { return Ok(()) };
     let Some((data, stat)) = optional(until_answered(|| client.get_data(path)).await)? else { return Ok(()) };
     let delete = znodes.iter().fold(client.multi(), |multi, znode| multi.delete(znode, Version::Any));

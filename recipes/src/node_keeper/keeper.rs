@@ -36,7 +36,7 @@ enum NodeKeeperStopRequest {
 }
 
 /// The data that the task has reverted to because the newest update was rejected. The next update clears it.
-type NodeKeeperRevertedData = Arc<Mutex<Option<Bytes>>>;
+type NodeKeeperRollbackData = Arc<Mutex<Option<Bytes>>>;
 
 /// Keeps the znode in place after its [`NodeKeeper`] is dropped, until this value is dropped too.
 /// [`NodeKeeper::remove`] still deletes the znode.
@@ -53,7 +53,7 @@ pub(crate) struct NodeKeeper {
     create_options: CreateOptions,
     /// The task owns the queue, so that its end drops the reply senders.
     updates: Weak<NodeKeeperSetDataQueue>,
-    reverted: NodeKeeperRevertedData,
+    reverted: NodeKeeperRollbackData,
     stop_tx: mpsc::UnboundedSender<NodeKeeperStopRequest>,
     status: watch::Receiver<PersistentNodeStatus>,
     /// `true` while another owner's znode occupies the path.
@@ -84,7 +84,7 @@ impl NodeKeeper {
         let (status_tx, status) = watch::channel(PersistentNodeStatus::Absent);
         let (displaced_tx, is_displaced) = watch::channel(false);
         let (path, outage_limit) = (spec.path.clone(), ShutdownOutageTimeout::new(&spec.client));
-        let reverted = NodeKeeperRevertedData::default();
+        let reverted = NodeKeeperRollbackData::default();
         let desired = DesiredZnodeDataState {
             written: spec.data.clone(),
             updates: queue,
@@ -247,7 +247,7 @@ struct DesiredZnodeDataState {
     /// Set from a rejection until the next success or quota backoff. New updates stay queued meanwhile, so that a
     /// stream of rejected updates cannot keep older data from being written.
     is_reverting: bool,
-    reverted: NodeKeeperRevertedData,
+    reverted: NodeKeeperRollbackData,
 }
 
 impl DesiredZnodeDataState {

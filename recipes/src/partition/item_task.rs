@@ -53,9 +53,9 @@ struct PartitionItemLockToRelease {
 }
 
 /// A guard that releases the lock if the item's task is dropped while the application still has the share.
-struct PartitionItemLockGuard(Weak<HeldResource>);
+struct ReleasePartitionItemOnDrop(Weak<HeldResource>);
 
-impl Drop for PartitionItemLockGuard {
+impl Drop for ReleasePartitionItemOnDrop {
     fn drop(&mut self) {
         if let Some(held) = self.0.upgrade() {
             drop(held.force_release(GuardLossReason::Released));
@@ -117,7 +117,7 @@ impl PartitionItemLockTask {
     /// Returns `None` if the lock was released by force because `release_within` elapsed.
     async fn offer_share(&self, held: HeldResource) -> Result<Option<PartitionItemLockToRelease>, Error> {
         let held = Arc::new(held);
-        let _release_on_drop = PartitionItemLockGuard(Arc::downgrade(&held));
+        let _release_on_drop = ReleasePartitionItemOnDrop(Arc::downgrade(&held));
         let (share, mut on_release) =
             PartitionShareGuard::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
         let offer = UndeliveredPartitionItem::new(share);

@@ -74,7 +74,7 @@ type QueueBacklogCacheKey = (String, String, String, usize);
 #[derive(Debug, Default)]
 pub(super) struct QueueBacklogCache {
     state: Mutex<QueueBacklogState>,
-    notifier: Arc<NotifyWaker>,
+    notifier: Arc<QueueBacklogWaker>,
     /// The path of the items directory, including the chroot.
     directory: String,
     oversized: Arc<OversizedQueueItems>,
@@ -418,9 +418,9 @@ impl CachedQueueView {
 
 /// A waker for watch events that wakes all waiting takes.
 #[derive(Debug, Default)]
-struct NotifyWaker(Notify);
+struct QueueBacklogWaker(Notify);
 
-impl Wake for NotifyWaker {
+impl Wake for QueueBacklogWaker {
     fn wake(self: Arc<Self>) {
         self.0.notify_waiters();
     }

@@ -14,7 +14,7 @@ use crate::common::paths::check_path;
 use crate::common::retry::{children_or_empty, has_child, until_answered};
 use crate::common::server_clock::ServerTimeEstimator;
 use crate::guard::monitor::{GuardLossPolicy, valid_until};
-use crate::reliable_write::acl::CopiedAcl;
+use crate::reliable_write::acl::AclForZnodeCopy;
 use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::reliable_write::sequential::SequentialZnodeSeries;
 use crate::session::ambient;
@@ -157,7 +157,7 @@ impl QueueConfig {
             directory,
             number: move |name: &str| layout.parse(name).map(|item| item.sequence),
             ttl: None,
-            acl: CopiedAcl::default(),
+            acl: AclForZnodeCopy::default(),
         }
     }
 

@@ -23,7 +23,7 @@ use crate::common::shutdown::ShutdownSignal;
 use crate::execution::attempt::run_attempt;
 use crate::execution::drain::{DEFAULT_GRACE_PERIOD, DrainableJobConsumer, run_and_drain};
 use crate::execution::error::HandlerError;
-use crate::execution::retry_policy::RetryPolicy;
+use crate::execution::retry_policy::HandlerRetryPolicy;
 use crate::guard::fence::FencingToken;
 
 /// The number of items that a consumer may hold beyond its concurrency. In a layout without delays, a failed item stays
@@ -57,7 +57,7 @@ pub struct QueueConsumerBuilder<T> {
     handler: QueueItemHandlerFn<T>,
     concurrency: u16,
     timeout: Option<Duration>,
-    retry: RetryPolicy,
+    retry: HandlerRetryPolicy,
     grace_period: Duration,
 }
 
@@ -101,7 +101,7 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
         F: FnOnce(T, QueueHandlerContext) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
-        let mut retry = RetryPolicy::default();
+        let mut retry = HandlerRetryPolicy::default();
         retry.max_attempts = *Arc::make_mut(&mut consumer.config).max_deliveries.get_or_insert(retry.max_attempts);
         QueueConsumerBuilder {
             consumer,
@@ -174,7 +174,7 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
             cancelled: ShutdownSignal::from_future(cancelled.map(drop)),
         });
         let work = Arc::clone(&runner).consume(QueueItemPrefetcher::new(consumer)).boxed();
-        run_and_drain(&mut RunningConsumer { work, runner, cancel: Some(cancel) }, &shutdown, grace_period).await
+        run_and_drain(&mut RunningQueueConsumer { work, runner, cancel: Some(cancel) }, &shutdown, grace_period).await
     }
 }
 
@@ -187,14 +187,14 @@ impl<T> fmt::Debug for QueueConsumerBuilder<T> {
     }
 }
 
-struct RunningConsumer<T> {
+struct RunningQueueConsumer<T> {
     work: BoxFuture<'static, Result<(), Error>>,
     runner: Arc<QueueConsumerContext<T>>,
     /// Dropping this sender cancels the handlers.
     cancel: Option<oneshot::Sender<Infallible>>,
 }
 
-impl<T> DrainableJobConsumer for RunningConsumer<T> {
+impl<T> DrainableJobConsumer for RunningQueueConsumer<T> {
     fn run(&mut self) -> impl Future<Output = Result<(), Error>> + Send {
         &mut self.work
     }
@@ -215,7 +215,7 @@ impl<T> DrainableJobConsumer for RunningConsumer<T> {
 struct QueueConsumerContext<T> {
     handler: QueueItemHandlerFn<T>,
     timeout: Option<Duration>,
-    retry: RetryPolicy,
+    retry: HandlerRetryPolicy,
     slots: Arc<Semaphore>,
     concurrency: u16,
     shutdown: ShutdownSignal,

@@ -11,7 +11,7 @@ use crate::common::error::Error;
 use crate::common::random;
 use crate::common::request_size;
 use crate::common::retry::{Backoff, await_or_retry, children_or_empty, until_answered};
-use crate::reliable_write::acl::CopiedAcl;
+use crate::reliable_write::acl::AclForZnodeCopy;
 use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
 
 /// The reason why an item was moved to the dead letters.
@@ -183,7 +183,7 @@ pub(super) async fn move_to_dead_letters(
     version: i32,
 ) -> Result<(), Error> {
     let (lock, item) = (path::join(&config.locks(), name), path::join(&config.items(), name));
-    let acl = CopiedAcl::read(client, &item).await?;
+    let acl = AclForZnodeCopy::read(client, &item).await?;
     let mut pending = PendingDeadLetter::new(config, name, reason, version.unsigned_abs(), data);
     let mut backoff = Backoff::new();
     loop {
@@ -256,7 +256,7 @@ pub(super) async fn put_back(
     let mut series = config.series(client, &directory);
     // Another session may have listed the dead letter, so this session's server may not have it yet.
     until_answered(|| client.sync(dead_path)).await?;
-    let acl = CopiedAcl::read(client, dead_path).await;
+    let acl = AclForZnodeCopy::read(client, dead_path).await;
     if is_replaced(client, dead_path, czxid).await? {
         return Ok(false);
     }

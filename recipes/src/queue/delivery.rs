@@ -17,7 +17,7 @@ use crate::common::error::{Error, GuardLossReason, is_session_over};
 use crate::common::request_size;
 use crate::common::retry::{Backoff, until_answered};
 use crate::guard::held::HeldResource;
-use crate::reliable_write::acl::CopiedAcl;
+use crate::reliable_write::acl::AclForZnodeCopy;
 use crate::session::outage::ShutdownOutageTimeout;
 
 /// The number of operations that start the multi of `remove`: one deletes the lock, and one deletes the item.
@@ -277,7 +277,7 @@ impl<T> QueueDelivery<T> {
 
     /// Deletes the lock, and recreates the item with its previous delivery count.
     async fn undo_delivery(&self, client: &Client) -> Result<(), Error> {
-        let acl = CopiedAcl::read(client, &self.item).await?;
+        let acl = AclForZnodeCopy::read(client, &self.item).await?;
         let (mut lock_version, mut backoff) = (self.lock_version, Backoff::new());
         loop {
             let multi = client.multi().delete(self.held.path(), lock_version).delete(&self.item, self.version);
@@ -297,7 +297,7 @@ impl<T> QueueDelivery<T> {
     }
 
     /// Adds the operations that create a copy of the item at the path `item`, with the delivery count `deliveries`.
-    fn recreate(&self, multi: MultiBuilder, item: &str, acl: &CopiedAcl, deliveries: u32) -> MultiBuilder {
+    fn recreate(&self, multi: MultiBuilder, item: &str, acl: &AclForZnodeCopy, deliveries: u32) -> MultiBuilder {
         // The znode's version is the delivery count, so write the new znode once per past delivery.
         let count = deliveries.min(MAX_PRESERVED_ATTEMPTS);
         let multi = multi.create(item, self.data_for_write(count == 0), acl.options(CreateMode::Persistent));
@@ -340,8 +340,8 @@ impl<T> QueueDelivery<T> {
         Ok(())
     }
 
-    async fn read_acl(&self, client: &Client) -> Result<CopiedAcl, Error> {
-        ShutdownOutageTimeout::new(client).apply(&self.item, CopiedAcl::read(client, &self.item)).await
+    async fn read_acl(&self, client: &Client) -> Result<AclForZnodeCopy, Error> {
+        ShutdownOutageTimeout::new(client).apply(&self.item, AclForZnodeCopy::read(client, &self.item)).await
     }
 
     /// Returns the item's data for the last write of a multi, and empty data for earlier writes, to keep the request

@@ -8,9 +8,9 @@ use crate::common::retry::until_answered;
 
 /// The ACL for the copy of a znode. The default value selects the client's default ACL.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct CopiedAcl(Option<Vec<Acl>>);
+pub(crate) struct AclForZnodeCopy(Option<Vec<Acl>>);
 
-impl CopiedAcl {
+impl AclForZnodeCopy {
     /// Reads the ACL of `path`. Returns the default value if the znode is missing, or if the ACL has masked digests.
     ///
     /// Servers mask digests for a client without admin permission. A copy of such an ACL would lock its users out.
@@ -22,13 +22,13 @@ impl CopiedAcl {
         // A lagging server may show an outdated ACL, and the version checks of a multi do not cover ACLs.
         until_answered(|| client.sync(path)).await?;
         match until_answered(|| client.get_acl(path)).await {
-            Ok((acl, _)) if !acl.iter().any(Acl::is_masked) => Ok(CopiedAcl(Some(acl))),
+            Ok((acl, _)) if !acl.iter().any(Acl::is_masked) => Ok(AclForZnodeCopy(Some(acl))),
             Ok((acl, _)) if client.default_acl() == Acl::open() && protects_data(&acl) => Err(Error::Invalid(format!(
                 "{path} was not moved, because the server masks the digests in its ACL and the copy would be open to \
                  everyone; give this client admin permission on the znode, or a default ACL"
             ))),
             Err(error) if !error.is_no_node() => Err(error.into()),
-            _ => Ok(CopiedAcl::default()),
+            _ => Ok(AclForZnodeCopy::default()),
         }
     }
 
@@ -37,7 +37,7 @@ impl CopiedAcl {
         self.0.as_deref().map_or(0, encoded_size)
     }
 
-    /// Like [`CopiedAcl::size`], but the default value has the size of the default ACL of `client`.
+    /// Like [`AclForZnodeCopy::size`], but the default value has the size of the default ACL of `client`.
     pub(crate) fn size_for(&self, client: &Client) -> usize {
         encoded_size(self.0.as_deref().unwrap_or(client.default_acl()))
     }

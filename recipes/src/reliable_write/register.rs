@@ -23,7 +23,7 @@ pub(crate) struct ZnodeCasRegister<'a> {
 }
 
 /// The outcome of a write whose reply was lost.
-enum UnconfirmedWriteOutcome {
+enum UnconfirmedCasOutcome {
     /// The write was not applied, and can be retried.
     NotApplied,
     /// The write was not applied, and cannot be retried because another client wrote first.
@@ -154,7 +154,7 @@ impl<'a> ZnodeCasRegister<'a> {
             let client = self.client.unbound();
             let found =
                 ZnodeCasRegister::new(&client, self.path, true, self.parents).check_lost_write(seen, data).await;
-            if matches!(found, Ok(UnconfirmedWriteOutcome::NotApplied | UnconfirmedWriteOutcome::Conflict)) {
+            if matches!(found, Ok(UnconfirmedCasOutcome::NotApplied | UnconfirmedCasOutcome::Conflict)) {
                 return Err(Error::SessionExpired);
             }
         }
@@ -190,11 +190,11 @@ impl<'a> ZnodeCasRegister<'a> {
                 Ok(_) => return Ok(true),
                 Err(error) if is_conflict(&error) => return Ok(false),
                 Err(source) if source.may_have_applied() => match self.check_lost_write(seen, data).await {
-                    Ok(UnconfirmedWriteOutcome::NotApplied) => {
+                    Ok(UnconfirmedCasOutcome::NotApplied) => {
                         request_size::check_retry(self.client, &source).await?;
                         debug!(path = self.path, "write was not applied; retrying");
                     }
-                    Ok(UnconfirmedWriteOutcome::Conflict) => return Ok(false),
+                    Ok(UnconfirmedCasOutcome::Conflict) => return Ok(false),
                     unknown => {
                         // If the check itself failed, report its error, which shows whether the session has ended.
                         let source = unknown.err().unwrap_or(source);
@@ -210,15 +210,15 @@ impl<'a> ZnodeCasRegister<'a> {
 
     /// Reads the znode to determine the outcome of a write whose reply was lost. Matching data proves nothing, because
     /// another client may have written the same value.
-    async fn check_lost_write(&self, seen: &Stat, data: &Bytes) -> Result<UnconfirmedWriteOutcome, client::Error> {
+    async fn check_lost_write(&self, seen: &Stat, data: &Bytes) -> Result<UnconfirmedCasOutcome, client::Error> {
         Ok(match self.read_latest().await? {
             Some((found, stat)) if stat.czxid == seen.czxid => match stat.version.wrapping_sub(seen.version) {
-                0 => UnconfirmedWriteOutcome::NotApplied,
+                0 => UnconfirmedCasOutcome::NotApplied,
                 // The only write since `seen` has different data, so it came from another client.
-                1 if found != *data => UnconfirmedWriteOutcome::Conflict,
-                _ => UnconfirmedWriteOutcome::Unknown,
+                1 if found != *data => UnconfirmedCasOutcome::Conflict,
+                _ => UnconfirmedCasOutcome::Unknown,
             },
-            _ => UnconfirmedWriteOutcome::Unknown,
+            _ => UnconfirmedCasOutcome::Unknown,
         })
     }
 }

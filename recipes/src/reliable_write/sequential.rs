@@ -11,7 +11,7 @@ use menagerie_core::client::{self, Client, CreateOptions, MultiBuilder, MultiOpO
 use menagerie_core::wire::{CreateMode, ErrorCode, Zxid, path};
 use tracing::debug;
 
-use super::acl::CopiedAcl;
+use super::acl::AclForZnodeCopy;
 use crate::common::error::Error;
 use crate::common::number::{SequenceNumber, is_overflowed, strip_overflowed_suffix, synthetic_number};
 use crate::common::request_size;
@@ -26,7 +26,7 @@ pub(crate) struct SequentialZnodeSeries<'a, F> {
     /// The TTL of the znodes, if any.
     pub(crate) ttl: Option<Duration>,
     /// The ACL of appended znodes.
-    pub(crate) acl: CopiedAcl,
+    pub(crate) acl: AclForZnodeCopy,
 }
 
 /// The end of a series whose sequence counter has overflowed.
@@ -105,7 +105,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         Ok(())
     }
 
-    fn options(&self, mode: CreateMode, acl: &CopiedAcl) -> CreateOptions {
+    fn options(&self, mode: CreateMode, acl: &AclForZnodeCopy) -> CreateOptions {
         let options = acl.options(mode);
         match self.ttl {
             Some(ttl) => options.ttl(ttl),
@@ -121,7 +121,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
             return Ok(None);
         };
         let Some(original) = until_answered(|| self.client.exists(&old)).await? else { return Ok(None) };
-        let acl = match CopiedAcl::read(self.client, &old).await {
+        let acl = match AclForZnodeCopy::read(self.client, &old).await {
             // The append has been applied, so it must not fail because of the ACL of another producer's znode.
             Err(Error::Invalid(_)) => return Ok(None),
             read => read?,

@@ -4,9 +4,9 @@ use crate::common::error::Error;
 
 /// A path that may contain `*` and `**` wildcards.
 #[derive(Debug, Clone)]
-pub(super) struct PathPattern {
+pub(super) struct SchemaPathPattern {
     text: String,
-    segments: Vec<PathSegmentPattern>,
+    segments: Vec<SchemaPathSegmentPattern>,
     /// Whether the pattern ends in `**`. It then matches the descendants of the prefix, but not the prefix itself. As
     /// an exception, `/**` also matches `/`.
     matches_descendants: bool,
@@ -14,7 +14,7 @@ pub(super) struct PathPattern {
 
 /// The pattern for one path segment.
 #[derive(Debug, Clone)]
-enum PathSegmentPattern {
+enum SchemaPathSegmentPattern {
     Literal(String),
     /// The prefix and suffix around a `*`.
     Wildcard(String, String),
@@ -23,7 +23,7 @@ enum PathSegmentPattern {
 const STAR: char = '*';
 const ANY_DESCENDANT: &str = "**";
 
-impl PathPattern {
+impl SchemaPathPattern {
     /// Parses a pattern, or returns [`Error::Invalid`] if it is malformed.
     pub(super) fn parse(text: &str) -> Result<Self, Error> {
         let invalid = |problem: &str| Error::Invalid(format!("invalid path pattern {text:?}: {problem}"));
@@ -37,12 +37,12 @@ impl PathPattern {
             return Err(invalid("empty path segment"));
         }
         let segments = parts.iter().map(|part| match part.split_once(STAR) {
-            None => Ok(PathSegmentPattern::Literal((*part).to_owned())),
+            None => Ok(SchemaPathSegmentPattern::Literal((*part).to_owned())),
             Some((_, after)) if after.contains(STAR) => Err(invalid("more than one * in a path segment")),
-            Some((before, after)) => Ok(PathSegmentPattern::Wildcard(before.to_owned(), after.to_owned())),
+            Some((before, after)) => Ok(SchemaPathSegmentPattern::Wildcard(before.to_owned(), after.to_owned())),
         });
         let segments = segments.collect::<Result<_, _>>()?;
-        Ok(PathPattern { text: text.to_owned(), segments, matches_descendants })
+        Ok(SchemaPathPattern { text: text.to_owned(), segments, matches_descendants })
     }
 
     pub(super) fn as_str(&self) -> &str {
@@ -62,11 +62,11 @@ impl PathPattern {
     }
 }
 
-impl PathSegmentPattern {
+impl SchemaPathSegmentPattern {
     fn matches(&self, part: &str) -> bool {
         match self {
-            PathSegmentPattern::Literal(name) => name == part,
-            PathSegmentPattern::Wildcard(before, after) => {
+            SchemaPathSegmentPattern::Literal(name) => name == part,
+            SchemaPathSegmentPattern::Wildcard(before, after) => {
                 part.strip_prefix(before.as_str()).is_some_and(|rest| rest.ends_with(after))
             }
         }
@@ -90,7 +90,7 @@ mod tests {
             ("/a/**", &["/a/b", "/a/b/c", "/a/"], &["/a", "/b/c", "/"]),
             ("/**", &["/", "/a", "/a/b"], &[""]),
         ] {
-            let parsed = PathPattern::parse(pattern).unwrap();
+            let parsed = SchemaPathPattern::parse(pattern).unwrap();
             assert_eq!(parsed.as_str(), pattern);
             for path in matching {
                 assert!(parsed.matches(path), "{pattern} {path}");
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn malformed_patterns_are_rejected() {
         for pattern in ["", "a", "/a/", "//a", "/a//b", "/a**", "/**/a", "/a*b*", "//**"] {
-            assert!(matches!(PathPattern::parse(pattern), Err(Error::Invalid(_))), "{pattern}");
+            assert!(matches!(SchemaPathPattern::parse(pattern), Err(Error::Invalid(_))), "{pattern}");
         }
     }
 }

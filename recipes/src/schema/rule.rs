@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use menagerie_core::wire::CreateMode;
 
-use super::pattern::PathPattern;
+use super::pattern::SchemaPathPattern;
 use crate::common::codec::Codec;
 use crate::common::error::Error;
 
@@ -52,18 +52,18 @@ pub enum SchemaCreateModeConstraint {
 #[derive(Clone)]
 #[must_use = "return the rule from the closure, or its settings are lost"]
 pub struct SchemaRule {
-    pattern: PathPattern,
+    pattern: SchemaPathPattern,
     ephemeral: SchemaCreateModeConstraint,
     sequential: SchemaCreateModeConstraint,
     is_deletable: bool,
-    validator: Option<DataValidator>,
+    validator: Option<SchemaDataValidator>,
 }
 
-type DataValidator = Arc<dyn Fn(&Bytes) -> Result<(), String> + Send + Sync>;
+type SchemaDataValidator = Arc<dyn Fn(&Bytes) -> Result<(), String> + Send + Sync>;
 
 impl SchemaRule {
     pub(super) fn new(pattern: &str) -> Result<Self, Error> {
-        let pattern = PathPattern::parse(pattern)?;
+        let pattern = SchemaPathPattern::parse(pattern)?;
         let (ephemeral, sequential) = (SchemaCreateModeConstraint::May, SchemaCreateModeConstraint::May);
         Ok(SchemaRule { pattern, ephemeral, sequential, is_deletable: true, validator: None })
     }

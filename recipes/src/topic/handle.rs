@@ -15,7 +15,7 @@ use crate::common::codec::{Codec, DynCodec};
 use crate::common::error::Error;
 use crate::common::number::{SequenceNumber, is_from_counter};
 use crate::common::retry::{children_or_empty, has_child, until_answered};
-use crate::reliable_write::acl::CopiedAcl;
+use crate::reliable_write::acl::AclForZnodeCopy;
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::reliable_write::sequential::SequentialZnodeSeries;
@@ -163,7 +163,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
                 directory: &messages,
                 number: sequence_number,
                 ttl: self.ttl(),
-                acl: CopiedAcl::default(),
+                acl: AclForZnodeCopy::default(),
             };
             let description = format!("publishing to {}", self.path);
             let mut once = ExactlyOnceWrite::new(&client, &receipts);

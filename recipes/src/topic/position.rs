@@ -17,7 +17,7 @@ pub(super) struct SkippedTopicMessages {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct TopicPosition {
+pub(super) struct TopicReaderPosition {
     /// The czxid of the messages directory.
     epoch: i64,
     /// The lowest sequence number that may be delivered next.
@@ -28,7 +28,7 @@ pub(super) struct TopicPosition {
     pub(super) gap: SkippedTopicMessages,
 }
 
-impl TopicPosition {
+impl TopicReaderPosition {
     /// Returns the position for `from` in a directory with the given `Stat` and messages.
     pub(super) fn start(from: TopicStartPosition, directory: &Stat, listed: &BTreeMap<SequenceNumber, String>) -> Self {
         let after = |sequence: SequenceNumber| listed.range(sequence..).next().map(|(sequence, _)| *sequence);
@@ -49,7 +49,7 @@ impl TopicPosition {
         // After a counter overflow, messages are numbered from the directory's `mzxid`, which starts at its czxid,
         // `epoch`. The lowest such number must not be reported as a gap.
         let successor = successor.max(synthetic_number(Zxid(epoch), 0));
-        let mut position = TopicPosition { epoch, next, successor, gap: SkippedTopicMessages::default() };
+        let mut position = TopicReaderPosition { epoch, next, successor, gap: SkippedTopicMessages::default() };
         position.enter(directory, listed);
         position
     }

@@ -13,7 +13,7 @@ use menagerie_core::client::{self, Call, Client};
 use menagerie_core::wire::{Stat, Zxid, path};
 
 use super::message_name::{sequence_number, sorted_messages};
-use super::position::{SkippedTopicMessages, TopicPosition};
+use super::position::{SkippedTopicMessages, TopicReaderPosition};
 use super::{TopicResumeToken, TopicStartPosition};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
@@ -108,7 +108,7 @@ pub(super) struct TopicReader<T> {
     client: Client,
     messages: String,
     codec: DynCodec<T>,
-    position: TopicPosition,
+    position: TopicReaderPosition,
     names: ChildZnodeTracker,
     /// The known messages that have not been requested yet.
     listed: BTreeMap<SequenceNumber, String>,
@@ -134,7 +134,7 @@ impl<T: Send + 'static> TopicReader<T> {
             names: ChildZnodeTracker::new(messages.clone()),
             messages,
             codec,
-            position: TopicPosition::default(),
+            position: TopicReaderPosition::default(),
             listed: BTreeMap::new(),
             next_read: 0,
             listed_at: Zxid(0),
@@ -152,7 +152,7 @@ impl<T: Send + 'static> TopicReader<T> {
                 listed => break listed?,
             }
         };
-        reader.position = TopicPosition::start(from, &directory, &reader.listed);
+        reader.position = TopicReaderPosition::start(from, &directory, &reader.listed);
         reader.next_read = reader.position.next;
         Ok(reader)
     }

@@ -35,7 +35,7 @@ pub(super) struct WatchedTwoPhaseRecord {
 
 /// The participants on whose behalf a decision is acknowledged.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum TwoPhaseCommitParticipantSelector<'a> {
+pub(super) enum TwoPhaseAckParticipants<'a> {
     /// The named participant.
     Participant(&'a str),
     /// All participants.
@@ -44,12 +44,12 @@ pub(super) enum TwoPhaseCommitParticipantSelector<'a> {
     NoParticipant,
 }
 
-impl TwoPhaseCommitParticipantSelector<'_> {
+impl TwoPhaseAckParticipants<'_> {
     fn includes(self, name: &str) -> bool {
         match self {
-            TwoPhaseCommitParticipantSelector::Participant(participant) => participant == name,
-            TwoPhaseCommitParticipantSelector::All => true,
-            TwoPhaseCommitParticipantSelector::NoParticipant => false,
+            TwoPhaseAckParticipants::Participant(participant) => participant == name,
+            TwoPhaseAckParticipants::All => true,
+            TwoPhaseAckParticipants::NoParticipant => false,
         }
     }
 }
@@ -207,7 +207,7 @@ impl TwoPhaseTxnZnode {
     /// Returns [`Error::Invalid`] if the transaction is undecided.
     pub(super) async fn acknowledge(
         &self,
-        scope: TwoPhaseCommitParticipantSelector<'_>,
+        scope: TwoPhaseAckParticipants<'_>,
     ) -> Result<Option<WatchedTwoPhaseRecord>, Error> {
         loop {
             let state = match self.read_latest().await {

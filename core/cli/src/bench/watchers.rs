@@ -37,7 +37,7 @@ pub(super) async fn run(
     let data = Bytes::from(vec![b'x'; options.size]);
     let watchers = interrupt.run_until_interrupted(prepare(options, client, bench_root, &data)).await?;
     let clients = watchers.iter().map(|watcher| watcher.client.clone()).collect();
-    let tracker = Arc::new(WatchDeliveryCountdown::new(watchers.len()));
+    let tracker = Arc::new(BenchWatchCountdown::new(watchers.len()));
     let (window, mut controller) = MeasurementWindow::new(options, server);
     let events = Arc::new(AtomicU64::new(0));
     let mut tasks = JoinSet::new();
@@ -87,7 +87,7 @@ async fn change(
     client: &Client,
     path: &str,
     data: Bytes,
-    tracker: &WatchDeliveryCountdown,
+    tracker: &BenchWatchCountdown,
     mut window: MeasurementWindow,
 ) -> BenchErrorCounts {
     let mut errors = BenchErrorCounts::new();
@@ -111,7 +111,7 @@ async fn change(
 }
 
 /// Tracks how many watchers have yet to receive the event for the current change.
-struct WatchDeliveryCountdown {
+struct BenchWatchCountdown {
     state: Mutex<WatchDeliveryProgress>,
     all_notified: Notify,
 }
@@ -125,7 +125,7 @@ struct WatchDeliveryProgress {
     missing: usize,
 }
 
-impl WatchDeliveryCountdown {
+impl BenchWatchCountdown {
     fn new(watchers: usize) -> Self {
         let state = WatchDeliveryProgress { watchers, change: 0, changed_at: Instant::now(), missing: 0 };
         Self { state: Mutex::new(state), all_notified: Notify::new() }
@@ -177,7 +177,7 @@ impl BenchWatcherClient {
     async fn listen(
         mut self,
         mut latencies: Histogram<u64>,
-        tracker: Arc<WatchDeliveryCountdown>,
+        tracker: Arc<BenchWatchCountdown>,
         mut window: MeasurementWindow,
         events: Arc<AtomicU64>,
     ) -> (Histogram<u64>, BenchErrorCounts) {

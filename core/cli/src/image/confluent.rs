@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use menagerie_core::server::config::{ConfigError, ConfigWarning};
 
 use super::settings::ZooCfgBuilder;
-use super::variables::{EnvVariables, contradiction, warning};
+use super::variables::{ContainerEnvVars, contradiction, warning};
 
 /// Confluent's variables, without the prefix `ZOOKEEPER_`, each with the `zoo.cfg` key that it sets.
 const VALUES: &[(&str, &str)] = &[
@@ -76,7 +76,7 @@ const VOLUMES: &str = "/var/lib/zookeeper";
 
 /// Consumes Confluent's variables that map to `zoo.cfg` keys. If there are any, also applies the defaults of that
 /// image. Fails if both `ZOO_SERVERS` and `ZOOKEEPER_SERVERS` are set.
-pub(super) fn read(variables: &mut EnvVariables, settings: &mut ZooCfgBuilder) -> Result<(), ConfigError> {
+pub(super) fn read(variables: &mut ContainerEnvVars, settings: &mut ZooCfgBuilder) -> Result<(), ConfigError> {
     if variables.contains("ZOOKEEPER_SERVERS") && settings.member_count() > 0 {
         return Err(contradiction("ZOO_SERVERS and ZOOKEEPER_SERVERS are both set: set only one".to_owned()));
     }
@@ -123,7 +123,7 @@ pub(super) fn read(variables: &mut EnvVariables, settings: &mut ZooCfgBuilder) -
 /// # Errors
 /// Fails for any other scheme except `none`.
 pub(super) fn require_login(
-    variables: &mut EnvVariables,
+    variables: &mut ContainerEnvVars,
     settings: &mut ZooCfgBuilder,
     flags: &str,
 ) -> Result<Option<ConfigWarning>, ConfigError> {

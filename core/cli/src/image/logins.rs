@@ -3,10 +3,13 @@
 use menagerie_core::server::config::ConfigError;
 
 use super::settings::ZooCfgBuilder;
-use super::variables::{EnvVariables, contradiction, split_list};
+use super::variables::{ContainerEnvVars, contradiction, split_list};
 
 /// Adds the SASL keys to `settings` and returns the contents of the JAAS file, or `None` if authentication is disabled.
-pub(super) fn jaas(variables: &mut EnvVariables, settings: &mut ZooCfgBuilder) -> Result<Option<String>, ConfigError> {
+pub(super) fn jaas(
+    variables: &mut ContainerEnvVars,
+    settings: &mut ZooCfgBuilder,
+) -> Result<Option<String>, ConfigError> {
     let mut text = String::new();
     if variables.take_bool(&["ZOO_ENABLE_AUTH"])? == Some(true) {
         settings.set("authProvider.sasl", Some("org.apache.zookeeper.server.auth.SASLAuthenticationProvider"));
@@ -29,7 +32,7 @@ pub(super) fn jaas(variables: &mut EnvVariables, settings: &mut ZooCfgBuilder) -
 }
 
 /// Builds the server-side JAAS section `name`, which lists the accepted users and their passwords.
-fn server_section(variables: &mut EnvVariables, name: &str, prefix: &str) -> Result<String, ConfigError> {
+fn server_section(variables: &mut ContainerEnvVars, name: &str, prefix: &str) -> Result<String, ConfigError> {
     let users = variables.take(&[&format!("{prefix}_USERS")])?.unwrap_or_default();
     let passwords = variables.take(&[&format!("{prefix}_PASSWORDS")])?.unwrap_or_default();
     let (user_count, password_count) = (split_list(&users).count(), split_list(&passwords).count());
@@ -45,7 +48,7 @@ fn server_section(variables: &mut EnvVariables, name: &str, prefix: &str) -> Res
 }
 
 /// Builds the client-side JAAS section `name` with one user's credentials. Returns `None` if neither variable is set.
-fn client_section(variables: &mut EnvVariables, name: &str, prefix: &str) -> Result<Option<String>, ConfigError> {
+fn client_section(variables: &mut ContainerEnvVars, name: &str, prefix: &str) -> Result<Option<String>, ConfigError> {
     match (variables.take(&[&format!("{prefix}_USER")])?, variables.take(&[&format!("{prefix}_PASSWORD")])?) {
         (Some(user), Some(password)) => {
             Ok(Some(section(name, &format!("username={} password={}", quote(&user), quote(&password)))))

@@ -16,7 +16,7 @@ use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::{ConfigError, ConfigWarning};
 
 use settings::ZooCfgBuilder;
-use variables::{EnvVariables, contradiction, warning};
+use variables::{ContainerEnvVars, contradiction, warning};
 
 const CONF_DIR: &str = "ZOO_CONF_DIR";
 const CONFIG_FILE: &str = "zoo.cfg";
@@ -33,7 +33,7 @@ const KAFKA_FLAG_VARIABLES: [&str; 2] = ["KAFKA_OPTS", "EXTRA_ARGS"];
 /// Fails if a variable has an invalid value, if a file cannot be read or written, or if [`ServerConfig::from_args`]
 /// rejects the configuration.
 pub fn configure() -> Result<ServerConfig, ConfigError> {
-    configure_with(EnvVariables::from_env())
+    configure_with(ContainerEnvVars::from_env())
 }
 
 /// Returns the JVM flags from the environment: `SERVER_JVMFLAGS` followed by `JVMFLAGS`. If `ZOO_CONF_DIR` is set, as
@@ -41,7 +41,7 @@ pub fn configure() -> Result<ServerConfig, ConfigError> {
 pub fn jvm_flags() -> String {
     let is_image = std::env::var_os(CONF_DIR).is_some();
     let names = KAFKA_FLAG_VARIABLES.into_iter().filter(|_| is_image).chain(FLAG_VARIABLES);
-    let mut variables = EnvVariables::from_env();
+    let mut variables = ContainerEnvVars::from_env();
     let flags = names.filter_map(|name| {
         // An unreadable file is reported by `configure`.
         let in_image = if is_image { variables.take(&[name]).ok().flatten() } else { None };
@@ -54,16 +54,16 @@ pub fn jvm_flags() -> String {
 /// `info`.
 pub fn log_level() -> &'static str {
     // An invalid value is reported by `configure`.
-    EnvVariables::from_env().log_level().unwrap_or("info")
+    ContainerEnvVars::from_env().log_level().unwrap_or("info")
 }
 
 /// Returns the path of `zoo.cfg` in `ZOO_CONF_DIR`, if that file exists.
 pub(crate) fn existing_config_file() -> Option<PathBuf> {
-    let directory = EnvVariables::from_env().take(&[CONF_DIR]).ok()??;
+    let directory = ContainerEnvVars::from_env().take(&[CONF_DIR]).ok()??;
     Some(Path::new(&directory).join(CONFIG_FILE)).filter(|file| file.exists())
 }
 
-fn configure_with(mut variables: EnvVariables) -> Result<ServerConfig, ConfigError> {
+fn configure_with(mut variables: ContainerEnvVars) -> Result<ServerConfig, ConfigError> {
     let directory = PathBuf::from(variables.take(&[CONF_DIR])?.as_deref().unwrap_or("/conf"));
     let mut flags = Vec::new();
     for name in KAFKA_FLAG_VARIABLES.into_iter().chain(FLAG_VARIABLES) {

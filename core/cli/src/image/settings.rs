@@ -8,7 +8,7 @@ use menagerie_core::properties::{PropertyEntry, escape_value};
 use menagerie_core::server::config::ConfigError;
 use menagerie_core::storage::{Disk, RealDisk, log_files};
 
-use super::variables::{EnvVariables, contradiction, split_list};
+use super::variables::{ContainerEnvVars, contradiction, split_list};
 
 /// Keys that take a variable's value verbatim. Where there are two variable names, the first is the official image's.
 pub(super) const VALUES: &[(&str, &[&str])] = &[
@@ -80,7 +80,7 @@ pub(super) struct ZooCfgBuilder {
 
 impl ZooCfgBuilder {
     /// Creates the settings by consuming the `ZOO_*` variables for single keys, the member list, TLS and Prometheus.
-    pub(super) fn read(variables: &mut EnvVariables) -> Result<Self, ConfigError> {
+    pub(super) fn read(variables: &mut ContainerEnvVars) -> Result<Self, ConfigError> {
         let mut settings = ZooCfgBuilder::default();
         for (key, names) in VALUES {
             settings.set(key, variables.take(names)?);
@@ -100,7 +100,7 @@ impl ZooCfgBuilder {
 
     /// Consumes the `ZOO_CFG_*` variables, which override the keys set so far, and then applies the defaults. An entry
     /// of `FLAG_DEFAULTS` is skipped if the JVM `flags` set its key.
-    pub(super) fn finish(&mut self, variables: &mut EnvVariables, flags: &str) -> Result<(), ConfigError> {
+    pub(super) fn finish(&mut self, variables: &mut ContainerEnvVars, flags: &str) -> Result<(), ConfigError> {
         self.set_pairs("ZOO_CFG_EXTRA", &variables.take(&["ZOO_CFG_EXTRA"])?.unwrap_or_default())?;
         for name in variables.names_with_prefix("ZOO_CFG_") {
             self.set(&name.replace('_', "."), variables.take(&[&format!("ZOO_CFG_{name}")])?);
@@ -180,7 +180,7 @@ impl ZooCfgBuilder {
         Ok(())
     }
 
-    fn set_tls(&mut self, variables: &mut EnvVariables) -> Result<(), ConfigError> {
+    fn set_tls(&mut self, variables: &mut ContainerEnvVars) -> Result<(), ConfigError> {
         if variables.take_bool(&["ZOO_TLS_CLIENT_ENABLE"])? == Some(true) {
             self.set("secureClientPort", variables.take(&["ZOO_TLS_PORT_NUMBER"])?.as_deref().or(Some("3181")));
             self.set("ssl.clientAuth", variables.take(&["ZOO_TLS_CLIENT_AUTH"])?);
@@ -195,7 +195,7 @@ impl ZooCfgBuilder {
         Ok(())
     }
 
-    fn set_stores(&mut self, variables: &mut EnvVariables, keys: &str, names: &str) -> Result<(), ConfigError> {
+    fn set_stores(&mut self, variables: &mut ContainerEnvVars, keys: &str, names: &str) -> Result<(), ConfigError> {
         for store in ["keyStore", "trustStore"] {
             for (key, name) in [("location", "FILE"), ("password", "PASSWORD"), ("type", "TYPE")] {
                 let name = format!("{names}_{}_{name}", store.to_ascii_uppercase());

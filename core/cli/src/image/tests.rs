@@ -13,7 +13,7 @@ fn configured(home: &TempDir, variables: &str) -> Result<ServerConfig, ConfigErr
     let all = format!("ZOO_CONF_DIR=~/conf|ZOO_DATA_DIR=~/data|{variables}");
     let all = all.replace('~', home.path().to_str().unwrap());
     let pairs = all.split('|').filter_map(|pair| pair.split_once('='));
-    configure_with(EnvVariables::new(pairs.map(|(name, value)| (name.to_owned(), value.to_owned()))))
+    configure_with(ContainerEnvVars::new(pairs.map(|(name, value)| (name.to_owned(), value.to_owned()))))
 }
 
 fn fresh(variables: &str) -> ServerConfig {
@@ -53,7 +53,7 @@ fn flags_without_effect_keep_the_defaults() {
 fn logs_stay_on_bitnamis_volume_if_the_data_directory_is_named() {
     let mut settings = ZooCfgBuilder::default();
     settings.set("dataDir", Some("/bitnami/zookeeper/data"));
-    settings.finish(&mut EnvVariables::new([]), "").unwrap();
+    settings.finish(&mut ContainerEnvVars::new([]), "").unwrap();
     assert!(settings.to_string().contains("dataLogDir=/bitnami/zookeeper/data\n"), "{settings}");
 }
 
@@ -80,7 +80,7 @@ fn unused_volume_is_reported_only_with_the_default_data_directory() {
 fn sibling_of_bitnamis_volume_keeps_the_default_log_directory() {
     let mut settings = ZooCfgBuilder::default();
     settings.set("dataDir", Some("/bitnami/zookeeper-snapshots"));
-    settings.finish(&mut EnvVariables::new([]), "").unwrap();
+    settings.finish(&mut ContainerEnvVars::new([]), "").unwrap();
     assert!(settings.to_string().contains("dataLogDir=/datalog\n"), "{settings}");
 }
 

@@ -33,16 +33,16 @@ const CRITICAL_WORDS: &[&str] = &[
 const SWITCHED_PREFIXES: [&str; 4] = ["ZOO_TLS_", "ZOO_SERVER_PASSWORDS", "ZOO_CLIENT_", "ZOO_QUORUM_"];
 
 /// The environment variables that have not been consumed yet. An empty value counts as unset.
-pub(super) struct EnvVariables(BTreeMap<String, String>);
+pub(super) struct ContainerEnvVars(BTreeMap<String, String>);
 
-impl EnvVariables {
+impl ContainerEnvVars {
     pub(super) fn from_env() -> Self {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         Self::new(std::env::vars_os().map(|(name, value)| (text(name), text(value))))
     }
 
     pub(super) fn new(variables: impl IntoIterator<Item = (String, String)>) -> Self {
-        EnvVariables(
+        ContainerEnvVars(
             variables.into_iter().filter(|(name, value)| !value.is_empty() && !is_service_link(name, value)).collect(),
         )
     }

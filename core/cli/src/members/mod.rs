@@ -31,7 +31,7 @@ const STANDALONE: &str = "standalone";
 /// The latest state of one member. A field is `None` if the member did not supply it.
 #[derive(Debug, Clone, Default, Serialize)]
 #[allow(clippy::struct_excessive_bools, reason = "independent facts about the member")]
-pub(crate) struct MemberStatus {
+pub(crate) struct PolledMemberStatus {
     pub(crate) id: Option<i64>,
     pub(crate) address: Option<String>,
     /// The mode that `srvr` gives, or [`DOWN`], [`LOOKING`] or [`UNKNOWN`].
@@ -65,9 +65,9 @@ pub(crate) struct MemberStatus {
     pub(crate) report: Option<MemberReport>,
 }
 
-impl MemberStatus {
+impl PolledMemberStatus {
     pub(crate) fn from_report(report: MemberReport) -> Self {
-        MemberStatus {
+        PolledMemberStatus {
             id: report.id,
             role: report.role.clone(),
             version: Some(format!("Menagerie {}", report.version)),
@@ -76,7 +76,7 @@ impl MemberStatus {
             connections: Some(report.connections),
             is_disk_full: report.disk.is_full,
             report: Some(report),
-            ..MemberStatus::default()
+            ..PolledMemberStatus::default()
         }
     }
 
@@ -104,7 +104,7 @@ fn serialize_load<S: serde::Serializer>(report: &Option<MemberReport>, serialize
 }
 
 /// Returns a table with one row per member.
-pub(crate) fn table(members: &[MemberStatus]) -> TextTable {
+pub(crate) fn table(members: &[PolledMemberStatus]) -> TextTable {
     let columns = vec![
         TextTableColumn::number("ID", 0),
         TextTableColumn::text("ADDRESS", 0),
@@ -120,7 +120,7 @@ pub(crate) fn table(members: &[MemberStatus]) -> TextTable {
         TextTableColumn::number("FSYNC", 0),
         TextTableColumn::number("DISK FREE", 3),
     ];
-    let row = |member: &MemberStatus| {
+    let row = |member: &PolledMemberStatus| {
         let load = member.report.as_ref().map(|report| report.load);
         let fsync_ms = member.report.as_ref().and_then(|report| {
             let (fsync, running_ms) = (report.load.fsync, report.disk.fsync_in_progress_ms);

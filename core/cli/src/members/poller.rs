@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::srvr::{SrvrFailure, SrvrSummary};
-use super::{DOWN, LOOKING, MemberStatus, STANDALONE, UNKNOWN, split};
+use super::{DOWN, LOOKING, PolledMemberStatus, STANDALONE, UNKNOWN, split};
 use crate::text::hex;
 
 /// How long a connected member has to send its report before `srvr` is tried as well.
@@ -50,7 +50,7 @@ struct PolledServer {
     id: Option<i64>,
     client: Result<Client, Error>,
     history: Vec<MemberLoadSample>,
-    status: Option<MemberStatus>,
+    status: Option<PolledMemberStatus>,
 }
 
 /// A server's answer over a session: Menagerie's load report, or for ZooKeeper only its id and the member list.
@@ -102,7 +102,7 @@ impl EnsemblePoller {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub(crate) async fn poll(&mut self, limit: Duration) -> Vec<MemberStatus> {
+    pub(crate) async fn poll(&mut self, limit: Duration) -> Vec<PolledMemberStatus> {
         let with_history = self.history_due.is_some_and(|due| due <= Instant::now());
         if with_history {
             self.history_due = Some(Instant::now() + HISTORY_INTERVAL);
@@ -169,7 +169,7 @@ impl EnsemblePoller {
 
     /// Adopts the `members` that `source` lists, unless a more up-to-date server has given a list in this poll. A
     /// member that lags may not have applied a reconfig yet.
-    fn update_membership(&mut self, source: &MemberStatus, members: Vec<MemberClientAddresses>) {
+    fn update_membership(&mut self, source: &PolledMemberStatus, members: Vec<MemberClientAddresses>) {
         let zxid = source.zxid.as_deref().and_then(|zxid| i64::from_str_radix(zxid.strip_prefix("0x")?, 16).ok());
         let rank = Some((source.has_quorum(), zxid));
         if !members.is_empty() && rank >= self.membership_rank {
@@ -217,19 +217,19 @@ impl EnsemblePoller {
         listed.collect()
     }
 
-    fn statuses(&self) -> Vec<MemberStatus> {
-        let mut members: Vec<MemberStatus> = Vec::new();
+    fn statuses(&self) -> Vec<PolledMemberStatus> {
+        let mut members: Vec<PolledMemberStatus> = Vec::new();
         for endpoint in &self.endpoints {
             let Some(status) = &endpoint.status else { continue };
             // Two addresses can lead to one member, whose load must not be counted twice.
-            let is_same = |other: &MemberStatus| {
+            let is_same = |other: &PolledMemberStatus| {
                 other.id.is_some()
                     && other.id == endpoint.id
                     && other.is_serving()
                     && !split::are_distinct(other, status)
             };
             if !(status.is_serving() && members.iter().any(is_same)) {
-                members.push(MemberStatus { id: endpoint.id, ..status.clone() });
+                members.push(PolledMemberStatus { id: endpoint.id, ..status.clone() });
             }
         }
         // Add a row for each listed member that was not queried. Skip this if a queried server's id is unknown, because
@@ -239,7 +239,12 @@ impl EnsemblePoller {
                 if members.iter().all(|member| member.id != id) {
                     let problem =
                         Some("could not check: its client address is not configured; list it in --server".to_owned());
-                    members.push(MemberStatus { id, role: UNKNOWN.to_owned(), problem, ..MemberStatus::default() });
+                    members.push(PolledMemberStatus {
+                        id,
+                        role: UNKNOWN.to_owned(),
+                        problem,
+                        ..PolledMemberStatus::default()
+                    });
                 }
             }
         }
@@ -267,7 +272,7 @@ async fn query(
     client: Result<Client, Error>,
     limit: Duration,
     with_history: bool,
-) -> (MemberStatus, Vec<MemberClientAddresses>) {
+) -> (PolledMemberStatus, Vec<MemberClientAddresses>) {
     let is_connected = client.as_ref().is_ok_and(|client| client.state().is_connected());
     let mut session = pin!(async {
         let client = client.as_ref().map_err(ToString::to_string)?;
@@ -296,10 +301,10 @@ async fn query(
         (Ok(MemberPollResponse::Menagerie(report)), _) => reported(*report),
         (_, Err(failure)) => (failed(&failure), Vec::new()),
         (Ok(MemberPollResponse::ZooKeeper { id, members }), Ok(summary)) => {
-            with_members(MemberStatus { id, ..summarized(summary) }, members)
+            with_members(PolledMemberStatus { id, ..summarized(summary) }, members)
         }
         (Err(reason), Ok(summary)) => (
-            MemberStatus { problem: Some(format!("could not check its load: {reason}")), ..summarized(summary) },
+            PolledMemberStatus { problem: Some(format!("could not check its load: {reason}")), ..summarized(summary) },
             Vec::new(),
         ),
     }
@@ -326,16 +331,16 @@ async fn ask_session(client: &Client, with_history: bool) -> Result<MemberPollRe
     }
 }
 
-fn reported(report: MemberReport) -> (MemberStatus, Vec<MemberClientAddresses>) {
+fn reported(report: MemberReport) -> (PolledMemberStatus, Vec<MemberClientAddresses>) {
     let members = report.members.clone();
-    with_members(MemberStatus::from_report(report), members)
+    with_members(PolledMemberStatus::from_report(report), members)
 }
 
 /// Returns both arguments, after adding a problem to `status` if a member of an ensemble listed no members.
 fn with_members(
-    mut status: MemberStatus,
+    mut status: PolledMemberStatus,
     members: Vec<MemberClientAddresses>,
-) -> (MemberStatus, Vec<MemberClientAddresses>) {
+) -> (PolledMemberStatus, Vec<MemberClientAddresses>) {
     if members.is_empty() && status.role != STANDALONE {
         status.problem =
             Some("could not check for other members: cannot read /zookeeper/config; use --login".to_owned());
@@ -343,28 +348,28 @@ fn with_members(
     (status, members)
 }
 
-fn failed(failure: &SrvrFailure) -> MemberStatus {
+fn failed(failure: &SrvrFailure) -> PolledMemberStatus {
     let rejects_query = matches!(failure, SrvrFailure::Tls(_) | SrvrFailure::Closed | SrvrFailure::Invalid(_));
     let role = if rejects_query || matches!(failure, SrvrFailure::NoAnswer(_)) { DOWN } else { LOOKING };
-    MemberStatus {
+    PolledMemberStatus {
         role: role.to_owned(),
         problem: Some(failure.to_string()),
         is_disk_full: matches!(failure, SrvrFailure::DiskFull),
         reports_damage: matches!(failure, SrvrFailure::Damaged(_)),
         rejects_query,
-        ..MemberStatus::default()
+        ..PolledMemberStatus::default()
     }
 }
 
-fn summarized(summary: SrvrSummary) -> MemberStatus {
-    MemberStatus {
+fn summarized(summary: SrvrSummary) -> PolledMemberStatus {
+    PolledMemberStatus {
         role: summary.mode,
         version: Some(summary.version),
         zxid: summary.zxid.map(hex),
         znodes: summary.znodes,
         connections: summary.connections,
         is_disk_full: summary.is_disk_full,
-        ..MemberStatus::default()
+        ..PolledMemberStatus::default()
     }
 }
 
@@ -383,7 +388,7 @@ mod tests {
         {
             let report = MemberReport { role: role.to_owned(), zxid, ..MemberReport::default() };
             let members = vec![MemberClientAddresses::default(); listed];
-            poller.update_membership(&MemberStatus::from_report(report), members);
+            poller.update_membership(&PolledMemberStatus::from_report(report), members);
             assert_eq!(poller.membership.len(), expected, "{role} at {zxid:#x}");
         }
     }

@@ -2,15 +2,15 @@
 
 use menagerie_core::inspect::split::SplitBrainCheckServerStatus;
 
-use super::MemberStatus;
+use super::PolledMemberStatus;
 
 /// Returns the differences between members that a leader change or a reconfig can also cause for a short time.
-pub(super) fn suspected(members: &[MemberStatus]) -> Vec<String> {
+pub(super) fn suspected(members: &[PolledMemberStatus]) -> Vec<String> {
     serving_pairs(members).filter_map(|(a, b)| compared(&members[a]).disagreement(&compared(&members[b]))).collect()
 }
 
 /// Sets the conflict of both members of each pair that cannot be in one ensemble, or has a `confirmed` disagreement.
-pub(super) fn mark(members: &mut [MemberStatus], confirmed: &[String]) {
+pub(super) fn mark(members: &mut [PolledMemberStatus], confirmed: &[String]) {
     let pairs: Vec<(usize, usize)> = serving_pairs(members).collect();
     for (a, b) in pairs {
         let (first, second) = (compared(&members[a]), compared(&members[b]));
@@ -25,7 +25,7 @@ pub(super) fn mark(members: &mut [MemberStatus], confirmed: &[String]) {
 }
 
 /// Returns the distinct messages that explain why some of `members` are not in the same ensemble.
-pub(crate) fn conflicts(members: &[MemberStatus]) -> Vec<&str> {
+pub(crate) fn conflicts(members: &[PolledMemberStatus]) -> Vec<&str> {
     let mut all: Vec<&str> = members.iter().filter_map(|member| member.conflict.as_deref()).collect();
     all.sort_unstable();
     all.dedup();
@@ -33,16 +33,16 @@ pub(crate) fn conflicts(members: &[MemberStatus]) -> Vec<&str> {
 }
 
 /// Returns whether the reports prove that `a` and `b` are two servers, and not two addresses of one.
-pub(super) fn are_distinct(a: &MemberStatus, b: &MemberStatus) -> bool {
+pub(super) fn are_distinct(a: &PolledMemberStatus, b: &PolledMemberStatus) -> bool {
     compared(a).is_distinct_from(&compared(b))
 }
 
-fn serving_pairs(members: &[MemberStatus]) -> impl Iterator<Item = (usize, usize)> {
+fn serving_pairs(members: &[PolledMemberStatus]) -> impl Iterator<Item = (usize, usize)> {
     let pairs = (0..members.len()).flat_map(|b| (0..b).map(move |a| (a, b)));
     pairs.filter(move |&(a, b)| members[a].is_serving() && members[b].is_serving())
 }
 
-fn compared(member: &MemberStatus) -> SplitBrainCheckServerStatus<'_> {
+fn compared(member: &PolledMemberStatus) -> SplitBrainCheckServerStatus<'_> {
     SplitBrainCheckServerStatus {
         name: member.name(),
         id: member.id,
@@ -58,8 +58,8 @@ mod tests {
 
     use super::*;
 
-    fn follower(id: i64, leader: i64, voters: &[i64]) -> MemberStatus {
-        MemberStatus::from_report(MemberReport {
+    fn follower(id: i64, leader: i64, voters: &[i64]) -> PolledMemberStatus {
+        PolledMemberStatus::from_report(MemberReport {
             id: Some(id),
             role: "follower".to_owned(),
             leader: Some(leader),
@@ -96,7 +96,7 @@ mod tests {
     /// was taken for a second leader.
     #[test]
     fn zookeeper_behind_a_load_balancer_is_not_a_second_leader() {
-        let balanced = MemberStatus { id: Some(2), role: "leader".to_owned(), ..MemberStatus::default() };
+        let balanced = PolledMemberStatus { id: Some(2), role: "leader".to_owned(), ..PolledMemberStatus::default() };
         assert!(suspected(&[follower(1, 3, &[1, 2, 3]), balanced]).is_empty());
     }
 }

@@ -40,7 +40,7 @@ pub(super) enum ShellCommand {
     Reconfig(ReconfigArgs),
     Action(OperatorAction),
     AddWatch { path: String, mode: AddWatchMode },
-    RemoveWatches { path: String, kinds: WatchKindFilter },
+    RemoveWatches { path: String, kinds: RemoveWatchesFilter },
     PrintWatches { on: Option<bool> },
     Connect { hosts: Option<String> },
     Close,
@@ -109,7 +109,7 @@ pub(super) enum ZnodeDataFormat {
 
 /// The kinds of watches that `removewatches` removes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum WatchKindFilter {
+pub(super) enum RemoveWatchesFilter {
     All,
     Children,
     Data,

@@ -11,7 +11,7 @@ use super::options::ShellOptions;
 use super::output::{ShellOutputSettings, ShellOutputWriter};
 use super::parser::{ParsedCommand, parse_command};
 use super::style::TerminalStyle;
-use super::watches::{EventPrinter, ShellWatches};
+use super::watches::{ShellEventPrintFn, ShellWatches};
 use super::{format, help, words};
 
 /// Maximum number of commands kept in the history, both in memory and in the history file.
@@ -42,7 +42,7 @@ pub struct Shell {
     options: ShellOptions,
     client: Client,
     watches: ShellWatches,
-    print_event: EventPrinter,
+    print_event: ShellEventPrintFn,
     history: VecDeque<String>,
     /// The number of the oldest command in `history`. Commands keep their numbers when older ones are dropped.
     history_start: usize,
@@ -58,7 +58,11 @@ impl Shell {
     /// # Errors
     /// Fails if the connect string or `--login` is invalid, if the password cannot be read, or if a JAAS or properties
     /// file is unreadable or invalid.
-    pub fn open(options: ShellOptions, print_event: EventPrinter, mode: ShellOutputMode) -> Result<Self, ShellError> {
+    pub fn open(
+        options: ShellOptions,
+        print_event: ShellEventPrintFn,
+        mode: ShellOutputMode,
+    ) -> Result<Self, ShellError> {
         let client = options.connect_lazily()?;
         let watches = new_watches(&client, &print_event, mode, options.json, true);
         Ok(Self {
@@ -340,7 +344,7 @@ fn redact(line: &str) -> &str {
 
 fn new_watches(
     client: &Client,
-    print_event: &EventPrinter,
+    print_event: &ShellEventPrintFn,
     mode: ShellOutputMode,
     json: bool,
     is_printing: bool,

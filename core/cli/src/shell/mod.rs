@@ -2,7 +2,7 @@
 //! and produces the same output wherever scripts may parse it.
 //!
 //! A line from the terminal or a pipe goes to a `Shell`, which splits it into words, parses them into a `ShellCommand`,
-//! and runs that against the client. Watch events are printed asynchronously through an `EventPrinter`.
+//! and runs that against the client. Watch events are printed asynchronously through a `ShellEventPrintFn`.
 //!
 //! The shell uses only the client and does not depend on server code.
 
@@ -50,7 +50,7 @@ pub use interpreter::{Shell, ShellControlFlow, ShellOutputMode};
 pub use login::PasswordLoginOptions;
 pub use options::{ShellOptions, accept_single_dashes};
 pub use output::ShellOutputWriter;
-pub use watches::EventPrinter;
+pub use watches::ShellEventPrintFn;
 
 /// Runs `menagerie cli` and returns the process exit code (see [`exit_code`]).
 ///

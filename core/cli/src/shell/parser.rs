@@ -72,7 +72,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::shell::command::{WatchKindFilter, ZnodeDataFormat};
+    use crate::shell::command::{RemoveWatchesFilter, ZnodeDataFormat};
     use crate::shell::quota::QuotaLimitField;
     use crate::shell::words;
     use menagerie_core::client::{AddWatchMode, Version};
@@ -119,7 +119,7 @@ mod tests {
             ("stat -w /a", ShellCommand::Stat { path: path(), watch: true }),
             ("getEphemerals", ShellCommand::GetEphemerals { prefix: "/".to_owned() }),
             ("addWatch -m PERSISTENT /a", ShellCommand::AddWatch { path: path(), mode: AddWatchMode::Persistent }),
-            ("removewatches /a -d", ShellCommand::RemoveWatches { path: path(), kinds: WatchKindFilter::Data }),
+            ("removewatches /a -d", ShellCommand::RemoveWatches { path: path(), kinds: RemoveWatchesFilter::Data }),
             ("printwatches off", ShellCommand::PrintWatches { on: Some(false) }),
             ("printwatches", ShellCommand::PrintWatches { on: None }),
             ("tree", ShellCommand::Tree { path: "/".to_owned(), depth: None, stat: false }),

@@ -12,11 +12,11 @@ use menagerie_core::client::{OneshotWatch, PersistentWatch, SessionState, Sessio
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::command::WatchKindFilter;
+use super::command::RemoveWatchesFilter;
 use super::format::PrintableWatchEvent;
 
 /// Callback that prints asynchronous output such as watch events. On a terminal it prints above the prompt.
-pub type EventPrinter = Arc<dyn Fn(String) + Send + Sync>;
+pub type ShellEventPrintFn = Arc<dyn Fn(String) + Send + Sync>;
 
 /// The kind of change that a watch fires on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub(super) struct ShellWatches {
 
 impl ShellWatches {
     /// Creates an empty set of watches, with printing enabled.
-    pub(super) fn new(print_event: EventPrinter, json: bool) -> Self {
+    pub(super) fn new(print_event: ShellEventPrintFn, json: bool) -> Self {
         let output = WatchEventPrintSettings { print_event, printing: Arc::new(AtomicBool::new(true)), json };
         let (requests, receiver) = mpsc::unbounded_channel();
         let mut tasks = JoinSet::new();
@@ -85,7 +85,7 @@ impl ShellWatches {
         self.add_stream(path, WatchedChangeKind::Both, watch.boxed());
     }
 
-    /// Waits until the events that the client has already received are passed to the [`EventPrinter`].
+    /// Waits until the events that the client has already received are passed to the [`ShellEventPrintFn`].
     pub(super) async fn flush(&self) {
         let (reply, flushed) = oneshot::channel();
         self.send(ShellWatchTaskMessage::Flush { reply });
@@ -93,7 +93,7 @@ impl ShellWatches {
     }
 
     /// Removes the matching watches, prints a removal event for each, and returns their number.
-    pub(super) async fn remove(&self, path: &str, kinds: WatchKindFilter, state: SessionState) -> usize {
+    pub(super) async fn remove(&self, path: &str, kinds: RemoveWatchesFilter, state: SessionState) -> usize {
         let (reply, count) = oneshot::channel();
         self.send(ShellWatchTaskMessage::Remove { path: path.to_owned(), kinds, state, reply });
         count.await.unwrap_or(0)
@@ -119,7 +119,7 @@ impl ShellWatches {
 enum ShellWatchTaskMessage {
     Add(ShellWatch),
     Flush { reply: oneshot::Sender<()> },
-    Remove { path: String, kinds: WatchKindFilter, state: SessionState, reply: oneshot::Sender<usize> },
+    Remove { path: String, kinds: RemoveWatchesFilter, state: SessionState, reply: oneshot::Sender<usize> },
     Finish,
 }
 
@@ -178,7 +178,7 @@ impl ShellWatchTask {
         }
     }
 
-    fn remove(&mut self, path: &str, kinds: WatchKindFilter, state: SessionState) -> usize {
+    fn remove(&mut self, path: &str, kinds: RemoveWatchesFilter, state: SessionState) -> usize {
         self.print_pending();
         let (removed, kept): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.watches).into_iter().partition(|watch| watch.matches(path, kinds));
@@ -206,12 +206,12 @@ struct ShellWatch {
 }
 
 impl ShellWatch {
-    fn matches(&self, path: &str, kinds: WatchKindFilter) -> bool {
+    fn matches(&self, path: &str, kinds: RemoveWatchesFilter) -> bool {
         self.path == path
             && match kinds {
-                WatchKindFilter::All => true,
-                WatchKindFilter::Children => self.target != WatchedChangeKind::Data,
-                WatchKindFilter::Data => self.target != WatchedChangeKind::Children,
+                RemoveWatchesFilter::All => true,
+                RemoveWatchesFilter::Children => self.target != WatchedChangeKind::Data,
+                RemoveWatchesFilter::Data => self.target != WatchedChangeKind::Children,
             }
     }
 }
@@ -227,7 +227,7 @@ impl Stream for ShellWatch {
 /// The destination and the format of printed events.
 #[derive(Clone)]
 struct WatchEventPrintSettings {
-    print_event: EventPrinter,
+    print_event: ShellEventPrintFn,
     /// Whether events are printed (the `printwatches` setting).
     printing: Arc<AtomicBool>,
     /// Whether events are printed as JSON.
@@ -261,7 +261,7 @@ mod tests {
         let state = SessionState::Connected;
         let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state };
         watches.add_stream("/w", WatchedChangeKind::Both, stream::iter([event]).chain(stream::pending()).boxed());
-        assert_eq!(watches.remove("/w", WatchKindFilter::All, state).await, 1);
+        assert_eq!(watches.remove("/w", RemoveWatchesFilter::All, state).await, 1);
         let lines: Vec<String> = printed.try_iter().collect();
         assert!(
             matches!(&lines[..], [first, last] if first.contains("NodeDataChanged") && last.contains("WatchRemoved")),
@@ -275,7 +275,7 @@ mod tests {
         let state = SessionState::Connected;
         let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state };
         watches.add_stream("/w", WatchedChangeKind::Data, stream::iter([event]).boxed());
-        assert_eq!(watches.remove("/w", WatchKindFilter::All, state).await, 0);
+        assert_eq!(watches.remove("/w", RemoveWatchesFilter::All, state).await, 0);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use ratatui::crossterm::event::{self, Event};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Interval, MissedTickBehavior};
 
-use crate::members::{DOWN, EnsembleConnectOptions, EnsemblePoller, MemberStatus};
+use crate::members::{DOWN, EnsembleConnectOptions, EnsemblePoller, PolledMemberStatus};
 use crate::signals::SignalReceiver;
 use crate::text::positive;
 use screen::TopViewState;
@@ -114,7 +114,7 @@ impl Drop for TerminalGuard {
 
 async fn show_live(poller: &mut EnsemblePoller, options: &TopCommandOptions) -> io::Result<u8> {
     let mut terminal = TerminalGuard(ratatui::try_init().inspect_err(|_| ratatui::restore())?);
-    let (sender, mut updates) = watch::channel(Vec::<MemberStatus>::new());
+    let (sender, mut updates) = watch::channel(Vec::<PolledMemberStatus>::new());
     poller.include_history();
     // Poll concurrently with the key handling, so that a member that hangs does not delay the keys.
     let poll = async {

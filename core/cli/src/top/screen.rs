@@ -12,7 +12,7 @@ use ratatui::widgets::{Paragraph, Sparkline};
 
 use super::snapshot::{EnsembleOverview, TrafficRankingPeriod};
 use super::tables::{NO_FINDINGS, RATE_COLUMNS, TopViewTab};
-use crate::members::{self, MemberStatus, number};
+use crate::members::{self, PolledMemberStatus, number};
 use crate::text::escape;
 
 /// The height of the graphs, in lines: a gap, a title and two lines of bars.
@@ -80,7 +80,7 @@ impl TopViewState {
         ControlFlow::Continue(())
     }
 
-    pub(super) fn draw(&mut self, frame: &mut Frame<'_>, members: &[MemberStatus]) {
+    pub(super) fn draw(&mut self, frame: &mut Frame<'_>, members: &[PolledMemberStatus]) {
         let [title, body, keys] =
             Layout::vertical([Constraint::Length(1), Constraint::Fill(1), Constraint::Length(1)]).areas(frame.area());
         frame.render_widget(self.title(members), title);
@@ -114,7 +114,7 @@ impl TopViewState {
         frame.render_widget(Paragraph::new(self.table_lines(&snapshot, lower)), lower);
     }
 
-    fn title(&self, members: &[MemberStatus]) -> Line<'static> {
+    fn title(&self, members: &[PolledMemberStatus]) -> Line<'static> {
         let serving = members.iter().filter(|member| member.has_quorum()).count();
         let state = match members.len() {
             0 => "connecting…".to_owned(),
@@ -237,7 +237,7 @@ mod tests {
     use crate::top::tables::plain_text;
 
     /// Returns two members on which `path` is read and watched, and a member that is down.
-    fn ensemble(path: &str) -> Vec<MemberStatus> {
+    fn ensemble(path: &str) -> Vec<PolledMemberStatus> {
         let serving = [(1, "follower", 900.0, 0.0), (2, "leader", 10.0, 40.0)].map(|(id, role, requests, events)| {
             let rates =
                 TrafficRates { requests_per_s: requests, watch_events_per_s: events, ..TrafficRates::default() };
@@ -251,20 +251,20 @@ mod tests {
             report.short.paths.push(PathActivity { path: path.clone(), rates, ..PathActivity::default() });
             report.short.clients.push(SessionTrafficReport { client, rates, op, path: Some(path) });
             report.history.push(MemberLoadSample { reads_per_s: requests, ..MemberLoadSample::default() });
-            MemberStatus { address: Some(format!("zk{id}:2181")), ..MemberStatus::from_report(report) }
+            PolledMemberStatus { address: Some(format!("zk{id}:2181")), ..PolledMemberStatus::from_report(report) }
         });
-        let down = MemberStatus {
+        let down = PolledMemberStatus {
             id: Some(3),
             address: Some("zk3:2181".to_owned()),
             role: DOWN.to_owned(),
             problem: Some("refused".to_owned()),
-            ..MemberStatus::default()
+            ..PolledMemberStatus::default()
         };
         serving.into_iter().chain([down]).collect()
     }
 
     /// Returns the lines on the screen after `keys`, with runs of spaces collapsed.
-    fn render(members: &[MemberStatus], keys: &str, width: u16, height: u16) -> Vec<String> {
+    fn render(members: &[PolledMemberStatus], keys: &str, width: u16, height: u16) -> Vec<String> {
         let mut screen = TopViewState::new(TrafficRankingPeriod::Short);
         assert!(keys.chars().all(|key| screen.handle_key(KeyCode::Char(key).into()).is_continue()));
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
@@ -330,7 +330,7 @@ mod tests {
     /// Regression test: `top` said only "No problems found" although it had no report from a member.
     #[test]
     fn member_without_a_report_is_not_shown_as_passing() {
-        let members = [MemberStatus { id: Some(1), role: "leader".to_owned(), ..MemberStatus::default() }];
+        let members = [PolledMemberStatus { id: Some(1), role: "leader".to_owned(), ..PolledMemberStatus::default() }];
         for text in [
             render(&members, "", 120, 40).join("\n"),
             plain_text(&EnsembleOverview::new(&members, TrafficRankingPeriod::Short)),
@@ -342,7 +342,8 @@ mod tests {
     /// Regression test: the title counted a member in read-only mode as serving, although it has no leader.
     #[test]
     fn read_only_member_is_not_counted_as_serving() {
-        let members = [MemberStatus { id: Some(1), role: members::READ_ONLY.to_owned(), ..MemberStatus::default() }];
+        let members =
+            [PolledMemberStatus { id: Some(1), role: members::READ_ONLY.to_owned(), ..PolledMemberStatus::default() }];
         let title = &render(&members, "", 80, 24)[0];
         assert!(title.contains("0 of 1 members serving"), "{title}");
     }

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 
 use menagerie_core::inspect::activity::{
-    ContendedLock, IdentityTrafficReport, MemberReport, PathActivity, SessionTrafficReport, SlowRequest,
+    ContendedLockReport, IdentityTrafficReport, MemberReport, PathActivity, SessionTrafficReport, SlowRequest,
     TrafficRankings,
 };
 use menagerie_core::inspect::diagnosis::{self, DiagnosticFinding, MemberDiagnosisInput, MemberQueryOutcome};
 use serde::Serialize;
 
-use crate::members::{DOWN, LOOKING, MemberStatus, UNKNOWN, conflicts};
+use crate::members::{DOWN, LOOKING, PolledMemberStatus, UNKNOWN, conflicts};
 
 /// The period over which clients, identities and paths are ranked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
@@ -30,14 +30,14 @@ pub(super) struct EnsembleOverview<'a> {
     pub(super) findings: Vec<DiagnosticFinding>,
     /// The reasons why the view is incomplete.
     pub(super) notes: Vec<String>,
-    pub(super) members: &'a [MemberStatus],
+    pub(super) members: &'a [PolledMemberStatus],
     window: TrafficRankingPeriod,
     pub(super) clients: Vec<MemberReportEntry<&'a SessionTrafficReport>>,
     pub(super) identities: Vec<IdentityTrafficReport>,
     pub(super) paths: Vec<PathActivity>,
     /// The slow requests of all members, newest first.
     pub(super) slow_requests: Vec<MemberReportEntry<&'a SlowRequest>>,
-    pub(super) locks: Vec<ContendedLock>,
+    pub(super) locks: Vec<ContendedLockReport>,
 }
 
 /// An entry of one member's report, such as a client or a slow request, with that member's id.
@@ -49,7 +49,7 @@ pub(super) struct MemberReportEntry<T> {
 }
 
 impl<'a> EnsembleOverview<'a> {
-    pub(super) fn new(members: &'a [MemberStatus], window: TrafficRankingPeriod) -> Self {
+    pub(super) fn new(members: &'a [PolledMemberStatus], window: TrafficRankingPeriod) -> Self {
         let reports: Vec<&MemberReport> = members.iter().filter_map(|member| member.report.as_ref()).collect();
         let (mut clients, mut slow_requests, mut rankings) = (Vec::new(), Vec::new(), Vec::<&TrafficRankings>::new());
         for &report in &reports {
@@ -78,9 +78,11 @@ impl<'a> EnsembleOverview<'a> {
 
     /// Returns the line that replaces "No problems found" if some rules could not be applied to some members.
     pub(super) fn incomplete_check(&self) -> Option<String> {
-        let is_complete =
-            |it: &MemberStatus| it.problem.is_none() && it.report.as_ref().is_some_and(|report| report.is_tracking);
-        let names: Vec<String> = self.members.iter().filter(|it| !is_complete(it)).map(MemberStatus::name).collect();
+        let is_complete = |it: &PolledMemberStatus| {
+            it.problem.is_none() && it.report.as_ref().is_some_and(|report| report.is_tracking)
+        };
+        let names: Vec<String> =
+            self.members.iter().filter(|it| !is_complete(it)).map(PolledMemberStatus::name).collect();
         (!names.is_empty()).then(|| format!("Could not check everything on {}; no other problems.", names.join(", ")))
     }
 }
@@ -104,7 +106,7 @@ fn merge_paths(mut entries: Vec<PathActivity>) -> Vec<PathActivity> {
     merged
 }
 
-fn diagnose(members: &[MemberStatus]) -> Vec<DiagnosticFinding> {
+fn diagnose(members: &[PolledMemberStatus]) -> Vec<DiagnosticFinding> {
     // Build a minimal report from `srvr`, for members that sent none. A member whose disk is full cannot open a
     // session, for example, but its disk must still be diagnosed.
     let details = members.iter().filter(|member| member.role != UNKNOWN).map(|member| {
@@ -128,7 +130,7 @@ fn diagnose(members: &[MemberStatus]) -> Vec<DiagnosticFinding> {
     separate.chain(diagnosis::diagnose(&observations.collect::<Vec<_>>())).collect()
 }
 
-fn notes(members: &[MemberStatus], reports: &[&MemberReport]) -> Vec<String> {
+fn notes(members: &[PolledMemberStatus], reports: &[&MemberReport]) -> Vec<String> {
     let mut notes = Vec::new();
     for member in members.iter().filter(|member| member.role != DOWN) {
         let note = match (&member.problem, &member.report) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::client::session::warning_schedule::WarningBackoff;
+use crate::client::session::warning_schedule::LongWaitWarningSchedule;
 use crate::client::{Call, Client, OneshotWatch, WeakClient};
 use crate::wire::Stat;
 
@@ -21,7 +21,7 @@ pub(crate) async fn warn_until_created(client: WeakClient, first: Call<Option<St
     }
     let mut warnings = None;
     while let Some((call, timeout, chroot)) = client.upgrade().map(|client| check_chroot(&client)) {
-        let warnings = warnings.get_or_insert_with(|| WarningBackoff::new(timeout));
+        let warnings = warnings.get_or_insert_with(|| LongWaitWarningSchedule::new(timeout));
         let mut changed = match call.await {
             Ok((None, watch)) => Box::pin(watch.changed()),
             Ok((Some(_), _)) => {

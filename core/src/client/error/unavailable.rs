@@ -65,12 +65,12 @@ pub(crate) fn format_failures(hosts: &[HostConnectFailure]) -> String {
 /// The resources that the application is waiting for, as named with `Client::label_wait`. Each label has a count of its
 /// live guards.
 #[derive(Debug, Default)]
-pub(crate) struct ActiveWaitLabels(Mutex<BTreeMap<String, usize>>);
+pub(crate) struct ClientWaitLabels(Mutex<BTreeMap<String, usize>>);
 
 /// Maximum number of labels listed in a warning.
 const MAX_LISTED_LABELS: usize = 5;
 
-impl ActiveWaitLabels {
+impl ClientWaitLabels {
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, usize>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -91,19 +91,19 @@ impl ActiveWaitLabels {
 /// [`Client::label_wait`](crate::client::Client::label_wait). It does not keep the session open.
 #[derive(Debug)]
 #[must_use = "the label is removed when this guard is dropped"]
-pub struct WaitLabelGuard {
-    labels: Arc<ActiveWaitLabels>,
+pub struct ClientWaitLabelGuard {
+    labels: Arc<ClientWaitLabels>,
     label: String,
 }
 
-impl WaitLabelGuard {
-    pub(crate) fn register(labels: &Arc<ActiveWaitLabels>, label: String) -> Self {
+impl ClientWaitLabelGuard {
+    pub(crate) fn register(labels: &Arc<ClientWaitLabels>, label: String) -> Self {
         *labels.all().entry(label.clone()).or_default() += 1;
-        WaitLabelGuard { labels: Arc::clone(labels), label }
+        ClientWaitLabelGuard { labels: Arc::clone(labels), label }
     }
 }
 
-impl Drop for WaitLabelGuard {
+impl Drop for ClientWaitLabelGuard {
     fn drop(&mut self) {
         let mut all = self.labels.all();
         if let Some(count) = all.get_mut(&self.label) {
@@ -121,9 +121,9 @@ mod tests {
 
     #[test]
     fn labels_are_listed_until_their_last_guard_is_dropped() {
-        let labels = Arc::new(ActiveWaitLabels::default());
-        let held: Vec<_> = (0..7).map(|n| WaitLabelGuard::register(&labels, format!("lock /{n}"))).collect();
-        let twice = WaitLabelGuard::register(&labels, "lock /0".into());
+        let labels = Arc::new(ClientWaitLabels::default());
+        let held: Vec<_> = (0..7).map(|n| ClientWaitLabelGuard::register(&labels, format!("lock /{n}"))).collect();
+        let twice = ClientWaitLabelGuard::register(&labels, "lock /0".into());
         assert_eq!(labels.summary(), "lock /0, lock /1, lock /2, lock /3, lock /4 and 2 more");
         drop(held);
         assert_eq!(labels.summary(), "lock /0");

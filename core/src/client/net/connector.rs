@@ -67,17 +67,17 @@ pub(crate) struct ServerConnector {
 }
 
 /// A newly opened stream and the SASL exchange to run on it, if any.
-pub(crate) type StreamAndSaslExchange = (ClientStream, Option<Box<dyn SaslExchange>>);
+pub(crate) type StreamAndSaslExchange = (ClientTransportStream, Option<Box<dyn SaslExchange>>);
 
 /// An open stream to a server. TCP has its own variant to avoid dynamic dispatch in the common case.
-pub(crate) enum ClientStream {
+pub(crate) enum ClientTransportStream {
     Tcp(TcpStream),
     #[cfg(feature = "tls")]
-    Tls(Box<TlsClientStream<ClientStream>>),
+    Tls(Box<TlsClientStream<ClientTransportStream>>),
     Other(Box<dyn Duplex>),
 }
 
-impl ClientStream {
+impl ClientTransportStream {
     /// Writes as much of `bytes` as the stream accepts without blocking. Called just before the stream is closed.
     ///
     /// Also drains unread input: closing a socket with unread data resets the connection, which can discard the bytes
@@ -119,16 +119,16 @@ impl ServerConnector {
 
     /// Opens a stream to `host`. With TLS, the server's certificate must be valid for `name`.
     #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "without TLS there is no certificate"))]
-    pub(crate) async fn open(&self, host: HostPort, name: &str) -> io::Result<ClientStream> {
+    pub(crate) async fn open(&self, host: HostPort, name: &str) -> io::Result<ClientTransportStream> {
         let stream = self.open_transport(host).await?;
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
-            return Ok(ClientStream::Tls(Box::new(tls.connect(stream, name).await?)));
+            return Ok(ClientTransportStream::Tls(Box::new(tls.connect(stream, name).await?)));
         }
         Ok(stream)
     }
 
-    async fn open_transport(&self, host: HostPort) -> io::Result<ClientStream> {
+    async fn open_transport(&self, host: HostPort) -> io::Result<ClientTransportStream> {
         match &self.transport {
             None => {
                 let mut addresses = if self.uses_last_known {
@@ -142,9 +142,9 @@ impl ServerConnector {
                 let stream = connect_to_any(addresses, self.previous, TcpStream::connect).await?;
                 // The client batches requests itself, so Nagle's algorithm would only add latency.
                 stream.set_nodelay(true)?;
-                Ok(ClientStream::Tcp(stream))
+                Ok(ClientTransportStream::Tcp(stream))
             }
-            Some(connect) => connect.connect(host).await.map(ClientStream::Other),
+            Some(connect) => connect.connect(host).await.map(ClientTransportStream::Other),
         }
     }
 }
@@ -216,36 +216,36 @@ pub(crate) async fn next_completed<F: Future + Unpin>(running: &mut Vec<F>) -> F
     .await
 }
 
-impl ClientStream {
+impl ClientTransportStream {
     /// Returns the peer address, or `None` for a custom transport.
     pub(crate) fn peer(&self) -> Option<SocketAddr> {
         match self {
-            ClientStream::Tcp(stream) => stream.peer_addr().ok(),
+            ClientTransportStream::Tcp(stream) => stream.peer_addr().ok(),
             #[cfg(feature = "tls")]
-            ClientStream::Tls(stream) => stream.get_ref().0.peer(),
-            ClientStream::Other(_) => None,
+            ClientTransportStream::Tls(stream) => stream.get_ref().0.peer(),
+            ClientTransportStream::Other(_) => None,
         }
     }
 }
 
-impl AsyncRead for ClientStream {
+impl AsyncRead for ClientTransportStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            ClientStream::Tcp(stream) => Pin::new(stream).poll_read(cx, buffer),
+            ClientTransportStream::Tcp(stream) => Pin::new(stream).poll_read(cx, buffer),
             #[cfg(feature = "tls")]
-            ClientStream::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
-            ClientStream::Other(stream) => Pin::new(stream).poll_read(cx, buffer),
+            ClientTransportStream::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
+            ClientTransportStream::Other(stream) => Pin::new(stream).poll_read(cx, buffer),
         }
     }
 }
 
-impl AsyncWrite for ClientStream {
+impl AsyncWrite for ClientTransportStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            ClientStream::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
+            ClientTransportStream::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
             #[cfg(feature = "tls")]
-            ClientStream::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
-            ClientStream::Other(stream) => Pin::new(stream).poll_write(cx, bytes),
+            ClientTransportStream::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
+            ClientTransportStream::Other(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
     }
 
@@ -257,37 +257,37 @@ impl AsyncWrite for ClientStream {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            ClientStream::Tcp(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+            ClientTransportStream::Tcp(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
             #[cfg(feature = "tls")]
-            ClientStream::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
-            ClientStream::Other(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+            ClientTransportStream::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+            ClientTransportStream::Other(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
         }
     }
 
     fn is_write_vectored(&self) -> bool {
         match self {
-            ClientStream::Tcp(stream) => stream.is_write_vectored(),
+            ClientTransportStream::Tcp(stream) => stream.is_write_vectored(),
             #[cfg(feature = "tls")]
-            ClientStream::Tls(stream) => stream.is_write_vectored(),
-            ClientStream::Other(stream) => stream.is_write_vectored(),
+            ClientTransportStream::Tls(stream) => stream.is_write_vectored(),
+            ClientTransportStream::Other(stream) => stream.is_write_vectored(),
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            ClientStream::Tcp(stream) => Pin::new(stream).poll_flush(cx),
+            ClientTransportStream::Tcp(stream) => Pin::new(stream).poll_flush(cx),
             #[cfg(feature = "tls")]
-            ClientStream::Tls(stream) => Pin::new(stream).poll_flush(cx),
-            ClientStream::Other(stream) => Pin::new(stream).poll_flush(cx),
+            ClientTransportStream::Tls(stream) => Pin::new(stream).poll_flush(cx),
+            ClientTransportStream::Other(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            ClientStream::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
+            ClientTransportStream::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
             #[cfg(feature = "tls")]
-            ClientStream::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
-            ClientStream::Other(stream) => Pin::new(stream).poll_shutdown(cx),
+            ClientTransportStream::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
+            ClientTransportStream::Other(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }
 }

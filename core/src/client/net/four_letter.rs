@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::connector::{ClientStream, ServerConnector};
+use super::connector::{ClientTransportStream, ServerConnector};
 use crate::wire::{HostPort, Zxid};
 
 /// Limit on the size of a response. Enough for `isro`, `srvr` and the one-line refusal of a disabled command.
@@ -15,7 +15,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A server's state as reported by `srvr`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ServingState {
+pub(crate) enum SrvrServingState {
     /// The server has no quorum, or no leader yet.
     NotServing,
     /// The server is serving, and this is its last zxid.
@@ -28,7 +28,7 @@ pub(crate) async fn probe_writable(connector: ServerConnector, host: HostPort) -
 }
 
 /// Returns the server's state from `srvr`, or `None` if the probe fails or the command is disabled.
-pub(crate) async fn probe_state(connector: ServerConnector, host: HostPort) -> Option<ServingState> {
+pub(crate) async fn probe_state(connector: ServerConnector, host: HostPort) -> Option<SrvrServingState> {
     // The host has just accepted a connection, so its address is known. A slow lookup must not use up the timeout.
     let connector = ServerConnector { uses_last_known: true, ..connector };
     let response = tokio::time::timeout(PROBE_TIMEOUT, send_command(connector, host, b"srvr")).await.ok()?.ok()?;
@@ -41,7 +41,7 @@ pub(crate) async fn send_command(connector: ServerConnector, host: HostPort, com
 
 /// Sends a four-letter command on `stream` and reads up to `max_bytes` of the response.
 pub(crate) async fn send_command_on(
-    mut stream: ClientStream,
+    mut stream: ClientTransportStream,
     command: &[u8; 4],
     max_bytes: u64,
 ) -> io::Result<Vec<u8>> {
@@ -52,12 +52,12 @@ pub(crate) async fn send_command_on(
     Ok(response)
 }
 
-fn parse_state(response: &str) -> Option<ServingState> {
+fn parse_state(response: &str) -> Option<SrvrServingState> {
     if response.contains("not currently serving requests") {
-        return Some(ServingState::NotServing);
+        return Some(SrvrServingState::NotServing);
     }
     let zxid = response.lines().find_map(|line| line.strip_prefix("Zxid: 0x"))?;
-    i64::from_str_radix(zxid.trim(), 16).ok().map(|zxid| ServingState::Serving(Zxid(zxid)))
+    i64::from_str_radix(zxid.trim(), 16).ok().map(|zxid| SrvrServingState::Serving(Zxid(zxid)))
 }
 
 #[cfg(test)]
@@ -68,9 +68,9 @@ mod tests {
     fn parses_server_state_from_srvr() {
         let response =
             "Zookeeper version: 3.8.0\nLatency min/avg/max: 0/0.0/0\nZxid: 0x500000003\nMode: leader\nNode count: 5\n";
-        assert_eq!(parse_state(response), Some(ServingState::Serving(Zxid(0x5_0000_0003))));
+        assert_eq!(parse_state(response), Some(SrvrServingState::Serving(Zxid(0x5_0000_0003))));
         let response = "This ZooKeeper instance is not currently serving requests\n";
-        assert_eq!(parse_state(response), Some(ServingState::NotServing));
+        assert_eq!(parse_state(response), Some(SrvrServingState::NotServing));
         assert_eq!(parse_state("srvr is not executed because it is not in the whitelist.\n"), None);
     }
 }

@@ -4,7 +4,7 @@ use super::login::{SaslBeginFuture, SaslExchange, SaslMechanism};
 use crate::security::sasl::{self, DigestMd5Response, SaslServiceKind};
 use crate::wire::Secret;
 
-impl SaslMechanism for sasl::DigestLogin {
+impl SaslMechanism for sasl::DigestMd5Credentials {
     fn begin<'a>(&'a self, _host: &'a str) -> SaslBeginFuture<'a> {
         Box::pin(async {
             Ok(Box::new(DigestMd5Exchange { login: self.clone(), step: DigestMd5ExchangeStage::Begin })
@@ -14,7 +14,7 @@ impl SaslMechanism for sasl::DigestLogin {
 }
 
 struct DigestMd5Exchange {
-    login: sasl::DigestLogin,
+    login: sasl::DigestMd5Credentials,
     step: DigestMd5ExchangeStage,
 }
 

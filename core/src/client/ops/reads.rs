@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::client::call::{Call, ReplyDecoder, missing_is_none};
 use crate::client::error::ClientErrorCause;
-use crate::client::handle::OutgoingRequest;
+use crate::client::handle::UnencodedClientRequest;
 use crate::client::session::request::{EmptyRecord, SessionControlRequestKind, WatchKind};
 use crate::client::{Client, Error, OneshotWatch};
 use crate::wire::jute::Encode;
@@ -42,7 +42,7 @@ impl Client {
     pub(in crate::client) fn check_chroot(&self) -> Call<Option<Stat>> {
         let (op, special) = (OpCode::Exists, Some(SessionControlRequestKind::ChrootCheck));
         let record = WatchableReadRequest { path: self.complete_path("/"), watch: false };
-        self.submit(OutgoingRequest { op, write: false, special, path: "/", record, watch: None }, DECODE_EXISTS)
+        self.submit(UnencodedClientRequest { op, write: false, special, path: "/", record, watch: None }, DECODE_EXISTS)
     }
 
     /// Returns the znode's data and `Stat`. Null data is returned as empty. Fails with NONODE.
@@ -184,7 +184,10 @@ impl Client {
         record: impl Encode,
         decode_reply: ReplyDecoder<T>,
     ) -> Call<T> {
-        self.submit(OutgoingRequest { op, write: false, special: None, path, record, watch: Some(kind) }, decode_reply)
+        self.submit(
+            UnencodedClientRequest { op, write: false, special: None, path, record, watch: Some(kind) },
+            decode_reply,
+        )
     }
 }
 

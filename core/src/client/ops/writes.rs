@@ -7,7 +7,7 @@ use super::options::CreateRequestBody;
 use crate::client::call::{Call, ReplyDecodeContext};
 use crate::client::created::CreatedNode;
 use crate::client::error::ClientErrorCause;
-use crate::client::handle::OutgoingRequest;
+use crate::client::handle::UnencodedClientRequest;
 use crate::client::session::request::{RawCallResult, SessionControlRequestKind, WatchKind, encode_frame};
 use crate::client::{Client, CreateOptions, Error, MultiOpOutcome, PersistentWatch, Version};
 use crate::wire::proto::{
@@ -120,7 +120,7 @@ impl Client {
         let special = Some(SessionControlRequestKind::Auth);
         self.submit_to(
             &session,
-            OutgoingRequest { op: OpCode::Auth, write: false, special, path: "", record, watch: None },
+            UnencodedClientRequest { op: OpCode::Auth, write: false, special, path: "", record, watch: None },
             decode_empty,
         )
     }

@@ -10,8 +10,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::request::{
-    ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, SessionControlRequestKind,
-    UnsentRequest,
+    ApplicationWatchSink, CallResponder, EmptyRecord, SessionControlRequestKind, TimeSinceSessionStart, UnsentRequest,
 };
 use super::{ClientConnectionPhase, ClientSessionStateMachine, NewOrResumedSession};
 use crate::client::SessionState;
@@ -22,21 +21,21 @@ use crate::wire::{ErrorCode, OpCode};
 
 /// State of a session that is being closed.
 #[derive(Debug)]
-pub(super) struct SessionClosingState<T> {
-    deadline: ClientSessionElapsedTime,
+pub(super) struct ClientSessionClosingState<T> {
+    deadline: TimeSinceSessionStart,
     /// Callers waiting for the close. Emptied once a round of hosts has failed.
     responders: Vec<T>,
 }
 
-impl<T> SessionClosingState<T> {
+impl<T> ClientSessionClosingState<T> {
     /// Returns when to stop trying to close. By then the ensemble expires the session itself.
-    pub(super) fn deadline(&self) -> ClientSessionElapsedTime {
+    pub(super) fn deadline(&self) -> TimeSinceSessionStart {
         self.deadline
     }
 }
 
 impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
-    pub(super) fn close(&mut self, now: ClientSessionElapsedTime, responder: Option<T>) {
+    pub(super) fn close(&mut self, now: TimeSinceSessionStart, responder: Option<T>) {
         if self.state.is_session_over() {
             return self.complete(responder, Ok(Bytes::new()));
         }
@@ -49,8 +48,10 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             // retry.
             return self.finish(SessionState::Closed, false);
         }
-        self.closing =
-            Some(SessionClosingState { deadline: now + self.timeout, responders: responder.into_iter().collect() });
+        self.closing = Some(ClientSessionClosingState {
+            deadline: now + self.timeout,
+            responders: responder.into_iter().collect(),
+        });
         self.read_write_search = None;
         self.switch_deadline = None;
         self.outage = None;
@@ -85,7 +86,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// Appends a `closeSession` request to `out` if the session is connected, and returns whether it did.
     ///
     /// Used when the driver is dropped and cannot wait for a reply. Nothing may be transmitted afterwards.
-    pub(in crate::client) fn write_final_close(&mut self, now: ClientSessionElapsedTime, out: &mut BytesMut) -> bool {
+    pub(in crate::client) fn write_final_close(&mut self, now: TimeSinceSessionStart, out: &mut BytesMut) -> bool {
         let is_connected = matches!(self.connection_state, ClientConnectionPhase::Up { .. });
         if is_connected {
             self.pending.write(close_request(), now, out);
@@ -111,9 +112,9 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         if self.state.is_session_over() {
             return;
         }
-        let Some(SessionClosingState { deadline, .. }) = self.closing else { return };
+        let Some(ClientSessionClosingState { deadline, .. }) = self.closing else { return };
         self.complete_all(SessionState::Closed, false);
-        self.closing = Some(SessionClosingState { deadline, responders: Vec::new() });
+        self.closing = Some(ClientSessionClosingState { deadline, responders: Vec::new() });
         self.pending.enqueue(close_request());
     }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::closing::close_request;
 use super::outage::ConnectionOutageState;
-use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, SessionControlRequestKind};
+use super::request::{ApplicationWatchSink, CallResponder, SessionControlRequestKind, TimeSinceSessionStart};
 use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchRegistrationOutcome;
 use super::{
@@ -47,7 +47,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// handshake.
     pub(in crate::client) fn on_connected(
         &mut self,
-        now: ClientSessionElapsedTime,
+        now: TimeSinceSessionStart,
         host: HostPort,
         sasl_exchange: Option<Box<dyn SaslExchange>>,
     ) {
@@ -77,7 +77,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// Handles a failed connection attempt to `host`.
     pub(in crate::client) fn on_connect_failed(
         &mut self,
-        now: ClientSessionElapsedTime,
+        now: TimeSinceSessionStart,
         host: &HostPort,
         error: &io::Error,
     ) {
@@ -90,7 +90,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Handles the loss of the open connection.
-    pub(in crate::client) fn on_disconnected(&mut self, now: ClientSessionElapsedTime, error: &io::Error) {
+    pub(in crate::client) fn on_disconnected(&mut self, now: TimeSinceSessionStart, error: &io::Error) {
         match self.connection_state {
             ClientConnectionPhase::Waiting { .. }
             | ClientConnectionPhase::Connecting { .. }
@@ -116,17 +116,17 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Moves on from a slow connection attempt, which stays in progress in parallel with the next one.
-    pub(super) fn on_attempt_delay_elapsed(&mut self, now: ClientSessionElapsedTime) {
+    pub(super) fn on_attempt_delay_elapsed(&mut self, now: TimeSinceSessionStart) {
         self.record_failure(ConnectFailure::TimedOut);
         self.handle_connection_loss(now, "connection attempt is slow; trying the next host", false);
     }
 
     /// Closes the connection and schedules the next attempt.
-    pub(super) fn drop_connection(&mut self, now: ClientSessionElapsedTime, reason: &str) {
+    pub(super) fn drop_connection(&mut self, now: TimeSinceSessionStart, reason: &str) {
         self.handle_connection_loss(now, reason, true);
     }
 
-    fn handle_connection_loss(&mut self, now: ClientSessionElapsedTime, reason: &str, disconnect: bool) {
+    fn handle_connection_loss(&mut self, now: TimeSinceSessionStart, reason: &str, disconnect: bool) {
         tracing::debug!(session = format_args!("0x{:x}", self.id), zxid = %self.last_zxid, reason, "connection lost");
         if disconnect {
             self.outputs.push_back(SessionOutput::Disconnect);
@@ -171,7 +171,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Starts a connection attempt to the next host.
-    pub(super) fn connect_next(&mut self, now: ClientSessionElapsedTime) {
+    pub(super) fn connect_next(&mut self, now: TimeSinceSessionStart) {
         if self.attempts == 0 {
             self.round_began = now;
         }
@@ -218,8 +218,8 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// Handles the server's response to the connect request.
     pub(super) fn on_connect_response(
         &mut self,
-        now: ClientSessionElapsedTime,
-        sent_at: ClientSessionElapsedTime,
+        now: TimeSinceSessionStart,
+        sent_at: TimeSinceSessionStart,
         response: &ConnectResponse,
     ) {
         // A different session ID in the response means that the requested session is gone.
@@ -256,8 +256,8 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// was sent.
     pub(super) fn on_established(
         &mut self,
-        now: ClientSessionElapsedTime,
-        sent_at: ClientSessionElapsedTime,
+        now: TimeSinceSessionStart,
+        sent_at: TimeSinceSessionStart,
         read_only: bool,
     ) {
         let is_reconnect = self.connections > 0;
@@ -289,7 +289,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Resends credentials and then watches on a new connection. Credentials go first, because watches may need them.
-    fn restore_auth_and_watches(&mut self, now: ClientSessionElapsedTime) {
+    fn restore_auth_and_watches(&mut self, now: TimeSinceSessionStart) {
         for (index, auth) in self.auths.iter().enumerate() {
             self.control.extend_from_slice(&auth.frame);
             self.pending_control.auths.push_back((now, index));

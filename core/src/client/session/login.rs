@@ -1,6 +1,6 @@
 //! SASL authentication, which runs on every connection before any other request. Tokens are opaque to the session.
 
-use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, encode_frame};
+use super::request::{ApplicationWatchSink, CallResponder, TimeSinceSessionStart, encode_frame};
 use super::{ClientConnectionPhase, ClientSessionStateMachine};
 use crate::client::SessionState;
 use crate::client::net::login::SaslExchange;
@@ -14,7 +14,7 @@ pub(super) struct ClientSaslLoginState {
     /// The xid of the last token sent.
     xid: i32,
     /// When the connect request was sent.
-    connect_sent_at: ClientSessionElapsedTime,
+    connect_sent_at: TimeSinceSessionStart,
     read_only: bool,
 }
 
@@ -22,8 +22,8 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// Starts SASL authentication if it is configured. Otherwise marks the session as connected.
     pub(super) fn log_in(
         &mut self,
-        now: ClientSessionElapsedTime,
-        connect_sent_at: ClientSessionElapsedTime,
+        now: TimeSinceSessionStart,
+        connect_sent_at: TimeSinceSessionStart,
         read_only: bool,
     ) {
         let Some(exchange) = self.sasl_exchange.take() else {
@@ -37,7 +37,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// Handles the server's reply to a SASL token.
     pub(super) fn on_token(
         &mut self,
-        now: ClientSessionElapsedTime,
+        now: TimeSinceSessionStart,
         reader: &mut JuteReader<'_>,
     ) -> Result<(), DecodeError> {
         match ErrorCode::from_i32(ReplyHeader::decode(reader)?.err) {
@@ -63,7 +63,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Passes the server's token to the SASL exchange, then sends the next token or completes the login.
-    fn advance_login(&mut self, now: ClientSessionElapsedTime, token: &[u8]) {
+    fn advance_login(&mut self, now: TimeSinceSessionStart, token: &[u8]) {
         let Some(login) = &mut self.login_state else { return };
         match login.exchange.step(token) {
             Ok(Some(token)) => {

@@ -51,12 +51,12 @@ use super::net::login::SaslExchange;
 use super::{ConnectFailure, HostConnectFailure, SessionCredentials, SessionState};
 use crate::wire::proto::{AuthPacket, CheckOrRemoveWatchesRequest, PASSWORD_LENGTH, xid};
 use crate::wire::{HostPort, OpCode, Secret, Zxid};
-use closing::SessionClosingState;
+use closing::ClientSessionClosingState;
 use login::ClientSaslLoginState;
 use pending::ClientRequestQueue;
 use request::{
-    ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, RawCallResult, SessionCommand,
-    SessionControlRequestKind, UnsentRequest, WatchRegistration, append_frame, encode_frame,
+    ApplicationWatchSink, CallResponder, EmptyRecord, RawCallResult, SessionCommand, SessionControlRequestKind,
+    TimeSinceSessionStart, UnsentRequest, WatchRegistration, append_frame, encode_frame,
 };
 use watch_table::{ClientWatchTable, UnneededServerWatch, WatchRegistrationOutcome};
 
@@ -122,23 +122,23 @@ pub(super) enum SessionOutput<T, W> {
 
 /// A copy of the session's observable state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct SessionStateSnapshot {
+pub(super) struct SessionStateMachineStatus {
     pub(super) credentials: Option<SessionCredentials>,
     pub(super) timeout: Duration,
     pub(super) last_zxid: Zxid,
-    pub(super) valid_until: Option<ClientSessionElapsedTime>,
+    pub(super) valid_until: Option<TimeSinceSessionStart>,
     pub(super) queued: usize,
     pub(super) outstanding: usize,
     pub(super) watched_paths: usize,
     pub(super) connections: u64,
     pub(super) connect_failure: Option<ConnectFailure>,
     /// Start of the current outage, if the session is disconnected.
-    pub(super) disconnected_since: Option<ClientSessionElapsedTime>,
+    pub(super) disconnected_since: Option<TimeSinceSessionStart>,
     /// Whether the session ended before its timeout could have elapsed.
     pub(super) expired_early: bool,
 }
 
-impl SessionStateSnapshot {
+impl SessionStateMachineStatus {
     /// Returns the session ID, or 0 before a session is established.
     pub(super) fn id(&self) -> i64 {
         self.credentials.map_or(0, |credentials| credentials.id)
@@ -146,7 +146,7 @@ impl SessionStateSnapshot {
 
     /// Returns the snapshot to use until the session task publishes one.
     pub(super) fn initial(config: &SessionConfig) -> Self {
-        SessionStateSnapshot {
+        SessionStateMachineStatus {
             credentials: config.resume,
             timeout: config.session_timeout,
             last_zxid: config.resume.map_or(config.last_zxid, |resume| resume.last_zxid),
@@ -156,7 +156,7 @@ impl SessionStateSnapshot {
             watched_paths: 0,
             connections: 0,
             connect_failure: None,
-            disconnected_since: Some(ClientSessionElapsedTime::ZERO),
+            disconnected_since: Some(TimeSinceSessionStart::ZERO),
             expired_early: false,
         }
     }
@@ -191,14 +191,14 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     /// the zxid of its reply is used.
     last_event_zxid: Zxid,
     /// Time until which the session is known to be valid, based on the last acknowledged request.
-    valid_until: Option<ClientSessionElapsedTime>,
+    valid_until: Option<TimeSinceSessionStart>,
     /// Number of connection attempts in the current round of hosts. Reset when a round ends, by `reset_backoff`,
     /// on a host list update or a deliberate switch, and when a closing session is disconnected.
     attempts: usize,
     /// When the current round of attempts began.
-    round_began: ClientSessionElapsedTime,
+    round_began: TimeSinceSessionStart,
     /// When the latest connection was established.
-    established_at: ClientSessionElapsedTime,
+    established_at: TimeSinceSessionStart,
     /// Number of handshake timeouts since the backoff was last reset.
     handshake_timeouts: u32,
     /// The current period without a server. `None` while connected and after the session has ended. A close clears it.
@@ -221,8 +221,8 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     connections: u64,
     read_write_search: Option<ReadWriteServerSearch>,
     /// Set while switching servers: the deadline for the current server's outstanding replies.
-    switch_deadline: Option<ClientSessionElapsedTime>,
-    closing: Option<SessionClosingState<T>>,
+    switch_deadline: Option<TimeSinceSessionStart>,
+    closing: Option<ClientSessionClosingState<T>>,
     outputs: VecDeque<SessionOutput<T, W>>,
 }
 
@@ -236,15 +236,15 @@ enum NewOrResumedSession {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ClientConnectionPhase {
     /// Backing off, because all hosts failed or the session has a start delay. The next round starts at `until`.
-    Waiting { until: ClientSessionElapsedTime },
+    Waiting { until: TimeSinceSessionStart },
     /// A connection attempt is in progress. The next host is tried at `until`.
-    Connecting { until: ClientSessionElapsedTime },
+    Connecting { until: TimeSinceSessionStart },
     /// Waiting for the response to the connect request.
-    Handshake { deadline: ClientSessionElapsedTime, sent_at: ClientSessionElapsedTime },
+    Handshake { deadline: TimeSinceSessionStart, sent_at: TimeSinceSessionStart },
     /// The handshake is complete and SASL authentication is in progress.
-    Login { deadline: ClientSessionElapsedTime },
+    Login { deadline: TimeSinceSessionStart },
     /// The session is established and can send requests.
-    Up { last_sent: ClientSessionElapsedTime, last_received: ClientSessionElapsedTime },
+    Up { last_sent: TimeSinceSessionStart, last_received: TimeSinceSessionStart },
     /// The session has ended.
     Ended,
 }
@@ -258,20 +258,20 @@ struct StoredAuthRequest<T> {
 
 #[derive(Debug, Default)]
 struct PendingControlRequests {
-    pings: VecDeque<ClientSessionElapsedTime>,
-    rewatches: VecDeque<ClientSessionElapsedTime>,
+    pings: VecDeque<TimeSinceSessionStart>,
+    rewatches: VecDeque<TimeSinceSessionStart>,
     /// Events to deliver with the next `setWatches` reply. A connection loss discards them: their watches have not
     /// fired, so the next connection restores them.
     deferred_events: Vec<(WatchedEventKind, String)>,
     /// Size of the entries of `deferred_events`, including their paths.
     deferred_event_bytes: usize,
     /// Send time and index into `ClientSessionStateMachine::auths` of each auth request.
-    auths: VecDeque<(ClientSessionElapsedTime, usize)>,
+    auths: VecDeque<(TimeSinceSessionStart, usize)>,
 }
 
 impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Creates a session and starts connecting to the first host, after the configured delay.
-    pub(super) fn new(config: SessionConfig, now: ClientSessionElapsedTime) -> Self {
+    pub(super) fn new(config: SessionConfig, now: TimeSinceSessionStart) -> Self {
         let SessionConfig {
             hosts,
             session_timeout,
@@ -332,7 +332,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Handles a command from a client handle.
-    pub(super) fn handle(&mut self, now: ClientSessionElapsedTime, command: SessionCommand<T, W>) {
+    pub(super) fn handle(&mut self, now: TimeSinceSessionStart, command: SessionCommand<T, W>) {
         match command {
             SessionCommand::Submit(request) => self.submit(request),
             SessionCommand::Unwatch(id) => {
@@ -356,7 +356,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Appends the next batch to `out`: control bytes first, then queued requests in order.
-    pub(super) fn transmit(&mut self, now: ClientSessionElapsedTime, out: &mut BytesMut) {
+    pub(super) fn transmit(&mut self, now: TimeSinceSessionStart, out: &mut BytesMut) {
         let before = out.len();
         out.extend_from_slice(&self.control);
         self.control.clear();
@@ -383,7 +383,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Returns when to call [`ClientSessionStateMachine::handle_timeout`] next, or `None` once the session has ended.
-    pub(super) fn poll_timeout(&self) -> Option<ClientSessionElapsedTime> {
+    pub(super) fn poll_timeout(&self) -> Option<TimeSinceSessionStart> {
         let next = match self.connection_state {
             ClientConnectionPhase::Waiting { until } | ClientConnectionPhase::Connecting { until } => until,
             ClientConnectionPhase::Handshake { deadline, .. } | ClientConnectionPhase::Login { deadline } => deadline,
@@ -392,7 +392,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             }
             ClientConnectionPhase::Ended => return None,
         };
-        let closing = self.closing.as_ref().map(SessionClosingState::deadline);
+        let closing = self.closing.as_ref().map(ClientSessionClosingState::deadline);
         let search = self.read_write_search.as_ref().map(ReadWriteServerSearch::next_timeout);
         let outage = self.outage.as_ref().map(ConnectionOutageState::next_timeout);
         [closing, search, outage, self.switch_deadline]
@@ -404,7 +404,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
 
     /// Handles all timers that are due at `now`, for example by starting a connection attempt, sending a ping or
     /// disconnecting from an unresponsive server.
-    pub(super) fn handle_timeout(&mut self, now: ClientSessionElapsedTime) {
+    pub(super) fn handle_timeout(&mut self, now: TimeSinceSessionStart) {
         if self.closing.as_ref().is_some_and(|closing| now >= closing.deadline()) {
             return self.finish(SessionState::Closed, false);
         }
@@ -449,10 +449,10 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Returns a copy of the session's observable state.
-    pub(super) fn snapshot(&self) -> SessionStateSnapshot {
+    pub(super) fn snapshot(&self) -> SessionStateMachineStatus {
         let credentials =
             SessionCredentials { id: self.id, password: self.password, last_zxid: self.newest_zxid_seen() };
-        SessionStateSnapshot {
+        SessionStateMachineStatus {
             credentials: (self.id != 0).then_some(credentials),
             timeout: self.timeout,
             last_zxid: self.last_zxid,

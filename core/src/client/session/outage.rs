@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime};
-use super::warning_schedule::WarningBackoff;
+use super::request::{ApplicationWatchSink, CallResponder, TimeSinceSessionStart};
+use super::warning_schedule::LongWaitWarningSchedule;
 use super::{ClientSessionStateMachine, SessionOutput};
-use crate::client::net::four_letter::ServingState;
+use crate::client::net::four_letter::SrvrServingState;
 use crate::client::{ConnectFailure, SessionState};
 use crate::wire::HostPort;
 
@@ -16,42 +16,42 @@ const PROBE_AFTER: Duration = Duration::from_secs(2);
 /// State of a period during which the session is not connected to any server.
 #[derive(Debug)]
 pub(super) struct ConnectionOutageState {
-    began: ClientSessionElapsedTime,
+    began: TimeSinceSessionStart,
     /// The part of the session timeout that remained when the outage was noticed.
     pub(super) time_left: Duration,
-    warnings: WarningBackoff,
+    warnings: LongWaitWarningSchedule,
     /// When the next round of `srvr` probes starts.
-    probe_at: ClientSessionElapsedTime,
+    probe_at: TimeSinceSessionStart,
     /// Hosts left to probe. The probe of the last one is in progress.
     to_probe: Vec<HostPort>,
 }
 
 impl ConnectionOutageState {
     /// Creates the state for an outage that started at `began` and is noticed at `now`.
-    pub(super) fn since(began: ClientSessionElapsedTime, now: ClientSessionElapsedTime, timeout: Duration) -> Self {
+    pub(super) fn since(began: TimeSinceSessionStart, now: TimeSinceSessionStart, timeout: Duration) -> Self {
         let probe_at = began + PROBE_AFTER.min(timeout / 2);
         let time_left = (began + timeout).saturating_sub(now);
         ConnectionOutageState {
             began,
             time_left,
-            warnings: WarningBackoff::new(timeout),
+            warnings: LongWaitWarningSchedule::new(timeout),
             probe_at,
             to_probe: Vec::new(),
         }
     }
 
-    pub(super) fn began(&self) -> ClientSessionElapsedTime {
+    pub(super) fn began(&self) -> TimeSinceSessionStart {
         self.began
     }
 
-    pub(super) fn next_timeout(&self) -> ClientSessionElapsedTime {
+    pub(super) fn next_timeout(&self) -> TimeSinceSessionStart {
         (self.began + self.warnings.next()).min(self.probe_at)
     }
 }
 
 impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Starts `srvr` probes and emits an outage warning, if either is due.
-    pub(super) fn check_outage(&mut self, now: ClientSessionElapsedTime) {
+    pub(super) fn check_outage(&mut self, now: TimeSinceSessionStart) {
         let Some(outage) = &mut self.outage else { return };
         let waited = now.saturating_sub(outage.began);
         if now >= outage.probe_at {
@@ -71,13 +71,13 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Handles the result of the last [`SessionOutput::ProbeState`].
-    pub(in crate::client) fn on_state_probe(&mut self, state: Option<ServingState>) {
+    pub(in crate::client) fn on_state_probe(&mut self, state: Option<SrvrServingState>) {
         let Some(outage) = &mut self.outage else { return };
         let Some(host) = outage.to_probe.pop() else { return };
         let next = outage.to_probe.last().cloned();
         let failure = match state {
-            Some(ServingState::NotServing) => ConnectFailure::NoQuorum,
-            Some(ServingState::Serving(zxid)) if zxid < self.newest_zxid_seen() => ConnectFailure::Behind(zxid),
+            Some(SrvrServingState::NotServing) => ConnectFailure::NoQuorum,
+            Some(SrvrServingState::Serving(zxid)) if zxid < self.newest_zxid_seen() => ConnectFailure::Behind(zxid),
             // The cause is unknown. The server may have regained its quorum in the meantime.
             _ => ConnectFailure::Closed,
         };
@@ -87,7 +87,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Ends the outage and clears the recorded host failures.
-    pub(super) fn end_outage(&mut self, now: ClientSessionElapsedTime) {
+    pub(super) fn end_outage(&mut self, now: TimeSinceSessionStart) {
         if let Some(outage) = self.outage.take().filter(|outage| outage.warnings.has_warned()) {
             self.outputs.push_back(SessionOutput::OutageEnded(now.saturating_sub(outage.began)));
         }
@@ -98,7 +98,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Ends the session after a server reported it as expired.
-    pub(super) fn expire(&mut self, now: ClientSessionElapsedTime) {
+    pub(super) fn expire(&mut self, now: TimeSinceSessionStart) {
         let left = self.valid_until.and_then(|until| until.checked_sub(now)).filter(|left| !left.is_zero());
         self.expired_early = left.is_some();
         let session = format!("0x{:x}", self.id);

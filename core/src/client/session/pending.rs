@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::BytesMut;
 
 use super::request::{
-    CallResponder, ClientSessionElapsedTime, SessionControlRequestKind, UnsentRequest, WatchRegistration, append_frame,
+    CallResponder, SessionControlRequestKind, TimeSinceSessionStart, UnsentRequest, WatchRegistration, append_frame,
 };
 
 /// Factor by which the queue must grow before `sweep` scans it again for cancelled requests.
@@ -29,7 +29,7 @@ pub(crate) struct ClientRequestQueue<T, W> {
 pub(crate) struct OutstandingRequest<T, W> {
     pub(crate) xid: i32,
     /// When the request was handed to the socket, or slightly earlier.
-    pub(crate) sent_at: ClientSessionElapsedTime,
+    pub(crate) sent_at: TimeSinceSessionStart,
     pub(crate) write: bool,
     pub(crate) special: Option<SessionControlRequestKind>,
     pub(crate) responder: Option<T>,
@@ -79,7 +79,7 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
     }
 
     /// Assigns an xid, appends the request to `out` and marks it as outstanding.
-    pub(crate) fn write(&mut self, request: UnsentRequest<T, W>, now: ClientSessionElapsedTime, out: &mut BytesMut) {
+    pub(crate) fn write(&mut self, request: UnsentRequest<T, W>, now: TimeSinceSessionStart, out: &mut BytesMut) {
         let xid = self.next_xid;
         // Wrap around to 1, because xids of 0 and below are reserved.
         self.next_xid = xid.checked_add(1).unwrap_or(1);
@@ -164,7 +164,7 @@ mod tests {
     fn write_all(pending: &mut ClientRequestQueue<CancellableFakeCallResponder, ()>) -> Vec<i32> {
         let mut out = BytesMut::new();
         while let Some(request) = pending.next(&mut Vec::new()) {
-            pending.write(request, ClientSessionElapsedTime::ZERO, &mut out);
+            pending.write(request, TimeSinceSessionStart::ZERO, &mut out);
         }
         out.chunks(12).map(|frame| i32::from_be_bytes(frame[4..8].try_into().unwrap())).collect()
     }

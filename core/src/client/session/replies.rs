@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::pending::OutstandingRequest;
 use super::request::{
-    ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, RawCallResult, SessionControlRequestKind, WatchKind,
+    ApplicationWatchSink, CallResponder, RawCallResult, SessionControlRequestKind, TimeSinceSessionStart, WatchKind,
 };
 use super::watch_table::WatchRegistrationOutcome;
 use super::{ClientConnectionPhase, ClientSessionStateMachine};
@@ -27,7 +27,7 @@ const MAX_DEFERRED_EVENT_BYTES: usize = 4 * 1024 * 1024;
 
 impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Processes all complete frames in `input` and leaves any partial frame there.
-    pub(in crate::client) fn on_data(&mut self, now: ClientSessionElapsedTime, input: &mut BytesMut) {
+    pub(in crate::client) fn on_data(&mut self, now: TimeSinceSessionStart, input: &mut BytesMut) {
         if let ClientConnectionPhase::Up { last_received, .. } = &mut self.connection_state {
             *last_received = now;
         }
@@ -54,14 +54,14 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         }
     }
 
-    fn drop_malformed_connection(&mut self, now: ClientSessionElapsedTime, reason: &str) {
+    fn drop_malformed_connection(&mut self, now: TimeSinceSessionStart, reason: &str) {
         if self.is_handshaking() {
             self.record_failure(ConnectFailure::InvalidResponse);
         }
         self.drop_connection(now, reason);
     }
 
-    fn on_frame(&mut self, now: ClientSessionElapsedTime, frame: &Bytes) -> Result<(), DecodeError> {
+    fn on_frame(&mut self, now: TimeSinceSessionStart, frame: &Bytes) -> Result<(), DecodeError> {
         let mut reader = JuteReader::new(frame);
         if let ClientConnectionPhase::Handshake { sent_at, .. } = self.connection_state {
             let response = ConnectResponse::decode(&mut reader)?;
@@ -95,7 +95,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         Ok(())
     }
 
-    fn on_reply(&mut self, now: ClientSessionElapsedTime, request: OutstandingRequest<T, W>, err: i32, record: Bytes) {
+    fn on_reply(&mut self, now: TimeSinceSessionStart, request: OutstandingRequest<T, W>, err: i32, record: Bytes) {
         let code = ErrorCode::from_i32(err);
         if let Some(watch) = request.watch {
             let outcome = match code {
@@ -170,7 +170,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Handles a `setWatches` reply. On an error, disconnects, because the watches would never fire on this server.
-    fn on_set_watches_reply(&mut self, now: ClientSessionElapsedTime, header: &ReplyHeader) {
+    fn on_set_watches_reply(&mut self, now: TimeSinceSessionStart, header: &ReplyHeader) {
         if header.err != 0 {
             let code = ErrorCode::from_i32(header.err);
             tracing::warn!(%code, "server failed to restore watches; reconnecting");
@@ -199,7 +199,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
 
     /// Records a reply to a request sent at `sent_at`. Extends `valid_until` if the reply proves that the session is
     /// alive.
-    fn acknowledge(&mut self, sent_at: Option<ClientSessionElapsedTime>) {
+    fn acknowledge(&mut self, sent_at: Option<TimeSinceSessionStart>) {
         if self.can_extend_validity() {
             self.valid_until = self.valid_until.max(sent_at.map(|sent_at| sent_at + self.timeout));
         }

@@ -16,7 +16,7 @@ use crate::wire::{HostPort, OpCode, Zxid, frame};
 
 /// Time elapsed since the session task started the current session, including system sleep. This is the state machine's
 /// only notion of time.
-pub(crate) type ClientSessionElapsedTime = Duration;
+pub(crate) type TimeSinceSessionStart = Duration;
 
 /// The undecoded result of a call: the reply body, or the cause of failure.
 pub(crate) type RawCallResult = Result<Bytes, ClientErrorCause>;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime};
+use super::request::{ApplicationWatchSink, CallResponder, TimeSinceSessionStart};
 use super::{ClientConnectionPhase, ClientSessionStateMachine, SessionOutput};
 use crate::wire::HostPort;
 
@@ -17,27 +17,27 @@ const MAX_PROBE_DELAY: Duration = Duration::from_mins(1);
 #[derive(Debug)]
 pub(super) struct ReadWriteServerSearch {
     /// The host and the start time of the probe in progress.
-    probing: Option<(HostPort, ClientSessionElapsedTime)>,
+    probing: Option<(HostPort, TimeSinceSessionStart)>,
     /// When the next probe starts, and replaces any probe in progress.
-    next_probe_at: ClientSessionElapsedTime,
+    next_probe_at: TimeSinceSessionStart,
     delay: Duration,
     /// Number of hosts probed since the delay was last doubled.
     probed: usize,
 }
 
 impl ReadWriteServerSearch {
-    pub(super) fn begin(now: ClientSessionElapsedTime) -> Self {
+    pub(super) fn begin(now: TimeSinceSessionStart) -> Self {
         ReadWriteServerSearch { probing: None, next_probe_at: now + MIN_PROBE_DELAY, delay: MIN_PROBE_DELAY, probed: 0 }
     }
 
-    pub(super) fn next_timeout(&self) -> ClientSessionElapsedTime {
+    pub(super) fn next_timeout(&self) -> TimeSinceSessionStart {
         self.next_probe_at
     }
 }
 
 impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Handles the result of the last [`SessionOutput::ProbeWritable`].
-    pub(in crate::client) fn on_writable_probe(&mut self, now: ClientSessionElapsedTime, is_writable: bool) {
+    pub(in crate::client) fn on_writable_probe(&mut self, now: TimeSinceSessionStart, is_writable: bool) {
         let Some(search) = &mut self.read_write_search else { return };
         let Some((host, began)) = search.probing.take() else { return };
         if is_writable {
@@ -51,7 +51,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Starts the next `isro` probe if it is due.
-    pub(super) fn advance_search(&mut self, now: ClientSessionElapsedTime) {
+    pub(super) fn advance_search(&mut self, now: TimeSinceSessionStart) {
         let handshake_timeout = self.handshake_timeout();
         let Some(search) = self.read_write_search.as_mut().filter(|search| now >= search.next_probe_at) else {
             return;
@@ -70,7 +70,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Replaces the host list, and switches servers if rebalancing requires it.
-    pub(super) fn set_hosts(&mut self, now: ClientSessionElapsedTime, hosts: Vec<HostPort>) {
+    pub(super) fn set_hosts(&mut self, now: TimeSinceSessionStart, hosts: Vec<HostPort>) {
         if self.is_ended() || self.closing.is_some() || self.hosts.is_same_as(&hosts) {
             return;
         }
@@ -101,7 +101,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Stops sending requests and disconnects once all replies have arrived, or after a third of the session timeout.
-    fn begin_switch(&mut self, now: ClientSessionElapsedTime) {
+    fn begin_switch(&mut self, now: TimeSinceSessionStart) {
         if self.closing.is_none() {
             self.switch_deadline = Some(now + self.timeout / 3);
             self.switch_if_drained(now);
@@ -109,7 +109,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Completes a pending server switch if no request is outstanding or its deadline has passed.
-    pub(super) fn switch_if_drained(&mut self, now: ClientSessionElapsedTime) {
+    pub(super) fn switch_if_drained(&mut self, now: TimeSinceSessionStart) {
         if let Some(deadline) = self.switch_deadline
             && self.is_up()
             && (now >= deadline || self.pending.outstanding() == 0)

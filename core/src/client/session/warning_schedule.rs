@@ -7,15 +7,15 @@ const MAX_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Tracks when the next warning about one wait is due.
 #[derive(Debug)]
-pub(crate) struct WarningBackoff {
+pub(crate) struct LongWaitWarningSchedule {
     next: Duration,
     interval: Duration,
     has_warned: bool,
 }
 
-impl WarningBackoff {
+impl LongWaitWarningSchedule {
     pub(crate) fn new(timeout: Duration) -> Self {
-        WarningBackoff { next: timeout, interval: timeout, has_warned: false }
+        LongWaitWarningSchedule { next: timeout, interval: timeout, has_warned: false }
     }
 
     /// Returns when the next warning is due, measured from the start of the wait.
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn warnings_start_after_the_timeout_and_back_off() {
-        let mut schedule = WarningBackoff::new(Duration::from_secs(10));
+        let mut schedule = LongWaitWarningSchedule::new(Duration::from_secs(10));
         let due: Vec<u64> = (0..3600).filter(|second| schedule.take_due(Duration::from_secs(*second))).collect();
         assert_eq!(due, [10, 20, 40, 80, 160, 320, 640, 1240, 1840, 2440, 3040]);
     }

@@ -15,14 +15,14 @@ use crate::wire::{WatcherKind, path};
 /// All watches of a client, sorted by path.
 #[derive(Debug)]
 pub(crate) struct ClientWatchTable<W> {
-    nodes: BTreeMap<Arc<str>, PathWatches<W>>,
+    nodes: BTreeMap<Arc<str>, ClientPathWatches<W>>,
     /// Number of recursive watches. If it is zero, events skip the ancestor lookup.
     recursive: usize,
 }
 
 #[derive(Debug)]
-struct PathWatches<W> {
-    slots: [PathWatchesOfKind<W>; 4],
+struct ClientPathWatches<W> {
+    slots: [ClientPathWatchesOfKind<W>; 4],
 }
 
 const DATA: usize = 0;
@@ -31,7 +31,7 @@ const PERSISTENT: usize = 2;
 const RECURSIVE: usize = 3;
 
 #[derive(Debug)]
-struct PathWatchesOfKind<W> {
+struct ClientPathWatchesOfKind<W> {
     /// Sorted by serial. A removed watch leaves a tombstone, so that a removal does not shift the other entries.
     watches: Vec<ClientWatchTableEntry<W>>,
     /// The number of tombstones. They are at most half of `watches`, so a non-empty list has a live watch.
@@ -243,22 +243,22 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
     }
 
     fn remove_if_unused(&mut self, path: &Arc<str>) {
-        if self.nodes.get(path).is_some_and(PathWatches::is_unused) {
+        if self.nodes.get(path).is_some_and(ClientPathWatches::is_unused) {
             self.nodes.remove(path);
         }
     }
 }
 
-impl<W> PathWatches<W> {
+impl<W> ClientPathWatches<W> {
     fn is_unused(&self) -> bool {
-        self.slots.iter().all(PathWatchesOfKind::is_unused)
+        self.slots.iter().all(ClientPathWatchesOfKind::is_unused)
     }
 }
 
-impl<W> Default for PathWatches<W> {
+impl<W> Default for ClientPathWatches<W> {
     fn default() -> Self {
-        PathWatches {
-            slots: std::array::from_fn(|_| PathWatchesOfKind {
+        ClientPathWatches {
+            slots: std::array::from_fn(|_| ClientPathWatchesOfKind {
                 watches: Vec::new(),
                 tombstones: 0,
                 pending: 0,
@@ -268,7 +268,7 @@ impl<W> Default for PathWatches<W> {
     }
 }
 
-impl<W> PathWatchesOfKind<W> {
+impl<W> ClientPathWatchesOfKind<W> {
     /// Removes a watch in amortized logarithmic time. Returns `false` if there is none with this serial.
     fn remove(&mut self, serial: u64) -> bool {
         let found = self.watches.binary_search_by_key(&serial, |watch| watch.serial);
@@ -290,7 +290,7 @@ impl<W> PathWatchesOfKind<W> {
     }
 }
 
-impl<W: Clone> PathWatchesOfKind<W> {
+impl<W: Clone> ClientPathWatchesOfKind<W> {
     fn watchers(&self) -> impl Iterator<Item = W> + '_ {
         self.watches.iter().filter_map(|watch| watch.watcher.clone())
     }

@@ -13,7 +13,7 @@ use super::completion::CallResultSender;
 use super::shared::{SharedSessionState, UnstartedSession};
 use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
-use crate::client::error::unavailable::ActiveWaitLabels;
+use crate::client::error::unavailable::ClientWaitLabels;
 use crate::client::session::SessionConfig;
 use crate::client::session::request::SessionCommand;
 use crate::client::settings::SessionConfigTemplate;
@@ -35,7 +35,7 @@ pub(crate) struct CrossSessionClientState {
     /// Signals the end of the client: the semaphore has no permits, and is closed when the client ends. Unlike `state`,
     /// it wakes waiters only once and in a fixed order, which keeps simulations deterministic.
     pub(crate) ended: Arc<Semaphore>,
-    pub(crate) wait_labels: Arc<ActiveWaitLabels>,
+    pub(crate) wait_labels: Arc<ClientWaitLabels>,
     pub(crate) clock: SystemSuspendClock,
 }
 

@@ -39,16 +39,16 @@ pub(crate) struct ClientTaskSpawner {
 struct SharedClientThreads {
     /// The runtime that created the clients.
     parent: Handle,
-    session: RuntimeThread,
+    session: ClientRuntimeThread,
     /// Holds `None` if the thread could not be spawned.
-    background: OnceLock<Option<RuntimeThread>>,
+    background: OnceLock<Option<ClientRuntimeThread>>,
     /// The guards that postpone stopping the threads when `parent` shuts down.
     close_delays: CloseDelayGuardCounter,
 }
 
 /// A thread with its own runtime. Dropping this handle stops the thread.
 #[derive(Debug)]
-struct RuntimeThread {
+struct ClientRuntimeThread {
     runtime: Handle,
     keep_alive: oneshot::Sender<Infallible>,
 }
@@ -156,14 +156,14 @@ impl SharedClientThreads {
     }
 }
 
-impl RuntimeThread {
+impl ClientRuntimeThread {
     fn has_stopped(&self) -> bool {
         self.keep_alive.is_closed()
     }
 }
 
 /// Spawns a thread with its own runtime. The thread stops at most `MAX_CLOSE_DELAY` after `parent` shuts down.
-fn spawn_thread(name: &str, parent: &Handle, close_delays: CloseDelayGuardCounter) -> io::Result<RuntimeThread> {
+fn spawn_thread(name: &str, parent: &Handle, close_delays: CloseDelayGuardCounter) -> io::Result<ClientRuntimeThread> {
     let (handle_tx, handle_rx) = mpsc::channel();
     let (keep_alive_tx, keep_alive_rx) = oneshot::channel::<Infallible>();
     let (stop_tx, stop_rx) = oneshot::channel::<Infallible>();
@@ -193,5 +193,5 @@ fn spawn_thread(name: &str, parent: &Handle, close_delays: CloseDelayGuardCounte
         let _ended = exited_rx.await;
         drop(guard);
     }));
-    Ok(RuntimeThread { runtime, keep_alive: keep_alive_tx })
+    Ok(ClientRuntimeThread { runtime, keep_alive: keep_alive_tx })
 }

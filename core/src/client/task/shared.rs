@@ -8,11 +8,11 @@ use tokio::time::Instant;
 use super::completion::CallResultSender;
 use super::event_queue::WatchEventQueue;
 use super::extensions::ClientExtensionMap;
-use super::published::PublishedSessionStatus;
+use super::published::SessionDriverStatus;
 use crate::client::HostConnectFailure;
 use crate::client::error::ClientErrorCause;
 use crate::client::session::request::SessionCommand;
-use crate::client::session::{SessionConfig, SessionStateSnapshot};
+use crate::client::session::{SessionConfig, SessionStateMachineStatus};
 use crate::client::state::SessionStateSender;
 
 /// The concrete command type that the session task receives.
@@ -31,7 +31,7 @@ pub(crate) struct SharedSessionState {
     /// Each session has its own channel, so a command can never reach another session.
     pub(crate) commands: SessionDriverCommandSender,
     pub(crate) state: SessionStateSender,
-    pub(crate) published: Mutex<PublishedSessionStatus>,
+    pub(crate) published: Mutex<SessionDriverStatus>,
     /// The last connection failure of each host.
     pub(crate) failures: watch::Sender<Vec<HostConnectFailure>>,
     /// Host name of the latest connection, as in the connect string.
@@ -49,8 +49,8 @@ pub(crate) struct UnstartedSession {
 impl UnstartedSession {
     pub(crate) fn new(config: SessionConfig) -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
-        let published = PublishedSessionStatus {
-            session: SessionStateSnapshot::initial(&config),
+        let published = SessionDriverStatus {
+            session: SessionStateMachineStatus::initial(&config),
             server: None,
             valid_until: None,
             disconnected_since: Some(Instant::now().into_std()),
@@ -68,7 +68,7 @@ impl UnstartedSession {
 }
 
 impl SharedSessionState {
-    pub(crate) fn published(&self) -> PublishedSessionStatus {
+    pub(crate) fn published(&self) -> SessionDriverStatus {
         *self.published.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -18,14 +18,14 @@ use super::chain::CrossSessionClientState;
 use super::clock::SleepAwareInstant;
 use super::completion::CallResultSender;
 use super::event_queue::WatchEventQueue;
-use super::published::PublishedSessionStatus;
+use super::published::SessionDriverStatus;
 use super::shared::{SessionDriverCommand, SessionDriverCommandReceiver, SharedSessionState, UnstartedSession};
 use crate::client::SessionState;
 use crate::client::error::unavailable;
-use crate::client::net::connector::{ClientStream, ServerConnector, StreamAndSaslExchange, next_completed};
-use crate::client::net::four_letter::{self, ServingState};
-use crate::client::session::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, SessionCommand};
-use crate::client::session::{ClientSessionStateMachine, SessionOutput, SessionStateSnapshot};
+use crate::client::net::connector::{ClientTransportStream, ServerConnector, StreamAndSaslExchange, next_completed};
+use crate::client::net::four_letter::{self, SrvrServingState};
+use crate::client::session::request::{ApplicationWatchSink, CallResponder, SessionCommand, TimeSinceSessionStart};
+use crate::client::session::{ClientSessionStateMachine, SessionOutput, SessionStateMachineStatus};
 use crate::wire::HostPort;
 
 /// Size of a new read buffer. Large enough to handle the replies of a whole pipeline in one read.
@@ -93,25 +93,25 @@ struct SessionDriver {
     out: BytesMut,
     input: BytesMut,
     /// The four-letter probe in progress, if any.
-    probe: Option<ServerProbeFuture>,
+    probe: Option<FourLetterProbeFuture>,
     /// Address of the connected server.
     server: Option<SocketAddr>,
-    published: Option<(Option<SocketAddr>, SessionStateSnapshot)>,
+    published: Option<(Option<SocketAddr>, SessionStateMachineStatus)>,
 }
 
-type ServerProbeFuture = Pin<Box<dyn Future<Output = ServerProbeResult> + Send>>;
+type FourLetterProbeFuture = Pin<Box<dyn Future<Output = FourLetterProbeResult> + Send>>;
 
 /// The result of an `isro` or `srvr` probe.
-enum ServerProbeResult {
+enum FourLetterProbeResult {
     Writable(bool),
-    State(Option<ServingState>),
+    State(Option<SrvrServingState>),
 }
 
 /// The session task's connection to a server.
 enum ClientTransportState {
     /// Not connected. Holds the attempts in progress, oldest first.
     Down(Vec<ConnectAttempt>),
-    Open(ClientStream),
+    Open(ClientTransportStream),
 }
 
 /// An attempt to open a stream to a host. It sends no connect request, so it cannot create or move a session.
@@ -165,7 +165,7 @@ impl SessionDriver {
             // Clones of a builder share a resolver, but may have different hosts.
             connector: ServerConnector { resolver: Arc::default(), ..connector },
             delay: config.delay,
-            session: ClientSessionStateMachine::new(config, ClientSessionElapsedTime::ZERO),
+            session: ClientSessionStateMachine::new(config, TimeSinceSessionStart::ZERO),
             shared,
             commands,
             chain,
@@ -205,8 +205,10 @@ impl SessionDriver {
                 event = self.stream_state.next_event(&self.out, &mut self.input) => self.on_io_event(event),
                 never = advance_all(&mut self.spare_attempts) => match never {},
                 result = next_probe_result(&mut self.probe) => match result {
-                    ServerProbeResult::Writable(is_writable) => self.session.on_writable_probe(self.now(), is_writable),
-                    ServerProbeResult::State(state) => self.session.on_state_probe(state),
+                    FourLetterProbeResult::Writable(is_writable) => {
+                        self.session.on_writable_probe(self.now(), is_writable);
+                    }
+                    FourLetterProbeResult::State(state) => self.session.on_state_probe(state),
                 },
                 () = timer.as_mut() => self.session.handle_timeout(self.now()),
                 // The channel stays open, because `shared` holds a sender. The last handle sends `Close` instead.
@@ -250,7 +252,7 @@ impl SessionDriver {
         }
     }
 
-    fn now(&self) -> ClientSessionElapsedTime {
+    fn now(&self) -> TimeSinceSessionStart {
         self.start.elapsed()
     }
 
@@ -267,11 +269,11 @@ impl SessionDriver {
                 SessionOutput::CancelSpareAttempts => self.spare_attempts.clear(),
                 SessionOutput::ProbeWritable(host) => {
                     let is_writable = four_letter::probe_writable(self.connector.clone(), host);
-                    self.probe = Some(Box::pin(async { ServerProbeResult::Writable(is_writable.await) }));
+                    self.probe = Some(Box::pin(async { FourLetterProbeResult::Writable(is_writable.await) }));
                 }
                 SessionOutput::ProbeState(host) => {
                     let state = four_letter::probe_state(self.connector.clone(), host);
-                    self.probe = Some(Box::pin(async { ServerProbeResult::State(state.await) }));
+                    self.probe = Some(Box::pin(async { FourLetterProbeResult::State(state.await) }));
                 }
                 SessionOutput::Failures(failures) => {
                     self.shared.failures.send_replace(failures);
@@ -339,7 +341,7 @@ impl SessionDriver {
                 snapshot.valid_until.map(|time| SleepAwareInstant { instant: (start + time).into_std(), slept });
             let disconnected_since = snapshot.disconnected_since.map(|time| (self.start + time).into_std());
             let published =
-                PublishedSessionStatus { session: snapshot, server: self.server, valid_until, disconnected_since };
+                SessionDriverStatus { session: snapshot, server: self.server, valid_until, disconnected_since };
             *self.shared.published.lock().unwrap_or_else(PoisonError::into_inner) = published;
         }
     }
@@ -404,7 +406,7 @@ impl SessionDriver {
         }
     }
 
-    fn on_connection_lost(&mut self, now: ClientSessionElapsedTime, error: &io::Error) {
+    fn on_connection_lost(&mut self, now: TimeSinceSessionStart, error: &io::Error) {
         self.disconnect();
         self.session.on_disconnected(now, error);
     }
@@ -497,7 +499,7 @@ async fn advance_all(attempts: &mut [ConnectAttempt]) -> Infallible {
 }
 
 /// Waits for the probe in progress and clears it. Never completes if there is none.
-async fn next_probe_result(probe: &mut Option<ServerProbeFuture>) -> ServerProbeResult {
+async fn next_probe_result(probe: &mut Option<FourLetterProbeFuture>) -> FourLetterProbeResult {
     let Some(future) = probe else { return std::future::pending().await };
     let result = future.await;
     *probe = None;
@@ -522,7 +524,7 @@ mod tests {
     #[tokio::test]
     async fn zero_length_write_fails_the_connection() {
         let full = Cursor::new(Box::<[u8]>::default());
-        let mut stream_state = ClientTransportState::Open(ClientStream::Other(Box::new(full)));
+        let mut stream_state = ClientTransportState::Open(ClientTransportStream::Other(Box::new(full)));
         let event = stream_state.next_event(b"request", &mut BytesMut::new()).await;
         assert!(matches!(event, SessionIoEvent::Failed(error) if error.kind() == io::ErrorKind::WriteZero));
     }

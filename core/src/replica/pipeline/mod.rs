@@ -38,7 +38,7 @@ pub use pending::PipelineRequest;
 
 use super::read::{self, CostLimitedReadOutcome, ReadRequest};
 use super::reply::put_reply;
-use super::request::{ReplicaClientRequest, RequestRoute, route};
+use super::request::{ReplicaClientRequest, RequestHandlerKind, route};
 use super::shared::SharedReplicaState;
 use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
@@ -156,31 +156,33 @@ impl<T> RequestPipeline<T> {
         let (route, op) = route(code);
         self.is_active = op != Some(OpCode::Ping);
         let (state, outcome) = match (route, op) {
-            (RequestRoute::Auth, Some(OpCode::Sasl)) => return PipelineSubmitOutcome::Sasl(xid, body),
-            (RequestRoute::Auth, _) => return PipelineSubmitOutcome::Auth(xid, body),
+            (RequestHandlerKind::Auth, Some(OpCode::Sasl)) => return PipelineSubmitOutcome::Sasl(xid, body),
+            (RequestHandlerKind::Auth, _) => return PipelineSubmitOutcome::Auth(xid, body),
             _ if !host.caller().auth.has_required_auth(host.ids()) => {
                 return PipelineSubmitOutcome::Unauthenticated(xid);
             }
-            (RequestRoute::Read, Some(op)) if self.pending.is_empty() && self.catch_up(host, view) => {
+            (RequestHandlerKind::Read, Some(op)) if self.pending.is_empty() && self.catch_up(host, view) => {
                 if self.serve_read(host, view, ReadRequest { xid, op, body: &body }, MAX_CHEAP_READ_COST, None) {
                     return PipelineSubmitOutcome::Accepted;
                 }
                 (PipelineRequestStage::QueuedRead, PipelineSubmitOutcome::Accepted)
             }
-            (RequestRoute::Read, Some(_)) => (PipelineRequestStage::QueuedRead, PipelineSubmitOutcome::Accepted),
-            (RequestRoute::Replica, Some(op)) if self.is_denied_eagerly(host, view, op, &body) => {
+            (RequestHandlerKind::Read, Some(_)) => (PipelineRequestStage::QueuedRead, PipelineSubmitOutcome::Accepted),
+            (RequestHandlerKind::Replica, Some(op)) if self.is_denied_eagerly(host, view, op, &body) => {
                 let tag = host.tag(Some(op), &mut body);
                 self.refuse(host, view, xid, &tag, ErrorCode::NoAuth);
                 return PipelineSubmitOutcome::Accepted;
             }
-            (RequestRoute::Replica, Some(_)) => (PipelineRequestStage::QueuedWrite, PipelineSubmitOutcome::Accepted),
+            (RequestHandlerKind::Replica, Some(_)) => {
+                (PipelineRequestStage::QueuedWrite, PipelineSubmitOutcome::Accepted)
+            }
             _ if self.pending.is_empty() || host.planted_bug() == Some(InjectedPipelineBug::UnknownOpcodeOvertakes) => {
                 self.reject_unknown(host, xid);
                 return PipelineSubmitOutcome::UnknownOpcode(code);
             }
             _ => (PipelineRequestStage::UnknownOpcode, PipelineSubmitOutcome::UnknownOpcode(code)),
         };
-        let tag = host.tag(op.filter(|_| route == RequestRoute::Replica), &mut body);
+        let tag = host.tag(op.filter(|_| route == RequestHandlerKind::Replica), &mut body);
         let (ids, bytes) = (Arc::clone(host.ids()), frame_bytes + host.ids_bytes());
         self.pending.push(PipelineRequest { xid, op, tag, ids, bytes, body, state });
         if self.dispatch_ready(host, view) || self.expensive_read.is_some() {

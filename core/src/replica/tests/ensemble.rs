@@ -5,12 +5,12 @@ use crate::replica::pipeline::tests::TestPipelineHost;
 use crate::replica::pipeline::{LazyTreeReadGuard, RequestPipeline};
 use crate::wire::proto::{RequestHeader, WatchableReadRequest};
 use crate::wire::quorum::{ForwardedRequest, SessionTouch, ZabPacket};
-use crate::zab::{Epochs, InMemoryTxnLogTail, LinkId, ZabDiskWrite};
+use crate::zab::{Epochs, InMemoryTxnLogTail, QuorumLinkId, ZabDiskWrite};
 
 pub(super) struct TestEnsemble {
     pub(super) members: BTreeMap<i64, TestReplica>,
     /// The server ids of the learner and the leader on each link.
-    links: BTreeMap<LinkId, (i64, i64)>,
+    links: BTreeMap<QuorumLinkId, (i64, i64)>,
     pub(super) outputs: Vec<(i64, ReplicaOutput)>,
     /// Whether COMMIT packets are dropped.
     drop_commits: bool,
@@ -124,7 +124,7 @@ impl TestEnsemble {
     }
 
     fn perform(&mut self, id: i64, output: ReplicaOutput) {
-        let other = |links: &BTreeMap<LinkId, (i64, i64)>, link: LinkId| {
+        let other = |links: &BTreeMap<QuorumLinkId, (i64, i64)>, link: QuorumLinkId| {
             links.get(&link).map(|(learner, leader)| if id == *learner { *leader } else { *learner })
         };
         match output {
@@ -142,7 +142,7 @@ impl TestEnsemble {
                 self.zab_input(to, zab::ZabInput::Notification { from: id, notification });
             }
             ReplicaOutput::Zab(zab::ZabOutput::Connect { leader }) if self.members.contains_key(&leader) => {
-                let link = self.links.len() as LinkId + 1;
+                let link = self.links.len() as QuorumLinkId + 1;
                 self.links.insert(link, (id, leader));
                 self.zab_input(leader, zab::ZabInput::Accepted { link });
                 self.zab_input(id, zab::ZabInput::Connected { link, leader });
@@ -706,24 +706,24 @@ fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
 /// A member slows down its own heavy client because of a light client of another member.
 #[test]
 fn writes_through_other_members_count_as_load() {
-    use crate::replica::fairness::{InFlightWriteWindow, WriteDelayDecision};
+    use crate::replica::fairness::{FairnessDelayDecision, FairnessWriteWindow};
     let mut ensemble = TestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     let admit = |member: &TestReplica| {
-        let mut window = InFlightWriteWindow::default();
+        let mut window = FairnessWriteWindow::default();
         window.add(1, 0);
         window.admit(member.shared.load(), session + 1, 1_000, member.replica.now.monotonic_ms)
     };
-    assert_eq!(admit(&ensemble.members[&follower]), WriteDelayDecision::Now);
+    assert_eq!(admit(&ensemble.members[&follower]), FairnessDelayDecision::Now);
     ensemble.call(leader, CONN, session, OpCode::Create, &create("/a", 0));
-    assert_eq!(admit(&ensemble.members[&follower]), WriteDelayDecision::AfterReply);
+    assert_eq!(admit(&ensemble.members[&follower]), FairnessDelayDecision::AfterReply);
 }
 
 /// Regression test: a recursive delete that failed after its walk counted as a small write, so it was never paused.
 #[test]
 fn failed_recursive_delete_pauses_the_next_huge_request() {
-    use crate::replica::fairness::{InFlightWriteWindow, WriteDelayDecision};
+    use crate::replica::fairness::{FairnessDelayDecision, FairnessWriteWindow};
     use crate::wire::proto::RemoveRecursiveRequest;
     for (is_on_leader, limit, is_paused) in [(true, i32::MAX, true), (false, i32::MAX, true), (false, 100, false)] {
         let mut ensemble = TestEnsemble::new();
@@ -743,9 +743,13 @@ fn failed_recursive_delete_pauses_the_next_huge_request() {
         assert!(member.shared.tree().node("/a").is_some());
         assert_eq!(member.shared.tree().node("/d").unwrap().child_count(), 5_000);
         let (cost, now_ms) =
-            (InFlightWriteWindow::min_cost(OpCode::Multi, &multi.to_bytes()), member.replica.now.monotonic_ms);
-        let admission = InFlightWriteWindow::default().admit(member.shared.load(), greedy, cost, now_ms);
-        assert_eq!(matches!(admission, WriteDelayDecision::At(_)), is_paused, "{is_on_leader} {limit}: {admission:?}");
+            (FairnessWriteWindow::min_cost(OpCode::Multi, &multi.to_bytes()), member.replica.now.monotonic_ms);
+        let admission = FairnessWriteWindow::default().admit(member.shared.load(), greedy, cost, now_ms);
+        assert_eq!(
+            matches!(admission, FairnessDelayDecision::At(_)),
+            is_paused,
+            "{is_on_leader} {limit}: {admission:?}"
+        );
     }
 }
 

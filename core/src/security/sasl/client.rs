@@ -12,12 +12,12 @@ use crate::wire::Secret;
 /// A user name and password for SASL DIGEST-MD5. The `Debug` output omits the password.
 ///
 /// ```
-/// use menagerie_core::security::sasl::DigestLogin;
-/// let login = DigestLogin::new("app", "secret");
-/// assert_eq!(format!("{login:?}"), r#"DigestLogin { user: "app", .. }"#);
+/// use menagerie_core::security::sasl::DigestMd5Credentials;
+/// let login = DigestMd5Credentials::new("app", "secret");
+/// assert_eq!(format!("{login:?}"), r#"DigestMd5Credentials { user: "app", .. }"#);
 /// ```
 #[derive(Clone, PartialEq, Eq)]
-pub struct DigestLogin {
+pub struct DigestMd5Credentials {
     user: String,
     password: Secret,
 }
@@ -39,10 +39,10 @@ pub struct DigestMd5Response {
     expected: String,
 }
 
-impl DigestLogin {
+impl DigestMd5Credentials {
     /// Creates credentials from a user name and a password.
     pub fn new(user: impl Into<String>, password: impl Into<Secret>) -> Self {
-        DigestLogin { user: user.into(), password: password.into() }
+        DigestMd5Credentials { user: user.into(), password: password.into() }
     }
 
     /// Returns the user name.
@@ -103,9 +103,9 @@ impl DigestMd5Response {
     }
 }
 
-impl fmt::Debug for DigestLogin {
+impl fmt::Debug for DigestMd5Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DigestLogin").field("user", &self.user).finish_non_exhaustive()
+        f.debug_struct("DigestMd5Credentials").field("user", &self.user).finish_non_exhaustive()
     }
 }
 

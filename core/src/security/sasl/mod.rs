@@ -21,7 +21,7 @@ mod jaas;
 mod kerberos;
 mod server;
 
-pub use client::DigestLogin;
+pub use client::DigestMd5Credentials;
 pub use jaas::{JaasConfig, JaasError};
 pub use kerberos::KerberosConfig;
 pub use server::SaslUsers;

@@ -146,7 +146,7 @@ impl DigestMd5Challenge {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use super::super::DigestLogin;
+    use super::super::DigestMd5Credentials;
     use super::*;
 
     fn users() -> SaslUsers {
@@ -158,7 +158,8 @@ mod tests {
         for service in [SaslServiceKind::Clients, SaslServiceKind::Members] {
             for (user, password) in [("bob", "secret"), ("é€", "päss\"wörd\\"), ("empty", "")] {
                 let challenge = DigestMd5Challenge::new(service, "N1");
-                let answer = DigestLogin::new(user, password).respond(service, &challenge.token(), "C1").unwrap();
+                let answer =
+                    DigestMd5Credentials::new(user, password).respond(service, &challenge.token(), "C1").unwrap();
                 let authenticated = challenge.verify(&answer.token, &users()).unwrap();
                 assert_eq!(authenticated.user, user);
                 assert!(answer.is_confirmed_by(&authenticated.token) && !answer.is_confirmed_by(b"rspauth=00"));
@@ -168,20 +169,20 @@ mod tests {
 
     #[test]
     fn invalid_responses_are_rejected() {
-        let rejection = |login: DigestLogin, service, nonce| {
+        let rejection = |login: DigestMd5Credentials, service, nonce| {
             let issued = DigestMd5Challenge::new(SaslServiceKind::Clients, "N1");
             let answer = login
                 .respond(service, &DigestMd5Challenge::new(SaslServiceKind::Clients, nonce).token(), "C1")
                 .unwrap();
             issued.verify(&answer.token, &users()).unwrap_err()
         };
-        let bob = || DigestLogin::new("bob", "secret");
+        let bob = || DigestMd5Credentials::new("bob", "secret");
         assert_eq!(
-            rejection(DigestLogin::new("bob", "x"), SaslServiceKind::Clients, "N1"),
+            rejection(DigestMd5Credentials::new("bob", "x"), SaslServiceKind::Clients, "N1"),
             DigestMd5Error::WrongPassword("bob".into())
         );
         assert_eq!(
-            rejection(DigestLogin::new("eve", ""), SaslServiceKind::Clients, "N1"),
+            rejection(DigestMd5Credentials::new("eve", ""), SaslServiceKind::Clients, "N1"),
             DigestMd5Error::UnknownUser("eve".into())
         );
         assert_eq!(rejection(bob(), SaslServiceKind::Clients, "N2"), DigestMd5Error::Malformed("wrong nonce"));

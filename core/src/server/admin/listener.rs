@@ -14,10 +14,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_io_timeout::TimeoutWriter;
 
 use super::AdminServerState;
-use super::request::{HttpPeer, HttpRequest};
+use super::request::{HttpConnectionInfo, HttpRequest};
 use super::router::{self, HttpEndpointSet};
 use crate::server::capacity::descriptors::FileDescriptorBudget;
-use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
+use crate::server::capacity::slots::{EvictingConnectionLimiter, PortConnectionPermit};
 use crate::server::config::bind;
 use crate::server::{ServerConfig, ServerError};
 
@@ -78,8 +78,10 @@ impl HttpListener {
             HttpEndpointSet::All => tracing::info!(address = %self.address, "the HTTP port is open"),
             HttpEndpointSet::Monitoring => tracing::info!(address = %self.address, "the HTTP port for metrics is open"),
         }
-        let slots =
-            ConnectionSlots::new("HTTP", FileDescriptorBudget::current().http_connections(&admin.context.config));
+        let slots = EvictingConnectionLimiter::new(
+            "HTTP",
+            FileDescriptorBudget::current().http_connections(&admin.context.config),
+        );
         #[cfg(feature = "tls")]
         if let Some(acceptor) = self.https.as_ref().map(|https| https.acceptor.clone()) {
             admin.spawn(async move {
@@ -115,17 +117,17 @@ impl HttpListener {
         admin: Arc<AdminServerState>,
         stream: TcpStream,
         address: SocketAddr,
-        slot: ConnectionSlot,
+        slot: PortConnectionPermit,
     ) -> io::Result<()> {
         stream.set_nodelay(true)?;
-        let peer = HttpPeer { address, is_tls: false, ids: Vec::new(), pause_guard: OnceLock::new(), slot };
+        let peer = HttpConnectionInfo { address, is_tls: false, ids: Vec::new(), pause_guard: OnceLock::new(), slot };
         #[cfg(feature = "tls")]
         if let Some(https) = &self.https
             && tokio::time::timeout(self.idle_timeout, https.uses_tls(&stream)).await??
         {
             let (stream, ids) =
                 tokio::time::timeout(self.idle_timeout, https.accept(&admin.context, stream, address)).await??;
-            return self.serve_http(admin, Box::new(stream), HttpPeer { is_tls: true, ids, ..peer }).await;
+            return self.serve_http(admin, Box::new(stream), HttpConnectionInfo { is_tls: true, ids, ..peer }).await;
         }
         self.serve_http(admin, Box::new(stream), peer).await
     }
@@ -134,7 +136,7 @@ impl HttpListener {
         &self,
         admin: Arc<AdminServerState>,
         stream: Box<dyn HttpStream>,
-        peer: HttpPeer,
+        peer: HttpConnectionInfo,
     ) -> io::Result<()> {
         let (peer, endpoints, idle_timeout) = (Arc::new(peer), self.endpoints, self.idle_timeout);
         let service = service_fn(move |request| {

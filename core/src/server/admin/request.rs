@@ -12,12 +12,12 @@ use hyper::body::Incoming;
 use hyper::http::request::Parts;
 use hyper::http::uri::Authority;
 
-use crate::server::capacity::slots::ConnectionSlot;
+use crate::server::capacity::slots::PortConnectionPermit;
 use crate::server::{EventLoopPauseGuard, ServerContext};
 use crate::wire::Id;
 
 /// The client of an HTTP connection.
-pub(super) struct HttpPeer {
+pub(super) struct HttpConnectionInfo {
     pub(super) address: SocketAddr,
     pub(super) is_tls: bool,
     /// Identities from the client's certificate.
@@ -26,18 +26,22 @@ pub(super) struct HttpPeer {
     pub(super) pause_guard: OnceLock<EventLoopPauseGuard>,
     /// The connection's slot on the HTTP port. A full port may evict the connection, unless it has run a command that
     /// authenticated the super user.
-    pub(super) slot: ConnectionSlot,
+    pub(super) slot: PortConnectionPermit,
 }
 
 pub(super) struct HttpRequest {
-    pub(super) peer: Arc<HttpPeer>,
+    pub(super) peer: Arc<HttpConnectionInfo>,
     pub(super) head: Parts,
     body: Incoming,
     idle_timeout: Duration,
 }
 
 impl HttpRequest {
-    pub(super) fn new(request: hyper::Request<Incoming>, peer: Arc<HttpPeer>, idle_timeout: Duration) -> Self {
+    pub(super) fn new(
+        request: hyper::Request<Incoming>,
+        peer: Arc<HttpConnectionInfo>,
+        idle_timeout: Duration,
+    ) -> Self {
         let (head, body) = request.into_parts();
         HttpRequest { peer, head, body, idle_timeout }
     }

@@ -26,7 +26,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The connection slots of one port.
 #[derive(Debug)]
-pub(crate) struct ConnectionSlots {
+pub(crate) struct EvictingConnectionLimiter {
     /// The name of the port, for the log.
     port: &'static str,
     /// One permit per open socket. An evicted connection holds its permit until it has closed.
@@ -53,19 +53,19 @@ struct ConnectionEvictionTable {
 
 /// The slot of one connection, released on drop.
 #[derive(Debug)]
-pub(crate) struct ConnectionSlot {
-    slots: Arc<ConnectionSlots>,
+pub(crate) struct PortConnectionPermit {
+    slots: Arc<EvictingConnectionLimiter>,
     id: u64,
     address: IpAddr,
     eviction: CancellationToken,
     _permit: OwnedSemaphorePermit,
 }
 
-impl ConnectionSlots {
+impl EvictingConnectionLimiter {
     /// Creates `total` slots for the port called `port`.
     pub(crate) fn new(port: &'static str, total: usize) -> Arc<Self> {
         let total = total.min(Semaphore::MAX_PERMITS);
-        Arc::new(ConnectionSlots {
+        Arc::new(EvictingConnectionLimiter {
             port,
             free: Arc::new(Semaphore::new(total)),
             max_kept: total - total.div_ceil(8).min(MAX_RESERVED),
@@ -75,7 +75,7 @@ impl ConnectionSlots {
 
     /// Returns an evictable slot for a connection from `address`. If the port is full, or has `MAX_EVICTABLE` evictable
     /// connections, first evicts one. Returns `None` if no slot becomes free within `RELEASE_TIMEOUT`.
-    pub(crate) async fn acquire(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionSlot> {
+    pub(crate) async fn acquire(self: &Arc<Self>, address: IpAddr) -> Option<PortConnectionPermit> {
         if self.free.available_permits() == 0 || self.lock().evictable_count >= MAX_EVICTABLE {
             self.evict(None);
         }
@@ -85,7 +85,7 @@ impl ConnectionSlots {
         let id = table.next_id;
         table.next_id += 1;
         table.update(address, |connections| connections.insert(id, (address, eviction.clone())));
-        Some(ConnectionSlot { slots: Arc::clone(self), id, address, eviction, _permit: permit })
+        Some(PortConnectionPermit { slots: Arc::clone(self), id, address, eviction, _permit: permit })
     }
 
     /// Evicts the oldest evictable connection of `address` or, for `None`, of the source that has the most. Returns
@@ -145,7 +145,7 @@ impl ConnectionEvictionTable {
     }
 }
 
-impl ConnectionSlot {
+impl PortConnectionPermit {
     /// Returns a token that is cancelled on eviction. The holder must then close the connection and drop the slot at
     /// once, because the port's accept loop waits for it.
     pub(crate) fn eviction(&self) -> CancellationToken {
@@ -165,7 +165,7 @@ impl ConnectionSlot {
     }
 }
 
-impl Drop for ConnectionSlot {
+impl Drop for PortConnectionPermit {
     fn drop(&mut self) {
         let mut table = self.slots.lock();
         if !table.kept.remove(&self.id) {
@@ -188,13 +188,13 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    async fn acquire(slots: &Arc<ConnectionSlots>, address: &str) -> ConnectionSlot {
+    async fn acquire(slots: &Arc<EvictingConnectionLimiter>, address: &str) -> PortConnectionPermit {
         slots.acquire(address.parse().unwrap()).await.unwrap()
     }
 
     #[tokio::test]
     async fn source_with_the_most_connections_loses_its_oldest() {
-        let slots = ConnectionSlots::new("test", 8);
+        let slots = EvictingConnectionLimiter::new("test", 8);
         let mut held = Vec::new();
         for address in ["10.0.0.1", "2001:db8::1", "2001:db8::2", "2001:db8::3"] {
             held.push(acquire(&slots, address).await);
@@ -209,7 +209,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn full_port_evicts_only_unkept_connections_and_waits_for_them_to_close() {
-        let slots = ConnectionSlots::new("test", 2);
+        let slots = EvictingConnectionLimiter::new("test", 2);
         let (kept, other) = (acquire(&slots, "10.0.0.1").await, acquire(&slots, "10.0.0.1").await);
         assert!(kept.keep() && kept.keep() && !other.keep(), "one slot is reserved");
         assert!(slots.acquire([10, 0, 0, 2].into()).await.is_none(), "the evicted connection is still open");

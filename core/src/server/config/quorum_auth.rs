@@ -1,6 +1,6 @@
 //! Settings for SASL authentication between the members of an ensemble.
 
-use crate::security::sasl::{DigestLogin, KerberosConfig, SaslUsers};
+use crate::security::sasl::{DigestMd5Credentials, KerberosConfig, SaslUsers};
 
 /// Settings for authentication between members (`quorum.auth.*`).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub enum QuorumAuthMechanism {
         /// The users accepted as members, from the JAAS section `QuorumServer`.
         users: SaslUsers,
         /// The credentials for outgoing connections, from the JAAS section `QuorumLearner`.
-        login: DigestLogin,
+        login: DigestMd5Credentials,
     },
     /// Kerberos. Accepts any principal `service/host@REALM` whose host is in the member list or in
     /// `quorum.allowedObservers`.

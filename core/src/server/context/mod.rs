@@ -25,7 +25,7 @@ use super::mailbox::EventLoopInputSender;
 use super::telemetry::audit::AuditLog;
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::ServerMetrics;
-use crate::executor::{ExecutorTaskClass, TaskSpawner};
+use crate::executor::{ExecutorTaskClass, ServerTaskSpawner};
 use crate::replica::SharedReplicaState;
 use crate::state::auth::AuthConfig;
 use crate::state::tree::{CONFIG_PATH, DataTree};
@@ -55,12 +55,12 @@ pub(crate) struct ServerContext {
     pub(super) write_throttle: WriteThrottle,
     pub(super) large_requests: Arc<LargeRequestLimiter>,
     pub(super) connect_requests: ConnectRequestThrottle,
-    pub(super) actions: actions::OperatorActionContext,
+    pub(super) actions: actions::SharedOperatorActionState,
     /// The mask set by `stmk`. It has no effect on logging.
     pub(super) trace_mask: AtomicI64,
     pub(super) stop: CancellationToken,
     pub(super) tasks: TaskTracker,
-    pub(super) executor: TaskSpawner,
+    pub(super) executor: ServerTaskSpawner,
     /// The addresses of the plaintext and TLS client ports, where configured.
     pub(super) address: Option<watch::Receiver<SocketAddr>>,
     pub(super) secure_address: Option<SocketAddr>,

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use super::commits::RECORD_INTERVAL;
 use super::queue::DiskTaskQueue;
 use super::writer::{DiskThreadExit, DiskWriter};
-use crate::executor::TaskSpawner;
+use crate::executor::ServerTaskSpawner;
 use crate::storage::Error;
 
 /// A [`DiskWriter`] shared by the log task and the disk thread. Only one of them uses it at a time.
@@ -27,7 +27,7 @@ impl SharedDiskWriter {
 
     /// Runs the log task until the event loop or the disk thread exits. This task performs short appends on the
     /// executor, and wakes the disk thread for all other work.
-    pub(crate) async fn run_log_task(self, executor: TaskSpawner) {
+    pub(crate) async fn run_log_task(self, executor: ServerTaskSpawner) {
         let _close = DiskQueueCloseGuard(&self.queue);
         while self.queue.pushed().await {
             let is_done = !executor.is_busy()

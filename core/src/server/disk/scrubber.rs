@@ -22,7 +22,7 @@ use crate::server::config::directories::{disk, version_dir};
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, LogRollRequest};
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::storage::snapshot::SnapshotCompression;
-use crate::storage::{self, FileDamage, RealDisk, ScrubDirectories, ScrubPacer};
+use crate::storage::{self, RealDisk, ScrubDamageReport, ScrubDirectories, ScrubPacer};
 use crate::wire::Zxid;
 use crate::zab::ZabRole;
 
@@ -141,7 +141,7 @@ impl DiskScrubber {
     }
 
     /// Replaces the damaged files with a snapshot. Returns the directories that now hold them.
-    fn repair(&self, damage: &FileDamage, version: u64) -> Result<Vec<PathBuf>, ScrubRepairError> {
+    fn repair(&self, damage: &ScrubDamageReport, version: u64) -> Result<Vec<PathBuf>, ScrubRepairError> {
         let snapshotter = &self.server.snapshotter;
         let rolled = self.checkpoint(false)?;
         // The snapshot must contain every transaction of the closed log files.

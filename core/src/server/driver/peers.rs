@@ -23,10 +23,10 @@ use crate::storage::{self, ReceivedSnapshot, StorageRecoveryOptions, snapshot};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
 use crate::wire::{HostPort, Zxid};
-use crate::zab::{self, LinkId, ServerId, ZabDiskWrite};
+use crate::zab::{self, QuorumLinkId, ServerId, ZabDiskWrite};
 
 /// This server's own ID, and the local resources that a reconfiguration updates.
-pub(crate) struct LocalReconfigResources {
+pub(crate) struct ReconfigUpdateTargets {
     pub(crate) id: Option<ServerId>,
     /// The configuration files to rewrite. `None` if there is no configuration file or reconfiguration is disabled.
     pub(crate) files: Option<DynamicConfigFiles>,
@@ -43,9 +43,9 @@ pub(crate) struct ZabNetworkDriver {
     history: LearnerLogReaders,
     /// `snapshotSizeFactor`: the maximum size of a sync from the log, as a fraction of the snapshot size.
     snapshot_size_factor: f64,
-    own: LocalReconfigResources,
+    own: ReconfigUpdateTargets,
     /// Closed links that wait for [`ZabNetworkDriver::release_closed_links`].
-    closed_links: Vec<LinkId>,
+    closed_links: Vec<QuorumLinkId>,
 }
 
 impl ZabNetworkDriver {
@@ -53,7 +53,7 @@ impl ZabNetworkDriver {
         quorum: Arc<QuorumTransport>,
         received: Arc<DiskReceivedSnapshotStore>,
         (history, snapshot_size_factor): (LearnerLogReaders, f64),
-        own: LocalReconfigResources,
+        own: ReconfigUpdateTargets,
     ) -> Self {
         ZabNetworkDriver { quorum, received, history, snapshot_size_factor, own, closed_links: Vec::new() }
     }
@@ -272,7 +272,7 @@ pub(crate) struct DiskReceivedSnapshotStore {
     options: StorageRecoveryOptions,
     events: EventLoopInputSender,
     shared: OnceLock<Arc<SharedReplicaState>>,
-    waiting: Mutex<BTreeMap<LinkId, Option<ReceivedSnapshotWithLineage>>>,
+    waiting: Mutex<BTreeMap<QuorumLinkId, Option<ReceivedSnapshotWithLineage>>>,
 }
 
 /// A received snapshot, and how it relates to the state that it would replace.
@@ -284,29 +284,29 @@ impl DiskReceivedSnapshotStore {
     }
 
     /// Starts accepting a snapshot on `link`.
-    fn open(&self, link: LinkId) {
+    fn open(&self, link: QuorumLinkId) {
         self.waiting().insert(link, None);
     }
 
     /// Discards the snapshot of a closed link, including one that is still being written.
-    fn close(&self, link: LinkId) {
+    fn close(&self, link: QuorumLinkId) {
         let ended = self.waiting().remove(&link);
         if let Some(Some((snapshot, _))) = ended {
             snapshot.discard();
         }
     }
 
-    fn take(&self, link: LinkId) -> Option<ReceivedSnapshotWithLineage> {
+    fn take(&self, link: QuorumLinkId) -> Option<ReceivedSnapshotWithLineage> {
         self.waiting().get_mut(&link)?.take()
     }
 
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<LinkId, Option<ReceivedSnapshotWithLineage>>> {
+    fn waiting(&self) -> MutexGuard<'_, BTreeMap<QuorumLinkId, Option<ReceivedSnapshotWithLineage>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
-    fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
+    fn receive(&self, link: QuorumLinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
         tracing::info!(link, %zxid, "receiving the leader's snapshot");
         let received = storage::receive_snapshot(&disk(), &self.snapshot_dir, link, zxid, image, &self.options);
         let received = received.map_err(io::Error::other)?;
@@ -337,12 +337,12 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::executor::TaskSpawner;
+    use crate::executor::ServerTaskSpawner;
     use crate::server::config::{ServerConfig, ServerTlsConfig};
     use crate::server::disk::history::TxnLogReadSettings;
     use crate::server::quorum::{PeerInputSink, QuorumTransportSettings};
 
-    const LINK: LinkId = 7;
+    const LINK: QuorumLinkId = 7;
 
     /// A reader that yields a complete snapshot but closes the link while being read.
     struct DisconnectingSnapshotReader<'a> {
@@ -408,7 +408,7 @@ mod tests {
         };
         let inputs: PeerInputSink = Arc::new(|_| {});
         let store = Arc::clone(&received);
-        let quorum = QuorumTransport::start(settings, inputs, store, TaskSpawner::for_tests()).await.unwrap();
+        let quorum = QuorumTransport::start(settings, inputs, store, ServerTaskSpawner::for_tests()).await.unwrap();
         let location = TxnLogReadSettings {
             snapshot_dir: directory.to_owned(),
             log_dir: directory.to_owned(),
@@ -416,7 +416,7 @@ mod tests {
         };
         let write_throttle = WriteThrottle::new(&ServerConfig::default().throttle);
         let own =
-            LocalReconfigResources { id: Some(1), files: None, client_port: watch::Sender::new(None), write_throttle };
+            ReconfigUpdateTargets { id: Some(1), files: None, client_port: watch::Sender::new(None), write_throttle };
         ZabNetworkDriver::new(Arc::new(quorum), received, (LearnerLogReaders::new(location, events), 0.0), own)
     }
 

@@ -12,18 +12,18 @@ const MAX_SESSIONS_PER_ADDRESS: u32 = 100_000;
 
 /// Counts open connections, from accept until the connection's task exits.
 #[derive(Debug)]
-pub(crate) struct ConnectionLimiter {
+pub(crate) struct ClientConnectionLimiter {
     /// Maximum number of connections in total; 0 means unlimited.
     max_total: u32,
     /// Maximum number of connections per address; 0 means unlimited.
     max_per_address: u32,
     /// The maximum session timeout, which is the longest a session can outlive its client.
     max_session_timeout_ms: u64,
-    counts: Mutex<ConnectionCounts>,
+    counts: Mutex<OpenClientConnectionCounts>,
 }
 
 #[derive(Debug, Default)]
-struct ConnectionCounts {
+struct OpenClientConnectionCounts {
     all: u32,
     by_address: BTreeMap<IpAddr, PerIpConnectionCounts>,
     /// Index of the current session-counting period. Each period lasts `max_session_timeout_ms`.
@@ -42,8 +42,8 @@ struct PerIpConnectionCounts {
 
 /// A permit for one connection, released on drop.
 #[derive(Debug)]
-pub(crate) struct ConnectionPermit {
-    limiter: Arc<ConnectionLimiter>,
+pub(crate) struct ClientConnectionPermit {
+    limiter: Arc<ClientConnectionLimiter>,
     address: IpAddr,
     is_draining: AtomicBool,
 }
@@ -57,10 +57,10 @@ pub(crate) enum ConnectionLimitError {
     AddressFull(u32),
 }
 
-impl ConnectionLimiter {
+impl ClientConnectionLimiter {
     /// Creates the limiter. A connection limit of 0 means unlimited.
     pub(crate) fn new(max_total: u32, max_per_address: u32, max_session_timeout_ms: u32) -> Arc<Self> {
-        Arc::new(ConnectionLimiter {
+        Arc::new(ClientConnectionLimiter {
             max_total,
             max_per_address,
             max_session_timeout_ms: u64::from(max_session_timeout_ms).max(1),
@@ -69,7 +69,7 @@ impl ConnectionLimiter {
     }
 
     /// Acquires a permit for a connection from `address`.
-    pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Result<ConnectionPermit, ConnectionLimitError> {
+    pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Result<ClientConnectionPermit, ConnectionLimitError> {
         let mut counts = self.lock();
         let per_address = counts
             .by_address
@@ -87,22 +87,22 @@ impl ConnectionLimiter {
     }
 
     /// Acquires a permit regardless of the limits, for a connection that replaces an evicted one.
-    pub(crate) fn admit_replacement(self: &Arc<Self>, address: IpAddr) -> ConnectionPermit {
+    pub(crate) fn admit_replacement(self: &Arc<Self>, address: IpAddr) -> ClientConnectionPermit {
         self.count(&mut self.lock(), address)
     }
 
-    fn count(self: &Arc<Self>, counts: &mut ConnectionCounts, address: IpAddr) -> ConnectionPermit {
+    fn count(self: &Arc<Self>, counts: &mut OpenClientConnectionCounts, address: IpAddr) -> ClientConnectionPermit {
         counts.all += 1;
         counts.by_address.entry(address).or_default().connections += 1;
-        ConnectionPermit { limiter: Arc::clone(self), address, is_draining: AtomicBool::new(false) }
+        ClientConnectionPermit { limiter: Arc::clone(self), address, is_draining: AtomicBool::new(false) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, ConnectionCounts> {
+    fn lock(&self) -> MutexGuard<'_, OpenClientConnectionCounts> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl ConnectionCounts {
+impl OpenClientConnectionCounts {
     /// Advances to `period` and stops counting sessions that would have expired without a connection.
     fn advance(&mut self, period: u64) {
         let passed = period.saturating_sub(self.period);
@@ -124,7 +124,7 @@ impl PerIpConnectionCounts {
     }
 }
 
-impl ConnectionPermit {
+impl ClientConnectionPermit {
     /// Marks the client as disconnected while its remaining requests are processed, so that it can reconnect at once.
     /// Up to `maxClientCnxns` such connections are exempt from the per-address limit.
     pub(crate) fn mark_draining(&self) {
@@ -156,7 +156,7 @@ impl ConnectionPermit {
     }
 }
 
-impl Drop for ConnectionPermit {
+impl Drop for ClientConnectionPermit {
     fn drop(&mut self) {
         let mut counts = self.limiter.lock();
         counts.all -= 1;
@@ -177,15 +177,15 @@ mod tests {
 
     #[test]
     fn draining_connections_are_exempt_up_to_the_per_address_limit() {
-        let (limiter, address) = (ConnectionLimiter::new(0, 2, 1), IpAddr::from([127, 0, 0, 1]));
+        let (limiter, address) = (ClientConnectionLimiter::new(0, 2, 1), IpAddr::from([127, 0, 0, 1]));
         let admit = || limiter.admit(address);
         let first = [admit().unwrap(), admit().unwrap()];
         assert_eq!(admit().unwrap_err(), ConnectionLimitError::AddressFull(2));
-        first.iter().for_each(ConnectionPermit::mark_draining);
+        first.iter().for_each(ClientConnectionPermit::mark_draining);
         first[0].mark_draining();
         let second = [admit().unwrap(), admit().unwrap()];
         assert_eq!(admit().unwrap_err(), ConnectionLimitError::AddressFull(2));
-        second.iter().for_each(ConnectionPermit::mark_draining);
+        second.iter().for_each(ClientConnectionPermit::mark_draining);
         assert_eq!(
             admit().unwrap_err(),
             ConnectionLimitError::AddressFull(2),
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn limits_count_only_open_connections() {
-        let limiter = ConnectionLimiter::new(3, 2, 1000);
+        let limiter = ClientConnectionLimiter::new(3, 2, 1000);
         let one = limiter.admit(address(1)).unwrap();
         let other = limiter.admit(address(1)).unwrap();
         assert_eq!(limiter.admit(address(1)).unwrap_err(), ConnectionLimitError::AddressFull(2));
@@ -219,20 +219,20 @@ mod tests {
     /// replace an unauthenticated connection of any other address.
     #[test]
     fn per_address_limit_takes_precedence_on_a_full_server() {
-        let limiter = ConnectionLimiter::new(2, 1, 1000);
+        let limiter = ClientConnectionLimiter::new(2, 1, 1000);
         let _permits = [1, 2].map(|last| limiter.admit(address(last)).unwrap());
         assert_eq!(limiter.admit(address(1)).unwrap_err(), ConnectionLimitError::AddressFull(1));
     }
 
     #[test]
     fn zero_is_no_limit() {
-        let limiter = ConnectionLimiter::new(0, 0, 1000);
-        let slots: Vec<ConnectionPermit> = (0..1000).map(|_| limiter.admit(address(1)).unwrap()).collect();
+        let limiter = ClientConnectionLimiter::new(0, 0, 1000);
+        let slots: Vec<ClientConnectionPermit> = (0..1000).map(|_| limiter.admit(address(1)).unwrap()).collect();
         assert_eq!(slots.len(), 1000);
     }
     #[test]
     fn sessions_are_counted_until_they_are_closed_or_have_expired() {
-        let limiter = ConnectionLimiter::new(0, 0, 1000);
+        let limiter = ClientConnectionLimiter::new(0, 0, 1000);
         let slot = limiter.admit(address(1)).unwrap();
         let open = |now_ms| (0..200_000).take_while(|_| slot.try_count_session(now_ms)).count();
         assert_eq!((open(500), open(1500)), (100_000, 0));

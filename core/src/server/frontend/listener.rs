@@ -14,7 +14,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use socket2::SockRef;
 use tokio::net::TcpStream;
 
-use super::admission::{ConnectionLimitError, ConnectionLimiter, ConnectionPermit};
+use super::admission::{ClientConnectionLimiter, ClientConnectionPermit, ConnectionLimitError};
 use super::client_port::ClientPortListeners;
 use super::connection::{
     ClientConnection, ConnectionCloseInitiator, MAX_UNAUTHENTICATED_FRAME_BYTES, SessionResumeAuthDecision,
@@ -23,8 +23,8 @@ use super::connection::{
 use crate::replica::ConnId;
 use crate::server::ServerContext;
 use crate::server::capacity::descriptors::FileDescriptorBudget;
-use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
-use crate::server::context::client_tls::{AcceptedConnection, ClientPortTlsMode};
+use crate::server::capacity::slots::{EvictingConnectionLimiter, PortConnectionPermit};
+use crate::server::context::client_tls::{ClientPortTlsMode, PostTlsClientConnection};
 use crate::server::context::connection_stats::{CompletedRequestSample, OP_SESSION};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::context::socket::AcceptedClientSocket;
@@ -42,8 +42,9 @@ const SESSION_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Accepts connections until the server stops.
 pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPortListeners) {
     let config = &context.config;
-    let limiter = ConnectionLimiter::new(config.max_cnxns, config.max_client_cnxns, config.max_session_timeout_ms);
-    let slots = ConnectionSlots::new("client", FileDescriptorBudget::current().client_connections(config));
+    let limiter =
+        ClientConnectionLimiter::new(config.max_cnxns, config.max_client_cnxns, config.max_session_timeout_ms);
+    let slots = EvictingConnectionLimiter::new("client", FileDescriptorBudget::current().client_connections(config));
     let mut next: ConnId = 1;
     loop {
         let (accepted, tls_mode) = tokio::select! {
@@ -101,8 +102,8 @@ pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPortListen
     }
 }
 
-fn plain(stream: TcpStream) -> AcceptedConnection {
-    AcceptedConnection { socket: AcceptedClientSocket::Plain(stream), input: BytesMut::new(), ids: Vec::new() }
+fn plain(stream: TcpStream) -> PostTlsClientConnection {
+    PostTlsClientConnection { socket: AcceptedClientSocket::Plain(stream), input: BytesMut::new(), ids: Vec::new() }
 }
 
 /// Performs the TLS handshake, if the client starts one, and then serves the connection.
@@ -111,8 +112,8 @@ async fn handshake_and_serve(
     conn: ConnId,
     stream: TcpStream,
     (remote, tls_mode): (SocketAddr, ClientPortTlsMode),
-    permit: ConnectionPermit,
-    slot: ConnectionSlot,
+    permit: ClientConnectionPermit,
+    slot: PortConnectionPermit,
 ) {
     let Some(tls) = &context.tls else { return };
     let eviction = slot.eviction();
@@ -131,12 +132,12 @@ async fn handshake_and_serve(
 async fn serve(
     context: Arc<ServerContext>,
     conn: ConnId,
-    opened: AcceptedConnection,
+    opened: PostTlsClientConnection,
     remote: SocketAddr,
-    permit: ConnectionPermit,
-    slot: ConnectionSlot,
+    permit: ClientConnectionPermit,
+    slot: PortConnectionPermit,
 ) {
-    let AcceptedConnection { socket: mut stream, input, ids } = opened;
+    let PostTlsClientConnection { socket: mut stream, input, ids } = opened;
     // Replies are written whole, so Nagle's algorithm would only add latency.
     let _ = stream.tcp().set_nodelay(true);
     if context.config.client_tcp_keep_alive {
@@ -194,7 +195,7 @@ async fn serve(
 async fn run_until_authenticated(
     context: &ServerContext,
     handle: &ConnectionHandle,
-    slot: &ConnectionSlot,
+    slot: &PortConnectionPermit,
     mut running: Pin<&mut impl Future<Output = ConnectionCloseInitiator>>,
 ) -> Option<ConnectionCloseInitiator> {
     let until_authenticated = poll_fn(|task| {
@@ -219,7 +220,7 @@ async fn run_until_authenticated(
 fn keep(
     context: &ServerContext,
     handle: &ConnectionHandle,
-    slot: &ConnectionSlot,
+    slot: &PortConnectionPermit,
 ) -> Result<(), ConnectionCloseInitiator> {
     if slot.keep() {
         return Ok(());
@@ -263,8 +264,8 @@ struct PreSessionConnection<'a> {
     context: &'a ServerContext,
     conn: ConnId,
     handle: &'a Arc<ConnectionHandle>,
-    permit: &'a ConnectionPermit,
-    slot: &'a ConnectionSlot,
+    permit: &'a ClientConnectionPermit,
+    slot: &'a PortConnectionPermit,
     stream: &'a mut AcceptedClientSocket,
     input: BytesMut,
     /// A request to resume a session that has only had a provisional response, because the client must log in first.
@@ -557,8 +558,8 @@ mod tests {
         let (context, events) = context(&ThrottleConfig::default());
         let (remote, metrics) = (SocketAddr::from(([127, 0, 0, 1], 1)), Arc::clone(&context.metrics));
         let handle = Arc::new(ConnectionHandle::new(remote, context.clock, metrics, &context.registry));
-        let admit = || ConnectionLimiter::new(0, 0, u32::MAX).admit(remote.ip()).unwrap();
-        let (permit, slot) = (admit(), ConnectionSlots::new("test", 8).acquire(remote.ip()).await.unwrap());
+        let admit = || ClientConnectionLimiter::new(0, 0, u32::MAX).admit(remote.ip()).unwrap();
+        let (permit, slot) = (admit(), EvictingConnectionLimiter::new("test", 8).acquire(remote.ip()).await.unwrap());
         let (_client, mut stream) = socket_pair().await;
         let mut handshake = PreSessionConnection {
             context: &context,
@@ -575,7 +576,8 @@ mod tests {
         assert!(matches!(events.try_recv(), Ok(EventLoopInput::Connect { .. })));
         handle.close();
         assert_eq!(opening.await, Err(ConnectionCloseInitiator::Server));
-        let remaining = |permit: &ConnectionPermit| (0..200_000).take_while(|_| permit.try_count_session(0)).count();
+        let remaining =
+            |permit: &ClientConnectionPermit| (0..200_000).take_while(|_| permit.try_count_session(0)).count();
         assert_eq!(remaining(&permit), remaining(&admit()));
     }
 }

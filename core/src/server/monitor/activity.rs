@@ -19,7 +19,7 @@ use crate::server::telemetry::heavy_hitters::{
     HeavyHitterSketchWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded,
 };
 use crate::server::telemetry::metrics::{
-    ActivityMetricsClient, OpCodeMetricGroup, SlowRequestSample, TrafficSamplingCategory, nth_sample,
+    OpCodeMetricGroup, SampledClientIdentity, SlowRequestSample, TrafficSamplingCategory, nth_sample,
 };
 use crate::server::{ServerContext, ServerId};
 
@@ -127,7 +127,7 @@ impl ServerActivityAggregator {
         for handle in context.registry.all() {
             let session = handle.session.load(Ordering::Relaxed);
             if let Some(details) = self.writers.get_mut(&session) {
-                *details = ActivityMetricsClient { session, remote: handle.remote, ids: handle.ids() }.details();
+                *details = SampledClientIdentity { session, remote: handle.remote, ids: handle.ids() }.details();
             }
         }
     }

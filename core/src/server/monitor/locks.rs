@@ -7,10 +7,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use crate::inspect::activity::{ActivityReportClientInfo, ContendedLock, STUCK_LOCK_MS};
+use crate::inspect::activity::{ActivityReportClientInfo, ContendedLockReport, STUCK_LOCK_MS};
 use crate::inspect::recipes::{LockMode, kazoo_semaphore_path};
 use crate::server::ServerContext;
-use crate::server::telemetry::metrics::ActivityMetricsClient;
+use crate::server::telemetry::metrics::SampledClientIdentity;
 use crate::state::tree::{DataTree, NodeKind, NodeRef};
 use crate::wire::{Zxid, path};
 
@@ -48,7 +48,7 @@ struct LockHolderSummary {
 impl ContendedLockSampler {
     /// Samples the holders, and returns the stuck locks. A lock is stuck if one holder has blocked its waiters for at
     /// least `STUCK_LOCK_MS`. Call this once per second.
-    pub(super) fn update(&mut self, context: &ServerContext, now_ms: u64) -> Vec<ContendedLock> {
+    pub(super) fn update(&mut self, context: &ServerContext, now_ms: u64) -> Vec<ContendedLockReport> {
         let stuck = {
             let tree = context.shared.tree();
             self.sample(&tree, now_ms);
@@ -61,12 +61,12 @@ impl ContendedLockSampler {
             for handle in context.registry.all() {
                 let session = handle.session.load(Ordering::Relaxed);
                 if let Some(details) = self.clients.get_mut(&session) {
-                    *details = ActivityMetricsClient { session, remote: handle.remote, ids: handle.ids() }.details();
+                    *details = SampledClientIdentity { session, remote: handle.remote, ids: handle.ids() }.details();
                 }
             }
         }
         let details = |session: i64| self.clients.get(&session).cloned().unwrap_or_default();
-        stuck.into_iter().map(|(session, lock)| ContendedLock { holder: details(session), ..lock }).collect()
+        stuck.into_iter().map(|(session, lock)| ContendedLockReport { holder: details(session), ..lock }).collect()
     }
 
     fn sample(&mut self, tree: &DataTree, now_ms: u64) {
@@ -88,7 +88,7 @@ impl ContendedLockSampler {
     }
 
     /// Returns the most recently stuck locks, each with its holder's session.
-    fn stuck_locks(&self, tree: &DataTree, now_ms: u64) -> Vec<(i64, ContendedLock)> {
+    fn stuck_locks(&self, tree: &DataTree, now_ms: u64) -> Vec<(i64, ContendedLockReport)> {
         let mut old: Vec<_> =
             self.holders.iter().filter(|(_, (_, since_ms))| now_ms >= since_ms + STUCK_LOCK_MS).collect();
         old.sort_by_key(|(_, (_, since_ms))| Reverse(*since_ms));
@@ -103,7 +103,7 @@ impl ContendedLockSampler {
                 ..ActivityReportClientInfo::default()
             };
             let waiters = (lock.child_count() - front.holders) as u64;
-            Some((front.session, ContendedLock { path, holder, held_ms: now_ms - since_ms, waiters }))
+            Some((front.session, ContendedLockReport { path, holder, held_ms: now_ms - since_ms, waiters }))
         });
         locks.take(MAX_REPORTED).collect()
     }

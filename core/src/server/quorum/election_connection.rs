@@ -8,7 +8,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
-use super::input::PeerInputSender;
+use super::input::BoundedPeerInputSender;
 use super::security::{self, PeerReader, PeerStream, PeerWriter};
 use super::{QuorumTransportState, login, reports};
 use crate::wire::frame;
@@ -91,7 +91,7 @@ async fn read_notifications(
     mut input: BytesMut,
     shared: &QuorumTransportState,
 ) -> io::Result<()> {
-    let sender = PeerInputSender::new(&shared.inputs, MAX_QUEUED_BYTES);
+    let sender = BoundedPeerInputSender::new(&shared.inputs, MAX_QUEUED_BYTES);
     reports::observe(shared, peer, None);
     loop {
         login::reject_unexpected_login(&input)?;

@@ -21,7 +21,7 @@ use super::authorization::InboundPeerIdentity;
 use super::dial::{self, DnsFailurePolicy};
 use super::security::{PeerStream, describe_error};
 use super::{QuorumTransportState, election_connection, reports};
-use crate::server::capacity::slots::ConnectionSlot;
+use crate::server::capacity::slots::PortConnectionPermit;
 use crate::wire::jute::Encode;
 use crate::wire::quorum::{ElectionGreeting, VoteNotification};
 use crate::wire::{HostPort, is_wildcard_host};
@@ -120,7 +120,7 @@ impl ElectionPortHandle {
     }
 
     /// Handles an incoming connection: reads the greeting, then authenticates and authorizes the peer.
-    pub(super) fn accepted(&self, mut stream: PeerStream, remote: SocketAddr, slot: ConnectionSlot) {
+    pub(super) fn accepted(&self, mut stream: PeerStream, remote: SocketAddr, slot: PortConnectionPermit) {
         let elections = self.clone();
         self.shared.spawn_evictable(slot.eviction(), async move {
             let _slot = slot;

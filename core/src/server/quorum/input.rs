@@ -30,16 +30,16 @@ impl From<ZabInput> for PeerInputBatch {
 pub(crate) type PeerInputSink = Arc<dyn Fn(PeerInputBatch) + Send + Sync>;
 
 /// The path from one connection to the event loop, with a limit on queued bytes.
-pub(super) struct PeerInputSender {
+pub(super) struct BoundedPeerInputSender {
     inputs: PeerInputSink,
     budget: Arc<Semaphore>,
     bytes: u32,
 }
 
-impl PeerInputSender {
+impl BoundedPeerInputSender {
     /// Creates a sender that queues at most `bytes`. A larger batch is admitted once nothing else is queued.
     pub(super) fn new(inputs: &PeerInputSink, bytes: u32) -> Self {
-        PeerInputSender { inputs: Arc::clone(inputs), budget: Arc::new(Semaphore::new(bytes as usize)), bytes }
+        BoundedPeerInputSender { inputs: Arc::clone(inputs), budget: Arc::new(Semaphore::new(bytes as usize)), bytes }
     }
 
     /// Waits until `length` bytes of the limit are free, then delivers `inputs`.

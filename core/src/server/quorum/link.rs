@@ -16,17 +16,17 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::authorization::InboundPeerIdentity;
-use super::input::PeerInputSender;
+use super::input::BoundedPeerInputSender;
 use super::pipe::{self, PipeReader};
 use super::queue::{LinkSendQueue, LinkSendQueueItem};
 use super::security::{self, PeerStream, PeerWriter};
 use super::snapshots::LearnerSnapshotSource;
 use super::{QuorumTransportState, login};
-use crate::server::capacity::slots::ConnectionSlot;
+use crate::server::capacity::slots::PortConnectionPermit;
 use crate::wire::Zxid;
 use crate::wire::jute::JuteWrite;
 use crate::wire::quorum::{SNAPSHOT_SIGNATURE, ZabPacket, missing_packet_bytes, take_packet};
-use crate::zab::{LinkId, ServerId, ZabInput};
+use crate::zab::{QuorumLinkId, ServerId, ZabInput};
 
 /// Minimum interval between liveness reports while a partial packet or snapshot arrives, or a long write progresses.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -43,7 +43,7 @@ const WRITE_CHUNK_BYTES: usize = 128 * 1024;
 /// The state of one link that its task shares with the event loop: the send queue, and the signals to pause reads and
 /// to close.
 pub(super) struct QuorumLink {
-    pub(super) id: LinkId,
+    pub(super) id: QuorumLinkId,
     pub(super) queue: LinkSendQueue,
     /// Whether data has been queued since the writer was last woken.
     pub(super) needs_wake: AtomicBool,
@@ -82,7 +82,7 @@ pub(super) async fn run(
     link: &QuorumLink,
     stream: PeerStream,
     input: BytesMut,
-    slot: Option<ConnectionSlot>,
+    slot: Option<PortConnectionPermit>,
 ) -> io::Result<()> {
     let direction = if slot.is_some() { QuorumLinkDirection::Accepted } else { QuorumLinkDirection::Dialled };
     let unidentified = slot.map(|slot| (InboundPeerIdentity::of(&stream), slot));
@@ -93,7 +93,7 @@ pub(super) async fn run(
         link,
         read,
         input,
-        sender: PeerInputSender::new(&shared.inputs, max_queued_bytes),
+        sender: BoundedPeerInputSender::new(&shared.inputs, max_queued_bytes),
         last_liveness_report: Instant::now(),
         unidentified,
     };
@@ -131,7 +131,7 @@ async fn write_all(
 /// Writes encoded packets. On the leader, write progress is reported as liveness of the learner, however slow it is.
 async fn write_packets(
     shared: &QuorumTransportState,
-    link: LinkId,
+    link: QuorumLinkId,
     packets: &[u8],
     write: &mut PeerWriter,
     direction: QuorumLinkDirection,
@@ -153,7 +153,7 @@ async fn write_packets(
 /// restarts the learner's timeout, which gives it the full period to persist the snapshot.
 async fn write_snapshot(
     shared: &QuorumTransportState,
-    link: LinkId,
+    link: QuorumLinkId,
     source: Box<dyn LearnerSnapshotSource>,
     write: &mut PeerWriter,
 ) -> io::Result<()> {
@@ -186,10 +186,10 @@ struct QuorumLinkReader<'a> {
     link: &'a QuorumLink,
     read: security::PeerReader,
     input: BytesMut,
-    sender: PeerInputSender,
+    sender: BoundedPeerInputSender,
     last_liveness_report: Instant,
     /// The credentials and the slot of an accepted peer that has not identified itself yet.
-    unidentified: Option<(InboundPeerIdentity, ConnectionSlot)>,
+    unidentified: Option<(InboundPeerIdentity, PortConnectionPermit)>,
 }
 
 impl QuorumLinkReader<'_> {

@@ -17,11 +17,11 @@ use super::link::{self, QuorumLink};
 use super::queue::LinkSendQueue;
 use super::security::{PeerStream, describe_error};
 use super::snapshots::LearnerSnapshotSource;
-use crate::server::capacity::slots::ConnectionSlot;
+use crate::server::capacity::slots::PortConnectionPermit;
 use crate::storage;
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
-use crate::zab::{LinkId, ServerId, ZabInput};
+use crate::zab::{QuorumLinkId, ServerId, ZabInput};
 
 /// Number of open links at which incoming connections are refused. Bounds the memory that peers can make this member
 /// use.
@@ -34,7 +34,7 @@ const MIN_SNAPSHOT_BACKOFF: Duration = Duration::from_secs(1);
 /// All quorum links of this member.
 pub(super) struct QuorumLinks {
     shared: Arc<QuorumTransportState>,
-    table: Mutex<BTreeMap<LinkId, Arc<QuorumLink>>>,
+    table: Mutex<BTreeMap<QuorumLinkId, Arc<QuorumLink>>>,
     next_id: AtomicU64,
     /// Cancels the connection attempt in progress.
     dialling: Mutex<CancellationToken>,
@@ -53,7 +53,7 @@ impl QuorumLinks {
         }
     }
 
-    pub(super) fn send(&self, link: LinkId, packet: &ZabPacket) {
+    pub(super) fn send(&self, link: QuorumLinkId, packet: &ZabPacket) {
         let table = self.table();
         let Some(link) = table.get(&link) else { return };
         if matches!(packet, ZabPacket::AckEpoch { .. }) {
@@ -63,20 +63,20 @@ impl QuorumLinks {
         link.needs_wake.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn notify_when_flushed(&self, link: LinkId) {
+    pub(super) fn notify_when_flushed(&self, link: QuorumLinkId) {
         if let Some(link) = self.get(link) {
             link.queue.push_flush_marker();
             link.needs_wake.store(true, Ordering::Relaxed);
         }
     }
 
-    pub(super) fn set_read_enabled(&self, link: LinkId, on: bool) {
+    pub(super) fn set_read_enabled(&self, link: QuorumLinkId, on: bool) {
         if let Some(link) = self.get(link) {
             link.read_enabled.send_replace(on);
         }
     }
 
-    pub(super) fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: Box<dyn LearnerSnapshotSource>) {
+    pub(super) fn send_snapshot(&self, link: QuorumLinkId, zxid: Zxid, source: Box<dyn LearnerSnapshotSource>) {
         self.send(link, &ZabPacket::Snap { zxid });
         if let Some(link) = self.get(link) {
             link.queue.push_snapshot(source);
@@ -91,7 +91,7 @@ impl QuorumLinks {
     }
 
     /// Closes a link after writing its queued packets, the last of which may name the next leader.
-    pub(super) fn disconnect(&self, link: LinkId) {
+    pub(super) fn disconnect(&self, link: QuorumLinkId) {
         let Some(link) = self.get(link) else { return };
         link.queue.close();
         self.shared.spawn(async move {
@@ -118,7 +118,7 @@ impl QuorumLinks {
     }
 
     /// Handles an incoming connection, authenticating the peer if configured.
-    pub(super) fn accepted(self: &Arc<Self>, stream: PeerStream, remote: SocketAddr, slot: ConnectionSlot) {
+    pub(super) fn accepted(self: &Arc<Self>, stream: PeerStream, remote: SocketAddr, slot: PortConnectionPermit) {
         if self.table().len() >= MAX_LINKS {
             tracing::warn!(%remote, "too many connections on the quorum port; closing the new connection");
             return;
@@ -180,8 +180,8 @@ impl QuorumLinks {
         self: &Arc<Self>,
         stream: PeerStream,
         input: BytesMut,
-        slot: Option<ConnectionSlot>,
-        opened: impl FnOnce(LinkId) -> ZabInput,
+        slot: Option<PortConnectionPermit>,
+        opened: impl FnOnce(QuorumLinkId) -> ZabInput,
     ) {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let link = Arc::new(QuorumLink {
@@ -190,7 +190,7 @@ impl QuorumLinks {
             needs_wake: AtomicBool::new(false),
             has_requested_history: AtomicBool::new(false),
             learner: OnceLock::new(),
-            closed: slot.as_ref().map_or_else(CancellationToken::new, ConnectionSlot::eviction),
+            closed: slot.as_ref().map_or_else(CancellationToken::new, PortConnectionPermit::eviction),
             read_enabled: watch::Sender::new(true),
         });
         self.table().insert(id, Arc::clone(&link));
@@ -245,11 +245,11 @@ impl QuorumLinks {
         self.table().values().all(|link| link.queue.is_empty())
     }
 
-    fn get(&self, link: LinkId) -> Option<Arc<QuorumLink>> {
+    fn get(&self, link: QuorumLinkId) -> Option<Arc<QuorumLink>> {
         self.table().get(&link).map(Arc::clone)
     }
 
-    fn table(&self) -> MutexGuard<'_, BTreeMap<LinkId, Arc<QuorumLink>>> {
+    fn table(&self) -> MutexGuard<'_, BTreeMap<QuorumLinkId, Arc<QuorumLink>>> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

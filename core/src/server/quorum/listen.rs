@@ -17,7 +17,7 @@ use super::security::PeerStream;
 use crate::dns::lookup_host;
 use crate::server::ServerError;
 use crate::server::capacity::descriptors::FileDescriptorBudget;
-use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
+use crate::server::capacity::slots::{EvictingConnectionLimiter, PortConnectionPermit};
 use crate::server::config::bind;
 use crate::wire::{HostPort, normalize_host};
 
@@ -50,8 +50,8 @@ pub(super) struct PeerListeners {
     links: Arc<QuorumLinks>,
     open: Mutex<BTreeMap<PeerListenAddress, DropGuard>>,
     /// Slots for the connections whose peer has not authenticated and identified itself yet.
-    election_slots: Arc<ConnectionSlots>,
-    quorum_slots: Arc<ConnectionSlots>,
+    election_slots: Arc<EvictingConnectionLimiter>,
+    quorum_slots: Arc<EvictingConnectionLimiter>,
 }
 
 impl PeerListeners {
@@ -61,8 +61,8 @@ impl PeerListeners {
         links: Arc<QuorumLinks>,
     ) -> Self {
         let handshakes = FileDescriptorBudget::current().peer_handshakes();
-        let election_slots = ConnectionSlots::new("election", handshakes);
-        let quorum_slots = ConnectionSlots::new("quorum", handshakes);
+        let election_slots = EvictingConnectionLimiter::new("election", handshakes);
+        let quorum_slots = EvictingConnectionLimiter::new("quorum", handshakes);
         PeerListeners { shared, elections, links, open: Mutex::default(), election_slots, quorum_slots }
     }
 
@@ -160,7 +160,7 @@ impl PeerListeners {
 
     fn accept(&self, port: PeerPortKind, listener: TcpListener, closed: CancellationToken) {
         let (elections, links) = (self.elections.clone(), Arc::clone(&self.links));
-        let on_accepted = move |stream: PeerStream, remote: SocketAddr, slot: ConnectionSlot| match port {
+        let on_accepted = move |stream: PeerStream, remote: SocketAddr, slot: PortConnectionPermit| match port {
             PeerPortKind::Election => elections.accepted(stream, remote, slot),
             PeerPortKind::Quorum => links.accepted(stream, remote, slot),
         };
@@ -210,8 +210,8 @@ fn open(
     port: PeerPortKind,
     stream: TcpStream,
     remote: SocketAddr,
-    slot: ConnectionSlot,
-    on_accepted: impl FnOnce(PeerStream, SocketAddr, ConnectionSlot) + Send + 'static,
+    slot: PortConnectionPermit,
+    on_accepted: impl FnOnce(PeerStream, SocketAddr, PortConnectionPermit) + Send + 'static,
 ) {
     let this = Arc::clone(shared);
     shared.spawn_evictable(slot.eviction(), async move {

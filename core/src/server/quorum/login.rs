@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::security::{PeerStream, tcp};
 use crate::security::kerberos::{GssAcceptStep, GssAcceptor, GssInitiator};
-use crate::security::sasl::{DigestLogin, DigestMd5Challenge, KerberosConfig, SaslServiceKind, SaslUsers};
+use crate::security::sasl::{DigestMd5Challenge, DigestMd5Credentials, KerberosConfig, SaslServiceKind, SaslUsers};
 use crate::server::config::principal_names::host_of;
 use crate::server::config::sasl::nonce;
 use crate::server::config::{QuorumAuthConfig, QuorumAuthMechanism};
@@ -110,7 +110,7 @@ impl QuorumAuthConfig {
     }
 }
 
-async fn send_password(stream: &mut PeerStream, input: &mut BytesMut, login: &DigestLogin) -> io::Result<()> {
+async fn send_password(stream: &mut PeerStream, input: &mut BytesMut, login: &DigestMd5Credentials) -> io::Result<()> {
     let refused = format!(
         "the login of `{}` was refused: the QuorumServer section of the other member's JAAS file must have the \
          same password for this user",

@@ -57,13 +57,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::ServerError;
-use crate::executor::{ExecutorTaskClass, TaskSpawner};
+use crate::executor::{ExecutorTaskClass, ServerTaskSpawner};
 use crate::server::config::QuorumAuthConfig;
 use crate::server::telemetry::failed_logins::FailedLogins;
 use crate::wire::Zxid;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 use crate::wire::quorum::{VoteNotification, ZabPacket};
-use crate::zab::{LinkId, ServerId};
+use crate::zab::{QuorumLinkId, ServerId};
 use links::QuorumLinks;
 use listen::PeerListeners;
 use security::QuorumTlsMode;
@@ -89,7 +89,7 @@ struct QuorumTransportState {
     reports: reports::PeerDiagnosticsExchangeState,
     inputs: PeerInputSink,
     snapshots: Arc<dyn ReceivedSnapshotStore>,
-    executor: TaskSpawner,
+    executor: ServerTaskSpawner,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -136,7 +136,7 @@ impl QuorumTransport {
         settings: QuorumTransportSettings,
         inputs: PeerInputSink,
         snapshots: Arc<dyn ReceivedSnapshotStore>,
-        executor: TaskSpawner,
+        executor: ServerTaskSpawner,
     ) -> Result<Self, ServerError> {
         settings.warn_if_peers_are_unverified();
         let tls = settings.tls.clone();
@@ -200,7 +200,7 @@ impl QuorumTransport {
     /// [`crate::zab::ZabOutput::Send`].
     ///
     /// Sending on a closed link is not an error: the close is reported as an input.
-    pub(crate) fn send(&self, link: LinkId, packet: &ZabPacket) {
+    pub(crate) fn send(&self, link: QuorumLinkId, packet: &ZabPacket) {
         self.links.send(link, packet);
     }
 
@@ -208,7 +208,7 @@ impl QuorumTransport {
     /// [`crate::zab::ZabOutput::SendSnapshot`].
     ///
     /// Writing starts after the next [`QuorumTransport::wake`].
-    pub(crate) fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: Box<dyn LearnerSnapshotSource>) {
+    pub(crate) fn send_snapshot(&self, link: QuorumLinkId, zxid: Zxid, source: Box<dyn LearnerSnapshotSource>) {
         self.links.send_snapshot(link, zxid, source);
     }
 
@@ -220,18 +220,18 @@ impl QuorumTransport {
 
     /// Requests a `ZabInput::Flushed` once all data queued on `link` so far has been written. Executes
     /// [`crate::zab::ZabOutput::Flush`].
-    pub(crate) fn notify_when_flushed(&self, link: LinkId) {
+    pub(crate) fn notify_when_flushed(&self, link: QuorumLinkId) {
         self.links.notify_when_flushed(link);
     }
 
     /// Pauses or resumes reading from `link`. Executes [`crate::zab::ZabOutput::SetReading`].
-    pub(crate) fn set_read_enabled(&self, link: LinkId, on: bool) {
+    pub(crate) fn set_read_enabled(&self, link: QuorumLinkId, on: bool) {
         self.links.set_read_enabled(link, on);
     }
 
     /// Closes a link after writing its queued data. Data still queued after 500 ms is dropped. Executes
     /// [`crate::zab::ZabOutput::Disconnect`].
-    pub(crate) fn disconnect(&self, link: LinkId) {
+    pub(crate) fn disconnect(&self, link: QuorumLinkId) {
         self.links.disconnect(link);
     }
 

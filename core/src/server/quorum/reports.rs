@@ -50,11 +50,11 @@ pub(crate) type BuildDiagnosticReportFn = Box<dyn Fn(&str) -> Option<JoinHandle<
 pub(super) struct PeerDiagnosticsExchangeState {
     source: OnceLock<BuildDiagnosticReportFn>,
     replies: Semaphore,
-    tables: Mutex<PeerReportFetchState>,
+    tables: Mutex<PeerSupportAndPendingRequests>,
 }
 
 #[derive(Default)]
-struct PeerReportFetchState {
+struct PeerSupportAndPendingRequests {
     /// Whether each member runs Menagerie, according to its notifications on the latest election connection.
     observed: BTreeMap<ServerId, bool>,
     /// Whether each member runs Menagerie, as reported by other members. Used when `observed` has no entry, because
@@ -73,7 +73,7 @@ impl PeerDiagnosticsExchangeState {
         }
     }
 
-    fn tables(&self) -> MutexGuard<'_, PeerReportFetchState> {
+    fn tables(&self) -> MutexGuard<'_, PeerSupportAndPendingRequests> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -19,15 +19,15 @@ use crate::security::tls::{
 };
 
 /// A plaintext or TLS connection between members.
-pub(super) type PeerStream = Either<TcpStream, Box<EncryptedStream>>;
-pub(super) type PeerReader = Either<OwnedReadHalf, ReadHalf<Box<EncryptedStream>>>;
-pub(super) type PeerWriter = Either<OwnedWriteHalf, WriteHalf<Box<EncryptedStream>>>;
+pub(super) type PeerStream = Either<TcpStream, Box<PeerTlsStream>>;
+pub(super) type PeerReader = Either<OwnedReadHalf, ReadHalf<Box<PeerTlsStream>>>;
+pub(super) type PeerWriter = Either<OwnedWriteHalf, WriteHalf<Box<PeerTlsStream>>>;
 
 #[cfg(feature = "tls")]
-type EncryptedStream = TlsStream;
+type PeerTlsStream = TlsStream;
 /// Placeholder for builds without TLS; never used for a connection.
 #[cfg(not(feature = "tls"))]
-type EncryptedStream = TcpStream;
+type PeerTlsStream = TcpStream;
 
 /// First byte of a TLS handshake. No plaintext message between members starts with it.
 #[cfg(feature = "tls")]

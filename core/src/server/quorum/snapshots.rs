@@ -4,7 +4,7 @@
 use std::io::{self, Read, Write};
 
 use crate::wire::Zxid;
-use crate::zab::LinkId;
+use crate::zab::QuorumLinkId;
 
 /// State that can be serialized as a snapshot for a learner.
 pub(crate) trait LearnerSnapshotSource: Send + 'static {
@@ -31,5 +31,5 @@ pub(crate) trait ReceivedSnapshotStore: Send + Sync + 'static {
     /// # Errors
     /// The data is not a valid snapshot, or it cannot be written. The link is then closed. If the error wraps a
     /// [`crate::storage::Error::Io`], a learner backs off before it retries.
-    fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()>;
+    fn receive(&self, link: QuorumLinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()>;
 }

@@ -328,7 +328,7 @@ mod tests {
 
     use super::*;
     use crate::server::telemetry::metrics::{
-        ActivityMetricsClient, ConnectionActivityCounts, RequestActivityMetrics, SentReplyOrWatchEvent,
+        ConnectionActivityCounts, RequestActivityMetrics, SampledClientIdentity, SentMessageMetricsInput,
     };
     use crate::wire::jute::Encode;
     use crate::wire::proto::PathOnlyMessage;
@@ -352,8 +352,8 @@ mod tests {
         fn send(&mut self, session: i64, op: OpCodeMetricGroup, path: String, bytes: usize) {
             let record = PathOnlyMessage { path }.to_bytes();
             let message =
-                SentReplyOrWatchEvent { op, record: &record, bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: 0 };
-            self.batch.record(&self.tracker, &message, || ActivityMetricsClient {
+                SentMessageMetricsInput { op, record: &record, bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: 0 };
+            self.batch.record(&self.tracker, &message, || SampledClientIdentity {
                 session,
                 remote: SocketAddr::from(([10, 0, 0, 1], 1)),
                 ids: [Id::new("sasl", format!("user{session}"))].into(),

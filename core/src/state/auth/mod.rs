@@ -115,7 +115,7 @@ pub fn permits(config: &AuthConfig, acl: &[Acl], ids: &[Id], needed: Perms) -> b
 /// authenticated, or grows beyond `max_bytes`. The limit is needed because a few `auth` entries expand to a very long
 /// ACL if the caller has many identities.
 pub fn normalise(config: &AuthConfig, acl: &[Acl], ids: &[Id], max_bytes: usize) -> Result<Vec<Acl>, InvalidAcl> {
-    let mut builder = AclBuilder { seen: HashSet::new(), list: Vec::new(), bytes_left: max_bytes };
+    let mut builder = DeduplicatingAclBuilder { seen: HashSet::new(), list: Vec::new(), bytes_left: max_bytes };
     let mut expanded_perms = HashSet::new();
     for entry in acl {
         if entry.id.scheme == "auth" {
@@ -139,13 +139,13 @@ pub fn encoded_len(entry: &Acl) -> usize {
     12 + entry.id.scheme.len() + entry.id.id.len()
 }
 
-struct AclBuilder<'a> {
+struct DeduplicatingAclBuilder<'a> {
     seen: HashSet<(Perms, &'a Id)>,
     list: Vec<Acl>,
     bytes_left: usize,
 }
 
-impl<'a> AclBuilder<'a> {
+impl<'a> DeduplicatingAclBuilder<'a> {
     fn add(&mut self, perms: Perms, id: &'a Id) -> Result<(), InvalidAcl> {
         if self.seen.insert((perms, id)) {
             let entry = Acl { perms, id: id.clone() };

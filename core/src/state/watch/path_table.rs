@@ -9,7 +9,7 @@ const SHRINK_THRESHOLD: usize = 64;
 
 /// A path with its hash, which is computed once and then used in several tables.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct HashedPath<'a> {
+pub(super) struct HashedWatchPath<'a> {
     pub(super) hash: u64,
     pub(super) path: &'a str,
 }
@@ -26,7 +26,7 @@ struct WatchPathTableEntry<V> {
 }
 
 impl<V> WatchPathTableEntry<V> {
-    fn matches(&self, key: HashedPath<'_>) -> bool {
+    fn matches(&self, key: HashedWatchPath<'_>) -> bool {
         self.hash == key.hash && *self.path == *key.path
     }
 }
@@ -38,12 +38,12 @@ impl<V> Default for WatchPathTable<V> {
 }
 
 impl<V> WatchPathTable<V> {
-    pub(super) fn get(&self, key: HashedPath<'_>) -> Option<&V> {
+    pub(super) fn get(&self, key: HashedWatchPath<'_>) -> Option<&V> {
         self.0.find(key.hash, |entry| entry.matches(key)).map(|entry| &entry.value)
     }
 
     /// Returns the stored copy of the path and a mutable reference to its value.
-    pub(super) fn get_mut(&mut self, key: HashedPath<'_>) -> Option<(&Arc<str>, &mut V)> {
+    pub(super) fn get_mut(&mut self, key: HashedWatchPath<'_>) -> Option<(&Arc<str>, &mut V)> {
         self.0.find_mut(key.hash, |entry| entry.matches(key)).map(|entry| (&entry.path, &mut entry.value))
     }
 
@@ -53,7 +53,7 @@ impl<V> WatchPathTable<V> {
     }
 
     /// Removes a path and returns whether it was present. Shrinks the table if it is now mostly empty.
-    pub(super) fn remove(&mut self, key: HashedPath<'_>) -> bool {
+    pub(super) fn remove(&mut self, key: HashedWatchPath<'_>) -> bool {
         let Ok(entry) = self.0.find_entry(key.hash, |entry| entry.matches(key)) else { return false };
         entry.remove();
         let (len, capacity) = (self.0.len(), self.0.capacity());
@@ -104,7 +104,7 @@ mod tests {
         for (number, path) in ["/a", "/b"].into_iter().enumerate() {
             table.insert(7, path.into(), number);
         }
-        let key = |path| HashedPath { hash: 7, path };
+        let key = |path| HashedWatchPath { hash: 7, path };
         assert_eq!((table.get(key("/a")), table.get(key("/b")), table.get(key("/c"))), (Some(&0), Some(&1), None));
         assert!(table.remove(key("/a")) && !table.remove(key("/a")));
         assert_eq!((table.get(key("/a")), table.get(key("/b"))), (None, Some(&1)));
@@ -118,9 +118,9 @@ mod tests {
             table.insert(hash, path.as_str().into(), ());
         }
         for (hash, path) in (0..).zip(&paths).skip(1) {
-            assert!(table.remove(HashedPath { hash, path }));
+            assert!(table.remove(HashedWatchPath { hash, path }));
         }
         assert!(table.0.capacity() <= SHRINK_THRESHOLD, "{}", table.0.capacity());
-        assert!(table.get(HashedPath { hash: 0, path: "/0" }).is_some());
+        assert!(table.get(HashedWatchPath { hash: 0, path: "/0" }).is_some());
     }
 }

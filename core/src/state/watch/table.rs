@@ -10,7 +10,7 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 
 use super::budget::{WatchBudget, cost};
-use super::path_table::{HashedPath, WatchPathTable, WatchPathsIntoIter};
+use super::path_table::{HashedWatchPath, WatchPathTable, WatchPathsIntoIter};
 use super::watchers::PathWatchers;
 use super::{WatchBudgetKey, WatchEvent, WatchLimitExceeded, WatcherId};
 use crate::wire::{AddWatchMode, WatchEventType, WatcherKind, path};
@@ -168,7 +168,7 @@ impl WatchTable {
         {
             let watcher = *watcher;
             if let Some((hash, path)) = paths.next() {
-                self.clear(HashedPath { hash, path: &path }, watcher, u8::MAX);
+                self.clear(HashedWatchPath { hash, path: &path }, watcher, u8::MAX);
                 swept += 1;
             } else if self.detached.len() == 1 {
                 self.detached = Vec::new();
@@ -239,8 +239,8 @@ impl WatchTable {
         self.watchers.get(&watcher).map_or(0, |watcher| watcher.paths.len())
     }
 
-    fn key<'a>(&self, path: &'a str) -> HashedPath<'a> {
-        HashedPath { hash: self.hasher.hash_one(path), path }
+    fn key<'a>(&self, path: &'a str) -> HashedWatchPath<'a> {
+        HashedWatchPath { hash: self.hasher.hash_one(path), path }
     }
 
     fn watchers_of(&self, path: &str) -> Option<&PathWatchers> {
@@ -276,7 +276,7 @@ impl WatchTable {
     }
 
     /// Clears the modes in `mask` from a watch. Returns whether any of them were set.
-    fn clear(&mut self, key: HashedPath<'_>, watcher: WatcherId, mask: u8) -> bool {
+    fn clear(&mut self, key: HashedWatchPath<'_>, watcher: WatcherId, mask: u8) -> bool {
         let shard = &mut self.paths[shard(key)];
         let Some((_, watchers)) = shard.get_mut(key) else { return false };
         let cleared = watchers.clear(watcher, mask);
@@ -352,7 +352,7 @@ impl WatchTable {
 fn unlink_path(
     watchers: &mut BTreeMap<WatcherId, WatcherPathsAndUsage>,
     budget: &mut WatchBudget,
-    key: HashedPath<'_>,
+    key: HashedWatchPath<'_>,
     watcher: WatcherId,
 ) {
     let Some(state) = watchers.get_mut(&watcher) else { return };
@@ -369,7 +369,7 @@ fn unlink_path(
 
 /// Returns the shard index for a path. It uses the middle bits of the hash, because `HashTable` uses the top bits for
 /// tags and the low bits for buckets.
-fn shard(key: HashedPath<'_>) -> usize {
+fn shard(key: HashedWatchPath<'_>) -> usize {
     (key.hash >> 32) as usize % SHARDS
 }
 

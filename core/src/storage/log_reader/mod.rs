@@ -129,7 +129,7 @@ pub struct LogReader {
 }
 
 /// The reason why a record is invalid. Whether it is a torn tail also depends on the data that follows it.
-enum InvalidRecordReason {
+enum InvalidLogRecordReason {
     /// The record header is all zeros.
     Zeros,
     /// The record is invalid in a way that a torn write can cause.
@@ -138,8 +138,8 @@ enum InvalidRecordReason {
     Corrupt(Cow<'static, str>),
 }
 
-enum RecordReadError {
-    Invalid(InvalidRecordReason),
+enum LogRecordReadError {
+    Invalid(InvalidLogRecordReason),
     Io(io::Error),
 }
 
@@ -288,15 +288,15 @@ impl LogReader {
             }
             let record = match self.read_record() {
                 Ok(record) => record,
-                Err(RecordReadError::Io(source)) => return Err(Error::io("read", &self.path)(source)),
-                Err(RecordReadError::Invalid(invalid)) => break invalid,
+                Err(LogRecordReadError::Io(source)) => return Err(Error::io("read", &self.path)(source)),
+                Err(LogRecordReadError::Invalid(invalid)) => break invalid,
             };
             if record.zxid > self.last {
                 let Some(reason) = reject(&record) else { return Ok(Some(self.accept(record))) };
-                break InvalidRecordReason::MaybeTorn(reason);
+                break InvalidLogRecordReason::MaybeTorn(reason);
             }
             if !self.is_duplicate(&record)? {
-                break InvalidRecordReason::Corrupt(
+                break InvalidLogRecordReason::Corrupt(
                     format!("the transaction {} follows {}", record.zxid, self.last).into(),
                 );
             }
@@ -316,8 +316,8 @@ impl LogReader {
         while originals.offset < self.offset {
             let original = match originals.read_record() {
                 Ok(original) => originals.accept(original).0,
-                Err(RecordReadError::Io(source)) => return Err(Error::io("read", &self.path)(source)),
-                Err(RecordReadError::Invalid(_)) => break,
+                Err(LogRecordReadError::Io(source)) => return Err(Error::io("read", &self.path)(source)),
+                Err(LogRecordReadError::Invalid(_)) => break,
             };
             if original.zxid >= record.zxid {
                 self.originals = Some(originals);
@@ -366,33 +366,33 @@ impl LogReader {
         Err(Error::corrupt(&self.path, 0, "it is not a transaction log"))
     }
 
-    fn read_record(&mut self) -> Result<RawLogRecord, RecordReadError> {
+    fn read_record(&mut self) -> Result<RawLogRecord, LogRecordReadError> {
         let left = self.file_len - self.offset;
         if left < RECORD_HEADER_BYTES as u64 {
-            return Err(InvalidRecordReason::MaybeTorn("the record header is incomplete").into());
+            return Err(InvalidLogRecordReason::MaybeTorn("the record header is incomplete").into());
         }
         let mut head = [0; RECORD_HEADER_BYTES];
         self.input.read_exact(&mut head)?;
         let (expected, length) = parse_record_header(&head);
         if length == 0 {
             return Err(if expected == 0 {
-                InvalidRecordReason::Zeros
+                InvalidLogRecordReason::Zeros
             } else {
-                InvalidRecordReason::MaybeTorn("the record length is zero")
+                InvalidLogRecordReason::MaybeTorn("the record length is zero")
             }
             .into());
         }
         let limit = self.max_entry;
         let Some(length) = usize::try_from(length).ok().filter(|length| *length <= limit) else {
-            return Err(InvalidRecordReason::Corrupt(unreasonable_length(length, limit).into()).into());
+            return Err(InvalidLogRecordReason::Corrupt(unreasonable_length(length, limit).into()).into());
         };
         if (length as u64) >= left - RECORD_HEADER_BYTES as u64 {
-            return Err(InvalidRecordReason::MaybeTorn("the file ends within the record").into());
+            return Err(InvalidLogRecordReason::MaybeTorn("the file ends within the record").into());
         }
         let mut entry = BytesMut::zeroed(length + 1);
         self.input.read_exact(&mut entry)?;
         if entry[length] != RECORD_END {
-            return Err(InvalidRecordReason::MaybeTorn("the record's end marker is missing").into());
+            return Err(InvalidLogRecordReason::MaybeTorn("the record's end marker is missing").into());
         }
         entry.truncate(length);
         let checksum_ok = checksum::compute(&entry) == expected;
@@ -400,21 +400,22 @@ impl LogReader {
             Some(zxid) if checksum_ok || zxid > self.last => {
                 Ok(RawLogRecord { zxid, bytes: entry.freeze(), checksum_ok })
             }
-            _ if !checksum_ok => Err(InvalidRecordReason::MaybeTorn("the checksum is wrong").into()),
+            _ if !checksum_ok => Err(InvalidLogRecordReason::MaybeTorn("the checksum is wrong").into()),
             _ => {
-                Err(InvalidRecordReason::Corrupt(format!("a transaction of {length} bytes is too short").into()).into())
+                Err(InvalidLogRecordReason::Corrupt(format!("a transaction of {length} bytes is too short").into())
+                    .into())
             }
         }
     }
 
     /// Decides how the file ends at an invalid record. The record is corruption if a torn write cannot explain it, or
     /// if a valid record follows it. Otherwise it is a torn tail, or a clean end if only zeros remain.
-    fn classify_invalid(&self, invalid: InvalidRecordReason) -> Result<LogFileEndState, Error> {
+    fn classify_invalid(&self, invalid: InvalidLogRecordReason) -> Result<LogFileEndState, Error> {
         let offset = self.offset;
         let (reason, end) = match invalid {
-            InvalidRecordReason::Corrupt(reason) => return Err(Error::corrupt(&self.path, offset, reason)),
-            InvalidRecordReason::Zeros => ("the record header is all zeros", LogFileEndState::Clean),
-            InvalidRecordReason::MaybeTorn(reason) => (reason, LogFileEndState::Torn { offset, reason }),
+            InvalidLogRecordReason::Corrupt(reason) => return Err(Error::corrupt(&self.path, offset, reason)),
+            InvalidLogRecordReason::Zeros => ("the record header is all zeros", LogFileEndState::Clean),
+            InvalidLogRecordReason::MaybeTorn(reason) => (reason, LogFileEndState::Torn { offset, reason }),
         };
         match self.search(offset + 1)? {
             NextValidRecordSearchResult::RecordAt(next) => {
@@ -456,15 +457,15 @@ impl fmt::Debug for LogReader {
     }
 }
 
-impl From<InvalidRecordReason> for RecordReadError {
-    fn from(invalid: InvalidRecordReason) -> Self {
-        RecordReadError::Invalid(invalid)
+impl From<InvalidLogRecordReason> for LogRecordReadError {
+    fn from(invalid: InvalidLogRecordReason) -> Self {
+        LogRecordReadError::Invalid(invalid)
     }
 }
 
-impl From<io::Error> for RecordReadError {
+impl From<io::Error> for LogRecordReadError {
     fn from(error: io::Error) -> Self {
-        RecordReadError::Io(error)
+        LogRecordReadError::Io(error)
     }
 }
 

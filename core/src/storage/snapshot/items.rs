@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::body::END_MARKER;
 use crate::storage::Error;
-use crate::storage::stream_decoder::{ChecksumRead, JuteStreamDecoder, StreamDecodeError};
+use crate::storage::stream_decoder::{ChecksumRead, JuteStreamDecodeError, JuteStreamDecoder};
 use crate::wire::{Acl, StatPersisted};
 
 /// One element of a snapshot. Sessions come first, then ACLs, then znodes.
@@ -71,7 +71,7 @@ impl SnapshotBodyDecoder {
     pub(super) fn next<S: ChecksumRead>(
         &mut self,
         input: &mut JuteStreamDecoder<S>,
-    ) -> Result<Option<SnapshotItem>, StreamDecodeError> {
+    ) -> Result<Option<SnapshotItem>, JuteStreamDecodeError> {
         loop {
             match &mut self.section {
                 SnapshotSection::Sessions(left @ None) | SnapshotSection::Acls(left @ None) => {
@@ -99,7 +99,7 @@ impl SnapshotBodyDecoder {
     fn node<S: ChecksumRead>(
         &mut self,
         input: &mut JuteStreamDecoder<S>,
-    ) -> Result<Option<SnapshotItem>, StreamDecodeError> {
+    ) -> Result<Option<SnapshotItem>, JuteStreamDecodeError> {
         let path = input.string(&mut self.path)?;
         if path == END_MARKER {
             return Ok(None);
@@ -110,9 +110,9 @@ impl SnapshotBodyDecoder {
 }
 
 /// Converts a decoding error into a storage error for `path`.
-pub(super) fn to_storage_error(failure: StreamDecodeError, path: &Path) -> Error {
+pub(super) fn to_storage_error(failure: JuteStreamDecodeError, path: &Path) -> Error {
     match failure {
-        StreamDecodeError::Io(source) => Error::io("read", path)(source),
-        StreamDecodeError::Format { offset, reason } => Error::corrupt(path, offset, reason),
+        JuteStreamDecodeError::Io(source) => Error::io("read", path)(source),
+        JuteStreamDecodeError::Format { offset, reason } => Error::corrupt(path, offset, reason),
     }
 }

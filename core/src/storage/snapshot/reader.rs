@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::body::END_MARKER;
 use super::items::{SnapshotBodyDecoder, SnapshotItem, to_storage_error};
-use crate::storage::stream_decoder::{BufferedChecksumReader, ChecksumRead, JuteStreamDecoder, StreamDecodeError};
+use crate::storage::stream_decoder::{BufferedChecksumReader, ChecksumRead, JuteStreamDecodeError, JuteStreamDecoder};
 use crate::storage::{Disk, Error, SnapshotFile, checksum};
 use crate::wire::Zxid;
 use crate::wire::jute::JuteReader;
@@ -53,7 +53,7 @@ impl SnapshotReader {
         }
         let mut input = JuteStreamDecoder::new(BufferedChecksumReader::new(reader), max_length);
         read_header(&mut input).map_err(|failure| match (&failure, disk.len(&path)) {
-            (StreamDecodeError::Format { .. }, Ok(0)) => {
+            (JuteStreamDecodeError::Format { .. }, Ok(0)) => {
                 Error::corrupt(&path, 0, "the file is empty, for example after a crash or on a full disk")
             }
             _ => to_storage_error(failure, &path),
@@ -102,18 +102,20 @@ impl fmt::Debug for SnapshotReader {
     }
 }
 
-fn read_header<S: ChecksumRead>(input: &mut JuteStreamDecoder<S>) -> Result<(), StreamDecodeError> {
+fn read_header<S: ChecksumRead>(input: &mut JuteStreamDecoder<S>) -> Result<(), JuteStreamDecodeError> {
     if input.int()? != SNAPSHOT_MAGIC {
-        return Err(StreamDecodeError::at(0, "it is not a snapshot"));
+        return Err(JuteStreamDecodeError::at(0, "it is not a snapshot"));
     }
     if input.int()? != FORMAT_VERSION {
-        return Err(StreamDecodeError::at(4, "unsupported snapshot format version"));
+        return Err(JuteStreamDecodeError::at(4, "unsupported snapshot format version"));
     }
     input.long()?;
     Ok(())
 }
 
-fn read_end<S: ChecksumRead>(input: &mut JuteStreamDecoder<S>) -> Result<Option<SnapshotDigest>, StreamDecodeError> {
+fn read_end<S: ChecksumRead>(
+    input: &mut JuteStreamDecoder<S>,
+) -> Result<Option<SnapshotDigest>, JuteStreamDecodeError> {
     let expected = input.checksum();
     if input.long()? != expected {
         return Err(input.format_error("the checksum is wrong"));
@@ -128,7 +130,7 @@ fn read_end<S: ChecksumRead>(input: &mut JuteStreamDecoder<S>) -> Result<Option<
 /// seal. Only the trailer's length indicates which parts are present.
 fn read_trailer<S: ChecksumRead>(
     input: &mut JuteStreamDecoder<S>,
-) -> Result<Option<SnapshotDigest>, StreamDecodeError> {
+) -> Result<Option<SnapshotDigest>, JuteStreamDecodeError> {
     const ZXID: usize = 8 + SEAL_BYTES;
     const DIGEST: usize = 20 + SEAL_BYTES;
     /// Maximum trailer size. It is generous because a version 1 digest is a variable-length string.
@@ -149,7 +151,7 @@ fn read_trailer<S: ChecksumRead>(
     };
     match read {
         Ok(()) => Ok(digest),
-        Err(reason) => Err(StreamDecodeError::at(start, format!("the snapshot trailer is invalid: {reason}"))),
+        Err(reason) => Err(JuteStreamDecodeError::at(start, format!("the snapshot trailer is invalid: {reason}"))),
     }
 }
 

@@ -7,7 +7,7 @@ use super::{Leader, LeaderPhase, LearnerDisconnectReason, LearnerHandlerStage, R
 use crate::wire::Zxid;
 use crate::wire::quorum::{PROBE_SESSION, TreeDigestMessage, UNSOLICITED_PING_ZXID, ZabPacket};
 use crate::zab::core::ZabPeerCore;
-use crate::zab::{LinkId, ProposeError, ServerId, ZabOutput};
+use crate::zab::{ProposeError, QuorumLinkId, ServerId, ZabOutput};
 
 impl Leader {
     /// Returns the zxid of the next proposal.
@@ -46,7 +46,7 @@ impl Leader {
         &mut self,
         core: &mut ZabPeerCore,
         now_ms: u64,
-        link: LinkId,
+        link: QuorumLinkId,
         packet: ZabPacket,
     ) -> Result<(), LearnerDisconnectReason> {
         match packet {
@@ -96,7 +96,7 @@ impl Leader {
         &mut self,
         core: &mut ZabPeerCore,
         now_ms: u64,
-        link: LinkId,
+        link: QuorumLinkId,
         zxid: Zxid,
     ) -> Result<(), LearnerDisconnectReason> {
         if zxid.counter() == 0 {
@@ -163,7 +163,7 @@ impl Leader {
     pub(in crate::zab) fn session_revalidated(
         &mut self,
         core: &mut ZabPeerCore,
-        link: LinkId,
+        link: QuorumLinkId,
         session: i64,
         valid: bool,
     ) {
@@ -180,7 +180,7 @@ mod tests {
     use crate::zab::members::EnsembleMembership;
     use crate::zab::recent_log::InMemoryTxnLogTail;
 
-    const LINK: LinkId = 5;
+    const LINK: QuorumLinkId = 5;
 
     /// Returns an established leader of a two-member ensemble with one active follower.
     fn established_leader() -> (ZabPeerCore, Leader) {

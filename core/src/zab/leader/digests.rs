@@ -10,7 +10,7 @@ use crate::wire::Zxid;
 use crate::wire::quorum::{MemberTreeDigest, TreeDigestMessage, TreeDigestVerdict, ZabPacket};
 use crate::zab::core::ZabPeerCore;
 use crate::zab::digests::quorum_digest;
-use crate::zab::{LinkId, ServerId, ZabOutput};
+use crate::zab::{QuorumLinkId, ServerId, ZabOutput};
 
 /// The leader's state for comparing tree digests: the round in progress, and when the next one starts.
 #[derive(Debug, Default)]
@@ -29,10 +29,10 @@ pub(super) struct TreeDigestCheckScheduler {
 struct DigestComparisonRound {
     zxid: Zxid,
     deadline_ms: u64,
-    awaited: BTreeSet<Option<LinkId>>,
+    awaited: BTreeSet<Option<QuorumLinkId>>,
     votes: BTreeMap<ServerId, MemberTreeDigest>,
     /// The members that have reported their tree digest and have not been sent the result of the comparison.
-    unanswered: Vec<(ServerId, Option<LinkId>)>,
+    unanswered: Vec<(ServerId, Option<QuorumLinkId>)>,
 }
 
 impl Leader {
@@ -47,7 +47,7 @@ impl Leader {
     pub(in crate::zab) fn on_digest_vote(
         &mut self,
         core: &mut ZabPeerCore,
-        link: Option<LinkId>,
+        link: Option<QuorumLinkId>,
         zxid: Zxid,
         vote: MemberTreeDigest,
     ) {
@@ -136,7 +136,7 @@ impl Leader {
         &mut self,
         round: &DigestComparisonRound,
         member: ServerId,
-        link: Option<LinkId>,
+        link: Option<QuorumLinkId>,
         verdict: TreeDigestVerdict,
     ) {
         let is_disputed = verdict == TreeDigestVerdict::Disputed;

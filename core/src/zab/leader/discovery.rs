@@ -9,7 +9,7 @@ use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket, version_flags};
 use crate::zab::core::ZabPeerCore;
 use crate::zab::epoch::{MAX_EPOCH_SKIP, NO_HISTORY};
-use crate::zab::{LinkId, RoleExitReason, ServerId, ZabOutput};
+use crate::zab::{QuorumLinkId, RoleExitReason, ServerId, ZabOutput};
 
 /// The accepted epoch (-1) reported by a ZooKeeper member that has lost all its data.
 const NO_ACCEPTED_EPOCH: Zxid = Zxid::new(u32::MAX, 0);
@@ -18,7 +18,7 @@ impl Leader {
     pub(super) fn register(
         &mut self,
         core: &mut ZabPeerCore,
-        link: LinkId,
+        link: QuorumLinkId,
         zxid: Zxid,
         info: &LearnerInfo,
         observer: bool,
@@ -97,7 +97,7 @@ impl Leader {
 
     /// Closes any older connection with the same server id. A server has only one, so the older is dead even if no
     /// error was seen yet.
-    fn replace_older_link(&mut self, core: &mut ZabPeerCore, link: LinkId, id: i64) {
+    fn replace_older_link(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId, id: i64) {
         let older = self.links_where(|learner| learner.id == id && learner.stage != LearnerHandlerStage::Unidentified);
         for older in older.into_iter().filter(|older| *older != link) {
             tracing::warn!(
@@ -132,7 +132,7 @@ impl Leader {
         self.end_discovery(core);
     }
 
-    pub(super) fn send_leader_info(&mut self, core: &mut ZabPeerCore, link: LinkId) {
+    pub(super) fn send_leader_info(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId) {
         if let Some(learner) = self.learners.get_mut(&link)
             && (learner.protects_sessions || !self.delays_unprotecting_learners)
         {
@@ -158,7 +158,7 @@ impl Leader {
         &mut self,
         core: &mut ZabPeerCore,
         now_ms: u64,
-        link: LinkId,
+        link: QuorumLinkId,
         last: Zxid,
         current_epoch: Option<i32>,
     ) -> Result<(), LearnerDisconnectReason> {
@@ -207,7 +207,7 @@ impl Leader {
 
     /// Returns the learner with the most recent history, for the leader to copy. Returns `None` if no learner is ahead
     /// of the leader, or if no quorum would accept the epoch even after the copy.
-    pub(in crate::zab) fn history_donor(&self, core: &ZabPeerCore) -> Option<(LinkId, ServerId)> {
+    pub(in crate::zab) fn history_donor(&self, core: &ZabPeerCore) -> Option<(QuorumLinkId, ServerId)> {
         let LeaderPhase::AwaitingEpochAcks { accepted_by } = &self.phase else { return None };
         let newer = || self.learners.iter().filter(|(_, learner)| learner.newer_history.is_some());
         let (link, best) = newer().max_by_key(|(_, learner)| learner.newer_history)?;

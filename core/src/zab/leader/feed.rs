@@ -11,7 +11,7 @@ use crate::wire::Zxid;
 use crate::wire::quorum::{TreeDigestMessage, ZabPacket};
 use crate::zab::core::ZabPeerCore;
 use crate::zab::recent_log::LogEntry;
-use crate::zab::{LinkId, ServerId, ZabOutput};
+use crate::zab::{QuorumLinkId, ServerId, ZabOutput};
 
 /// Estimated bytes of framing per transaction, in addition to its payload: the packet header and the COMMIT.
 const TXN_OVERHEAD_BYTES: usize = 64;
@@ -65,7 +65,7 @@ impl LearnerInflightBytes {
 }
 
 /// The leader state that every learner's feed needs.
-pub(super) struct LearnerFeedContext<'a> {
+pub(super) struct LeaderReplicationContext<'a> {
     pub(super) epoch: u32,
     /// Whether the leader is established. Until then, its whole log is the history to sync.
     pub(super) is_established: bool,
@@ -76,7 +76,7 @@ pub(super) struct LearnerFeedContext<'a> {
 impl Leader {
     /// Starts sending the transactions after `after`, followed by NEWLEADER. A snapshot (`by_snapshot`) fills the
     /// in-flight limit, so no transaction is sent until the snapshot is flushed.
-    pub(super) fn begin_feed(&mut self, core: &mut ZabPeerCore, link: LinkId, after: Zxid, by_snapshot: bool) {
+    pub(super) fn begin_feed(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId, after: Zxid, by_snapshot: bool) {
         let until = core.history_end(self.is_established());
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.stage = LearnerHandlerStage::CatchingUp { until, by_snapshot };
@@ -88,8 +88,8 @@ impl Leader {
     }
 
     /// Sends pending transactions and commits to one learner, up to its in-flight limit.
-    pub(super) fn feed(&mut self, core: &mut ZabPeerCore, link: LinkId) {
-        let context = LearnerFeedContext {
+    pub(super) fn feed(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId) {
+        let context = LeaderReplicationContext {
             epoch: self.epoch,
             is_established: self.is_established(),
             designated: &self.designated,
@@ -102,7 +102,7 @@ impl Leader {
 
     /// Sends pending transactions and commits to every learner, up to each one's in-flight limit.
     pub(super) fn feed_all(&mut self, core: &mut ZabPeerCore) {
-        let context = LearnerFeedContext {
+        let context = LeaderReplicationContext {
             epoch: self.epoch,
             is_established: self.is_established(),
             designated: &self.designated,
@@ -113,7 +113,7 @@ impl Leader {
     }
 
     /// Handles the completion of the oldest `Flush` on `link` and resumes sending.
-    pub(in crate::zab) fn on_flushed(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: LinkId) {
+    pub(in crate::zab) fn on_flushed(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: QuorumLinkId) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.feed.inflight.marked.pop_front();
         if learner.acked == Zxid::ZERO {
@@ -126,7 +126,7 @@ impl Leader {
 
     /// Queues a reply for a learner, to be sent once the commit of `after` has been sent. The reply is dropped unless
     /// the learner has been sent UPTODATE.
-    pub(super) fn defer_reply(&mut self, core: &mut ZabPeerCore, link: LinkId, after: Zxid, packet: ZabPacket) {
+    pub(super) fn defer_reply(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId, after: Zxid, packet: ZabPacket) {
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage == LearnerHandlerStage::Active)
         else {
             return;
@@ -151,7 +151,7 @@ impl Leader {
 }
 
 impl LearnerHandler {
-    fn feed(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
+    fn feed(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId, context: &LeaderReplicationContext<'_>) {
         while self.is_fed() && !self.feed.is_reading_log {
             self.send_commits(core, link, context);
             self.send_new_leader_if_caught_up(core, link, context);
@@ -172,14 +172,19 @@ impl LearnerHandler {
     }
 
     /// Requests the on-disk transactions between the learner's cursor and the in-memory window.
-    pub(super) fn request_log_read(&mut self, core: &mut ZabPeerCore, link: LinkId) {
+    pub(super) fn request_log_read(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId) {
         self.feed.is_reading_log = true;
         let begun = self.stage != LearnerHandlerStage::SearchingLog;
         core.emit(ZabOutput::ReadHistory { link, after: self.feed.sent, through: core.log.base(), begun });
     }
 
     /// Sends NEWLEADER once the learner has been sent the whole history.
-    fn send_new_leader_if_caught_up(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
+    fn send_new_leader_if_caught_up(
+        &mut self,
+        core: &mut ZabPeerCore,
+        link: QuorumLinkId,
+        context: &LeaderReplicationContext<'_>,
+    ) {
         let LearnerHandlerStage::CatchingUp { until, by_snapshot } = self.stage else { return };
         if self.feed.sent < until {
             return;
@@ -194,9 +199,9 @@ impl LearnerHandler {
     pub(super) fn send_entry(
         &mut self,
         core: &mut ZabPeerCore,
-        link: LinkId,
+        link: QuorumLinkId,
         entry: LogEntry,
-        context: &LearnerFeedContext<'_>,
+        context: &LeaderReplicationContext<'_>,
     ) {
         let LogEntry { zxid, payload } = entry;
         let bytes = payload.len() + TXN_OVERHEAD_BYTES;
@@ -222,7 +227,7 @@ impl LearnerHandler {
         self.add_inflight(core, link, bytes);
     }
 
-    fn add_inflight(&mut self, core: &mut ZabPeerCore, link: LinkId, bytes: usize) {
+    fn add_inflight(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId, bytes: usize) {
         if self.feed.inflight.add(bytes, core.config.max_inflight_bytes) {
             core.emit(ZabOutput::Flush { link });
         }
@@ -230,7 +235,7 @@ impl LearnerHandler {
 
     /// Sends a follower the commits for the proposals it has been sent. After the synced history, all proposals belong
     /// to the current epoch, so their zxids are contiguous.
-    fn send_commits(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
+    fn send_commits(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId, context: &LeaderReplicationContext<'_>) {
         let committed = self.feed.sent.min(core.log.delivered());
         while !self.observer && self.feed.last_commit_sent < committed {
             let last_commit_sent = self.feed.last_commit_sent;
@@ -253,12 +258,12 @@ impl LearnerHandler {
     }
 
     /// Asks for the learner's digest at the committed `zxid`, as soon as that commit has been sent.
-    pub(super) fn request_digest(&mut self, core: &mut ZabPeerCore, link: LinkId, zxid: Zxid) {
+    pub(super) fn request_digest(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId, zxid: Zxid) {
         self.feed.digest_request = Some(zxid);
         self.send_due_replies(core, link);
     }
 
-    fn send_due_replies(&mut self, core: &mut ZabPeerCore, link: LinkId) {
+    fn send_due_replies(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId) {
         let last_commit_sent = self.feed.last_commit_sent;
         if let Some(zxid) = self.feed.digest_request.take_if(|zxid| *zxid <= last_commit_sent) {
             core.send(link, ZabPacket::Digest { zxid, message: TreeDigestMessage::Request });

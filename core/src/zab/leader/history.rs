@@ -2,7 +2,7 @@
 //! batches, each requested when the learner's in-flight limit allows. If the log cannot be used, the learner gets a
 //! snapshot.
 
-use super::feed::LearnerFeedContext;
+use super::feed::LeaderReplicationContext;
 use super::synchronization::TOO_MANY_SYNCS;
 use super::{Leader, LearnerHandlerStage};
 use crate::wire::Zxid;
@@ -10,7 +10,7 @@ use crate::wire::quorum::ZabPacket;
 use crate::zab::core::ZabPeerCore;
 use crate::zab::epoch::NO_HISTORY;
 use crate::zab::recent_log::{LogEntry, follows};
-use crate::zab::{LinkId, ServerId};
+use crate::zab::{QuorumLinkId, ServerId};
 
 impl Leader {
     /// Returns whether to try syncing a learner whose log ends at `last` from the on-disk log. A zxid with counter 0 is
@@ -24,7 +24,7 @@ impl Leader {
             && !self.needs_snapshot.contains(&id)
     }
 
-    pub(super) fn read_history(&mut self, core: &mut ZabPeerCore, link: LinkId, after: Zxid) {
+    pub(super) fn read_history(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId, after: Zxid) {
         if !self.may_start_sync(core, link, false) {
             return self.disconnect_learner(core, link, TOO_MANY_SYNCS);
         }
@@ -40,11 +40,11 @@ impl Leader {
         &mut self,
         core: &mut ZabPeerCore,
         now_ms: u64,
-        link: LinkId,
+        link: QuorumLinkId,
         mut entries: Vec<LogEntry>,
     ) {
         let zxid = core.history_end(self.is_established());
-        let context = LearnerFeedContext {
+        let context = LeaderReplicationContext {
             epoch: self.epoch,
             is_established: self.is_established(),
             designated: &self.designated,
@@ -94,7 +94,7 @@ impl Leader {
 
     /// Falls back to a snapshot because the on-disk log cannot be used. A learner that was already sent part of a DIFF
     /// must reconnect first.
-    pub(in crate::zab) fn on_no_history(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: LinkId) {
+    pub(in crate::zab) fn on_no_history(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: QuorumLinkId) {
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.feed.is_reading_log) else { return };
         learner.feed.is_reading_log = false;
         self.needs_snapshot.insert(learner.id);

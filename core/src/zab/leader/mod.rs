@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::broadcast::ProposalTracker;
 use super::core::ZabPeerCore;
-use super::{DiskWriteSeq, LinkId, RoleExitReason, ServerId, ZabOutput};
+use super::{DiskWriteSeq, QuorumLinkId, RoleExitReason, ServerId, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
 use digests::TreeDigestCheckScheduler;
@@ -158,7 +158,7 @@ pub(super) struct Leader {
     phase: LeaderPhase,
     standalone: bool,
     epoch: u32,
-    learners: BTreeMap<LinkId, LearnerHandler>,
+    learners: BTreeMap<QuorumLinkId, LearnerHandler>,
     /// Members that have synced with this leader. Only their ACKs count.
     synced_members: BTreeSet<ServerId>,
     /// Voters that started a later election round and have not reconnected since.
@@ -236,7 +236,7 @@ impl Leader {
     }
 
     /// Starts sending this member's log and `currentEpoch` to server `id`, whose log ends at `last`.
-    pub(super) fn donor(core: &mut ZabPeerCore, now_ms: u64, (id, link): (ServerId, LinkId), last: Zxid) -> Self {
+    pub(super) fn donor(core: &mut ZabPeerCore, now_ms: u64, (id, link): (ServerId, QuorumLinkId), last: Zxid) -> Self {
         let mut donor = Self::in_phase(core, now_ms, LeaderPhase::Donating);
         (donor.epoch, donor.phase_deadline_ms) = (core.epochs.current(), u64::MAX);
         donor.on_accepted(core, now_ms, link);
@@ -276,7 +276,7 @@ impl Leader {
     }
 
     /// Returns whether the learner on `link` has reported that it does not apply reconfigurations.
-    pub(super) fn ignores_reconfig(&self, link: LinkId) -> bool {
+    pub(super) fn ignores_reconfig(&self, link: QuorumLinkId) -> bool {
         self.learners.get(&link).is_some_and(|learner| learner.ignores_reconfig)
     }
 
@@ -298,11 +298,11 @@ impl Leader {
         self.learners.values_mut().for_each(|learner| learner.feed.begin_after(last));
     }
 
-    pub(super) fn links(&self) -> impl Iterator<Item = LinkId> {
+    pub(super) fn links(&self) -> impl Iterator<Item = QuorumLinkId> {
         self.learners.keys().copied()
     }
 
-    pub(super) fn on_accepted(&mut self, core: &ZabPeerCore, now_ms: u64, link: LinkId) {
+    pub(super) fn on_accepted(&mut self, core: &ZabPeerCore, now_ms: u64, link: QuorumLinkId) {
         let learner = LearnerHandler {
             id: 0,
             observer: true,
@@ -326,7 +326,7 @@ impl Leader {
         self.learners.insert(link, learner);
     }
 
-    pub(super) fn link_closed(&mut self, link: LinkId) {
+    pub(super) fn link_closed(&mut self, link: QuorumLinkId) {
         if let Some(LearnerHandler { id, observer, stage, .. }) = self.remove_learner(link)
             && stage != LearnerHandlerStage::Unidentified
         {
@@ -334,7 +334,7 @@ impl Leader {
         }
     }
 
-    fn remove_learner(&mut self, link: LinkId) -> Option<LearnerHandler> {
+    fn remove_learner(&mut self, link: QuorumLinkId) -> Option<LearnerHandler> {
         let learner = self.learners.remove(&link)?;
         if learner.stage == LearnerHandlerStage::SearchingLog {
             // The connection ended while the on-disk log was being searched for this learner, and the next search could
@@ -348,7 +348,7 @@ impl Leader {
         &mut self,
         core: &mut ZabPeerCore,
         now_ms: u64,
-        link: LinkId,
+        link: QuorumLinkId,
         packet: ZabPacket,
     ) -> Result<(), RoleExitReason> {
         let Some(learner) = self.learners.get(&link) else { return Ok(()) };
@@ -379,7 +379,7 @@ impl Leader {
     }
 
     /// Resets the learner's timeout because it showed activity.
-    pub(super) fn record_activity(&mut self, core: &ZabPeerCore, now_ms: u64, link: LinkId) {
+    pub(super) fn record_activity(&mut self, core: &ZabPeerCore, now_ms: u64, link: QuorumLinkId) {
         if let Some(learner) = self.learners.get_mut(&link) {
             // ZooKeeper learners do not reply to PING before UPTODATE, so `initLimit` applies until then.
             let active = learner.stage == LearnerHandlerStage::Active;
@@ -418,7 +418,7 @@ impl Leader {
         }
     }
 
-    fn disconnect_learner(&mut self, core: &mut ZabPeerCore, link: LinkId, reason: LearnerDisconnectReason) {
+    fn disconnect_learner(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId, reason: LearnerDisconnectReason) {
         if let Some(learner) = self.remove_learner(link) {
             tracing::warn!(learner = learner.id, link, reason, "disconnecting learner");
             core.emit(ZabOutput::Disconnect { link });
@@ -426,7 +426,7 @@ impl Leader {
     }
 
     /// Returns the links of the learners that match `predicate`.
-    fn links_where(&self, predicate: impl Fn(&LearnerHandler) -> bool) -> Vec<LinkId> {
+    fn links_where(&self, predicate: impl Fn(&LearnerHandler) -> bool) -> Vec<QuorumLinkId> {
         self.learners.iter().filter(|(_, learner)| predicate(learner)).map(|(link, _)| *link).collect()
     }
 }

@@ -13,15 +13,15 @@ use super::{Leader, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
 use crate::wire::quorum::{PROBE_SESSION, ZabPacket};
 use crate::zab::core::ZabPeerCore;
-use crate::zab::{LinkId, ServerId, ZabOutput};
+use crate::zab::{QuorumLinkId, ServerId, ZabOutput};
 
 /// A request that needs confirmation. The link is `None` for a request of the leader itself.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::zab) enum ReadIndexRequest {
     /// A `sync`. It is answered once all proposals made before it arrived are committed.
-    Sync(Option<LinkId>),
+    Sync(Option<QuorumLinkId>),
     /// A lag probe. It is answered after the commits sent so far, and does not wait for outstanding proposals.
-    Probe(Option<LinkId>),
+    Probe(Option<QuorumLinkId>),
 }
 
 #[derive(Debug)]
@@ -100,7 +100,7 @@ impl Leader {
         }
     }
 
-    pub(super) fn send_ping(&mut self, core: &mut ZabPeerCore, link: LinkId) {
+    pub(super) fn send_ping(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         if learner.stage == LearnerHandlerStage::Active {
             let ping =
@@ -110,7 +110,7 @@ impl Leader {
         core.send(link, ZabPacket::Ping { zxid: self.broadcast.last_proposed(), touches: None });
     }
 
-    pub(super) fn on_ping_reply(&mut self, core: &mut ZabPeerCore, link: LinkId) {
+    pub(super) fn on_ping_reply(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId) {
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.pings.is_counted) else { return };
         let Some(ping) = learner.pings.unanswered.pop_front() else { return };
         learner.pings.unreceived.retain(|(zxid, _)| *zxid > ping.last_commit);

@@ -7,7 +7,7 @@ use crate::wire::quorum::ZabPacket;
 use crate::zab::broadcast::ProposalTracker;
 use crate::zab::core::ZabPeerCore;
 use crate::zab::sync_plan::{LearnerSyncPlan, plan};
-use crate::zab::{LinkId, ServerId, ZabOutput, ZabRole};
+use crate::zab::{QuorumLinkId, ServerId, ZabOutput, ZabRole};
 
 /// The reason for disconnecting an observer when the concurrent sync limit is reached.
 pub(super) const TOO_MANY_SYNCS: LearnerDisconnectReason = "too many concurrent learner syncs";
@@ -25,7 +25,7 @@ impl Leader {
 
     /// Starts syncing a learner that has acknowledged the epoch. Outstanding and new proposals are sent after the
     /// history. If the sync cannot start now, the learner is either disconnected or left for `resume_waiting`.
-    pub(super) fn synchronize(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: LinkId) {
+    pub(super) fn synchronize(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: QuorumLinkId) {
         let Some(LearnerHandler {
             id, observer, stage: LearnerHandlerStage::EpochAcked { last }, members_version, ..
         }) = self.learners.get(&link)
@@ -77,7 +77,7 @@ impl Leader {
 
     /// Marks a learner as waiting for a snapshot, and logs that once. The leader sends no snapshot while its tree
     /// differs from a voter's and no quorum has decided which is correct. The learner may time out meanwhile.
-    fn withhold_snapshot(&mut self, link: LinkId) {
+    fn withhold_snapshot(&mut self, link: QuorumLinkId) {
         if let Some(handler) = self.learners.get_mut(&link)
             && !std::mem::replace(&mut handler.is_snapshot_withheld, true)
         {
@@ -92,7 +92,7 @@ impl Leader {
     /// Returns whether the concurrent sync limit allows this learner to start a sync of the given kind. Every sync
     /// counts towards the limit, but voters are always admitted because a quorum may need them. That includes a voter
     /// that still registers as an observer.
-    pub(super) fn may_start_sync(&self, core: &ZabPeerCore, link: LinkId, by_snapshot: bool) -> bool {
+    pub(super) fn may_start_sync(&self, core: &ZabPeerCore, link: QuorumLinkId, by_snapshot: bool) -> bool {
         let ZabPeerCore { config, members, .. } = core;
         let limit = if by_snapshot { config.max_snapshot_syncs } else { config.max_diff_syncs };
         let is_exempt = |handler: &LearnerHandler| !handler.observer || members.quorums().is_voter(handler.id);
@@ -113,7 +113,7 @@ impl Leader {
         &mut self,
         core: &mut ZabPeerCore,
         now_ms: u64,
-        link: LinkId,
+        link: QuorumLinkId,
         zxid: Zxid,
     ) -> Result<(), LearnerDisconnectReason> {
         let Some(handler) = self.learners.get_mut(&link) else { return Ok(()) };
@@ -163,7 +163,7 @@ impl Leader {
 
     /// Sends UPTODATE to a synced learner, once it has been sent every commit up to `up_to_date_after`. Flow
     /// control can delay these commits, and the learner must not serve a stale or inconsistent tree.
-    pub(super) fn activate_if_ready(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: LinkId) {
+    pub(super) fn activate_if_ready(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: QuorumLinkId) {
         let is_ready = |handler: &LearnerHandler| {
             handler.stage == LearnerHandlerStage::Synced && handler.feed.last_commit_sent >= handler.up_to_date_after
         };
@@ -184,7 +184,7 @@ impl Leader {
 /// sent.
 fn open_sync(
     core: &mut ZabPeerCore,
-    (learner, link): (ServerId, LinkId),
+    (learner, link): (ServerId, QuorumLinkId),
     plan: LearnerSyncPlan,
     last: Zxid,
     history_end: Zxid,

@@ -6,10 +6,10 @@ use crate::wire::Zxid;
 use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket, version_flags};
 use crate::zab::core::ZabPeerCore;
 use crate::zab::epoch::{NO_HISTORY, ProposedEpochDecision};
-use crate::zab::{LinkId, RoleExitReason};
+use crate::zab::{QuorumLinkId, RoleExitReason};
 
 impl Learner {
-    pub(super) fn register(&mut self, core: &mut ZabPeerCore, link: LinkId) {
+    pub(super) fn register(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId) {
         let zxid = Zxid::new(core.epochs.accepted(), 0);
         let mut protocol_version = PROTOCOL_VERSION;
         if core.config.reports_member_software {

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use super::core::ZabPeerCore;
 use super::election::{ElectionVote, epoch_in_vote};
-use super::{DiskWriteSeq, LinkId, RoleExitReason, ServerId, ZabOutput, ZabRole};
+use super::{DiskWriteSeq, QuorumLinkId, RoleExitReason, ServerId, ZabOutput, ZabRole};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{ForwardedRequest, PROBE_SESSION, TreeDigestMessage, ZabPacket};
@@ -76,7 +76,7 @@ struct PendingAck {
 pub(super) struct Learner {
     leader: ServerId,
     pub(super) observer: bool,
-    link: Option<LinkId>,
+    link: Option<QuorumLinkId>,
     stage: LearnerStage,
     connect_attempts: u32,
     /// Whether the leader won with a rank that was adjusted after failed elections (see `election/fallback.rs`). If so,
@@ -140,7 +140,13 @@ impl Learner {
 
     /// Requests the history of `donor`, which has offered it on `link`. The request is an ACKEPOCH. `is_static`
     /// means that the donor does not apply reconfigurations, so its stored member lists may be outdated.
-    pub(super) fn copying(core: &mut ZabPeerCore, now_ms: u64, donor: ServerId, link: LinkId, is_static: bool) -> Self {
+    pub(super) fn copying(
+        core: &mut ZabPeerCore,
+        now_ms: u64,
+        donor: ServerId,
+        link: QuorumLinkId,
+        is_static: bool,
+    ) -> Self {
         let mut learner = Self::unconnected(core, now_ms, donor);
         (learner.link, learner.epoch) = (Some(link), core.epochs.accepted());
         learner.transfer = LogTransferToLeaderState::Copying { from: (core.epochs.current(), core.log.last()) };
@@ -180,7 +186,7 @@ impl Learner {
     }
 
     /// Returns the link and the leader's last zxid if the leader has requested this member's history.
-    pub(super) fn history_request(&self) -> Option<(LinkId, Zxid)> {
+    pub(super) fn history_request(&self) -> Option<(QuorumLinkId, Zxid)> {
         let LogTransferToLeaderState::Requested { last } = self.transfer else { return None };
         Some((self.link?, last))
     }
@@ -222,11 +228,11 @@ impl Learner {
     }
 
     /// Returns the link to the leader, if connected.
-    pub(super) fn link(&self) -> Option<LinkId> {
+    pub(super) fn link(&self) -> Option<QuorumLinkId> {
         self.link
     }
 
-    pub(super) fn connected(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: LinkId, leader: ServerId) {
+    pub(super) fn connected(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: QuorumLinkId, leader: ServerId) {
         if leader != self.leader || self.link.is_some() {
             core.emit(ZabOutput::Disconnect { link });
             return;
@@ -251,7 +257,12 @@ impl Learner {
         }
     }
 
-    pub(super) fn link_closed(&mut self, now_ms: u64, link: LinkId, leader_down: bool) -> Result<(), RoleExitReason> {
+    pub(super) fn link_closed(
+        &mut self,
+        now_ms: u64,
+        link: QuorumLinkId,
+        leader_down: bool,
+    ) -> Result<(), RoleExitReason> {
         if self.link != Some(link) {
             return Ok(());
         }
@@ -288,7 +299,7 @@ impl Learner {
         &mut self,
         core: &mut ZabPeerCore,
         now_ms: u64,
-        link: LinkId,
+        link: QuorumLinkId,
         packet: ZabPacket,
     ) -> Result<(), RoleExitReason> {
         if self.link != Some(link) {

@@ -13,7 +13,7 @@ use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
 use crate::zab::core::ZabPeerCore;
 use crate::zab::recent_log::follows;
-use crate::zab::{LinkId, RoleExitReason, ZabOutput};
+use crate::zab::{QuorumLinkId, RoleExitReason, ZabOutput};
 
 impl Learner {
     pub(super) fn begin_sync(&mut self, core: &mut ZabPeerCore, packet: &ZabPacket) -> Result<(), RoleExitReason> {
@@ -106,7 +106,7 @@ impl Learner {
     pub(in super::super) fn snapshot_received(
         &mut self,
         core: &mut ZabPeerCore,
-        link: LinkId,
+        link: QuorumLinkId,
     ) -> Result<(), RoleExitReason> {
         match self.stage {
             LearnerStage::ReceivingSnapshot { zxid } if self.link == Some(link) => {
@@ -151,7 +151,11 @@ impl Learner {
 
     /// Refuses the snapshot on `link`, which contradicts this member's committed state. A member that has lost its
     /// history accepts the snapshot anyway.
-    pub(in super::super) fn snapshot_conflicts(&self, core: &ZabPeerCore, link: LinkId) -> Result<(), RoleExitReason> {
+    pub(in super::super) fn snapshot_conflicts(
+        &self,
+        core: &ZabPeerCore,
+        link: QuorumLinkId,
+    ) -> Result<(), RoleExitReason> {
         if self.link != Some(link) {
             return Ok(());
         }
@@ -166,7 +170,7 @@ impl Learner {
     pub(in super::super) fn snapshot_members(
         &mut self,
         core: &ZabPeerCore,
-        link: LinkId,
+        link: QuorumLinkId,
         members: EnsembleConfig,
     ) -> Result<(), RoleExitReason> {
         if self.link == Some(link) && matches!(self.stage, LearnerStage::ReceivingSnapshot { .. }) {

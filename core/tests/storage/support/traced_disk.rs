@@ -9,18 +9,18 @@ use menagerie_core::storage::disk::WritableFile;
 use menagerie_core::storage::{DirLock, Disk, MemDisk};
 
 #[derive(Debug, Clone)]
-pub(crate) struct TracedDisk {
+pub(crate) struct OpOrderRecordingDisk {
     pub(crate) disk: MemDisk,
     pub(crate) trace: Arc<Mutex<Vec<String>>>,
 }
 
-impl TracedDisk {
+impl OpOrderRecordingDisk {
     fn record(&self, operation: &str, path: &Path) {
         self.trace.lock().unwrap().push(format!("{operation} {}", path.display()));
     }
 }
 
-impl Disk for TracedDisk {
+impl Disk for OpOrderRecordingDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         self.disk.create(path)
     }

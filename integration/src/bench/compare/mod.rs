@@ -18,7 +18,7 @@ use menagerie::bench::{BenchError, BenchOptions, ShutdownSignalCounter, exit_cod
 
 use loads::NamedBenchWorkload;
 use server::BenchServerProcesses;
-use table::{BenchWorkloadResult, ComparisonTable, SIDES};
+use table::{BenchComparisonTable, BenchWorkloadResult, SIDES};
 use target::BenchComparisonServer;
 
 /// The arguments of `harness compare`.
@@ -98,14 +98,14 @@ async fn compare_and_print(options: &BenchCompareOptions) -> Result<u8, BenchErr
 async fn compare(
     options: &BenchCompareOptions,
     interrupt: &mut ShutdownSignalCounter,
-) -> Result<ComparisonTable, BenchError> {
+) -> Result<BenchComparisonTable, BenchError> {
     let loads = loads::parse(&options.loads)?;
     let target_args: Vec<&String> = [&options.a, &options.b].into_iter().chain(&options.c).collect();
     let parse =
         |(text, side): (&&String, &str)| BenchComparisonServer::parse(text, &format!("--{side}"), options.members);
     let targets = target_args.iter().zip(SIDES).map(parse).collect::<Result<Vec<_>, _>>()?;
     let directory = options.dir.clone().unwrap_or_else(std::env::temp_dir);
-    let mut table = ComparisonTable::new(&target_args, &loads);
+    let mut table = BenchComparisonTable::new(&target_args, &loads);
     for round in 0..options.rounds {
         for (number, load) in loads.iter().enumerate() {
             let mut measurements = BTreeMap::new();

@@ -44,7 +44,7 @@ const LOG_TAIL_LINES: usize = 5;
 
 /// A standalone server or an ensemble, started for one load. Dropping it kills all members and removes their data.
 pub(super) struct BenchServerProcesses {
-    members: Vec<SpawnedMember>,
+    members: Vec<BenchMemberProcess>,
     /// Declared after `members`, so that the directory is removed only after they have been killed.
     _directory: TempDir,
 }
@@ -71,7 +71,7 @@ impl BenchServerProcesses {
             member_config.write(&member_configs)?;
         }
         let start = |member_config: &BenchMemberConfig| {
-            SpawnedMember::start(
+            BenchMemberProcess::start(
                 template.fill(member_config.port, &member_config.data(), &member_config.config()),
                 member_config,
             )
@@ -84,7 +84,7 @@ impl BenchServerProcesses {
 
     /// Returns a connect string that lists all members.
     pub(super) fn hosts(&self) -> String {
-        self.members.iter().map(SpawnedMember::host).collect::<Vec<_>>().join(",")
+        self.members.iter().map(BenchMemberProcess::host).collect::<Vec<_>>().join(",")
     }
 
     pub(super) fn pids(&self) -> Vec<u32> {
@@ -139,7 +139,7 @@ impl BenchServerProcesses {
     /// Returns an error with the exit status and log tail of a member that has exited, which explains more than
     /// `failure`. Returns `failure` if all members are still running.
     pub(super) fn exit_error_or(&mut self, failure: BenchError) -> BenchError {
-        self.members.iter_mut().find_map(SpawnedMember::exit_error).unwrap_or(failure)
+        self.members.iter_mut().find_map(BenchMemberProcess::exit_error).unwrap_or(failure)
     }
 }
 
@@ -187,7 +187,7 @@ impl BenchMemberConfig {
 }
 
 /// A member process started by `harness compare`.
-struct SpawnedMember {
+struct BenchMemberProcess {
     process: ProcessGroupGuard,
     command: String,
     port: u16,
@@ -195,7 +195,7 @@ struct SpawnedMember {
     log: PathBuf,
 }
 
-impl SpawnedMember {
+impl BenchMemberProcess {
     fn start(command: String, member_config: &BenchMemberConfig) -> io::Result<Self> {
         let (data, log) = (member_config.data(), member_config.home.join("log"));
         Ok(Self { process: ProcessGroupGuard::start(&command, &log)?, command, port: member_config.port, data, log })

@@ -26,7 +26,7 @@ impl From<BenchReport> for BenchWorkloadResult {
 }
 
 /// The results of a comparison, by load and metric.
-pub(super) struct ComparisonTable {
+pub(super) struct BenchComparisonTable {
     targets: Vec<String>,
     loads: Vec<BenchComparisonTableSection>,
     /// Number of failed requests per server, summed over all rounds.
@@ -46,7 +46,7 @@ struct BenchMetricComparisonRow {
     third: Vec<f64>,
 }
 
-impl ComparisonTable {
+impl BenchComparisonTable {
     /// Creates a table for the given servers and loads, without any results.
     pub(super) fn new(targets: &[&String], loads: &[NamedBenchWorkload]) -> Self {
         let loads = loads

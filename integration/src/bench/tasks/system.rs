@@ -33,11 +33,11 @@ const IDLE_PAUSE_MS: u64 = 10;
 pub struct TaskQueueUnderTest {
     client: InteractiveProcess,
     workers: Vec<InteractiveProcess>,
-    store: BenchTaskBackend,
+    store: TaskBenchServerProcesses,
 }
 
 #[derive(Debug)]
-enum BenchTaskBackend {
+enum TaskBenchServerProcesses {
     Menagerie { _master: InteractiveProcess, ensemble: Box<ProcessEnsemble> },
     Redis { _server: InteractiveProcess, _home: TempDir },
 }
@@ -73,7 +73,7 @@ impl TaskQueueUnderTest {
         Ok(TaskQueueUnderTest {
             client,
             workers,
-            store: BenchTaskBackend::Menagerie { _master: master, ensemble: Box::new(ensemble) },
+            store: TaskBenchServerProcesses::Menagerie { _master: master, ensemble: Box::new(ensemble) },
         })
     }
 
@@ -107,7 +107,7 @@ impl TaskQueueUnderTest {
         Ok(TaskQueueUnderTest {
             client: start("client")?,
             workers,
-            store: BenchTaskBackend::Redis { _server: server, _home: home },
+            store: TaskBenchServerProcesses::Redis { _server: server, _home: home },
         })
     }
 
@@ -148,7 +148,7 @@ impl TaskQueueUnderTest {
     /// Waits until the servers agree on their state, and returns their total numbers of requests received and of bytes
     /// sent. Returns zeros for Redis.
     fn traffic(&mut self) -> TestResult<(u64, u64)> {
-        let BenchTaskBackend::Menagerie { ensemble, .. } = &mut self.store else { return Ok((0, 0)) };
+        let TaskBenchServerProcesses::Menagerie { ensemble, .. } = &mut self.store else { return Ok((0, 0)) };
         ensemble.wait_until_in_sync()?;
         let (mut requests, mut bytes) = (0, 0);
         for member in ensemble.members() {

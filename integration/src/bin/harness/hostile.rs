@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::hostile::HostileInputTest;
+use menagerie_integration::faults::hostile::HostileInputOptions;
 use menagerie_integration::harness::binary::CargoProfile;
 use menagerie_integration::harness::software::ServerSoftware;
 
@@ -30,7 +30,7 @@ pub(crate) fn run(args: &HostileInputArgs) -> TestResult {
     let seed = args.seed.unwrap_or_else(|| fastrand::u64(..));
     let software = ServerSoftware::Menagerie(args.binary.or_build(CargoProfile::Dev)?);
     println!("sending malformed input for {duration:?}, seed {seed}");
-    let test = HostileInputTest { duration, seed };
+    let test = HostileInputOptions { duration, seed };
     println!("{}", if args.handshakes { test.run_handshakes(software)? } else { test.run(software)? });
     Ok(())
 }

@@ -60,7 +60,7 @@ enum HarnessCommand {
     /// Let members rejoin by snapshot while the tree changes, and fail on any digest mismatch
     Rejoin(rejoin::RejoinSoakArgs),
     /// Increment a file under `menagerie-run lock` while servers and lock holders fail (needs network namespaces)
-    RunChaos(run_chaos::LockRunnerChaosArgs),
+    RunChaos(run_chaos::LockCommandChaosArgs),
     /// Check the throughput, CPU time and memory of Menagerie against targets relative to ZooKeeper
     SideBySide(side_by_side::ZooKeeperComparisonArgs),
     /// Run steady load on three servers with a fault every 20 seconds, and write a report

@@ -44,7 +44,7 @@ fi
 "#;
 
 #[derive(clap::Args)]
-pub(crate) struct LockRunnerChaosArgs {
+pub(crate) struct LockCommandChaosArgs {
     /// The minimum duration; each kind of fault is injected at least once
     #[arg(long, default_value_t = 120)]
     seconds: u64,
@@ -76,7 +76,7 @@ const FAULTS: [LockCommandChaosFault; 5] = [
     LockCommandChaosFault::PartitionServer,
 ];
 
-pub(crate) fn run(args: &LockRunnerChaosArgs) -> TestResult {
+pub(crate) fn run(args: &LockCommandChaosArgs) -> TestResult {
     let software = if args.zookeeper { ServerSoftware::zookeeper()? } else { Some(ServerSoftware::menagerie()?) };
     let Some(software) = software else { return Ok(()) };
     let program = binary::menagerie_run()?;

@@ -48,7 +48,7 @@ enum BenchRatioTarget {
 }
 
 /// A metric's name, its values for Menagerie and ZooKeeper, and its target.
-type BenchComparisonRow = (&'static str, [f64; 2], BenchRatioTarget);
+type ZooKeeperComparisonRow = (&'static str, [f64; 2], BenchRatioTarget);
 
 pub(crate) fn run(args: &ZooKeeperComparisonArgs) -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper_for_benchmarks()? else { return Ok(()) };
@@ -74,7 +74,7 @@ fn standalone(
     args: &ZooKeeperComparisonArgs,
     binary: &MenagerieBinary,
     sides: &[ServerSoftware; 2],
-) -> TestResult<Vec<BenchComparisonRow>> {
+) -> TestResult<Vec<ZooKeeperComparisonRow>> {
     let start = |side: usize| ServerProcess::start_with(sides[side].clone(), &[("tickTime", "2000")]);
     let bench = |server: &ServerProcess, workload: &str| -> TestResult<BenchJsonReport> {
         let pid = server.pid().ok_or("the server is not running")?.to_string();
@@ -104,7 +104,7 @@ fn ensembles(
     args: &ZooKeeperComparisonArgs,
     binary: &MenagerieBinary,
     sides: &[ServerSoftware; 2],
-) -> TestResult<Vec<BenchComparisonRow>> {
+) -> TestResult<Vec<ZooKeeperComparisonRow>> {
     let start = |side: usize| ProcessEnsembleBuilder::three(&sides[side])?.default_ticks().start();
     let cpu = |ensemble: &ProcessEnsemble| -> std::io::Result<Duration> {
         ensemble.members().iter().filter_map(MemberProcess::pid).map(process::cpu_time).sum()
@@ -147,7 +147,7 @@ fn throughput(
     sides: &[ServerSoftware; 2],
     targets: [BenchRatioTarget; 4],
     measure: impl Fn(usize, &str, u64) -> TestResult<[f64; 2]>,
-) -> TestResult<Vec<BenchComparisonRow>> {
+) -> TestResult<Vec<ZooKeeperComparisonRow>> {
     let both = |side, seconds| TestResult::Ok([measure(side, "get", seconds)?, measure(side, "set", seconds)?]);
     both(0, WARM_UP_SECONDS)?;
     both(1, WARM_UP_SECONDS)?;

@@ -37,7 +37,7 @@ const MAX_RSS_KIB: u64 = 512 << 10;
 
 /// The parameters of a hostile-input test.
 #[derive(Clone, Copy, Debug)]
-pub struct HostileInputTest {
+pub struct HostileInputOptions {
     /// How long the hostile peers run.
     pub duration: Duration,
     /// Determines the bytes that the peers send, but not their timing.
@@ -62,7 +62,7 @@ pub struct HostileInputReport {
     pub duration: Duration,
 }
 
-impl HostileInputTest {
+impl HostileInputOptions {
     /// Starts a server and sends it malformed frames. The error describes how the server misbehaved.
     pub fn run(self, software: ServerSoftware) -> TestResult<HostileInputReport> {
         let mut server = ServerProcess::start_with(software, &SETTINGS)?;

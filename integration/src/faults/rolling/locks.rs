@@ -16,7 +16,7 @@ const CONTENDERS: usize = 3;
 
 /// State shared by the lock clients.
 #[derive(Debug, Default)]
-struct LockWorkloadState {
+struct RollingMigrationLockState {
     stop: AtomicBool,
     holders: AtomicUsize,
     acquisitions: AtomicUsize,
@@ -25,15 +25,15 @@ struct LockWorkloadState {
 
 /// The running lock clients.
 #[derive(Debug)]
-pub struct LockWorkload {
-    state: Arc<LockWorkloadState>,
+pub struct RollingMigrationLockClients {
+    state: Arc<RollingMigrationLockState>,
     tasks: JoinSet<()>,
 }
 
-impl LockWorkload {
+impl RollingMigrationLockClients {
     /// Connects the clients and starts their tasks.
     pub async fn start(hosts: &str) -> TestResult<Self> {
-        let state = Arc::new(LockWorkloadState::default());
+        let state = Arc::new(RollingMigrationLockState::default());
         let mut tasks = JoinSet::new();
         for number in 0..CONTENDERS {
             let client = connect(hosts).await?;
@@ -64,7 +64,7 @@ impl LockWorkload {
                 shared.report_violation(format!("the long-term holder failed to release its lock: {error}"));
             }
         });
-        Ok(LockWorkload { state, tasks })
+        Ok(RollingMigrationLockClients { state, tasks })
     }
 
     /// Returns how often the contended lock has been acquired.
@@ -87,7 +87,7 @@ impl LockWorkload {
     }
 }
 
-impl LockWorkloadState {
+impl RollingMigrationLockState {
     fn report_violation(&self, message: String) {
         self.violations.lock().unwrap_or_else(PoisonError::into_inner).push(message);
     }
@@ -97,7 +97,7 @@ async fn connect(hosts: &str) -> TestResult<Client> {
     Ok(Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?)
 }
 
-async fn contend(client: &Client, state: &LockWorkloadState) -> TestResult {
+async fn contend(client: &Client, state: &RollingMigrationLockState) -> TestResult {
     let session = client.session_id();
     while !state.stop.load(Ordering::Relaxed) {
         let guard = Lock::acquire("/lock").on(client).loss_policy(GuardLossPolicy::Expired).await?;

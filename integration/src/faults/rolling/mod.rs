@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use locks::LockWorkload;
+use locks::RollingMigrationLockClients;
 use menagerie_core::client::Client;
 use tokio::task::block_in_place;
 
@@ -27,7 +27,7 @@ pub struct RollingMigrationHarness {
     pub ensemble: ProcessEnsemble,
     writers: BackgroundWriters,
     meters: [Arc<WriteDowntimeMeter>; WRITERS],
-    lock_workload: LockWorkload,
+    lock_workload: RollingMigrationLockClients,
     reader: Client,
 }
 
@@ -62,7 +62,7 @@ impl RollingMigrationHarness {
         let mut writers = BackgroundWriters::connect(&hosts, WRITERS).await?;
         let meters: [Arc<WriteDowntimeMeter>; WRITERS] = Default::default();
         writers.idle.iter_mut().zip(&meters).for_each(|(writer, meter)| writer.report_to(meter));
-        let lock_workload = LockWorkload::start(&hosts).await?;
+        let lock_workload = RollingMigrationLockClients::start(&hosts).await?;
         let reader = ensemble.connect().await?;
         Ok(RollingMigrationHarness { ensemble, writers, meters, lock_workload, reader })
     }

@@ -4,7 +4,7 @@
 use std::fmt::{self, Formatter};
 use std::time::Duration;
 
-use super::fault::{FaultRecord, SoakFault};
+use super::fault::{SoakFault, SoakFaultRecord};
 use super::timeline::{LatencyTimeline, SortedLatencies, format_minutes};
 
 const ROW_SECONDS: usize = 300;
@@ -33,14 +33,14 @@ path{fill:none;stroke-linejoin:round;stroke-linecap:round}
 #[derive(Debug)]
 pub struct SoakChart<'a> {
     seconds: Vec<SortedLatencies>,
-    fault_records: &'a [FaultRecord],
+    fault_records: &'a [SoakFaultRecord],
     /// The maximum of the throughput axis, in replies per second.
     top_rate: usize,
 }
 
 impl<'a> SoakChart<'a> {
     /// Creates the chart of a run of the given `length`, with one point per second.
-    pub fn new(timeline: &LatencyTimeline, fault_records: &'a [FaultRecord], length: Duration) -> Self {
+    pub fn new(timeline: &LatencyTimeline, fault_records: &'a [SoakFaultRecord], length: Duration) -> Self {
         let second = |at| timeline.latencies(&(Duration::from_secs(at)..Duration::from_secs(at + 1)));
         let seconds: Vec<_> = (0..length.as_secs()).map(second).collect();
         let top_rate = seconds.iter().map(SortedLatencies::count).fold(1, usize::max).next_multiple_of(20);

@@ -18,7 +18,7 @@ const DISK_WORKING_TIME: Duration = Duration::from_millis(50);
 const CLOCK_OFFSETS_HOURS: [i64; 4] = [-24, -1, 1, 24];
 
 /// A description of a fault's observed effect on the member, or `None` if no effect was observed.
-pub type ObservedFaultEffect = Option<String>;
+pub type SoakFaultEffect = Option<String>;
 
 /// A kind of fault that the soak test injects into a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub enum SoakFault {
 
 /// The record of one injected fault. Times are measured from the start of the load.
 #[derive(Clone, Debug)]
-pub struct FaultRecord {
+pub struct SoakFaultRecord {
     /// The kind of fault.
     pub fault: SoakFault,
     /// The id of the affected member.
@@ -54,7 +54,7 @@ pub struct FaultRecord {
     /// When all members served again and writes had resumed.
     pub recovered: Duration,
     /// The evidence that the fault took effect.
-    pub evidence: ObservedFaultEffect,
+    pub evidence: SoakFaultEffect,
 }
 
 impl SoakFault {
@@ -87,12 +87,7 @@ impl SoakFault {
     }
 
     /// Injects the fault into member `id`, and returns after reverting it.
-    pub fn inject(
-        self,
-        cluster: &mut SoakCluster,
-        id: i64,
-        rng: &mut fastrand::Rng,
-    ) -> TestResult<ObservedFaultEffect> {
+    pub fn inject(self, cluster: &mut SoakCluster, id: i64, rng: &mut fastrand::Rng) -> TestResult<SoakFaultEffect> {
         match self {
             SoakFault::Kill => kill(cluster.ensemble.member_mut(id)),
             SoakFault::Pause => pause(cluster.ensemble.member(id)),
@@ -104,7 +99,7 @@ impl SoakFault {
     }
 }
 
-fn kill(member: &mut MemberProcess) -> TestResult<ObservedFaultEffect> {
+fn kill(member: &mut MemberProcess) -> TestResult<SoakFaultEffect> {
     member.kill9()?;
     sleep(FAULT_DURATION);
     let refused = member.four_letter_word("srvr").is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused);
@@ -112,7 +107,7 @@ fn kill(member: &mut MemberProcess) -> TestResult<ObservedFaultEffect> {
     Ok(refused.then(|| "refused connections".to_owned()))
 }
 
-fn pause(member: &MemberProcess) -> TestResult<ObservedFaultEffect> {
+fn pause(member: &MemberProcess) -> TestResult<SoakFaultEffect> {
     member.pause()?;
     sleep(FAULT_DURATION);
     let stopped = process::is_stopped(member.pid().ok_or("the member is not running")?)?;
@@ -120,7 +115,7 @@ fn pause(member: &MemberProcess) -> TestResult<ObservedFaultEffect> {
     Ok(stopped.then(|| "the kernel listed it as stopped".to_owned()))
 }
 
-fn isolate(member: &MemberProcess) -> TestResult<ObservedFaultEffect> {
+fn isolate(member: &MemberProcess) -> TestResult<SoakFaultEffect> {
     network::isolate(member.spec().id.try_into()?, MEMBERS)?;
     sleep(FAULT_DURATION);
     let isolated = member.four_letter_word("srvr").is_ok_and(|answer| answer.contains("not currently serving"));
@@ -128,7 +123,7 @@ fn isolate(member: &MemberProcess) -> TestResult<ObservedFaultEffect> {
     Ok(isolated.then(|| "answered \"not currently serving\"".to_owned()))
 }
 
-fn slow_disk(cluster: &SoakCluster, id: i64) -> TestResult<ObservedFaultEffect> {
+fn slow_disk(cluster: &SoakCluster, id: i64) -> TestResult<SoakFaultEffect> {
     let (member, disk) = (cluster.ensemble.member(id), cluster.disks.get(&id).ok_or("the member has no disk")?);
     let (before, began) = (disk_time(member), Instant::now());
     while began.elapsed() < FAULT_DURATION {
@@ -147,7 +142,7 @@ fn disk_time(member: &MemberProcess) -> Option<Duration> {
     member.metric("sum_sync_processor_queue_flush_time_ms").ok()??.parse().ok().map(Duration::from_millis)
 }
 
-fn full_disk(cluster: &mut SoakCluster, id: i64) -> TestResult<ObservedFaultEffect> {
+fn full_disk(cluster: &mut SoakCluster, id: i64) -> TestResult<SoakFaultEffect> {
     let member = cluster.ensemble.member_mut(id);
     let start_offset = member.log().len();
     let filler = cluster.disks.get(&id).ok_or("the member has no disk")?.fill()?;
@@ -163,7 +158,7 @@ fn full_disk(cluster: &mut SoakCluster, id: i64) -> TestResult<ObservedFaultEffe
     Ok(logged("the disk is almost full").then(|| "logged \"the disk is almost full\"".to_owned()))
 }
 
-fn jump_clock(cluster: &mut SoakCluster, id: i64, hours: i64) -> TestResult<ObservedFaultEffect> {
+fn jump_clock(cluster: &mut SoakCluster, id: i64, hours: i64) -> TestResult<SoakFaultEffect> {
     let clock = cluster.clocks.get(&id).ok_or("the member has no clock")?;
     let from_ms = UNIX_EPOCH.elapsed()?.as_millis() as i64 + hours * 3_600_000;
     let (began, start_offset) = (Instant::now(), cluster.logs.records().len());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use super::chart::SoakChart;
-use super::fault::{FaultRecord, SoakFault};
+use super::fault::{SoakFault, SoakFaultRecord};
 use super::history::SoakVerdict;
 use super::timeline::{LatencyTimeline, format_minutes};
 
@@ -23,7 +23,7 @@ pub struct SoakReport {
     /// Sentences that describe the setup and the limitations of the run.
     pub notes: Vec<String>,
     /// The injected faults.
-    pub fault_records: Vec<FaultRecord>,
+    pub fault_records: Vec<SoakFaultRecord>,
     /// The timing of the raw clients' requests.
     pub timeline: LatencyTimeline,
     /// The checkers' results.
@@ -62,7 +62,7 @@ impl SoakReport {
     }
 
     fn write_faults(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let gap = |record: &FaultRecord| self.timeline.longest_write_gap(&(record.began..record.recovered));
+        let gap = |record: &SoakFaultRecord| self.timeline.longest_write_gap(&(record.began..record.recovered));
         writeln!(
             f,
             "\n## Faults\n\nThe *gap* is the longest time in which no raw client received a reply to a write.\n"
@@ -76,7 +76,7 @@ impl SoakReport {
         }
         writeln!(f, "\n<details><summary>Each fault and its evidence</summary>\n")?;
         for record in &self.fault_records {
-            let FaultRecord { fault, member, leaders: (before, after), began, evidence, .. } = record;
+            let SoakFaultRecord { fault, member, leaders: (before, after), began, evidence, .. } = record;
             let role = if member == before { "leader" } else { "follower" };
             let evidence = evidence.as_deref().unwrap_or("no effect was observed");
             write!(f, "- {} **{}**, {role} {member}: {evidence}. ", format_minutes(*began), fault.name())?;

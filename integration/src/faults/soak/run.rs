@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use super::cluster::{MEMBERS, SoakCluster};
-use super::fault::{FaultRecord, SoakFault};
+use super::fault::{SoakFault, SoakFaultRecord};
 use super::history::SoakHistory;
 use super::plant::InjectedHistoryViolation;
 use super::report::{CHART_FILE, REPORT_FILE, SoakReport};
@@ -103,7 +103,7 @@ fn run_with_faults(
     options: &SoakOptions,
     cluster: &mut SoakCluster,
     notes: &mut Vec<String>,
-) -> TestResult<(SoakHistory, Vec<FaultRecord>)> {
+) -> TestResult<(SoakHistory, Vec<SoakFaultRecord>)> {
     let mut rng = fastrand::Rng::with_seed(options.seed);
     let folder = tempfile::tempdir()?;
     let journal = RecipeHistoryRecorder::open(folder.path(), "soak", 0)?;
@@ -149,7 +149,7 @@ fn inject_faults(
     length: Duration,
     rng: &mut fastrand::Rng,
     states: &Sender<String>,
-) -> TestResult<Vec<FaultRecord>> {
+) -> TestResult<Vec<SoakFaultRecord>> {
     let now = || workload.started().elapsed();
     let (mut fault_records, mut remaining_faults) = (Vec::new(), Vec::new());
     for due in (FIRST_FAULT_SECONDS..length.as_secs()).step_by(FAULT_INTERVAL_SECONDS).map(Duration::from_secs) {
@@ -172,7 +172,7 @@ fn inject_faults(
         let next = cluster.wait_for_stable_leader()?;
         let target_count = workload.write_replies() + RECOVERY_WRITES;
         cluster.ensemble.wait("writes did not resume", |_| (workload.write_replies() >= target_count).then_some(()))?;
-        fault_records.push(FaultRecord {
+        fault_records.push(SoakFaultRecord {
             fault,
             member,
             leaders: (leader, next),

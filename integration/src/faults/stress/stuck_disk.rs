@@ -34,12 +34,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// An ensemble whose members each have a separate disk for the transaction log. The ensemble is declared first, so that
 /// it stops before the disks are unmounted.
-struct EnsembleWithDisks {
+struct StuckDiskEnsemble {
     ensemble: ProcessEnsemble,
     disks: Vec<FreezableFilesystem>,
 }
 
-impl EnsembleWithDisks {
+impl StuckDiskEnsemble {
     fn start(target: &StressedServerSoftware) -> std::io::Result<Self> {
         let (mut builder, mut disks) = (target.builder()?, Vec::new());
         for id in 1..=3 {
@@ -47,7 +47,7 @@ impl EnsembleWithDisks {
             builder = builder.set_for(id, "dataLogDir", &disk.mount_point().display().to_string());
             disks.push(disk);
         }
-        Ok(EnsembleWithDisks { ensemble: builder.start()?, disks })
+        Ok(StuckDiskEnsemble { ensemble: builder.start()?, disks })
     }
 
     /// Freezes the leader's disk, and measures the time to a new leader and the old leader's memory.
@@ -83,7 +83,7 @@ struct StuckDiskFailoverResult {
 /// Freezes the leader's disk under load, and reports the failover time, consistency violations and the old leader's
 /// memory growth.
 pub async fn run(target: &StressedServerSoftware) -> TestResult<StressReport> {
-    let mut cluster = tokio::task::block_in_place(|| EnsembleWithDisks::start(target))?;
+    let mut cluster = tokio::task::block_in_place(|| StuckDiskEnsemble::start(target))?;
     let (hosts, stop) = (cluster.ensemble.connect_string(), Arc::new(AtomicBool::new(false)));
     let mut load_clients = JoinSet::new();
     for number in 0..LOAD_CLIENTS {

@@ -103,7 +103,7 @@ pub fn expected_value(number: u32) -> u64 {
 
 /// The journal's entries for one task.
 #[derive(Clone, Debug, Default)]
-pub(super) struct TaskStartsAndOutcomes {
+pub(super) struct ChaosTaskHistory {
     pub(super) name: Option<String>,
     /// The task's earlier names, if the journal records more than one submit for its number.
     duplicates: Vec<String>,
@@ -116,7 +116,7 @@ pub(super) struct TaskStartsAndOutcomes {
 /// The state of a run according to its journal.
 #[derive(Debug)]
 pub struct TaskChaosJournalSummary {
-    pub(super) tasks: Vec<TaskStartsAndOutcomes>,
+    pub(super) tasks: Vec<ChaosTaskHistory>,
     pub(super) released: u32,
     /// Number of tasks with an outcome.
     pub(super) finished: u32,
@@ -132,7 +132,7 @@ impl TaskChaosJournalSummary {
     /// Creates the ledger for a run of `tasks` tasks.
     pub fn new(tasks: u32) -> Self {
         TaskChaosJournalSummary {
-            tasks: vec![TaskStartsAndOutcomes::default(); tasks as usize],
+            tasks: vec![ChaosTaskHistory::default(); tasks as usize],
             released: 0,
             finished: 0,
             collected: 0,
@@ -167,7 +167,7 @@ impl TaskChaosJournalSummary {
 
     /// Describes each task that does not have exactly one outcome, or has the wrong one.
     pub fn violations(&self) -> Vec<String> {
-        let describe = |(number, behavior, log): (u32, ChaosTaskBehavior, &TaskStartsAndOutcomes)| {
+        let describe = |(number, behavior, log): (u32, ChaosTaskBehavior, &ChaosTaskHistory)| {
             let interruptions = log.name.as_ref().and_then(|name| self.interruptions.get(name)).copied().unwrap_or(0);
             check_task(number, behavior, log, interruptions)
                 .err()
@@ -196,7 +196,7 @@ impl TaskChaosJournalSummary {
         lines.join("\n")
     }
 
-    fn iter(&self) -> impl Iterator<Item = (u32, ChaosTaskBehavior, &TaskStartsAndOutcomes)> {
+    fn iter(&self) -> impl Iterator<Item = (u32, ChaosTaskBehavior, &ChaosTaskHistory)> {
         let total = self.tasks.len() as u32;
         (0..).zip(&self.tasks).map(move |(number, log)| (number, ChaosTaskBehavior::of(number, total), log))
     }
@@ -205,7 +205,7 @@ impl TaskChaosJournalSummary {
 fn check_task(
     number: u32,
     behavior: ChaosTaskBehavior,
-    log: &TaskStartsAndOutcomes,
+    log: &ChaosTaskHistory,
     interruptions: usize,
 ) -> Result<(), &'static str> {
     use ChaosTaskBehavior::{CancelledRunning, CancelledWaiting, FailsPermanently, Poison};

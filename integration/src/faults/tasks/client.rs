@@ -14,10 +14,10 @@ use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{self, Client, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_recipes::Error;
-use menagerie_recipes::master_worker::{TaskClient, TaskHandle, TaskResults, TaskStatus};
+use menagerie_recipes::master_worker::{TaskClient, TaskHandle, TaskResultStream, TaskStatus};
 use tokio::time::{interval, sleep};
 
-use super::check::{ChaosTaskBehavior, ChaosTaskInput, MAX_ATTEMPTS, TaskChaosJournalSummary, TaskStartsAndOutcomes};
+use super::check::{ChaosTaskBehavior, ChaosTaskHistory, ChaosTaskInput, MAX_ATTEMPTS, TaskChaosJournalSummary};
 use super::journal::{ChaosTaskOutcome, TaskChaosJournal, TaskChaosJournalEntry};
 use crate::TestResult;
 
@@ -130,7 +130,7 @@ impl ChaosTaskSubmitter {
         self.collect(&tasks, results, false).await
     }
 
-    async fn run_one(&self, task: ChaosTaskInput, log: TaskStartsAndOutcomes) -> TestResult {
+    async fn run_one(&self, task: ChaosTaskInput, log: ChaosTaskHistory) -> TestResult {
         let handle = match log.name {
             Some(name) => self.tasks.attach::<ChaosTaskInput>(name).await?,
             None => self.submit(task).await?,
@@ -172,7 +172,7 @@ impl ChaosTaskSubmitter {
     async fn collect(
         &self,
         tasks: &[ChaosTaskInput],
-        mut results: TaskResults<ChaosTaskOutput>,
+        mut results: TaskResultStream<ChaosTaskOutput>,
         is_observed: bool,
     ) -> TestResult {
         loop {

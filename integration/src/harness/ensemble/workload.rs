@@ -51,7 +51,7 @@ impl RandomWorkload {
             let rng = fastrand::Rng::with_seed(seed.wrapping_mul(1_000_003).wrapping_add(number as u64));
             let model = SansIoRecordingClient::new(format!("client {number}"), SESSION_TIMEOUT_MS);
             thread::spawn(move || {
-                WorkloadClient { shared, rng, model, number, write_counter: 0, surplus: Vec::new() }.run()
+                RandomWorkloadClient { shared, rng, model, number, write_counter: 0, surplus: Vec::new() }.run()
             })
         };
         let threads = (0..clients).map(client).collect();
@@ -81,7 +81,7 @@ impl RandomWorkload {
     }
 }
 
-struct WorkloadClient {
+struct RandomWorkloadClient {
     shared: Arc<RandomWorkloadState>,
     rng: fastrand::Rng,
     model: SansIoRecordingClient,
@@ -91,7 +91,7 @@ struct WorkloadClient {
     surplus: Vec<String>,
 }
 
-impl WorkloadClient {
+impl RandomWorkloadClient {
     fn run(mut self) -> io::Result<ClientHistory> {
         let mut connection = None;
         while !self.shared.stop.load(Ordering::Relaxed) {

@@ -7,7 +7,7 @@ use menagerie_core::wire::{Acl, ErrorCode, Stat, WatchEventType};
 
 use super::canonical::ReplyCanonicalizer;
 use super::line::{DifferentialTranscriptLine, TranscriptFieldValue};
-use super::schema::{self, OpWireFormat, ReplyFieldType};
+use super::schema::{self, DifferentialOpSchema, DifferentialReplyFieldType};
 use super::text;
 
 /// The placeholder for a null string.
@@ -25,7 +25,7 @@ struct TranscriptLineBuilder<'a> {
 pub fn reply(
     canonicalizer: &mut ReplyCanonicalizer,
     client: &str,
-    spec: &OpWireFormat,
+    spec: &DifferentialOpSchema,
     frame: &Bytes,
 ) -> DifferentialTranscriptLine {
     let read = |reader: &mut JuteReader<'_>, writer: &mut TranscriptLineBuilder<'_>| {
@@ -113,38 +113,38 @@ impl TranscriptLineBuilder<'_> {
         self.add(name, zxid);
     }
 
-    fn part(&mut self, reader: &mut JuteReader<'_>, part: ReplyFieldType) -> Result<(), DecodeError> {
+    fn part(&mut self, reader: &mut JuteReader<'_>, part: DifferentialReplyFieldType) -> Result<(), DecodeError> {
         match part {
-            ReplyFieldType::Path => {
+            DifferentialReplyFieldType::Path => {
                 let path = reader.str()?;
                 self.add("path", path.as_deref().unwrap_or(NULL));
             }
-            ReplyFieldType::Data => {
+            DifferentialReplyFieldType::Data => {
                 let data = reader.buffer()?;
                 self.add("data", format_data(data.as_deref()));
             }
-            ReplyFieldType::Stat => {
+            DifferentialReplyFieldType::Stat => {
                 let stat = Stat::decode(reader)?;
                 self.stat(&stat);
             }
-            ReplyFieldType::Int(name) => {
+            DifferentialReplyFieldType::Int(name) => {
                 let number = reader.int()?;
                 self.add(name, number);
             }
-            ReplyFieldType::Names(name) => {
+            DifferentialReplyFieldType::Names(name) => {
                 let names: Vec<Option<String>> = Vec::decode(reader)?;
                 self.list(name, names.into_iter().map(|name| name.unwrap_or_else(|| NULL.to_owned())).collect());
             }
-            ReplyFieldType::Acl => {
+            DifferentialReplyFieldType::Acl => {
                 let acl: Vec<Acl> = Vec::decode(reader)?;
                 self.list("acl", acl.iter().map(text::acl_entry).collect());
             }
-            ReplyFieldType::Identities => {
+            DifferentialReplyFieldType::Identities => {
                 let identities: Vec<ClientInfo> = Vec::decode(reader)?;
                 let text = |info: &ClientInfo| format!("{}:{}", info.auth_scheme, info.user);
                 self.list("identities", identities.iter().map(text).collect());
             }
-            ReplyFieldType::Results => self.results(reader)?,
+            DifferentialReplyFieldType::Results => self.results(reader)?,
         }
         Ok(())
     }

@@ -7,8 +7,8 @@ use menagerie_core::wire::{Acl, Zxid, frame};
 
 use super::schema;
 use super::step::{
-    ConnectPasswordChoice, DifferentialRequestArg, DifferentialScriptOp, DifferentialScriptRequest,
-    ScriptConnectParams, ScriptZxid,
+    DifferentialConnectParams, DifferentialConnectPassword, DifferentialRequestArg, DifferentialScriptOp,
+    DifferentialScriptRequest, DifferentialScriptZxid,
 };
 
 /// The values that resolve a script's symbolic zxids on one server.
@@ -21,11 +21,11 @@ pub struct SymbolicZxidContext {
 }
 
 impl SymbolicZxidContext {
-    fn resolve(self, zxid: ScriptZxid) -> i64 {
+    fn resolve(self, zxid: DifferentialScriptZxid) -> i64 {
         match zxid {
-            ScriptZxid::After(count) => self.base + count,
-            ScriptZxid::Exactly(zxid) => zxid,
-            ScriptZxid::Seen => self.seen,
+            DifferentialScriptZxid::After(count) => self.base + count,
+            DifferentialScriptZxid::Exactly(zxid) => zxid,
+            DifferentialScriptZxid::Seen => self.seen,
         }
     }
 }
@@ -51,14 +51,19 @@ pub fn opcode(op: &DifferentialScriptOp) -> i32 {
 }
 
 /// Encodes a connect request for a client with the given session id and password.
-pub fn connect(connect: &ScriptConnectParams, session: i64, own_password: &[u8], zxids: SymbolicZxidContext) -> Bytes {
+pub fn connect(
+    connect: &DifferentialConnectParams,
+    session: i64,
+    own_password: &[u8],
+    zxids: SymbolicZxidContext,
+) -> Bytes {
     let session_id = if connect.resume { session } else { 0 };
     let own_password = if connect.resume { own_password } else { &[0; PASSWORD_LENGTH] };
     let password = match connect.password {
-        ConnectPasswordChoice::Own => Some(own_password.to_vec()),
-        ConnectPasswordChoice::Wrong => Some(own_password.iter().map(|byte| byte ^ 1).collect()),
-        ConnectPasswordChoice::Null => None,
-        ConnectPasswordChoice::Empty => Some(Vec::new()),
+        DifferentialConnectPassword::Own => Some(own_password.to_vec()),
+        DifferentialConnectPassword::Wrong => Some(own_password.iter().map(|byte| byte ^ 1).collect()),
+        DifferentialConnectPassword::Null => None,
+        DifferentialConnectPassword::Empty => Some(Vec::new()),
     };
     let request = ConnectRequest {
         protocol_version: 0,

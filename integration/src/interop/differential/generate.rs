@@ -12,8 +12,8 @@ use fastrand::Rng;
 use menagerie_core::wire::{Acl, Perms};
 
 use super::step::{
-    ConnectPasswordChoice, DifferentialRequestArg, DifferentialScriptOp, DifferentialScriptRequest,
-    DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams, ScriptZxid,
+    DifferentialConnectParams, DifferentialConnectPassword, DifferentialRequestArg, DifferentialScriptOp,
+    DifferentialScriptRequest, DifferentialScriptStep, DifferentialScriptZxid, DifferentialStepAction,
 };
 
 const CLIENTS: [&str; 4] = ["a", "b", "c", "d"];
@@ -95,8 +95,8 @@ pub fn episode(seed: u64, root: &str, count: usize) -> Vec<DifferentialScriptSte
     steps
 }
 
-fn connect() -> ScriptConnectParams {
-    ScriptConnectParams { timeout_ms: TIMEOUT_MS, ..ScriptConnectParams::default() }
+fn connect() -> DifferentialConnectParams {
+    DifferentialConnectParams { timeout_ms: TIMEOUT_MS, ..DifferentialConnectParams::default() }
 }
 
 fn text(string: &str) -> DifferentialRequestArg {
@@ -113,20 +113,20 @@ impl DifferentialStepGenerator {
         match self.clients[client] {
             FuzzClientConnectionState::New => {
                 let password = self.pick(&[
-                    ConnectPasswordChoice::Own,
-                    ConnectPasswordChoice::Own,
-                    ConnectPasswordChoice::Null,
-                    ConnectPasswordChoice::Empty,
+                    DifferentialConnectPassword::Own,
+                    DifferentialConnectPassword::Own,
+                    DifferentialConnectPassword::Null,
+                    DifferentialConnectPassword::Empty,
                 ]);
                 steps.push(DifferentialScriptStep::new(
                     CLIENTS[client],
-                    DifferentialStepAction::Connect(ScriptConnectParams { password, ..connect() }),
+                    DifferentialStepAction::Connect(DifferentialConnectParams { password, ..connect() }),
                 ));
                 self.clients[client] = FuzzClientConnectionState::Connected;
             }
             FuzzClientConnectionState::Disconnected => {
                 let resume = self.resume();
-                let refused = resume.password == ConnectPasswordChoice::Wrong;
+                let refused = resume.password == DifferentialConnectPassword::Wrong;
                 steps.push(DifferentialScriptStep::new(CLIENTS[client], DifferentialStepAction::Connect(resume)));
                 self.clients[client] = if refused {
                     FuzzClientConnectionState::Disconnected
@@ -149,10 +149,11 @@ impl DifferentialStepGenerator {
         }
     }
 
-    fn resume(&mut self) -> ScriptConnectParams {
-        let password = if self.rng.u8(..8) == 0 { ConnectPasswordChoice::Wrong } else { ConnectPasswordChoice::Own };
-        let seen = if self.rng.bool() { ScriptZxid::Seen } else { ScriptZxid::Exactly(0) };
-        ScriptConnectParams { resume: true, seen, password, ..connect() }
+    fn resume(&mut self) -> DifferentialConnectParams {
+        let password =
+            if self.rng.u8(..8) == 0 { DifferentialConnectPassword::Wrong } else { DifferentialConnectPassword::Own };
+        let seen = if self.rng.bool() { DifferentialScriptZxid::Seen } else { DifferentialScriptZxid::Exactly(0) };
+        DifferentialConnectParams { resume: true, seen, password, ..connect() }
     }
 
     /// Appends a step that affects the connection, the session or its authentication.
@@ -161,8 +162,8 @@ impl DifferentialStepGenerator {
         let (action, state) = match self.rng.u8(..8) {
             0 | 1 => (DifferentialStepAction::Drop, FuzzClientConnectionState::Disconnected),
             2 => (
-                DifferentialStepAction::Connect(ScriptConnectParams {
-                    password: ConnectPasswordChoice::Own,
+                DifferentialStepAction::Connect(DifferentialConnectParams {
+                    password: DifferentialConnectPassword::Own,
                     ..self.resume()
                 }),
                 FuzzClientConnectionState::Connected,
@@ -330,10 +331,10 @@ impl DifferentialStepGenerator {
         args.insert(
             0,
             DifferentialRequestArg::Zxid(self.pick(&[
-                ScriptZxid::Seen,
-                ScriptZxid::After(0),
-                ScriptZxid::After(20),
-                ScriptZxid::After(100_000),
+                DifferentialScriptZxid::Seen,
+                DifferentialScriptZxid::After(0),
+                DifferentialScriptZxid::After(20),
+                DifferentialScriptZxid::After(100_000),
             ])),
         );
         if self.rng.bool() {

@@ -23,14 +23,15 @@ use std::vec::IntoIter;
 
 use menagerie_core::wire::Acl;
 
-use super::schema::{self, RequestFieldType};
+use super::schema::{self, DifferentialRequestFieldType};
 use super::step::{
-    ConnectPasswordChoice, DifferentialRequestArg, DifferentialScript, DifferentialScriptOp, DifferentialScriptRequest,
-    DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams, ScriptZxid,
+    DifferentialConnectParams, DifferentialConnectPassword, DifferentialRequestArg, DifferentialScript,
+    DifferentialScriptOp, DifferentialScriptRequest, DifferentialScriptStep, DifferentialScriptZxid,
+    DifferentialStepAction,
 };
 use super::text::{self, DifferentialScriptToken};
 
-type ScriptTokenStream = Peekable<IntoIter<DifferentialScriptToken>>;
+type DifferentialTokenStream = Peekable<IntoIter<DifferentialScriptToken>>;
 
 /// Parses a script.
 ///
@@ -77,7 +78,7 @@ pub fn step(line: &str, number: usize) -> Result<DifferentialScriptStep, String>
     }
 }
 
-fn action(tokens: &mut ScriptTokenStream) -> Result<DifferentialStepAction, String> {
+fn action(tokens: &mut DifferentialTokenStream) -> Result<DifferentialStepAction, String> {
     let mut request = DifferentialScriptRequest::from(DifferentialScriptOp::new("ping", Vec::new()));
     loop {
         let name = word(tokens)?;
@@ -101,16 +102,16 @@ fn action(tokens: &mut ScriptTokenStream) -> Result<DifferentialStepAction, Stri
     }
 }
 
-fn connect(tokens: &mut ScriptTokenStream, resume: bool) -> Result<ScriptConnectParams, String> {
-    let mut connect = ScriptConnectParams { resume, ..ScriptConnectParams::default() };
+fn connect(tokens: &mut DifferentialTokenStream, resume: bool) -> Result<DifferentialConnectParams, String> {
+    let mut connect = DifferentialConnectParams { resume, ..DifferentialConnectParams::default() };
     while tokens.peek().is_some() {
         let option = word(tokens)?;
         match option.split_once('=') {
             Some(("timeout", ms)) => connect.timeout_ms = number(ms)?,
             Some(("seen", seen)) => connect.seen = zxid(seen)?,
-            Some(("password", "wrong")) => connect.password = ConnectPasswordChoice::Wrong,
-            Some(("password", "null")) => connect.password = ConnectPasswordChoice::Null,
-            Some(("password", "empty")) => connect.password = ConnectPasswordChoice::Empty,
+            Some(("password", "wrong")) => connect.password = DifferentialConnectPassword::Wrong,
+            Some(("password", "null")) => connect.password = DifferentialConnectPassword::Null,
+            Some(("password", "empty")) => connect.password = DifferentialConnectPassword::Empty,
             Some(("readonly", "absent")) => connect.read_only = None,
             Some(("readonly", byte)) => connect.read_only = Some(number(byte)?),
             _ => return Err(format!("unknown connect option {option}")),
@@ -119,37 +120,42 @@ fn connect(tokens: &mut ScriptTokenStream, resume: bool) -> Result<ScriptConnect
     Ok(connect)
 }
 
-fn op(name: &str, tokens: &mut ScriptTokenStream) -> Result<DifferentialScriptOp, String> {
+fn op(name: &str, tokens: &mut DifferentialTokenStream) -> Result<DifferentialScriptOp, String> {
     let spec = schema::by_name(name).ok_or_else(|| format!("unknown operation {name}"))?;
     let args = spec.request.iter().map(|field| argument(*field, tokens)).collect::<Result<_, _>>()?;
     Ok(DifferentialScriptOp { spec, args })
 }
 
-fn argument(field: RequestFieldType, tokens: &mut ScriptTokenStream) -> Result<DifferentialRequestArg, String> {
+fn argument(
+    field: DifferentialRequestFieldType,
+    tokens: &mut DifferentialTokenStream,
+) -> Result<DifferentialRequestArg, String> {
     Ok(match field {
-        RequestFieldType::Path | RequestFieldType::Text => DifferentialRequestArg::Str(string(tokens)?),
-        RequestFieldType::Data => DifferentialRequestArg::Data(data(tokens)?),
-        RequestFieldType::Raw => DifferentialRequestArg::Raw(data(tokens)?.unwrap_or_default()),
-        RequestFieldType::Acl => DifferentialRequestArg::Acl(acl(tokens)?),
-        RequestFieldType::Watch => DifferentialRequestArg::Byte(match word(tokens)?.as_str() {
+        DifferentialRequestFieldType::Path | DifferentialRequestFieldType::Text => {
+            DifferentialRequestArg::Str(string(tokens)?)
+        }
+        DifferentialRequestFieldType::Data => DifferentialRequestArg::Data(data(tokens)?),
+        DifferentialRequestFieldType::Raw => DifferentialRequestArg::Raw(data(tokens)?.unwrap_or_default()),
+        DifferentialRequestFieldType::Acl => DifferentialRequestArg::Acl(acl(tokens)?),
+        DifferentialRequestFieldType::Watch => DifferentialRequestArg::Byte(match word(tokens)?.as_str() {
             "-" => 0,
             "watch" => 1,
             other => number(other)?,
         }),
-        RequestFieldType::Named(names) => {
+        DifferentialRequestFieldType::Named(names) => {
             let word = word(tokens)?;
             let named = names.iter().find(|(name, _)| *name == word).map(|(_, value)| *value);
             DifferentialRequestArg::Int(named.map_or_else(|| number(&word), Ok)?)
         }
-        RequestFieldType::Int => DifferentialRequestArg::Int(number(&word(tokens)?)?),
-        RequestFieldType::Long => DifferentialRequestArg::Long(number(&word(tokens)?)?),
-        RequestFieldType::Zxid => DifferentialRequestArg::Zxid(zxid(&word(tokens)?)?),
-        RequestFieldType::Paths => DifferentialRequestArg::Paths(list(tokens, |token| match token {
+        DifferentialRequestFieldType::Int => DifferentialRequestArg::Int(number(&word(tokens)?)?),
+        DifferentialRequestFieldType::Long => DifferentialRequestArg::Long(number(&word(tokens)?)?),
+        DifferentialRequestFieldType::Zxid => DifferentialRequestArg::Zxid(zxid(&word(tokens)?)?),
+        DifferentialRequestFieldType::Paths => DifferentialRequestArg::Paths(list(tokens, |token| match token {
             DifferentialScriptToken::Word(word) if word == "null" => Ok(None),
             DifferentialScriptToken::Word(string) | DifferentialScriptToken::Quoted(string) => Ok(Some(string)),
             DifferentialScriptToken::Bracket(_) => Err("expected a string in the list".to_owned()),
         })?),
-        RequestFieldType::Ops => {
+        DifferentialRequestFieldType::Ops => {
             let mut ops = Vec::new();
             while tokens.next_if_eq(&DifferentialScriptToken::Bracket('(')).is_some() {
                 ops.push(op(&word(tokens)?, tokens)?);
@@ -160,7 +166,7 @@ fn argument(field: RequestFieldType, tokens: &mut ScriptTokenStream) -> Result<D
     })
 }
 
-fn string(tokens: &mut ScriptTokenStream) -> Result<Option<String>, String> {
+fn string(tokens: &mut DifferentialTokenStream) -> Result<Option<String>, String> {
     match tokens.next() {
         Some(DifferentialScriptToken::Word(word)) if word == "null" => Ok(None),
         Some(DifferentialScriptToken::Word(string) | DifferentialScriptToken::Quoted(string)) => Ok(Some(string)),
@@ -168,7 +174,7 @@ fn string(tokens: &mut ScriptTokenStream) -> Result<Option<String>, String> {
     }
 }
 
-fn data(tokens: &mut ScriptTokenStream) -> Result<Option<Vec<u8>>, String> {
+fn data(tokens: &mut DifferentialTokenStream) -> Result<Option<Vec<u8>>, String> {
     match tokens.next() {
         Some(DifferentialScriptToken::Word(word)) if word == "null" => Ok(None),
         Some(DifferentialScriptToken::Word(word)) => {
@@ -179,7 +185,7 @@ fn data(tokens: &mut ScriptTokenStream) -> Result<Option<Vec<u8>>, String> {
     }
 }
 
-fn acl(tokens: &mut ScriptTokenStream) -> Result<Option<Vec<Acl>>, String> {
+fn acl(tokens: &mut DifferentialTokenStream) -> Result<Option<Vec<Acl>>, String> {
     if tokens.next_if_eq(&DifferentialScriptToken::Word("open".to_owned())).is_some() {
         return Ok(Some(Acl::open()));
     }
@@ -192,7 +198,7 @@ fn acl(tokens: &mut ScriptTokenStream) -> Result<Option<Vec<Acl>>, String> {
 }
 
 fn list<T>(
-    tokens: &mut ScriptTokenStream,
+    tokens: &mut DifferentialTokenStream,
     element: impl Fn(DifferentialScriptToken) -> Result<T, String>,
 ) -> Result<Option<Vec<T>>, String> {
     if tokens.next_if_eq(&DifferentialScriptToken::Word("null".to_owned())).is_some() {
@@ -209,22 +215,22 @@ fn list<T>(
     }
 }
 
-fn zxid(word: &str) -> Result<ScriptZxid, String> {
+fn zxid(word: &str) -> Result<DifferentialScriptZxid, String> {
     match word.strip_prefix('+') {
-        _ if word == "seen" => Ok(ScriptZxid::Seen),
-        Some(count) => number(count).map(ScriptZxid::After),
-        None => number(word).map(ScriptZxid::Exactly),
+        _ if word == "seen" => Ok(DifferentialScriptZxid::Seen),
+        Some(count) => number(count).map(DifferentialScriptZxid::After),
+        None => number(word).map(DifferentialScriptZxid::Exactly),
     }
 }
 
-fn word(tokens: &mut ScriptTokenStream) -> Result<String, String> {
+fn word(tokens: &mut DifferentialTokenStream) -> Result<String, String> {
     match tokens.next() {
         Some(DifferentialScriptToken::Word(word)) => Ok(word),
         other => Err(format!("expected a word, found {other:?}")),
     }
 }
 
-fn expect(tokens: &mut ScriptTokenStream, bracket: char) -> Result<(), String> {
+fn expect(tokens: &mut DifferentialTokenStream, bracket: char) -> Result<(), String> {
     match tokens.next() {
         Some(DifferentialScriptToken::Bracket(found)) if found == bracket => Ok(()),
         other => Err(format!("expected {bracket}, found {other:?}")),

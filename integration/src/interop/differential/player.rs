@@ -16,10 +16,10 @@ use super::canonical::ReplyCanonicalizer;
 use super::decode;
 use super::encode::{self, SymbolicZxidContext};
 use super::line::DifferentialTranscriptLine;
-use super::schema::{self, OpWireFormat};
+use super::schema::{self, DifferentialOpSchema};
 use super::step::{
-    DifferentialScriptOp, DifferentialScriptRequest, DifferentialScriptStep, DifferentialStepAction,
-    ScriptConnectParams,
+    DifferentialConnectParams, DifferentialScriptOp, DifferentialScriptRequest, DifferentialScriptStep,
+    DifferentialStepAction,
 };
 use crate::harness::four_letter::{self, SrvrStatus};
 use crate::harness::raw::{RawConnection, is_hang_up};
@@ -54,7 +54,7 @@ struct DifferentialScriptClient {
     abandoned_sessions: Vec<(i64, Bytes)>,
     next_xid: i32,
     last_zxid: i64,
-    pending: VecDeque<(i32, &'static OpWireFormat)>,
+    pending: VecDeque<(i32, &'static DifferentialOpSchema)>,
 }
 
 impl DifferentialScriptRunner {
@@ -180,7 +180,7 @@ impl DifferentialScriptClient {
     fn close_session(&mut self, port: u16, recorder: &mut TranscriptRecorder, name: &str) -> io::Result<()> {
         let zxids = SymbolicZxidContext { base: 0, seen: 0 };
         if !self.is_idle() {
-            let resume = ScriptConnectParams { resume: true, ..ScriptConnectParams::default() };
+            let resume = DifferentialConnectParams { resume: true, ..DifferentialConnectParams::default() };
             self.connect(port, &resume, zxids)?;
             self.read_connect_response(recorder, name)?;
         }
@@ -191,7 +191,12 @@ impl DifferentialScriptClient {
         self.read_replies(recorder, name)
     }
 
-    fn connect(&mut self, port: u16, connect: &ScriptConnectParams, zxids: SymbolicZxidContext) -> io::Result<()> {
+    fn connect(
+        &mut self,
+        port: u16,
+        connect: &DifferentialConnectParams,
+        zxids: SymbolicZxidContext,
+    ) -> io::Result<()> {
         let mut connection = RawConnection::open(port)?;
         connection.send_bytes(&encode::connect(connect, self.session, &self.password, zxids))?;
         if connect.resume {
@@ -300,7 +305,7 @@ impl DifferentialScriptClient {
 
     /// Removes the outstanding request with this xid. Returns the number of earlier outstanding requests, and its
     /// operation.
-    fn take_pending(&mut self, xid: i32) -> Option<(usize, &'static OpWireFormat)> {
+    fn take_pending(&mut self, xid: i32) -> Option<(usize, &'static DifferentialOpSchema)> {
         let index = self.pending.iter().position(|(sent_xid, _)| *sent_xid == xid)?;
         self.pending.remove(index).map(|(_, spec)| (index, spec))
     }

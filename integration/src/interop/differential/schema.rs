@@ -5,7 +5,7 @@
 
 /// The type of a field in a request record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RequestFieldType {
+pub enum DifferentialRequestFieldType {
     /// A nullable string that holds a path.
     Path,
     /// Any other nullable string.
@@ -17,7 +17,7 @@ pub enum RequestFieldType {
     /// The boolean watch flag.
     Watch,
     /// An `i32` with symbolic names for some values.
-    Named(FieldValueNames),
+    Named(DifferentialFieldValueNames),
     /// An `i32`.
     Int,
     /// An `i64`.
@@ -33,11 +33,11 @@ pub enum RequestFieldType {
 }
 
 /// Symbolic names for values of a field. Other values are written as numbers.
-pub type FieldValueNames = &'static [(&'static str, i32)];
+pub type DifferentialFieldValueNames = &'static [(&'static str, i32)];
 
 /// The type of a field in a reply record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReplyFieldType {
+pub enum DifferentialReplyFieldType {
     /// A nullable string.
     Path,
     /// A nullable buffer.
@@ -58,7 +58,7 @@ pub enum ReplyFieldType {
 
 /// The wire format of one operation.
 #[derive(Debug, PartialEq, Eq)]
-pub struct OpWireFormat {
+pub struct DifferentialOpSchema {
     /// The operation's name in scripts.
     pub name: &'static str,
     /// The opcode.
@@ -66,12 +66,12 @@ pub struct OpWireFormat {
     /// The operation's reserved xid, or `None` if it uses the client's next xid.
     pub xid: Option<i32>,
     /// The fields of the request, in wire order.
-    pub request: &'static [RequestFieldType],
+    pub request: &'static [DifferentialRequestFieldType],
     /// The fields of the reply, in wire order.
-    pub reply: &'static [ReplyFieldType],
+    pub reply: &'static [DifferentialReplyFieldType],
 }
 
-const FLAGS: RequestFieldType = RequestFieldType::Named(&[
+const FLAGS: DifferentialRequestFieldType = DifferentialRequestFieldType::Named(&[
     ("persistent", 0),
     ("ephemeral", 1),
     ("sequential", 2),
@@ -80,49 +80,56 @@ const FLAGS: RequestFieldType = RequestFieldType::Named(&[
     ("ttl", 5),
     ("sequential_ttl", 6),
 ]);
-const VERSION: RequestFieldType = RequestFieldType::Named(&[("any", -1)]);
-const WATCHER_TYPE: RequestFieldType = RequestFieldType::Named(&[
+const VERSION: DifferentialRequestFieldType = DifferentialRequestFieldType::Named(&[("any", -1)]);
+const WATCHER_TYPE: DifferentialRequestFieldType = DifferentialRequestFieldType::Named(&[
     ("children", 1),
     ("data", 2),
     ("any", 3),
     ("persistent", 4),
     ("persistent_recursive", 5),
 ]);
-const WATCH_MODE: RequestFieldType = RequestFieldType::Named(&[("persistent", 0), ("persistent_recursive", 1)]);
+const WATCH_MODE: DifferentialRequestFieldType =
+    DifferentialRequestFieldType::Named(&[("persistent", 0), ("persistent_recursive", 1)]);
 
-const CREATE: &[RequestFieldType] = &[RequestFieldType::Path, RequestFieldType::Data, RequestFieldType::Acl, FLAGS];
-const PATH: &[RequestFieldType] = &[RequestFieldType::Path];
-const PATH_WATCH: &[RequestFieldType] = &[RequestFieldType::Path, RequestFieldType::Watch];
-const PATH_VERSION: &[RequestFieldType] = &[RequestFieldType::Path, VERSION];
-const PATH_STAT: &[ReplyFieldType] = &[ReplyFieldType::Path, ReplyFieldType::Stat];
-const STAT: &[ReplyFieldType] = &[ReplyFieldType::Stat];
-const SET_WATCHES: &[RequestFieldType] =
-    &[RequestFieldType::Zxid, RequestFieldType::Paths, RequestFieldType::Paths, RequestFieldType::Paths];
-const SET_WATCHES2: &[RequestFieldType] = &[
-    RequestFieldType::Zxid,
-    RequestFieldType::Paths,
-    RequestFieldType::Paths,
-    RequestFieldType::Paths,
-    RequestFieldType::Paths,
-    RequestFieldType::Paths,
+const CREATE: &[DifferentialRequestFieldType] =
+    &[DifferentialRequestFieldType::Path, DifferentialRequestFieldType::Data, DifferentialRequestFieldType::Acl, FLAGS];
+const PATH: &[DifferentialRequestFieldType] = &[DifferentialRequestFieldType::Path];
+const PATH_WATCH: &[DifferentialRequestFieldType] =
+    &[DifferentialRequestFieldType::Path, DifferentialRequestFieldType::Watch];
+const PATH_VERSION: &[DifferentialRequestFieldType] = &[DifferentialRequestFieldType::Path, VERSION];
+const PATH_STAT: &[DifferentialReplyFieldType] = &[DifferentialReplyFieldType::Path, DifferentialReplyFieldType::Stat];
+const STAT: &[DifferentialReplyFieldType] = &[DifferentialReplyFieldType::Stat];
+const SET_WATCHES: &[DifferentialRequestFieldType] = &[
+    DifferentialRequestFieldType::Zxid,
+    DifferentialRequestFieldType::Paths,
+    DifferentialRequestFieldType::Paths,
+    DifferentialRequestFieldType::Paths,
+];
+const SET_WATCHES2: &[DifferentialRequestFieldType] = &[
+    DifferentialRequestFieldType::Zxid,
+    DifferentialRequestFieldType::Paths,
+    DifferentialRequestFieldType::Paths,
+    DifferentialRequestFieldType::Paths,
+    DifferentialRequestFieldType::Paths,
+    DifferentialRequestFieldType::Paths,
 ];
 
 const fn op(
     name: &'static str,
     code: i32,
-    request: &'static [RequestFieldType],
-    reply: &'static [ReplyFieldType],
-) -> OpWireFormat {
-    OpWireFormat { name, code, xid: None, request, reply }
+    request: &'static [DifferentialRequestFieldType],
+    reply: &'static [DifferentialReplyFieldType],
+) -> DifferentialOpSchema {
+    DifferentialOpSchema { name, code, xid: None, request, reply }
 }
 
 const fn with_reserved_xid(
     name: &'static str,
     code: i32,
     xid: i32,
-    request: &'static [RequestFieldType],
-) -> OpWireFormat {
-    OpWireFormat { name, code, xid: Some(xid), request, reply: &[] }
+    request: &'static [DifferentialRequestFieldType],
+) -> DifferentialOpSchema {
+    DifferentialOpSchema { name, code, xid: Some(xid), request, reply: &[] }
 }
 
 /// The name of the pseudo-operation that sends an arbitrary opcode, given as its first argument, with arbitrary bytes.
@@ -132,55 +139,81 @@ pub const RAW_OP: &str = "op";
 pub const CHECK: &str = "check";
 
 /// All client operations.
-pub const OPS: &[OpWireFormat] = &[
-    op("create", 1, CREATE, &[ReplyFieldType::Path]),
+pub const OPS: &[DifferentialOpSchema] = &[
+    op("create", 1, CREATE, &[DifferentialReplyFieldType::Path]),
     op("create2", 15, CREATE, PATH_STAT),
     op("createContainer", 19, CREATE, PATH_STAT),
     op(
         "createTTL",
         21,
-        &[RequestFieldType::Path, RequestFieldType::Data, RequestFieldType::Acl, FLAGS, RequestFieldType::Long],
+        &[
+            DifferentialRequestFieldType::Path,
+            DifferentialRequestFieldType::Data,
+            DifferentialRequestFieldType::Acl,
+            FLAGS,
+            DifferentialRequestFieldType::Long,
+        ],
         PATH_STAT,
     ),
     op("delete", 2, PATH_VERSION, &[]),
     op("exists", 3, PATH_WATCH, STAT),
-    op("getData", 4, PATH_WATCH, &[ReplyFieldType::Data, ReplyFieldType::Stat]),
-    op("setData", 5, &[RequestFieldType::Path, RequestFieldType::Data, VERSION], STAT),
-    op("getACL", 6, PATH, &[ReplyFieldType::Acl, ReplyFieldType::Stat]),
-    op("setACL", 7, &[RequestFieldType::Path, RequestFieldType::Acl, VERSION], STAT),
-    op("getChildren", 8, PATH_WATCH, &[ReplyFieldType::Names("children")]),
-    op("getChildren2", 12, PATH_WATCH, &[ReplyFieldType::Names("children"), ReplyFieldType::Stat]),
-    op("sync", 9, PATH, &[ReplyFieldType::Path]),
+    op("getData", 4, PATH_WATCH, &[DifferentialReplyFieldType::Data, DifferentialReplyFieldType::Stat]),
+    op("setData", 5, &[DifferentialRequestFieldType::Path, DifferentialRequestFieldType::Data, VERSION], STAT),
+    op("getACL", 6, PATH, &[DifferentialReplyFieldType::Acl, DifferentialReplyFieldType::Stat]),
+    op("setACL", 7, &[DifferentialRequestFieldType::Path, DifferentialRequestFieldType::Acl, VERSION], STAT),
+    op("getChildren", 8, PATH_WATCH, &[DifferentialReplyFieldType::Names("children")]),
+    op(
+        "getChildren2",
+        12,
+        PATH_WATCH,
+        &[DifferentialReplyFieldType::Names("children"), DifferentialReplyFieldType::Stat],
+    ),
+    op("sync", 9, PATH, &[DifferentialReplyFieldType::Path]),
     op(CHECK, 13, PATH_VERSION, &[]),
-    op("multi", 14, &[RequestFieldType::Ops], &[ReplyFieldType::Results]),
-    op("multiRead", 22, &[RequestFieldType::Ops], &[ReplyFieldType::Results]),
+    op("multi", 14, &[DifferentialRequestFieldType::Ops], &[DifferentialReplyFieldType::Results]),
+    op("multiRead", 22, &[DifferentialRequestFieldType::Ops], &[DifferentialReplyFieldType::Results]),
     op(
         "reconfig",
         16,
-        &[RequestFieldType::Text, RequestFieldType::Text, RequestFieldType::Text, RequestFieldType::Long],
-        &[ReplyFieldType::Data, ReplyFieldType::Stat],
+        &[
+            DifferentialRequestFieldType::Text,
+            DifferentialRequestFieldType::Text,
+            DifferentialRequestFieldType::Text,
+            DifferentialRequestFieldType::Long,
+        ],
+        &[DifferentialReplyFieldType::Data, DifferentialReplyFieldType::Stat],
     ),
-    op("checkWatches", 17, &[RequestFieldType::Path, WATCHER_TYPE], &[]),
-    op("removeWatches", 18, &[RequestFieldType::Path, WATCHER_TYPE], &[]),
-    op("addWatch", 106, &[RequestFieldType::Path, WATCH_MODE], &[ReplyFieldType::Int("result")]),
-    op("getEphemerals", 103, PATH, &[ReplyFieldType::Names("ephemerals")]),
-    op("getAllChildrenNumber", 104, PATH, &[ReplyFieldType::Int("total")]),
-    op("whoAmI", 107, &[], &[ReplyFieldType::Identities]),
-    op("sasl", 102, &[RequestFieldType::Data], &[ReplyFieldType::Data]),
+    op("checkWatches", 17, &[DifferentialRequestFieldType::Path, WATCHER_TYPE], &[]),
+    op("removeWatches", 18, &[DifferentialRequestFieldType::Path, WATCHER_TYPE], &[]),
+    op(
+        "addWatch",
+        106,
+        &[DifferentialRequestFieldType::Path, WATCH_MODE],
+        &[DifferentialReplyFieldType::Int("result")],
+    ),
+    op("getEphemerals", 103, PATH, &[DifferentialReplyFieldType::Names("ephemerals")]),
+    op("getAllChildrenNumber", 104, PATH, &[DifferentialReplyFieldType::Int("total")]),
+    op("whoAmI", 107, &[], &[DifferentialReplyFieldType::Identities]),
+    op("sasl", 102, &[DifferentialRequestFieldType::Data], &[DifferentialReplyFieldType::Data]),
     op("closeSession", -11, &[], &[]),
-    op(RAW_OP, 0, &[RequestFieldType::Int, RequestFieldType::Raw], &[]),
+    op(RAW_OP, 0, &[DifferentialRequestFieldType::Int, DifferentialRequestFieldType::Raw], &[]),
     with_reserved_xid("ping", 11, -2, &[]),
-    with_reserved_xid("auth", 100, -4, &[RequestFieldType::Int, RequestFieldType::Text, RequestFieldType::Data]),
+    with_reserved_xid(
+        "auth",
+        100,
+        -4,
+        &[DifferentialRequestFieldType::Int, DifferentialRequestFieldType::Text, DifferentialRequestFieldType::Data],
+    ),
     with_reserved_xid("setWatches", 101, -8, SET_WATCHES),
     with_reserved_xid("setWatches2", 105, -8, SET_WATCHES2),
 ];
 
 /// Returns the operation with this opcode.
-pub fn by_opcode(code: i32) -> Option<&'static OpWireFormat> {
+pub fn by_opcode(code: i32) -> Option<&'static DifferentialOpSchema> {
     OPS.iter().find(|spec| spec.code == code && spec.name != RAW_OP)
 }
 
 /// Returns the operation with this name.
-pub fn by_name(name: &str) -> Option<&'static OpWireFormat> {
+pub fn by_name(name: &str) -> Option<&'static DifferentialOpSchema> {
     OPS.iter().find(|spec| spec.name == name)
 }

@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use menagerie_core::wire::Acl;
 
-use super::schema::{self, OpWireFormat, RequestFieldType};
+use super::schema::{self, DifferentialOpSchema, DifferentialRequestFieldType};
 use super::text;
 
 /// A differential test: the server settings and the steps.
@@ -35,7 +35,7 @@ pub struct DifferentialScriptStep {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DifferentialStepAction {
     /// Open a connection and send a connect request.
-    Connect(ScriptConnectParams),
+    Connect(DifferentialConnectParams),
     /// Send a request.
     Request(DifferentialScriptRequest),
     /// Close the connection without closing the session.
@@ -46,22 +46,22 @@ pub enum DifferentialStepAction {
 
 /// The parameters of a connect request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ScriptConnectParams {
+pub struct DifferentialConnectParams {
     /// The requested session timeout, in milliseconds.
     pub timeout_ms: i32,
     /// The value of `lastZxidSeen`.
-    pub seen: ScriptZxid,
+    pub seen: DifferentialScriptZxid,
     /// Whether to resume the client's session instead of opening a new one.
     pub resume: bool,
     /// The password to send.
-    pub password: ConnectPasswordChoice,
+    pub password: DifferentialConnectPassword,
     /// The trailing read-only byte, which old clients omit.
     pub read_only: Option<u8>,
 }
 
 /// The choice of password in a connect request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ConnectPasswordChoice {
+pub enum DifferentialConnectPassword {
     /// The session's password, or zeros for a new session.
     Own,
     /// The session's password with the lowest bit of each byte flipped.
@@ -87,7 +87,7 @@ pub struct DifferentialScriptRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DifferentialScriptOp {
     /// The operation's wire format.
-    pub spec: &'static OpWireFormat,
+    pub spec: &'static DifferentialOpSchema,
     /// The arguments.
     pub args: Vec<DifferentialRequestArg>,
 }
@@ -108,7 +108,7 @@ pub enum DifferentialRequestArg {
     /// An `i64`.
     Long(i64),
     /// A zxid.
-    Zxid(ScriptZxid),
+    Zxid(DifferentialScriptZxid),
     /// A nullable list of nullable strings.
     Paths(Option<Vec<Option<String>>>),
     /// The operations of a multi.
@@ -119,7 +119,7 @@ pub enum DifferentialRequestArg {
 
 /// A zxid in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ScriptZxid {
+pub enum DifferentialScriptZxid {
     /// This many transactions after the current base zxid. The base is the start of the script, until a step on which
     /// the servers may differ moves it.
     After(i64),
@@ -129,13 +129,13 @@ pub enum ScriptZxid {
     Seen,
 }
 
-impl Default for ScriptConnectParams {
+impl Default for DifferentialConnectParams {
     fn default() -> Self {
-        ScriptConnectParams {
+        DifferentialConnectParams {
             timeout_ms: 60_000,
-            seen: ScriptZxid::Exactly(0),
+            seen: DifferentialScriptZxid::Exactly(0),
             resume: false,
-            password: ConnectPasswordChoice::Own,
+            password: DifferentialConnectPassword::Own,
             read_only: Some(0),
         }
     }
@@ -229,9 +229,9 @@ impl Display for DifferentialStepAction {
     }
 }
 
-impl Display for ScriptConnectParams {
+impl Display for DifferentialConnectParams {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let defaults = ScriptConnectParams::default();
+        let defaults = DifferentialConnectParams::default();
         f.write_str(if self.resume { "resume" } else { "connect" })?;
         if self.timeout_ms != defaults.timeout_ms {
             write!(f, " timeout={}", self.timeout_ms)?;
@@ -240,10 +240,10 @@ impl Display for ScriptConnectParams {
             write!(f, " seen={}", self.seen)?;
         }
         match self.password {
-            ConnectPasswordChoice::Own => {}
-            ConnectPasswordChoice::Wrong => f.write_str(" password=wrong")?,
-            ConnectPasswordChoice::Null => f.write_str(" password=null")?,
-            ConnectPasswordChoice::Empty => f.write_str(" password=empty")?,
+            DifferentialConnectPassword::Own => {}
+            DifferentialConnectPassword::Wrong => f.write_str(" password=wrong")?,
+            DifferentialConnectPassword::Null => f.write_str(" password=null")?,
+            DifferentialConnectPassword::Empty => f.write_str(" password=empty")?,
         }
         match self.read_only {
             Some(0) => Ok(()),
@@ -267,17 +267,17 @@ impl Display for DifferentialScriptOp {
     }
 }
 
-impl Display for ScriptZxid {
+impl Display for DifferentialScriptZxid {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            ScriptZxid::After(count) => write!(f, "+{count}"),
-            ScriptZxid::Exactly(zxid) => zxid.fmt(f),
-            ScriptZxid::Seen => f.write_str("seen"),
+            DifferentialScriptZxid::After(count) => write!(f, "+{count}"),
+            DifferentialScriptZxid::Exactly(zxid) => zxid.fmt(f),
+            DifferentialScriptZxid::Seen => f.write_str("seen"),
         }
     }
 }
 
-fn argument(field: RequestFieldType, arg: &DifferentialRequestArg) -> String {
+fn argument(field: DifferentialRequestFieldType, arg: &DifferentialRequestArg) -> String {
     match arg {
         DifferentialRequestArg::Str(string) => text::string(string.as_deref()),
         DifferentialRequestArg::Data(data) => text::data(data.as_deref()),
@@ -287,7 +287,7 @@ fn argument(field: RequestFieldType, arg: &DifferentialRequestArg) -> String {
         DifferentialRequestArg::Byte(1) => "watch".to_owned(),
         DifferentialRequestArg::Byte(byte) => byte.to_string(),
         DifferentialRequestArg::Int(number) => {
-            let RequestFieldType::Named(names) = field else { return number.to_string() };
+            let DifferentialRequestFieldType::Named(names) = field else { return number.to_string() };
             let name = names.iter().find(|(_, value)| value == number);
             name.map_or_else(|| number.to_string(), |(name, _)| (*name).to_owned())
         }

@@ -11,7 +11,7 @@ pub type QueueScenarioItemId = (i64, usize, usize);
 
 /// The results that the queue's producers and consumers have observed.
 #[derive(Default)]
-pub struct QueueObservations {
+pub struct QueueScenarioClientResults {
     /// The znode path of each delivered item.
     pub items: BTreeMap<QueueScenarioItemId, String>,
     /// The earliest allowed delivery time of each delayed put.
@@ -25,7 +25,7 @@ pub struct QueueObservations {
     pub removed: BTreeMap<i64, (usize, bool)>,
 }
 
-impl QueueObservations {
+impl QueueScenarioClientResults {
     /// Checks a delivery against the earlier observations of its item.
     ///
     /// # Errors
@@ -53,7 +53,7 @@ impl QueueObservations {
 }
 
 /// The znode paths and the capacity of a queue.
-pub struct QueuePaths {
+pub struct QueueScenarioLayout {
     /// The directory of the items.
     pub items: String,
     /// The directory of the item locks.
@@ -83,7 +83,7 @@ impl CommittedQueueItemStates {
     /// # Errors
     /// A put was applied partially, the queue exceeded its capacity, or a session removed an item that it had not
     /// locked.
-    pub fn read(paths: &QueuePaths, committed: &[TxnRecord]) -> Result<Self, String> {
+    pub fn read(paths: &QueueScenarioLayout, committed: &[TxnRecord]) -> Result<Self, String> {
         let mut log = CommittedQueueItemStates::default();
         for record in committed {
             let put = log.apply(paths, record)?;
@@ -100,7 +100,7 @@ impl CommittedQueueItemStates {
     }
 
     /// Applies a transaction, and returns the items that it added.
-    fn apply(&mut self, paths: &QueuePaths, record: &TxnRecord) -> Result<Vec<QueueScenarioItemId>, String> {
+    fn apply(&mut self, paths: &QueueScenarioLayout, record: &TxnRecord) -> Result<Vec<QueueScenarioItemId>, String> {
         let session = record.header.client_id;
         let all = match &record.txn {
             Txn::Multi(all) if all.iter().any(|txn| matches!(txn, Txn::Error { .. })) => &[],
@@ -155,7 +155,7 @@ impl CommittedQueueItemStates {
     ///
     /// # Errors
     /// Describes the item or the put that is not accounted for.
-    pub fn check(&self, observations: &QueueObservations) -> Result<(), String> {
+    pub fn check(&self, observations: &QueueScenarioClientResults) -> Result<(), String> {
         if let Some(item) =
             observations.acknowledged.iter().find(|item| !self.deleted.contains(item) || self.dead.contains(item))
         {

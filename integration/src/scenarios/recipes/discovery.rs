@@ -23,16 +23,16 @@ const FINAL: i64 = -1;
 pub struct DiscoveryScenario;
 
 /// The last session and the instance id of an actor's previous registration.
-struct PreviousServiceRegistration(i64, String);
+struct DiscoveryActorRegistration(i64, String);
 
-/// On drop, stores the actor's current session id in its stashed `PreviousServiceRegistration`, because the
+/// On drop, stores the actor's current session id in its stashed `DiscoveryActorRegistration`, because the
 /// registration may have moved to a new session during the step.
 struct RecordSessionIdOnDrop<'a>(&'a RecipeScenarioActor);
 
 impl Drop for RecordSessionIdOnDrop<'_> {
     fn drop(&mut self) {
-        if let Some(PreviousServiceRegistration(_, id)) = self.0.unstash() {
-            self.0.stash(PreviousServiceRegistration(self.0.client.session_id(), id));
+        if let Some(DiscoveryActorRegistration(_, id)) = self.0.unstash() {
+            self.0.stash(DiscoveryActorRegistration(self.0.client.session_id(), id));
         }
     }
 }
@@ -122,9 +122,9 @@ async fn register(actor: &RecipeScenarioActor) -> ScenarioResult<ServiceRegistra
     let (session, payload) = (actor.client.session_id(), actor.journal.id());
     // A new session reuses the previous instance id, whose znode may still exist. The session id is 0 before
     // connecting.
-    let previous = actor.unstash().filter(|PreviousServiceRegistration(before, _)| ![0, session].contains(before));
-    let id = previous.map_or_else(|| format!("{}-{payload}", actor.number), |PreviousServiceRegistration(_, id)| id);
-    actor.stash(PreviousServiceRegistration(session, id.clone()));
+    let previous = actor.unstash().filter(|DiscoveryActorRegistration(before, _)| ![0, session].contains(before));
+    let id = previous.map_or_else(|| format!("{}-{payload}", actor.number), |DiscoveryActorRegistration(_, id)| id);
+    actor.stash(DiscoveryActorRegistration(session, id.clone()));
     actor.journal.record_fact(&format!("{NAME}/{id}"), payload);
     // A killed process would leave a permanent instance behind.
     let is_permanent = actor.journal.is_simulated() && actor.one_in(4);

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::prelude::*;
 use crate::scenarios::check::queue_log::{
-    CommittedQueueItemStates, QueueObservations, QueuePaths, QueueScenarioItemId,
+    CommittedQueueItemStates, QueueScenarioClientResults, QueueScenarioItemId, QueueScenarioLayout,
 };
 use crate::scenarios::history::lock;
 
@@ -42,7 +42,7 @@ pub struct QueueScenario {
     /// one session in a random order.
     holds_many: bool,
     /// The clients' observations, which the simulation compares with the transaction log. `None` with real servers.
-    observations: Option<Arc<Mutex<QueueObservations>>>,
+    observations: Option<Arc<Mutex<QueueScenarioClientResults>>>,
 }
 
 #[async_trait]
@@ -127,7 +127,7 @@ impl RecipeScenario for QueueScenario {
     }
 
     fn lasting_paths(&self) -> Vec<String> {
-        let QueuePaths { items, locks, dead, .. } = self.paths();
+        let QueueScenarioLayout { items, locks, dead, .. } = self.paths();
         match self.observations {
             // The parent of the items remains, because it holds the sequence counter.
             None => vec![items],
@@ -169,13 +169,13 @@ impl QueueScenario {
         self.max_deliveries.into_iter().fold(queue, Queue::max_deliveries)
     }
 
-    fn paths(&self) -> QueuePaths {
+    fn paths(&self) -> QueueScenarioLayout {
         let (items, locks) = match self.layout {
             QueueLayout::Kazoo => (self.sibling("entries"), self.sibling("taken")),
             QueueLayout::Native => (self.sibling("items"), self.sibling("locks")),
             _ => (PATH.to_owned(), self.sibling("locks")),
         };
-        QueuePaths { items, locks, dead: self.sibling("dead"), limit: self.capacity }
+        QueueScenarioLayout { items, locks, dead: self.sibling("dead"), limit: self.capacity }
     }
 
     /// Returns the path of the queue's directory `name`: a child of `PATH` in the Kazoo and native layouts, and
@@ -195,7 +195,7 @@ impl QueueScenario {
         matches!(self.layout, QueueLayout::CuratorId | QueueLayout::Native)
     }
 
-    fn observe<T>(&self, update: impl FnOnce(&mut QueueObservations) -> T) -> Option<T> {
+    fn observe<T>(&self, update: impl FnOnce(&mut QueueScenarioClientResults) -> T) -> Option<T> {
         self.observations.as_ref().map(|observations| update(&mut lock(observations)))
     }
 

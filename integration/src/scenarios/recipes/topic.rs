@@ -22,7 +22,7 @@ pub struct TopicScenario;
 
 /// The position of a reader: the number of messages read, and the token of the last one.
 #[derive(Default)]
-struct TopicCursor(i64, Option<TopicResumeToken>);
+struct TopicScenarioCursor(i64, Option<TopicResumeToken>);
 
 fn topic(actor: &RecipeScenarioActor) -> Topic<i64> {
     Topic::at("/topic").on(&actor.client).retention(TopicRetentionPolicy::Forever)
@@ -41,7 +41,7 @@ impl RecipeScenario for TopicScenario {
         if actor.one_in(2) {
             return publish(actor).await;
         }
-        let mut cursor: TopicCursor = actor.unstash().filter(|_| !actor.one_in(4)).unwrap_or_default();
+        let mut cursor: TopicScenarioCursor = actor.unstash().filter(|_| !actor.one_in(4)).unwrap_or_default();
         let outcome = actor.cancel_within(400, read(actor, &mut cursor, i64::MAX)).await;
         actor.stash(cursor);
         outcome
@@ -55,7 +55,7 @@ impl RecipeScenario for TopicScenario {
         }
         actor.rendezvous(NAME).await;
         actor.client.sync("/topic").await?;
-        let (length, mut cursor) = (topic(actor).len().await? as i64, TopicCursor::default());
+        let (length, mut cursor) = (topic(actor).len().await? as i64, TopicScenarioCursor::default());
         read(actor, &mut cursor, length / 2).await?;
         read(actor, &mut cursor, length).await
     }
@@ -130,14 +130,14 @@ async fn use_trimmed_topic(actor: &RecipeScenarioActor) -> ScenarioResult {
 }
 
 /// Subscribes at `cursor` and advances it until `length` messages have been read.
-async fn read(actor: &RecipeScenarioActor, cursor: &mut TopicCursor, length: i64) -> ScenarioResult {
+async fn read(actor: &RecipeScenarioActor, cursor: &mut TopicScenarioCursor, length: i64) -> ScenarioResult {
     let mut messages =
         topic(actor).subscribe(cursor.1.map_or(TopicStartPosition::Beginning, TopicStartPosition::Token)).await?;
     while cursor.0 < length {
         let message =
             messages.next().await.ok_or_else(|| ScenarioFailure::Aborted("the subscription ended".to_owned()))??;
         actor.journal.record(NAME, RecipeHistoryEvent::Found { position: cursor.0, value: message.payload });
-        *cursor = TopicCursor(cursor.0 + 1, Some(message.token));
+        *cursor = TopicScenarioCursor(cursor.0 + 1, Some(message.token));
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// The fault to inject for one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequestFault {
+pub enum SimRequestDelivery {
     /// No fault: the request and its reply are delivered.
     Delivered,
     /// The connection closes before the request arrives.
@@ -15,7 +15,7 @@ pub enum RequestFault {
 
 /// The fault schedule for all clients of a run.
 #[derive(Debug)]
-pub struct ClientFaultSchedule {
+pub struct SimClientFaultSchedule {
     rng: fastrand::Rng,
     clients: usize,
     /// The clients that are partitioned from all members, each with the time at which its partition heals.
@@ -26,11 +26,11 @@ pub struct ClientFaultSchedule {
     pub lost_messages: usize,
 }
 
-impl ClientFaultSchedule {
+impl SimClientFaultSchedule {
     /// Creates the schedule for the given number of clients.
     pub fn new(seed: u64, clients: usize) -> Self {
         let rng = fastrand::Rng::with_seed(seed ^ 0x7_0B1E);
-        ClientFaultSchedule {
+        SimClientFaultSchedule {
             rng,
             clients,
             partitioned: BTreeMap::new(),
@@ -68,14 +68,14 @@ impl ClientFaultSchedule {
     }
 
     /// Randomly chooses the fault for the next request.
-    pub fn next_request_fault(&mut self) -> RequestFault {
+    pub fn next_request_fault(&mut self) -> SimRequestDelivery {
         let fault = match self.rng.u8(..100) {
-            _ if self.is_stopped => RequestFault::Delivered,
-            0..2 => RequestFault::RequestLost,
-            2..5 => RequestFault::ReplyLost,
-            _ => RequestFault::Delivered,
+            _ if self.is_stopped => SimRequestDelivery::Delivered,
+            0..2 => SimRequestDelivery::RequestLost,
+            2..5 => SimRequestDelivery::ReplyLost,
+            _ => SimRequestDelivery::Delivered,
         };
-        self.lost_messages += usize::from(fault != RequestFault::Delivered);
+        self.lost_messages += usize::from(fault != SimRequestDelivery::Delivered);
         fault
     }
 }

@@ -14,10 +14,10 @@ use menagerie_recipes::testing::SeededRngGuard;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::faults::{ClientFaultSchedule, RequestFault};
+use super::faults::{SimClientFaultSchedule, SimRequestDelivery};
 use super::options::RecipeSimOptions;
 use super::planted::BuggyLockScenario;
-use super::transport::{SimClientNetwork, SimClientPipe};
+use super::transport::{SimClientNetwork, SimClientStreamState};
 use crate::scenarios::actor::{FAULTS_OVER, POLL_INTERVAL, RecipeScenarioActor};
 use crate::scenarios::check::RecipeHistory;
 use crate::scenarios::check::commits::SimCommittedLogAndTree;
@@ -63,7 +63,7 @@ struct RecipeSimRun {
 /// The mutable state of a run.
 struct RecipeSimState {
     world: ServerSimWorld,
-    faults: ClientFaultSchedule,
+    faults: SimClientFaultSchedule,
     /// The id of the client stream of each connection.
     conns: BTreeMap<ConnId, u64>,
     /// Messages for clients that are cut off, delivered when they are reachable again.
@@ -119,7 +119,7 @@ impl RecipeSimRun {
     fn new(options: &RecipeSimOptions, has_accurate_clocks: bool) -> Self {
         let mut world = ServerSimWorld::new(options.service(has_accurate_clocks));
         world.schedule_initial_events();
-        let faults = ClientFaultSchedule::new(options.seed, options.actors);
+        let faults = SimClientFaultSchedule::new(options.seed, options.actors);
         let (conns, delayed, trace_hasher, sessions) = Default::default();
         let state = RecipeSimState {
             world,
@@ -356,20 +356,20 @@ impl RecipeSimState {
         pipes.all.retain(|_, pipe| !pipe.dropped || self.faults.is_partitioned(pipe.client));
     }
 
-    fn forward_requests(&mut self, conn: ConnId, pipe: &mut SimClientPipe) {
+    fn forward_requests(&mut self, conn: ConnId, pipe: &mut SimClientStreamState) {
         while let Ok(Some(frame)) = frame::take(&mut pipe.to_member, usize::MAX) {
             if pipe.closed {
                 continue;
             }
             self.hash(conn, true, &frame);
             let fault = self.faults.next_request_fault();
-            if fault == RequestFault::RequestLost {
+            if fault == SimRequestDelivery::RequestLost {
                 self.world.record_trace(&("cut before", conn));
                 self.world.send_to_member(conn, SimConnectionMessage::Closed);
                 pipe.close();
                 continue;
             }
-            pipe.loses_reply |= fault == RequestFault::ReplyLost;
+            pipe.loses_reply |= fault == SimRequestDelivery::ReplyLost;
             self.world.send_to_member(conn, SimConnectionMessage::Frame(frame));
         }
     }

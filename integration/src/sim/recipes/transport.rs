@@ -26,13 +26,13 @@ pub struct SimClientNetwork {
 #[derive(Debug, Default)]
 pub struct SimClientStreamTable {
     /// The streams that the simulation has not yet removed, by id.
-    pub all: BTreeMap<u64, SimClientPipe>,
+    pub all: BTreeMap<u64, SimClientStreamState>,
     opened: u64,
 }
 
 /// An in-memory stream between a client and a member.
 #[derive(Debug, Default)]
-pub struct SimClientPipe {
+pub struct SimClientStreamState {
     /// The number of the client.
     pub client: usize,
     /// The member that the client connected to.
@@ -52,7 +52,7 @@ pub struct SimClientPipe {
     waker: Option<Waker>,
 }
 
-impl SimClientPipe {
+impl SimClientStreamState {
     /// Wakes the client task that is waiting on this stream.
     pub fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
@@ -99,7 +99,7 @@ impl Connect for SimNetworkConnector {
                 let mut pipes = network.pipes();
                 pipes.opened += 1;
                 let id = pipes.opened;
-                pipes.all.insert(id, SimClientPipe { client, member, ..SimClientPipe::default() });
+                pipes.all.insert(id, SimClientStreamState { client, member, ..SimClientStreamState::default() });
                 id
             };
             network.activity.notify_one();
@@ -121,7 +121,7 @@ struct SimClientStream {
 
 impl SimClientStream {
     /// Calls `poll` on the stream, and registers the task's waker if the result is pending.
-    fn poll_pipe<T>(&self, cx: &Context<'_>, poll: impl FnOnce(&mut SimClientPipe) -> Poll<T>) -> Poll<T> {
+    fn poll_pipe<T>(&self, cx: &Context<'_>, poll: impl FnOnce(&mut SimClientStreamState) -> Poll<T>) -> Poll<T> {
         let mut pipes = self.network.pipes();
         let Some(pipe) = pipes.all.get_mut(&self.id) else { return Poll::Pending };
         let result = poll(pipe);

@@ -11,7 +11,7 @@ use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader, 
 use menagerie_core::wire::{CreateMode, ErrorCode, Zxid};
 use menagerie_core::zab::ZabRole;
 
-use super::extended::{SimWatchSet, check_read_only_reply};
+use super::extended::{SimPersistentWatchSet, check_read_only_reply};
 use super::host::SimConnection;
 use super::oracle::violated;
 use super::{QUIET_MS, ServerSimBug, ServerSimEvent, ServerSimWorld, SimConnectionMessage, SimViolation};
@@ -63,7 +63,7 @@ struct SimClient {
     /// Once [`UNKNOWN_REQUEST`] is sent on this connection, the number of earlier requests that are still unanswered.
     ahead_of_unknown: Option<usize>,
     /// `Some` if the client uses persistent watches. It then sets no one-shot watches.
-    persistent_watches: Option<SimWatchSet>,
+    persistent_watches: Option<SimPersistentWatchSet>,
     /// The member that the client connects to for as long as that member is in read-only mode.
     read_only_member: Option<SimMemberIndex>,
 }
@@ -165,7 +165,8 @@ impl ServerSimWorld {
             has_local_sessions: self.options.has_local_sessions(),
             last_reply_zxid: Zxid::ZERO,
             ahead_of_unknown: None,
-            persistent_watches: (self.options.is_extended && index.is_multiple_of(2)).then(SimWatchSet::default),
+            persistent_watches: (self.options.is_extended && index.is_multiple_of(2))
+                .then(SimPersistentWatchSet::default),
             read_only_member: None,
         });
         let delay = self.rng.u64(..within_ms);
@@ -485,7 +486,7 @@ impl ServerSimWorld {
         }
         if let Some(header) = header.as_ref().filter(|_| client.persistent_watches.is_some()) {
             self.model.watcher_frames.entry(conn).or_default().push(frame.clone());
-            if header.xid == xid::NOTIFICATION || SimWatchSet::from_xid(header.xid).is_some() {
+            if header.xid == xid::NOTIFICATION || SimPersistentWatchSet::from_xid(header.xid).is_some() {
                 return Ok(());
             }
         }

@@ -8,7 +8,7 @@ use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::quorum::{PROBE_SESSION, ServerState, ZabPacket};
 use menagerie_core::wire::txn::Txn;
-use menagerie_core::zab::{self, DiskWriteSeq, LinkId, ZabDiskWrite, ZabRole};
+use menagerie_core::zab::{self, DiskWriteSeq, QuorumLinkId, ZabDiskWrite, ZabRole};
 
 use super::damage::StorageFaultStep;
 use super::member::SimMemberVolatileState;
@@ -143,7 +143,7 @@ impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
 
     /// Delivers a message to a member. Packets that arrive at the same time are sometimes delivered as one batch, as
     /// after one socket read.
-    fn receive(&mut self, link: LinkId, to: SimMemberIndex, message: SimLinkMessage) -> Result<(), SimViolation> {
+    fn receive(&mut self, link: QuorumLinkId, to: SimMemberIndex, message: SimLinkMessage) -> Result<(), SimViolation> {
         let mut packets = match message {
             SimLinkMessage::Packet(packet) if self.members[to].is_up() && self.network.try_deliver(link, to) => {
                 vec![packet]
@@ -164,7 +164,7 @@ impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
 
     fn store_snapshot(
         &mut self,
-        link: LinkId,
+        link: QuorumLinkId,
         to: SimMemberIndex,
         snapshot: Vec<EncodedTxn>,
     ) -> Option<EnsembleConfig> {
@@ -367,7 +367,7 @@ impl ServerSimWorld {
 
     /// Records that the leader `at` now knows of any data loss of the learner on `link`, so that the learner's lost
     /// acknowledgements no longer count towards a commit.
-    fn withdraw_forgotten_acks(&mut self, at: SimMemberIndex, link: LinkId) -> Result<(), SimViolation> {
+    fn withdraw_forgotten_acks(&mut self, at: SimMemberIndex, link: QuorumLinkId) -> Result<(), SimViolation> {
         // First check the transactions that the leader has applied so far, which may still rely on the lost
         // acknowledgements.
         self.verify(at)?;
@@ -378,7 +378,12 @@ impl ServerSimWorld {
         Ok(())
     }
 
-    fn send_packet(&mut self, at: SimMemberIndex, link: LinkId, mut packet: ZabPacket) -> Result<(), SimViolation> {
+    fn send_packet(
+        &mut self,
+        at: SimMemberIndex,
+        link: QuorumLinkId,
+        mut packet: ZabPacket,
+    ) -> Result<(), SimViolation> {
         match &mut packet {
             ZabPacket::AckEpoch { current_epoch: Some(_), .. } => self.check_may_vote(at)?,
             // Planted bug: hide the learner's data loss by replacing its negative zxid with one from a future epoch.

@@ -32,7 +32,8 @@ const WATCHES: [(&str, AddWatchMode); 6] = [
     ("/r/x", PersistentRecursive),
     ("/r/x", Persistent),
 ];
-/// The xid of a watch request is this base plus the resulting [`SimWatchSet`], so the reply identifies that set.
+/// The xid of a watch request is this base plus the resulting [`SimPersistentWatchSet`], so the reply identifies that
+/// set.
 const WATCH_XID_BASE: i32 = 1 << 30;
 /// The time that the reaper may take to delete an expired TTL znode, in milliseconds.
 const REAP_TIMEOUT_MS: i64 = 500;
@@ -41,9 +42,9 @@ const PARTITION_MS: Range<u64> = 1_000..5_500;
 
 /// A client's persistent watches, with one bit for each entry of `WATCHES`.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct SimWatchSet(u8);
+pub(super) struct SimPersistentWatchSet(u8);
 
-impl SimWatchSet {
+impl SimPersistentWatchSet {
     /// Returns the set that results from the request with this xid, if it is a watch request.
     pub(super) fn from_xid(xid: i32) -> Option<Self> {
         u8::try_from(xid.checked_sub(WATCH_XID_BASE)?).ok().map(Self)
@@ -85,10 +86,10 @@ impl SimWatchSet {
 }
 
 /// How often a run has reached each case, by the name of the case.
-pub type SimCaseCounts = BTreeMap<&'static str, usize>;
+pub type SimCoverageCounts = BTreeMap<&'static str, usize>;
 
 /// The events and replies that the clients with persistent watches have received on each connection.
-pub(super) type SimWatcherFrames = BTreeMap<ConnId, Vec<Bytes>>;
+pub(super) type SimPersistentWatchFrames = BTreeMap<ConnId, Vec<Bytes>>;
 
 impl ServerSimWorld {
     /// Draws a write to a small tree of container and TTL znodes.
@@ -147,7 +148,7 @@ impl ServerSimWorld {
     }
 
     /// Checks the reaper's deletions, the events of persistent watches, and that no read-only session has committed.
-    pub fn check_extended(&self) -> Result<SimCaseCounts, SimViolation> {
+    pub fn check_extended(&self) -> Result<SimCoverageCounts, SimViolation> {
         let (mut model, mut changes, mut counts) =
             (TreeModel::default(), Vec::new(), self.model.read_only_cases.clone());
         for TxnRecord { header, txn, .. } in self.oracle.records() {
@@ -224,10 +225,10 @@ pub(super) fn check_read_only_reply(
 fn check_events(
     frames: &[Bytes],
     changes: &[(Zxid, ModelWatchTrigger)],
-    counts: &mut SimCaseCounts,
+    counts: &mut SimCoverageCounts,
 ) -> Result<(), String> {
     let mut changes = changes.iter().peekable();
-    let (mut watches, mut case) = (SimWatchSet::default(), "event after setWatches2");
+    let (mut watches, mut case) = (SimPersistentWatchSet::default(), "event after setWatches2");
     for (index, frame) in frames.iter().enumerate() {
         let mut reader = JuteReader::new(frame);
         let ReplyHeader { xid, zxid, err } = ReplyHeader::decode(&mut reader).map_err(|error| error.to_string())?;
@@ -245,7 +246,7 @@ fn check_events(
                 return Err(format!("got a reply at {zxid} before the event {change:?} of {at}"));
             }
         }
-        let Some(next) = SimWatchSet::from_xid(xid) else { continue };
+        let Some(next) = SimPersistentWatchSet::from_xid(xid) else { continue };
         if err != 0 {
             return Err(format!("changing {watches:?} to {next:?} failed with error {err} at {zxid}"));
         }

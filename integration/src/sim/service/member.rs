@@ -7,7 +7,7 @@ use menagerie_core::replica::{
     self, ConnId, MonotonicAndWallTime, Replica, ReplicaConfig, SharedReplicaState, TreeIntegrityStatus,
 };
 use menagerie_core::state::auth::AuthConfig;
-use menagerie_core::zab::{self, DiskWriteSeq, LinkId, ZabDiskWrite, ZabRole};
+use menagerie_core::zab::{self, DiskWriteSeq, QuorumLinkId, ZabDiskWrite, ZabRole};
 
 use super::ServerSimState;
 use super::file_damage::FileDamageKind;
@@ -58,7 +58,7 @@ pub struct SimMemberVolatileState {
     /// Length of the prefix of `log` that the oracle has checked.
     pub verified: usize,
     /// Snapshots that have been received and not yet installed.
-    pub received_snapshots: BTreeMap<LinkId, Vec<EncodedTxn>>,
+    pub received_snapshots: BTreeMap<QuorumLinkId, Vec<EncodedTxn>>,
     /// Pending state rebuilds: the log to replay, by the sequence number of the write that it reflects.
     pub pending_rebuilds: BTreeMap<DiskWriteSeq, Vec<EncodedTxn>>,
     /// The open client connections.

@@ -40,7 +40,7 @@ use bytes::Bytes;
 use menagerie_core::replica::ConnId;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::quorum::ZabPacket;
-use menagerie_core::zab::{DiskWriteSeq, LinkId, QuorumVerifier, ZabConfig, ZabRole};
+use menagerie_core::zab::{DiskWriteSeq, QuorumLinkId, QuorumVerifier, ZabConfig, ZabRole};
 
 use crate::check::{self, ConsistencyCheckHistory};
 use crate::sim::command::RunnableSimulation;
@@ -119,7 +119,7 @@ pub enum ServerSimEvent {
     /// A member's tree is corrupted.
     CorruptTree,
     /// A planted bug passes a packet to a member, even if the link is cut.
-    ForgedPacket(SimMemberIndex, LinkId, ZabPacket),
+    ForgedPacket(SimMemberIndex, QuorumLinkId, ZabPacket),
 }
 
 /// The state that the service simulation adds to the shared event loop: the clients, the operator and counters.
@@ -127,7 +127,7 @@ pub enum ServerSimEvent {
 pub struct ServerSimState {
     pub(super) clients: SimClients,
     pub(super) operator: SimReconfigClient,
-    pub(super) trees: trees::SimSnapshotAndDigestState,
+    pub(super) trees: trees::SimSnapshotAndCorruptionState,
     /// Number of expired sessions.
     pub(super) expired: usize,
     /// Number of times that a running member rebuilt its state from disk.
@@ -138,10 +138,10 @@ pub struct ServerSimState {
     pub(super) is_without_quorum: bool,
     /// The leader at the end of the run, if the ensemble has recovered.
     final_leader: Option<SimMemberIndex>,
-    watcher_frames: extended::SimWatcherFrames,
+    watcher_frames: extended::SimPersistentWatchFrames,
     /// The sessions that members have opened in read-only mode.
     read_only_sessions: BTreeSet<i64>,
-    read_only_cases: extended::SimCaseCounts,
+    read_only_cases: extended::SimCoverageCounts,
 }
 
 impl SimulatedSystem for ServerSimState {

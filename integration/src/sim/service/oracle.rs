@@ -16,7 +16,7 @@ use super::member::ServerSimMember;
 use super::txns::{config_of, last_zxid_of};
 use crate::sim::disk::EncodedTxn;
 use crate::sim::network::SimMemberIndex;
-use crate::sim::violation::CommitChecker;
+use crate::sim::violation::SimCommitChecker;
 pub use crate::sim::violation::violated;
 use crate::sim::world::{SYNC_LIMIT, TICK_MS};
 
@@ -24,7 +24,7 @@ use crate::sim::world::{SYNC_LIMIT, TICK_MS};
 #[derive(Debug)]
 pub struct ServerSimOracle {
     /// The committed transactions and the leader of each epoch.
-    pub commits: CommitChecker,
+    pub commits: SimCommitChecker,
     /// The amount by which the injected corruption changes a tree's digest, once it has been injected.
     pub corruption: Option<u64>,
     records: Vec<TxnRecord>,
@@ -43,7 +43,7 @@ impl ServerSimOracle {
     pub fn new(quorum: QuorumVerifier) -> Self {
         let (records, digests, sessions, issued_sessions) = Default::default();
         ServerSimOracle {
-            commits: CommitChecker::new(quorum),
+            commits: SimCommitChecker::new(quorum),
             corruption: None,
             records,
             digests,

@@ -9,7 +9,7 @@ use menagerie_core::replica::TreeIntegrityStatus;
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::wire::quorum::{TreeDigestMessage, TreeDigestVerdict, ZabPacket};
 use menagerie_core::wire::txn::{Txn, TxnHeader};
-use menagerie_core::zab::{LinkId, QuorumVerifier, ZabRole};
+use menagerie_core::zab::{QuorumLinkId, QuorumVerifier, ZabRole};
 
 use super::member::{ServerSimMember, SimMemberVolatileState};
 use super::options::ServerSimBug;
@@ -26,11 +26,11 @@ const CORRUPTED_PATH: &str = "/zookeeper";
 /// The snapshots in transit, and the state of the injected fault that corrupts one member's tree: whether it waits for
 /// the next snapshot, whether it has spread to all voters, and how often each member has discarded its tree.
 #[derive(Debug, Default)]
-pub struct SimSnapshotAndDigestState {
+pub struct SimSnapshotAndCorruptionState {
     /// The snapshot transfer in progress on each link: the sender, a cursor at the start of its tree, and its session
     /// timeouts by session id. The cursor and the timeouts are captured when the transfer begins.
-    sending: BTreeMap<LinkId, (SimMemberIndex, SnapshotCursor, BTreeMap<i64, i32>)>,
-    received: BTreeMap<LinkId, SimTreeSnapshot>,
+    sending: BTreeMap<QuorumLinkId, (SimMemberIndex, SnapshotCursor, BTreeMap<i64, i32>)>,
+    received: BTreeMap<QuorumLinkId, SimTreeSnapshot>,
     /// The additional delay of the next message, which is a snapshot, in milliseconds.
     pub(super) transfer_ms: u64,
     /// Whether the next member that sends a snapshot is corrupted first.
@@ -101,7 +101,7 @@ impl ServerSimWorld {
     }
 
     /// Starts the traversal for a snapshot that member `at` sends on `link`.
-    pub(super) fn begin_transfer(&mut self, at: SimMemberIndex, link: LinkId) {
+    pub(super) fn begin_transfer(&mut self, at: SimMemberIndex, link: QuorumLinkId) {
         if self.model.trees.corrupts_next_sender && !self.faults_have_ended() {
             self.model.trees.corrupts_next_sender = !self.corrupt(at);
         }
@@ -114,7 +114,7 @@ impl ServerSimWorld {
 
     /// Reads the sender's tree as the snapshot arrives, so that the image has the changes made during the transfer. If
     /// the sender is down or has replaced its tree, there is no image, and the learner replays `txns` instead.
-    pub(super) fn finish_transfer(&mut self, link: LinkId, txns: &[EncodedTxn]) {
+    pub(super) fn finish_transfer(&mut self, link: QuorumLinkId, txns: &[EncodedTxn]) {
         if let Some((from, cursor, sessions)) = self.model.trees.sending.remove(&link)
             && let Some(running) = &self.members[from].running
             && let Some(image) = SimTreeSnapshot::new(&running.shared.tree(), Some(cursor), &sessions, txns.to_vec())
@@ -124,12 +124,12 @@ impl ServerSimWorld {
     }
 
     /// Makes the snapshot that arrived on `link` the basis of member `at`'s state.
-    pub(super) fn install_image(&mut self, at: SimMemberIndex, link: LinkId) {
+    pub(super) fn install_image(&mut self, at: SimMemberIndex, link: QuorumLinkId) {
         self.members[at].machine.image = self.model.trees.received.remove(&link);
     }
 
     /// Applies the planted bugs in the comparison of trees to a packet that member `at` is about to send.
-    pub(super) fn apply_digest_bug(&mut self, at: SimMemberIndex, link: LinkId, packet: &mut ZabPacket) {
+    pub(super) fn apply_digest_bug(&mut self, at: SimMemberIndex, link: QuorumLinkId, packet: &mut ZabPacket) {
         let has_leader = |epoch| self.members.iter().any(|member| role(member) == ZabRole::Leading { epoch });
         match (self.options.planted_bug, packet) {
             (Some(ServerSimBug::FuzzyTreeServed), ZabPacket::Ack { zxid })

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use menagerie_core::wire::proto::{AddWatchRequest, ConnectRequest, SetDataRequest, SetWatches2, WatchableReadRequest};
 use menagerie_core::wire::{AddWatchMode, OpCode, frame};
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::hostile::{HostileInputReport, HostileInputTest};
+use menagerie_integration::faults::hostile::{HostileInputOptions, HostileInputReport};
 use menagerie_integration::harness::healthy_client::WellBehavedBackgroundClient;
 use menagerie_integration::harness::raw::{RawConnection, create_request, request_frame, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
@@ -277,7 +277,7 @@ fn connection_limit_and_session_throttle_are_enforced() -> TestResult {
 #[test]
 fn server_survives_a_short_hostile_frame_soak() -> TestResult {
     let soak = |seconds| {
-        HostileInputTest { duration: Duration::from_secs(seconds), seed: 1 }.run(ServerSoftware::menagerie()?)
+        HostileInputOptions { duration: Duration::from_secs(seconds), seed: 1 }.run(ServerSoftware::menagerie()?)
     };
     let is_enough = |outcome: &HostileInputReport| outcome.sent > 100 && outcome.opened > 10 && outcome.writes > 10;
     let mut outcome = soak(4)?;

@@ -9,7 +9,7 @@ use menagerie_integration::check::{
     self, ClientHistory, ClientHistoryEntry, ClientHistoryEvent, ModelRequest, ModelResponse,
 };
 use menagerie_integration::faults::soak::chart::SoakChart;
-use menagerie_integration::faults::soak::fault::{FaultRecord, SoakFault};
+use menagerie_integration::faults::soak::fault::{SoakFault, SoakFaultRecord};
 use menagerie_integration::faults::soak::history::{SoakHistory, SoakVerdict};
 use menagerie_integration::faults::soak::plant::InjectedHistoryViolation;
 use menagerie_integration::faults::soak::report::SoakReport;
@@ -101,7 +101,7 @@ fn timeline() -> LatencyTimeline {
     LatencyTimeline::from_logs(&[log])
 }
 
-fn kill_at(second: u64) -> FaultRecord {
+fn kill_at(second: u64) -> SoakFaultRecord {
     let [began, ended, recovered] = [0, 6, 7].map(|later| Duration::from_secs(second + later));
-    FaultRecord { fault: SoakFault::Kill, member: 3, leaders: (3, 2), began, ended, recovered, evidence: None }
+    SoakFaultRecord { fault: SoakFault::Kill, member: 3, leaders: (3, 2), began, ended, recovered, evidence: None }
 }

@@ -5,7 +5,7 @@ use std::{fs, thread};
 
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::offline;
-use menagerie_integration::harness::probe::ReplyComparisonScript;
+use menagerie_integration::harness::probe::RequestReplyRecorder;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 
@@ -19,7 +19,7 @@ fn each_server_starts_from_the_others_compressed_snapshot() -> TestResult {
         for (first, second) in [(zookeeper.clone(), menagerie.clone()), (menagerie.clone(), zookeeper.clone())] {
             let settings = [("snapshot.compression.method", method), ("snapCount", "100")];
             let mut server = ServerProcess::start_with(first, &settings)?;
-            let mut steps = ReplyComparisonScript::new(&server)?;
+            let mut steps = RequestReplyRecorder::new(&server)?;
             for number in 0..NODES {
                 steps.create(&format!("/{number}"), "some data that is worth compressing, some data that is")?;
             }
@@ -28,7 +28,7 @@ fn each_server_starts_from_the_others_compressed_snapshot() -> TestResult {
             purge_all_but(&server, newest)?;
             let from = format!("{} {method} {newest:x}", server.software().name());
             server.start_again_as(second)?;
-            let mut steps = ReplyComparisonScript::new(&server)?;
+            let mut steps = RequestReplyRecorder::new(&server)?;
             for number in 0..NODES {
                 steps.get(&format!("/{number}"))?;
             }

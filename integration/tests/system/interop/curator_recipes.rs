@@ -15,7 +15,7 @@ use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::interop::frameworks::invariants::{self, JournaledResourceHold};
+use menagerie_integration::interop::frameworks::invariants::{self, InteropResourceHolder};
 use menagerie_integration::interop::frameworks::journal::{InteropJournalEvent, InteropJournalLine};
 use menagerie_integration::interop::frameworks::peers::InteropClientProcesses;
 use menagerie_integration::interop::frameworks::{CuratorInstall, registry};
@@ -26,7 +26,7 @@ const PERMITS: usize = 2;
 
 /// The number of handovers and process kills in a contention run.
 #[derive(Clone, Copy)]
-struct RecipeContentionConfig {
+struct CuratorContentionConfig {
     /// Required number of handovers between a Curator process and a Menagerie process.
     handovers: usize,
     /// Number of processes to kill. The first half are killed while they hold the recipe, the rest at an arbitrary
@@ -36,19 +36,19 @@ struct RecipeContentionConfig {
     kills_per_batch: usize,
 }
 
-impl RecipeContentionConfig {
+impl CuratorContentionConfig {
     /// A short run, which kills a Curator process while it holds the recipe and then a Menagerie process.
-    const SHORT: RecipeContentionConfig = RecipeContentionConfig { handovers: 20, kills: 2, kills_per_batch: 2 };
+    const SHORT: CuratorContentionConfig = CuratorContentionConfig { handovers: 20, kills: 2, kills_per_batch: 2 };
 
     /// Returns the settings of a long run, which kills each process once while it holds the recipe and once at an
     /// arbitrary moment.
-    fn long() -> TestResult<RecipeContentionConfig> {
+    fn long() -> TestResult<CuratorContentionConfig> {
         let handovers = std::env::var("MENAGERIE_HANDOVERS").map_or(Ok(60), |number| number.parse())?;
-        Ok(RecipeContentionConfig { handovers, kills: 8, kills_per_batch: 1 })
+        Ok(CuratorContentionConfig { handovers, kills: 8, kills_per_batch: 1 })
     }
 }
 
-async fn lock(config: RecipeContentionConfig) -> TestResult {
+async fn lock(config: CuratorContentionConfig) -> TestResult {
     let Some(run) = contend("lock", config, invariants::handovers, |_| true).await? else { return Ok(()) };
     invariants::check_tokens(&run.lines, |_| false)?;
     run.check_holders(|held| held.len() <= 1)?;
@@ -60,26 +60,26 @@ async fn lock(config: RecipeContentionConfig) -> TestResult {
     Ok(())
 }
 
-async fn rw_lock(config: RecipeContentionConfig) -> TestResult {
+async fn rw_lock(config: CuratorContentionConfig) -> TestResult {
     let Some(run) = contend("rw", config, invariants::handovers, |_| true).await? else { return Ok(()) };
     invariants::check_tokens(&run.lines, |mode| mode == "read")?;
     run.check_holders(|held| held.len() <= 1 || held.iter().all(|holding| holding.subject == "read"))
 }
 
-async fn semaphore(config: RecipeContentionConfig) -> TestResult {
+async fn semaphore(config: CuratorContentionConfig) -> TestResult {
     let Some(run) = contend("semaphore", config, invariants::handovers, |_| true).await? else { return Ok(()) };
     // An unparsable permit count must fail the check.
-    let permits = |holding: &JournaledResourceHold| holding.subject.parse().unwrap_or(PERMITS + 1);
+    let permits = |holding: &InteropResourceHolder| holding.subject.parse().unwrap_or(PERMITS + 1);
     run.check_holders(|held| held.iter().map(permits).sum::<usize>() <= PERMITS)
 }
 
-async fn election(config: RecipeContentionConfig) -> TestResult {
+async fn election(config: CuratorContentionConfig) -> TestResult {
     let Some(run) = contend("election", config, invariants::handovers, |_| true).await? else { return Ok(()) };
     invariants::check_tokens(&run.lines, |_| false)?;
     run.check_holders(|held| held.len() <= 1)
 }
 
-async fn queue(config: RecipeContentionConfig) -> TestResult {
+async fn queue(config: CuratorContentionConfig) -> TestResult {
     let Some(run) = contend("queue", config, invariants::cross_deliveries, |_| true).await? else { return Ok(()) };
     // Several items may be held at once, but each by only one process.
     run.check_holders(|held| {
@@ -90,7 +90,7 @@ async fn queue(config: RecipeContentionConfig) -> TestResult {
     Ok(())
 }
 
-async fn discovery(config: RecipeContentionConfig) -> TestResult {
+async fn discovery(config: CuratorContentionConfig) -> TestResult {
     let settled = registry::dead_instances_are_gone;
     let Some(run) = contend("registry", config, invariants::cross_observations, settled).await? else { return Ok(()) };
     run.check_holders(|_| true)?;
@@ -101,78 +101,78 @@ async fn discovery(config: RecipeContentionConfig) -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lock_is_exclusive_and_counter_loses_no_increment() -> TestResult {
-    lock(RecipeContentionConfig::SHORT).await
+    lock(CuratorContentionConfig::SHORT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rw_lock_never_has_a_reader_and_a_writer() -> TestResult {
-    rw_lock(RecipeContentionConfig::SHORT).await
+    rw_lock(CuratorContentionConfig::SHORT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn semaphore_never_exceeds_its_permits() -> TestResult {
-    semaphore(RecipeContentionConfig::SHORT).await
+    semaphore(CuratorContentionConfig::SHORT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn election_has_one_leader_at_a_time() -> TestResult {
-    election(RecipeContentionConfig::SHORT).await
+    election(CuratorContentionConfig::SHORT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queue_loses_no_item_and_redelivers_none_after_ack() -> TestResult {
-    queue(RecipeContentionConfig::SHORT).await
+    queue(CuratorContentionConfig::SHORT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn discovery_lists_instances_until_they_unregister_or_die() -> TestResult {
-    discovery(RecipeContentionConfig::SHORT).await
+    discovery(CuratorContentionConfig::SHORT).await
 }
 
 /// Long versions of the contention tests. `MENAGERIE_HANDOVERS` sets their number of handovers.
 mod long_runs {
-    use super::{RecipeContentionConfig, TestResult};
+    use super::{CuratorContentionConfig, TestResult};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "takes minutes, because it waits for each killed process's session to expire; \
                 run it with `just curator`"]
     async fn lock() -> TestResult {
-        super::lock(RecipeContentionConfig::long()?).await
+        super::lock(CuratorContentionConfig::long()?).await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "takes minutes, because it waits for each killed process's session to expire; \
                 run it with `just curator`"]
     async fn rw_lock() -> TestResult {
-        super::rw_lock(RecipeContentionConfig::long()?).await
+        super::rw_lock(CuratorContentionConfig::long()?).await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "takes minutes, because it waits for each killed process's session to expire; \
                 run it with `just curator`"]
     async fn semaphore() -> TestResult {
-        super::semaphore(RecipeContentionConfig::long()?).await
+        super::semaphore(CuratorContentionConfig::long()?).await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "takes minutes, because it waits for each killed process's session to expire; \
                 run it with `just curator`"]
     async fn election() -> TestResult {
-        super::election(RecipeContentionConfig::long()?).await
+        super::election(CuratorContentionConfig::long()?).await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "takes minutes, because it waits for each killed process's session to expire; \
                 run it with `just curator`"]
     async fn queue() -> TestResult {
-        super::queue(RecipeContentionConfig::long()?).await
+        super::queue(CuratorContentionConfig::long()?).await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "takes minutes, because it waits for each killed process's session to expire; \
                 run it with `just curator`"]
     async fn discovery() -> TestResult {
-        super::discovery(RecipeContentionConfig::long()?).await
+        super::discovery(CuratorContentionConfig::long()?).await
     }
 }
 
@@ -181,18 +181,18 @@ mod long_runs {
 type CountLockOrLeaderHandoversFn = fn(&[InteropJournalLine]) -> (usize, usize);
 
 /// A finished contention run: its server and its journal.
-struct RecipeContentionRun {
+struct CuratorContentionResult {
     /// The server that the test started, if any. Dropping it would stop the server.
     _server: Option<ServerProcess>,
     hosts: String,
     lines: Vec<InteropJournalLine>,
     handovers: CountLockOrLeaderHandoversFn,
-    config: RecipeContentionConfig,
+    config: CuratorContentionConfig,
 }
 
-impl RecipeContentionRun {
+impl CuratorContentionResult {
     /// Checks that every set of simultaneous holders satisfies the predicate, and that the planned kills took place.
-    fn check_holders(&self, is_allowed: impl Fn(&[JournaledResourceHold]) -> bool) -> TestResult {
+    fn check_holders(&self, is_allowed: impl Fn(&[InteropResourceHolder]) -> bool) -> TestResult {
         let died_holding = invariants::check_holders(&self.lines, is_allowed)?;
         let (all, crossing) = (self.handovers)(&self.lines);
         let dead = self.lines.iter().filter(|line| line.event == InteropJournalEvent::Dead).count();
@@ -209,10 +209,10 @@ impl RecipeContentionRun {
 /// `has_settled`. Returns `None` if Curator is not installed.
 async fn contend(
     recipe: &'static str,
-    config: RecipeContentionConfig,
+    config: CuratorContentionConfig,
     handovers: CountLockOrLeaderHandoversFn,
     has_settled: fn(&[InteropJournalLine]) -> bool,
-) -> TestResult<Option<RecipeContentionRun>> {
+) -> TestResult<Option<CuratorContentionResult>> {
     let Some(curator) = CuratorInstall::find()? else { return Ok(None) };
     let (server, hosts) = server().await?;
     let peer = Path::new(env!("CARGO_BIN_EXE_harness"));
@@ -228,7 +228,7 @@ async fn contend(
     }
     peers.wait_until("enough handovers", |lines| handovers(lines).1 >= config.handovers)?;
     peers.wait_until("the journal has settled", has_settled)?;
-    Ok(Some(RecipeContentionRun { _server: server, hosts, lines: peers.finish()?, handovers, config }))
+    Ok(Some(CuratorContentionResult { _server: server, hosts, lines: peers.finish()?, handovers, config }))
 }
 
 /// Starts a Menagerie server, or creates a fresh chroot on the server in `MENAGERIE_TEST_CONNECT`. Returns the started

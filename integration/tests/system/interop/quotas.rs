@@ -4,7 +4,7 @@
 use menagerie_core::wire::OpCode;
 use menagerie_core::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersionRequest, SetDataRequest};
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::probe::{LONG_SESSIONS, ReplyComparisonScript, compare};
+use menagerie_integration::harness::probe::{LONG_SESSIONS, RequestReplyRecorder, compare};
 use menagerie_integration::harness::raw::{create_request, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -13,18 +13,18 @@ use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 const ENFORCED: &[(&str, &str)] = &[("enforceQuota", "true")];
 
 /// Creates the quota znodes for a path in the same way as ZooKeeper's shell.
-fn set_quota(steps: &mut ReplyComparisonScript, path: &str, limits: &'static str) -> TestResult {
+fn set_quota(steps: &mut RequestReplyRecorder, path: &str, limits: &'static str) -> TestResult {
     steps.create(&format!("/zookeeper/quota{path}"), "")?;
     steps.create(&format!("/zookeeper/quota{path}/zookeeper_limits"), limits)?;
     steps.create(&format!("/zookeeper/quota{path}/zookeeper_stats"), "count=-1,bytes=-1")?;
     steps.get(&format!("/zookeeper/quota{path}/zookeeper_stats"))
 }
 
-fn multi(steps: &mut ReplyComparisonScript, ops: Vec<MultiOp>) -> TestResult {
+fn multi(steps: &mut RequestReplyRecorder, ops: Vec<MultiOp>) -> TestResult {
     steps.send("multi", OpCode::Multi, &MultiRequest { ops })
 }
 
-fn exercise_quota(steps: &mut ReplyComparisonScript) -> TestResult {
+fn exercise_quota(steps: &mut RequestReplyRecorder) -> TestResult {
     steps.create("/p", "123")?;
     steps.create("/p/a", "12")?;
     set_quota(steps, "/p", "count=2,bytes=3=;byteHardLimit=20;countHardLimit=4")?;
@@ -173,12 +173,12 @@ fn usage_is_correct_after_restarting_on_the_other_servers_data() -> TestResult {
     let menagerie = ServerSoftware::menagerie()?;
     for (first, second) in [(zookeeper.clone(), menagerie.clone()), (menagerie, zookeeper)] {
         let mut server = ServerProcess::start_with(first, ENFORCED)?;
-        let mut steps = ReplyComparisonScript::new(&server)?;
+        let mut steps = RequestReplyRecorder::new(&server)?;
         exercise_quota(&mut steps)?;
         let before = steps.lines().last().ok_or("no line")?.clone();
         server.kill()?;
         server.start_again_as(second)?;
-        let mut steps = ReplyComparisonScript::new(&server)?;
+        let mut steps = RequestReplyRecorder::new(&server)?;
         steps.get("/zookeeper/quota/p/zookeeper_stats")?;
         let usage = |line: &str| line.split_once("Ok ").map(|(_, record)| record.to_owned());
         assert_eq!(usage(&steps.lines()[0]), usage(&before), "{}", server.log_tail());
@@ -195,7 +195,7 @@ fn zookeeper_shell_sets_lists_and_deletes_quotas_on_menagerie() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[ENFORCED[0], LONG_SESSIONS])?;
     let shell = |words: &[&str]| zookeeper.java_command(&server.connect_string(), words);
-    let mut steps = ReplyComparisonScript::new(&server)?;
+    let mut steps = RequestReplyRecorder::new(&server)?;
     steps.create("/p", "123")?;
     let set = shell(&["setquota", "-N", "2", "/p"])?;
     let listed = shell(&["listquota", "/p"])?;

@@ -8,7 +8,7 @@ use menagerie_core::wire::proto::{
 use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::offline;
-use menagerie_integration::harness::probe::{ReplyComparisonScript, compare};
+use menagerie_integration::harness::probe::{RequestReplyRecorder, compare};
 use menagerie_integration::harness::raw::{EmptyBody, RawRequestBody, create_request, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -83,7 +83,7 @@ fn every_kind_of_create_matches_zookeeper() -> TestResult {
     Ok(())
 }
 
-fn ttl(steps: &mut ReplyComparisonScript, path: &str, flags: i32, ttl_ms: i64) -> TestResult {
+fn ttl(steps: &mut RequestReplyRecorder, path: &str, flags: i32, ttl_ms: i64) -> TestResult {
     steps.send(&format!("ttl {flags} {ttl_ms}"), OpCode::CreateTtl, &ttl_request(path, flags, ttl_ms))
 }
 
@@ -91,7 +91,7 @@ fn ttl_request(path: &str, flags: i32, ttl_ms: i64) -> CreateTtlRequest {
     CreateTtlRequest { path: path.into(), data: None, acl: Acl::open(), flags, ttl_ms }
 }
 
-fn send_create_multis(steps: &mut ReplyComparisonScript) -> TestResult {
+fn send_create_multis(steps: &mut RequestReplyRecorder) -> TestResult {
     let create = |op, path: &str, flags| MultiOp::Create(op, CreateRequest { flags, ..create_request(path, "x") });
     let ttl = |path: &str, flags, ttl_ms| MultiOp::CreateTtl(ttl_request(path, flags, ttl_ms));
     let multis = [
@@ -230,7 +230,7 @@ fn digest_provider_settings_match_zookeeper() -> TestResult {
 #[test]
 fn every_op_requires_the_same_permission_as_on_zookeeper() -> TestResult {
     let permission_sets = [0, 1, 2, 4, 8, 16, 30, 29, 27, 23, 15, 31];
-    let script = |steps: &mut ReplyComparisonScript| {
+    let script = |steps: &mut RequestReplyRecorder| {
         steps.authenticate("digest", "owner:secret")?;
         for perms in permission_sets {
             let list = [acl(perms, "world", "anyone"), acl(31, "auth", "")].concat();
@@ -253,7 +253,7 @@ fn every_op_requires_the_same_permission_as_on_zookeeper() -> TestResult {
     Ok(())
 }
 
-fn run_every_op(steps: &mut ReplyComparisonScript, path: &str) -> TestResult {
+fn run_every_op(steps: &mut RequestReplyRecorder, path: &str) -> TestResult {
     let read = WatchableReadRequest { path: path.into(), watch: false };
     let only = PathOnlyMessage { path: path.into() };
     let (child, none, created) = (format!("{path}/child"), format!("{path}/none"), format!("{path}/made"));
@@ -298,7 +298,7 @@ fn transaction_logs_have_the_same_size_as_zookeepers() -> TestResult {
     for setting in settings {
         let length = |software: ServerSoftware| -> TestResult<usize> {
             let mut server = ServerProcess::start_with(software, &[setting, ("session.zookeeperPasswords", "true")])?;
-            let mut steps = ReplyComparisonScript::new(&server)?;
+            let mut steps = RequestReplyRecorder::new(&server)?;
             steps.create("/a", "some data")?;
             let ephemeral = CreateRequest { flags: 1, ..create_request("/a/ephemeral", "") };
             steps.send("ephemeral", OpCode::Create, &ephemeral)?;

@@ -10,20 +10,20 @@ use menagerie_core::wire::proto::{
 };
 use menagerie_core::wire::{Acl, OpCode, Zxid};
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::probe::{ReplyComparisonScript, compare};
+use menagerie_integration::harness::probe::{RequestReplyRecorder, compare};
 use menagerie_integration::harness::raw::{create_request, set_data_request};
 
-fn read(steps: &mut ReplyComparisonScript, op: OpCode, path: &str) -> TestResult {
+fn read(steps: &mut RequestReplyRecorder, op: OpCode, path: &str) -> TestResult {
     steps.send(&format!("{op:?} {path}"), op, &WatchableReadRequest { path: path.into(), watch: true })
 }
 
-fn add_watch(steps: &mut ReplyComparisonScript, path: &str, mode: i32) -> TestResult {
+fn add_watch(steps: &mut RequestReplyRecorder, path: &str, mode: i32) -> TestResult {
     steps.send(&format!("addWatch {mode} {path}"), OpCode::AddWatch, &AddWatchRequest { path: path.into(), mode })
 }
 
 /// Sets the data and ACL of `path`, creates, sets and deletes a child and a grandchild, and recreates `path`. Records
 /// the watch events after each write.
-fn write_everything(steps: &mut ReplyComparisonScript, path: &str) -> TestResult {
+fn write_everything(steps: &mut RequestReplyRecorder, path: &str) -> TestResult {
     let (child, grandchild) = (format!("{path}/child"), format!("{path}/child/grandchild"));
     steps.set(path, "1")?;
     steps.record_events()?;

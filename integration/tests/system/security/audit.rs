@@ -10,7 +10,7 @@ use menagerie_core::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVers
 use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
-use menagerie_integration::harness::probe::ReplyComparisonScript;
+use menagerie_integration::harness::probe::RequestReplyRecorder;
 use menagerie_integration::harness::raw::{EmptyBody, create_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -22,7 +22,7 @@ const LOG_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Logs in, sends creates, a `setData`, a delete, a `setACL` and two multis, and closes the session. The delete and one
 /// multi fail.
-fn send_audited_requests(steps: &mut ReplyComparisonScript) -> TestResult {
+fn send_audited_requests(steps: &mut RequestReplyRecorder) -> TestResult {
     steps.authenticate("digest", "bob:very-secret")?;
     steps.create("/app", "private data")?;
     let sequential = CreateRequest { flags: 2, ..create_request("/app/s-", "private data") };
@@ -68,7 +68,7 @@ fn lines(server: &ServerProcess, last: &str) -> TestResult<Vec<String>> {
 fn audit_entries_for_changes_match_zookeeper() -> TestResult {
     let written = |software: ServerSoftware| -> TestResult<Vec<String>> {
         let server = ServerProcess::start_with(software, &[("audit.enable", "true")])?;
-        send_audited_requests(&mut ReplyComparisonScript::new(&server)?)?;
+        send_audited_requests(&mut RequestReplyRecorder::new(&server)?)?;
         let lines = lines(&server, "ephemeralZNodeDeletionOnSessionCloseOrExpire")?;
         assert!(!lines.concat().contains("secret") && !lines.concat().contains("private"), "{lines:#?}");
         Ok(lines)
@@ -102,7 +102,7 @@ fn wrong_ensemble_name_is_audited_as_a_failed_login() -> TestResult {
     let provider = ("authProvider.1", "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider");
     let settings = [("audit.enable", "true"), provider, ("ensembleAuthName", "ours")];
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
-    ReplyComparisonScript::new(&server)?.authenticate("ensemble", "theirs")?;
+    RequestReplyRecorder::new(&server)?.authenticate("ensemble", "theirs")?;
     lines(&server, "operation=login identity=ensemble:theirs result=failure error=AUTHFAILED").map(drop)
 }
 

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use menagerie_core::security::sasl::{DigestLogin, SaslServiceKind};
+use menagerie_core::security::sasl::{DigestMd5Credentials, SaslServiceKind};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::SetAclRequest;
 use menagerie_core::wire::quorum::{QuorumAuthPacket, QuorumAuthStatus};
@@ -14,7 +14,7 @@ use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::http;
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, SASL_PROVIDER, TempJaasFile};
-use menagerie_integration::harness::probe::ReplyComparisonScript;
+use menagerie_integration::harness::probe::RequestReplyRecorder;
 use menagerie_integration::harness::raw::RawConnection;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -42,7 +42,7 @@ fn final_log(mut server: ServerProcess) -> TestResult<String> {
 #[test]
 fn wrong_super_password_on_the_client_port_is_slowed_and_audited() -> TestResult {
     let (server, _) = http::server(&[AUDIT])?;
-    assert_slowed(|| ReplyComparisonScript::new(&server)?.authenticate("digest", "super:guess"))?;
+    assert_slowed(|| RequestReplyRecorder::new(&server)?.authenticate("digest", "super:guess"))?;
     let log = final_log(server)?;
     assert_eq!(log.matches("identity=digest:super\tresult=failure").count(), GUESSES, "{log}");
     assert!(log.contains("wrong password for the super user"), "{log}");
@@ -53,7 +53,7 @@ fn wrong_super_password_on_the_client_port_is_slowed_and_audited() -> TestResult
 #[test]
 fn writes_after_a_wrong_super_password_are_not_audited_as_the_super_user() -> TestResult {
     let (server, _) = http::server(&[AUDIT])?;
-    let mut steps = ReplyComparisonScript::new(&server)?;
+    let mut steps = RequestReplyRecorder::new(&server)?;
     steps.authenticate("digest", "super:guess")?;
     steps.create("/a", "")?;
     let log = final_log(server)?;
@@ -101,7 +101,7 @@ fn wrong_sasl_passwords_are_slowed_without_locking_the_user_out() -> TestResult 
     let jaas = TempJaasFile::new("bob", "")?;
     let server =
         ServerProcess::start_with(ServerSoftware::menagerie()?, &[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER])?;
-    let mut steps = ReplyComparisonScript::new(&server)?;
+    let mut steps = RequestReplyRecorder::new(&server)?;
     assert_slowed(|| steps.sasl_login("bob", "guess"))?;
     steps.sasl_login("bob", "bob-secret")?;
     assert!(steps.lines().last().is_some_and(|line| line.ends_with("logged in")), "{:#?}", steps.lines());
@@ -133,7 +133,8 @@ fn wrong_member_passwords_are_slowed() -> TestResult {
     assert_slowed(|| {
         let mut stream = TcpStream::connect(("127.0.0.1", port))?;
         let challenge = exchange(&mut stream, Secret::default())?.token.unwrap_or_default();
-        let answer = DigestLogin::new("member", "guess").respond(SaslServiceKind::Members, &challenge, "nonce")?;
+        let answer =
+            DigestMd5Credentials::new("member", "guess").respond(SaslServiceKind::Members, &challenge, "nonce")?;
         assert_eq!(exchange(&mut stream, answer.token.clone())?.status, QuorumAuthStatus::Failed);
         Ok(())
     })
@@ -145,7 +146,7 @@ fn text_from_a_peer_cannot_start_a_log_line() -> TestResult {
     let provider = ("authProvider.1", "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider");
     let settings = [AUDIT, provider, ("ensembleAuthName", "ours")];
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
-    ReplyComparisonScript::new(&server)?.authenticate("ensemble", "theirs\nsecond line")?;
+    RequestReplyRecorder::new(&server)?.authenticate("ensemble", "theirs\nsecond line")?;
     let log = final_log(server)?;
     assert!(log.contains(r"theirs\nsecond line") && !log.contains("\nsecond line"), "{log}");
     Ok(())
@@ -156,7 +157,7 @@ fn text_from_a_peer_cannot_start_a_log_line() -> TestResult {
 #[test]
 fn misplaced_passwords_are_not_audited() -> TestResult {
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[AUDIT])?;
-    let mut steps = ReplyComparisonScript::new(&server)?;
+    let mut steps = RequestReplyRecorder::new(&server)?;
     steps.authenticate("digest", "hunter2")?;
     steps.create("/app", "")?;
     let acl = vec![Acl::new(Perms::ALL, "auth", "ann:hunter2"), Acl::new(Perms::ALL, "digest", "hunter2")];

@@ -10,8 +10,8 @@ use menagerie_core::wire::proto::{CreateRequest, WatchableReadRequest};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, SASL_PROVIDER, TempJaasFile};
-use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, ServerSoftwarePair};
-use menagerie_integration::harness::probe::{ReplyComparisonScript, compare};
+use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MenagerieAndZooKeeperSoftware};
+use menagerie_integration::harness::probe::{RequestReplyRecorder, compare};
 use menagerie_integration::harness::process::combined_output;
 use menagerie_integration::harness::raw::{EmptyBody, create_request};
 use menagerie_integration::harness::server::ServerProcess;
@@ -27,7 +27,7 @@ const ANN: (&str, &str) = ("ann", "ann-secret");
 /// Runs `script` on both servers with SASL enabled and the given extra settings, and compares the replies.
 fn compare_with(
     settings: &[(&str, &str)],
-    script: impl Fn(&mut ReplyComparisonScript) -> TestResult,
+    script: impl Fn(&mut RequestReplyRecorder) -> TestResult,
 ) -> TestResult<Vec<String>> {
     let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     // Turn `session.bindIdentity` off: it adds a transaction, so the zxids would differ from ZooKeeper's.
@@ -37,7 +37,7 @@ fn compare_with(
     )
 }
 
-fn create_with_acl(steps: &mut ReplyComparisonScript, path: &str, scheme: &str, id: &str) -> TestResult {
+fn create_with_acl(steps: &mut RequestReplyRecorder, path: &str, scheme: &str, id: &str) -> TestResult {
     let acl = vec![Acl::new(Perms::ALL, scheme, id)];
     let request = CreateRequest { acl, ..create_request(path, "") };
     steps.send(&format!("create {path} {scheme}:{id}"), OpCode::Create, &request)?;
@@ -68,7 +68,7 @@ fn sasl_replies_match_zookeeper() -> TestResult {
 
 #[test]
 fn required_sasl_rejects_unauthenticated_clients() -> TestResult {
-    let script = |steps: &mut ReplyComparisonScript| {
+    let script = |steps: &mut RequestReplyRecorder| {
         let get = WatchableReadRequest { path: "/".into(), watch: false };
         for (label, op) in
             [("get", OpCode::GetData), ("whoAmI", OpCode::WhoAmI), ("closeSession", OpCode::CloseSession)]
@@ -124,7 +124,7 @@ fn failed_logins_per_connection_are_limited() -> TestResult {
     let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("allowSaslFailedClients", "true")];
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
-    let mut steps = ReplyComparisonScript::new(&server)?;
+    let mut steps = RequestReplyRecorder::new(&server)?;
     for _ in 0..9 {
         steps.sasl_login(BOB.0, "wrong")?;
     }
@@ -208,7 +208,7 @@ async fn client_logs_in_again_after_reconnecting() -> TestResult {
 /// A client's SASL identity must reach the leader when a follower of the other implementation forwards its writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn mixed_members_authenticate_each_other() -> TestResult {
-    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     for layout in &MIXED_LAYOUTS[..4] {
         let builder = layout.builder(&pair)?.set_all(QUORUM_SASL);

@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, Connect, ConnectFuture, CreateOptions, Dupl
 use menagerie_core::security::tls::TlsConfig;
 use menagerie_core::wire::{Acl, CreateMode, HostPort, Perms};
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::hostile::HostileInputTest;
+use menagerie_integration::faults::hostile::HostileInputOptions;
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::four_letter;
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
@@ -313,8 +313,8 @@ async fn client_hostname_verification_checks_the_certificate() -> TestResult {
 /// minutes.
 #[test]
 fn hostile_handshakes_do_not_disturb_clients() -> TestResult {
-    let outcome =
-        HostileInputTest { duration: Duration::from_secs(4), seed: 1 }.run_handshakes(ServerSoftware::menagerie()?)?;
+    let outcome = HostileInputOptions { duration: Duration::from_secs(4), seed: 1 }
+        .run_handshakes(ServerSoftware::menagerie()?)?;
     assert!(outcome.sent > 0, "{outcome}");
     Ok(())
 }

@@ -24,7 +24,7 @@ use crate::master_worker::transition::{EndAssignmentOps, TaskAssignment, is_fini
 pub(super) struct MasterSchedulingState {
     paths: Arc<MasterWorkerPaths>,
     default_result_ttl: Duration,
-    pub(super) tasks: BTreeMap<TaskName, MasterTaskState>,
+    pub(super) tasks: BTreeMap<TaskName, TaskSchedulingState>,
     pub(super) workers: BTreeMap<WorkerName, WorkerSchedulingState>,
     /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
     holders: BTreeMap<TaskName, Vec<WorkerName>>,
@@ -46,7 +46,7 @@ pub(super) struct MasterSchedulingState {
 }
 
 #[derive(Debug)]
-pub(super) struct MasterTaskState {
+pub(super) struct TaskSchedulingState {
     kind: TaskKindName,
     rank: ReadyTaskSortKey,
     risk: TaskCrashRisk,
@@ -263,7 +263,7 @@ impl MasterSchedulingState {
             Some(old) if server_ms.is_none() => old.ready_since,
             _ => now.checked_sub(age.saturating_sub(delay)).unwrap_or(now),
         };
-        let entry = MasterTaskState {
+        let entry = TaskSchedulingState {
             kind: record.kind.as_str().into(),
             rank: ReadyTaskSortKey {
                 priority: Reverse(record.options.priority),

@@ -11,7 +11,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, Stat, Zxid, path};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-use super::receipt::{self, ObsoleteTaskSubmitReceipts, UnconfirmedMultiOutcome};
+use super::receipt::{self, ObsoleteTaskSubmitReceipts, UnconfirmedSubmitOutcome};
 use crate::common::error::{Error, GuardLossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
 use crate::common::request_channel::DrainOnDropReceiver;
@@ -21,7 +21,7 @@ use crate::master_worker::batch::{
 };
 use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths, TASK_PREFIX};
 use crate::master_worker::record::TaskRecord;
-use crate::reliable_write::acl::CopiedAcl;
+use crate::reliable_write::acl::AclForZnodeCopy;
 use crate::reliable_write::sequential::created_name;
 
 /// How long an idle submitter waits before it deletes its last receipt znode. A write during that time includes the
@@ -52,7 +52,7 @@ pub(super) struct TaskCreateRequest {
     pub(super) name: Option<String>,
     /// The znodes of a dead letter to delete in the same multi.
     pub(super) replaces: Vec<String>,
-    pub(super) acl: CopiedAcl,
+    pub(super) acl: AclForZnodeCopy,
     pub(super) reply: oneshot::Sender<Result<String, Error>>,
 }
 
@@ -62,7 +62,7 @@ pub(super) struct TaskZnodeCreator<'a> {
     receipts: &'a ObsoleteTaskSubmitReceipts,
     queue: VecDeque<TaskCreateRequest>,
     writer: SizeLimitedMultiWriter,
-    counter: Option<SequenceLowerBound>,
+    counter: Option<TaskSequenceLowerBound>,
     /// The highest zxid that the client has seen in any session.
     last_zxid: Zxid,
     has_overflowed: bool,
@@ -73,7 +73,7 @@ pub(super) struct TaskZnodeCreator<'a> {
 
 /// A lower bound for the sequence numbers of the next multi.
 #[derive(Clone, Copy)]
-struct SequenceLowerBound {
+struct TaskSequenceLowerBound {
     number: u32,
     at: Instant,
 }
@@ -287,12 +287,12 @@ impl<'a> TaskZnodeCreator<'a> {
             matches!(item[0], MasterWorkerMultiOp::CreateTask(_, _, CreateMode::PersistentSequential, _))
         };
         let found = match receipt::resolve(&client, paths, &receipt, before).await {
-            Ok(UnconfirmedMultiOutcome::NotApplied) => return self.receipts.add(receipt),
-            Ok(UnconfirmedMultiOutcome::Applied(zxid)) if items.iter().any(is_sequential) => {
+            Ok(UnconfirmedSubmitOutcome::NotApplied) => return self.receipts.add(receipt),
+            Ok(UnconfirmedSubmitOutcome::Applied(zxid)) if items.iter().any(is_sequential) => {
                 receipt::find_tasks(&client, paths, zxid, lowest, items.len() as u32).await
             }
-            Ok(UnconfirmedMultiOutcome::Applied(_)) => Ok(Vec::new()),
-            Ok(UnconfirmedMultiOutcome::Expired) => Err(source),
+            Ok(UnconfirmedSubmitOutcome::Applied(_)) => Ok(Vec::new()),
+            Ok(UnconfirmedSubmitOutcome::Expired) => Err(source),
             Err(error) => Err(error),
         };
         self.receipts.add(receipt);
@@ -333,7 +333,7 @@ impl<'a> TaskZnodeCreator<'a> {
         let number = tasks.map_or(0, receipt::next_number);
         self.last_zxid = self.last_zxid.max(tasks.map_or(Zxid(0), |stat| stat.pzxid));
         self.has_overflowed |= number >= MAX_SERVER_NUMBER;
-        self.counter = Some(SequenceLowerBound { number, at: Instant::now() });
+        self.counter = Some(TaskSequenceLowerBound { number, at: Instant::now() });
     }
 
     fn reply(&mut self, count: usize, mut answer: impl FnMut(&TaskCreateRequest) -> Result<String, Error>) {
@@ -367,7 +367,7 @@ mod tests {
         let (sender, requests) = request_channel();
         let submit = |data: Bytes| {
             let (reply, answer) = oneshot::channel();
-            let acl = CopiedAcl::default();
+            let acl = AclForZnodeCopy::default();
             sender.send(TaskCreateRequest { data, name: None, replaces: Vec::new(), acl, reply }).unwrap();
             answer
         };

@@ -17,7 +17,7 @@ use crate::common::weak_value_map::WeakValueMap;
 use crate::master_worker::batch::optional;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS};
 use crate::master_worker::record::{TaskOutcomeRecord, is_keyed};
-use crate::reliable_write::acl::CopiedAcl;
+use crate::reliable_write::acl::AclForZnodeCopy;
 
 /// A client's drivers, by the server path of the cluster's root.
 type TaskBatcherRegistry = WeakValueMap<String, TaskBatcherHandle>;
@@ -103,7 +103,7 @@ impl TaskBatcherHandle {
         data: Bytes,
         name: Option<String>,
         replaces: Vec<String>,
-        acl: CopiedAcl,
+        acl: AclForZnodeCopy,
     ) -> impl Future<Output = Result<String, Error>> + Send + use<> {
         let (reply, replied) = oneshot::channel();
         // If the background task has ended, the send fails and drops `reply`, so the future returns an error.

@@ -20,7 +20,7 @@ pub use self::dead_letter::DeadLetter;
 use self::driver::TaskBatcherHandle;
 pub use self::handle::{CompletedTask, TaskHandle};
 use self::handle::{DECODE_RAW, TaskOutputDecodeFn};
-pub use self::results::TaskResults;
+pub use self::results::TaskResultStream;
 pub use self::status::TaskStatus;
 use self::submit::SharedTaskSubmitSettings;
 pub use self::submit::{SubmitAllTasksBuilder, SubmitTaskBuilder};
@@ -32,7 +32,7 @@ use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::retry::until_answered;
 use crate::master_worker::transition::{dead_letter_znodes, delete_dead_letter};
-use crate::reliable_write::acl::CopiedAcl;
+use crate::reliable_write::acl::AclForZnodeCopy;
 use crate::session::ambient::{self, on_client};
 
 /// A client that submits tasks to a master-worker cluster. It is cheap to clone, and continues across session expiries.
@@ -122,9 +122,9 @@ impl TaskClient {
     pub async fn attach_all<T: TaskKind>(
         &self,
         names: impl IntoIterator<Item: Into<String>>,
-    ) -> Result<TaskResults<T::Output>, Error> {
+    ) -> Result<TaskResultStream<T::Output>, Error> {
         let names = check_names(names);
-        Ok(TaskResults::new(self.synced_driver().await?, names, kind::decode, None))
+        Ok(TaskResultStream::new(self.synced_driver().await?, names, kind::decode, None))
     }
 
     /// Like [`TaskClient::attach`], but the output is bytes.
@@ -136,9 +136,9 @@ impl TaskClient {
     pub async fn attach_all_raw(
         &self,
         names: impl IntoIterator<Item: Into<String>>,
-    ) -> Result<TaskResults<Bytes>, Error> {
+    ) -> Result<TaskResultStream<Bytes>, Error> {
         let names = check_names(names);
-        Ok(TaskResults::new(self.synced_driver().await?, names, DECODE_RAW, None))
+        Ok(TaskResultStream::new(self.synced_driver().await?, names, DECODE_RAW, None))
     }
 
     /// Returns the name and status of every task that has not been deleted, in submission order. Reads every task.
@@ -228,7 +228,8 @@ impl TaskClient {
         // The new task copies the dead letter's ACL only if this client's default ACL is the open one. Otherwise it
         // gets the client's default, because the dead letter's ACL may be open, or may exclude other workers.
         let inherits_acl = driver.client.default_acl() == Acl::open();
-        let acl = if inherits_acl { CopiedAcl::read(&driver.client, &path).await? } else { CopiedAcl::default() };
+        let acl =
+            if inherits_acl { AclForZnodeCopy::read(&driver.client, &path).await? } else { AclForZnodeCopy::default() };
         let (data, _) = optional(until_answered(|| driver.client.get_data(&path)).await)?.ok_or_else(not_found)?;
         let record = TaskRecord { history: TaskAttemptHistory::default(), ..TaskRecord::decode(&data) };
         if let Some(expected) = kind {

@@ -85,7 +85,7 @@ impl ObsoleteTaskSubmitReceipts {
 }
 
 /// The outcome of a multi whose reply was lost.
-pub(super) enum UnconfirmedMultiOutcome {
+pub(super) enum UnconfirmedSubmitOutcome {
     Applied(Zxid),
     /// The multi was not applied and never will be.
     NotApplied,
@@ -99,7 +99,7 @@ pub(super) async fn resolve(
     paths: &MasterWorkerPaths,
     receipt: &str,
     before: Zxid,
-) -> Result<UnconfirmedMultiOutcome, Error> {
+) -> Result<UnconfirmedSubmitOutcome, Error> {
     loop {
         match until_answered(|| client.create(receipt, ABORTED, CreateMode::Persistent)).await {
             Ok(_) => break,
@@ -108,7 +108,7 @@ pub(super) async fn resolve(
                 until_answered(|| client.sync(receipt)).await?;
                 match optional(until_answered(|| client.get_data(receipt)).await)? {
                     Some((data, _)) if data == ABORTED => break,
-                    Some((_, stat)) => return Ok(UnconfirmedMultiOutcome::Applied(stat.czxid)),
+                    Some((_, stat)) => return Ok(UnconfirmedSubmitOutcome::Applied(stat.czxid)),
                     None => {}
                 }
             }
@@ -117,7 +117,7 @@ pub(super) async fn resolve(
     }
     let (newest_expired, _) = until_answered(|| client.get_data(&paths.receipts)).await?;
     let may_have_expired = String::from_utf8_lossy(&newest_expired).parse().is_ok_and(|zxid: i64| zxid > before.0);
-    Ok(if may_have_expired { UnconfirmedMultiOutcome::Expired } else { UnconfirmedMultiOutcome::NotApplied })
+    Ok(if may_have_expired { UnconfirmedSubmitOutcome::Expired } else { UnconfirmedSubmitOutcome::NotApplied })
 }
 
 /// Returns the sequence number that the next child of a znode gets.

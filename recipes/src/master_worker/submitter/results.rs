@@ -51,7 +51,7 @@ type TaskStatusWithInputIndex = (usize, Result<(TaskOutcomeRecord, Option<Onesho
 /// # Ok(()) });
 /// ```
 #[must_use = "the tasks are not collected unless the stream is polled"]
-pub struct TaskResults<O> {
+pub struct TaskResultStream<O> {
     driver: Arc<TaskBatcherHandle>,
     names: Arc<[Option<String>]>,
     decode: TaskOutputDecodeFn<O>,
@@ -63,7 +63,7 @@ pub struct TaskResults<O> {
     _span: Option<Arc<TaskSubmitTracingSpan>>,
 }
 
-impl<O> TaskResults<O> {
+impl<O> TaskResultStream<O> {
     /// Creates the stream from each task's name, or the reason why it was not submitted.
     pub(super) fn new(
         driver: Arc<TaskBatcherHandle>,
@@ -91,7 +91,7 @@ impl<O> TaskResults<O> {
                 }
             });
         let statuses = stream::iter(rejected).chain(reads.buffer_unordered(MAX_BUFFERED_OUTCOMES)).boxed().fuse();
-        TaskResults {
+        TaskResultStream {
             driver,
             names,
             decode,
@@ -135,7 +135,7 @@ impl<O> TaskResults<O> {
     }
 }
 
-impl<O> Stream for TaskResults<O> {
+impl<O> Stream for TaskResultStream<O> {
     type Item = (usize, Result<O, Error>);
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -160,14 +160,14 @@ impl<O> Stream for TaskResults<O> {
     }
 }
 
-impl<O> FusedStream for TaskResults<O> {
+impl<O> FusedStream for TaskResultStream<O> {
     fn is_terminated(&self) -> bool {
         self.statuses.is_done() && self.deletions.is_empty() && self.yielded.is_none()
     }
 }
 
-impl<O> fmt::Debug for TaskResults<O> {
+impl<O> fmt::Debug for TaskResultStream<O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TaskResults").field("tasks", &self.names.len()).finish_non_exhaustive()
+        f.debug_struct("TaskResultStream").field("tasks", &self.names.len()).finish_non_exhaustive()
     }
 }

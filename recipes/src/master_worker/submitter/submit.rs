@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, Either, ready};
 use super::TaskClient;
 use super::driver::TaskBatcherHandle;
 use super::handle::{TaskHandle, TaskOutputDecodeFn};
-use super::results::TaskResults;
+use super::results::TaskResultStream;
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
 use crate::common::paths::MAX_KEY_BYTES;
@@ -19,7 +19,7 @@ use crate::common::random;
 use crate::master_worker::batch::MAX_WRITE_ITEMS;
 use crate::master_worker::record::{TaskRecord, check_word, keyed_name};
 use crate::master_worker::span::TaskSubmitTracingSpan;
-use crate::reliable_write::acl::CopiedAcl;
+use crate::reliable_write::acl::AclForZnodeCopy;
 
 /// The number of tasks that a bulk submit encodes ahead: one multi in flight, and the next one.
 const MAX_PENDING_SUBMITS: usize = 2 * MAX_WRITE_ITEMS;
@@ -59,7 +59,7 @@ pub struct SubmitTaskBuilder<O> {
     key: Option<String>,
 }
 
-/// Many tasks that are about to be submitted with the same options. Await it to get their [`TaskResults`].
+/// Many tasks that are about to be submitted with the same options. Await it to get their [`TaskResultStream`].
 ///
 /// The future consumes the inputs at the rate at which the server accepts them, and resolves when all are submitted. No
 /// worker needs to be running. Afterwards the client keeps only the tasks' names. An input that cannot be submitted
@@ -213,7 +213,7 @@ impl<O: 'static> IntoFuture for SubmitTaskBuilder<O> {
             let (driver, span) = settings.begin().await?;
             settings.record.id = key.is_some().then(random::guid);
             let name = key.map(|key| keyed_name(&settings.record.kind, &key));
-            let name = driver.create(settings.encode(payload), name, Vec::new(), CopiedAcl::default()).await?;
+            let name = driver.create(settings.encode(payload), name, Vec::new(), AclForZnodeCopy::default()).await?;
             if let Some(span) = &span {
                 span.record_task(&name);
             }
@@ -223,7 +223,7 @@ impl<O: 'static> IntoFuture for SubmitTaskBuilder<O> {
 }
 
 impl<'a, O: 'static> IntoFuture for SubmitAllTasksBuilder<'a, O> {
-    type Output = Result<TaskResults<O>, Error>;
+    type Output = Result<TaskResultStream<O>, Error>;
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
@@ -237,7 +237,7 @@ impl<'a, O: 'static> IntoFuture for SubmitAllTasksBuilder<'a, O> {
                     match payloads.next() {
                         Some(Ok(payload)) => {
                             let data = settings.encode(payload);
-                            let created = driver.create(data, None, Vec::new(), CopiedAcl::default());
+                            let created = driver.create(data, None, Vec::new(), AclForZnodeCopy::default());
                             pending.push_back(Either::Left(created));
                         }
                         Some(Err(error)) => pending.push_back(Either::Right(ready(Err(error.into())))),
@@ -247,7 +247,7 @@ impl<'a, O: 'static> IntoFuture for SubmitAllTasksBuilder<'a, O> {
                 let Some(oldest) = pending.pop_front() else { break };
                 submitted.push(oldest.await);
             }
-            Ok(TaskResults::new(driver, submitted, settings.decode, span))
+            Ok(TaskResultStream::new(driver, submitted, settings.decode, span))
         })
     }
 }

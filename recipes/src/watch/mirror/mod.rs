@@ -27,7 +27,7 @@ pub(crate) use scope::{CacheMirrorScope, PathFilter};
 pub use snapshot::{CacheSnapshot, CachedNode};
 
 /// A function that decodes a znode's data.
-pub(crate) type DecodeFn<T> = Arc<dyn Fn(&Bytes) -> Result<T, CodecError> + Send + Sync>;
+pub(crate) type CacheDataDecodeFn<T> = Arc<dyn Fn(&Bytes) -> Result<T, CodecError> + Send + Sync>;
 
 /// An in-memory copy of a subtree. A background task updates it while this handle or any of its [`CacheEventStream`]
 /// streams exists.
@@ -53,7 +53,7 @@ struct CacheMirrorState<T> {
 impl<T: Send + Sync + 'static> TreeMirror<T> {
     /// Spawns the updater task with `Client::spawn`. After a session expiry, the task continues in a new session,
     /// unless `client` is bound or single-session.
-    pub(crate) fn start(client: &Client, scope: CacheMirrorScope, decode: DecodeFn<T>) -> Self {
+    pub(crate) fn start(client: &Client, scope: CacheMirrorScope, decode: CacheDataDecodeFn<T>) -> Self {
         let (sender, view) = watch::channel(CacheMirrorState::default());
         client.spawn(ZnodeMirrorUpdater::new(scope, decode, sender).run(client.clone()));
         TreeMirror { view }

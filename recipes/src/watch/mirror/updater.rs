@@ -16,7 +16,7 @@ use tracing::{debug, debug_span};
 
 use super::scope::CacheMirrorScope;
 use super::snapshot::{CacheEntry, CacheSnapshot, descendants};
-use super::{CacheMirrorState, DecodeFn};
+use super::{CacheDataDecodeFn, CacheMirrorState};
 use crate::common::codec::catch_codec_panic;
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::until_answered;
@@ -30,7 +30,7 @@ const MAX_BATCH_PATHS: usize = 1024;
 
 pub(super) struct ZnodeMirrorUpdater<T> {
     scope: CacheMirrorScope,
-    decode: DecodeFn<T>,
+    decode: CacheDataDecodeFn<T>,
     view: watch::Sender<CacheMirrorState<T>>,
 }
 
@@ -48,7 +48,11 @@ struct PendingCacheWatchEvents {
 }
 
 impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
-    pub(super) fn new(scope: CacheMirrorScope, decode: DecodeFn<T>, view: watch::Sender<CacheMirrorState<T>>) -> Self {
+    pub(super) fn new(
+        scope: CacheMirrorScope,
+        decode: CacheDataDecodeFn<T>,
+        view: watch::Sender<CacheMirrorState<T>>,
+    ) -> Self {
         ZnodeMirrorUpdater { scope, decode, view }
     }
 

@@ -3,7 +3,7 @@
 use menagerie_core::client::AddWatchMode;
 
 use super::super::args::FlagSpec;
-use super::super::command::{ShellCommand, WatchKindFilter};
+use super::super::command::{RemoveWatchesFilter, ShellCommand};
 use super::ShellCommandSpec;
 
 pub(super) const COMMANDS: &[ShellCommandSpec] = &[
@@ -39,9 +39,9 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
         notes: "",
         parse: |args| {
             let kinds = match (args.has("c"), args.has("d")) {
-                (true, false) => WatchKindFilter::Children,
-                (false, true) => WatchKindFilter::Data,
-                _ => WatchKindFilter::All,
+                (true, false) => RemoveWatchesFilter::Children,
+                (false, true) => RemoveWatchesFilter::Data,
+                _ => RemoveWatchesFilter::All,
             };
             Ok(ShellCommand::RemoveWatches { path: args.path(false)?, kinds })
         },

@@ -109,11 +109,11 @@ struct ZnodeDifference {
 struct SubtreeDiffCursor {
     contents: ZnodeContentsWalk,
     root: String,
-    next: Option<SubtreeZnode>,
+    next: Option<SubtreeDiffZnode>,
 }
 
 /// A znode's path relative to the subtree root, and its contents (`None` if the session may not read it).
-struct SubtreeZnode {
+struct SubtreeDiffZnode {
     path: String,
     znode: Option<ZnodeContents>,
 }
@@ -128,15 +128,15 @@ impl SubtreeDiffCursor {
         if self.next.is_none() {
             self.next = self.contents.next().await?.map(|content| match content {
                 ZnodeWalkItem::Znode(znode) => {
-                    SubtreeZnode { path: relative_to(&self.root, &znode.path), znode: Some(znode) }
+                    SubtreeDiffZnode { path: relative_to(&self.root, &znode.path), znode: Some(znode) }
                 }
-                ZnodeWalkItem::Denied(path) => SubtreeZnode { path: relative_to(&self.root, &path), znode: None },
+                ZnodeWalkItem::Denied(path) => SubtreeDiffZnode { path: relative_to(&self.root, &path), znode: None },
             });
         }
         Ok(self.next.as_ref().map(|found| found.path.as_str()))
     }
 
-    fn take(&mut self) -> Option<SubtreeZnode> {
+    fn take(&mut self) -> Option<SubtreeDiffZnode> {
         self.next.take()
     }
 }
@@ -152,8 +152,9 @@ fn components(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter(|part| !part.is_empty())
 }
 
-fn difference(left: Option<&SubtreeZnode>, right: Option<&SubtreeZnode>) -> Option<ZnodeDifference> {
-    let of = |sign, found: &SubtreeZnode, details| Some(ZnodeDifference { sign, path: found.path.clone(), details });
+fn difference(left: Option<&SubtreeDiffZnode>, right: Option<&SubtreeDiffZnode>) -> Option<ZnodeDifference> {
+    let of =
+        |sign, found: &SubtreeDiffZnode, details| Some(ZnodeDifference { sign, path: found.path.clone(), details });
     match (left, right) {
         (None, None) => None,
         (Some(found), None) => of('-', found, Vec::new()),
@@ -213,15 +214,15 @@ mod tests {
     use super::*;
     use menagerie_core::wire::{Perms, Stat};
 
-    fn found(path: &str, data: &'static str, owner: i64) -> SubtreeZnode {
+    fn found(path: &str, data: &'static str, owner: i64) -> SubtreeDiffZnode {
         let stat = Stat { ephemeral_owner: owner, ..Stat::default() };
         let znode = ZnodeContents { path: path.to_owned(), stat, data: data.into(), acl: Acl::open() };
-        SubtreeZnode { path: path.to_owned(), znode: Some(znode) }
+        SubtreeDiffZnode { path: path.to_owned(), znode: Some(znode) }
     }
 
     #[test]
     fn data_acl_and_kind_are_compared() {
-        let of = |left: &SubtreeZnode, right: &SubtreeZnode| {
+        let of = |left: &SubtreeDiffZnode, right: &SubtreeDiffZnode| {
             difference(Some(left), Some(right)).map(|found| found.details.join(", "))
         };
         let plain = found("/a", "x", 0);

@@ -10,11 +10,11 @@ use bytes::{Bytes, BytesMut};
 use super::super::{ClientConnectionPhase, ClientSessionStateMachine, SessionConfig, SessionOutput};
 use crate::client::error::ClientErrorCause;
 use crate::client::event::{WatchedEvent, WatchedEventKind};
-use crate::client::net::four_letter::ServingState;
+use crate::client::net::four_letter::SrvrServingState;
 use crate::client::net::hosts::HostList;
 use crate::client::net::login::SaslExchange;
 use crate::client::session::request::{
-    ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, RawCallResult, SessionCommand,
+    ApplicationWatchSink, CallResponder, EmptyRecord, RawCallResult, SessionCommand, TimeSinceSessionStart,
     UnsentRequest, WatchId, WatchKind, WatchRegistration,
 };
 use crate::client::{HostConnectFailure, SessionCredentials, SessionState};
@@ -98,7 +98,7 @@ impl ApplicationWatchSink for RecordingWatchSink {
 
 /// A request as decoded by the server.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct DecodedClientRequest {
+pub(super) struct HarnessDecodedRequest {
     pub(super) xid: i32,
     pub(super) op: OpCode,
     pub(super) record: Bytes,
@@ -106,7 +106,7 @@ pub(super) struct DecodedClientRequest {
 
 pub(super) struct SessionHarness {
     pub(super) session: ClientSessionStateMachine<RecordingCallResponder, RecordingWatchSink>,
-    pub(super) now: ClientSessionElapsedTime,
+    pub(super) now: TimeSinceSessionStart,
     /// Creates the SASL exchange for each connection.
     pub(super) new_sasl_exchange: fn() -> Option<Box<dyn SaslExchange>>,
     /// State changes, connects, disconnects and `isro` probes since the log was last taken.
@@ -138,8 +138,8 @@ impl SessionHarness {
         };
         change(&mut config);
         let mut harness = SessionHarness {
-            session: ClientSessionStateMachine::new(config, ClientSessionElapsedTime::ZERO),
-            now: ClientSessionElapsedTime::ZERO,
+            session: ClientSessionStateMachine::new(config, TimeSinceSessionStart::ZERO),
+            now: TimeSinceSessionStart::ZERO,
             new_sasl_exchange: || None,
             log: Vec::new(),
             outage_log: Vec::new(),
@@ -240,7 +240,7 @@ impl SessionHarness {
     }
 
     /// Completes the `srvr` probe in progress.
-    pub(super) fn complete_state_probe(&mut self, state: Option<ServingState>) {
+    pub(super) fn complete_state_probe(&mut self, state: Option<SrvrServingState>) {
         self.session.on_state_probe(state);
         self.drain_outputs();
     }
@@ -271,13 +271,13 @@ impl SessionHarness {
     }
 
     /// Takes the requests that the session has ready to send.
-    pub(super) fn sent(&mut self) -> Vec<DecodedClientRequest> {
+    pub(super) fn sent(&mut self) -> Vec<HarnessDecodedRequest> {
         let mut bytes = BytesMut::from(&self.bytes()[..]);
         let mut sent = Vec::new();
         while let Some(frame) = frame::take(&mut bytes, usize::MAX).unwrap() {
             let mut reader = JuteReader::new(&frame);
             let RequestHeader { xid, op } = RequestHeader::decode(&mut reader).unwrap();
-            sent.push(DecodedClientRequest { xid, op: OpCode::from_i32(op).unwrap(), record: reader.rest() });
+            sent.push(HarnessDecodedRequest { xid, op: OpCode::from_i32(op).unwrap(), record: reader.rest() });
         }
         sent
     }
@@ -371,7 +371,7 @@ impl SessionHarness {
         call
     }
 
-    pub(super) fn valid_until(&self) -> Option<ClientSessionElapsedTime> {
+    pub(super) fn valid_until(&self) -> Option<TimeSinceSessionStart> {
         self.session.snapshot().valid_until
     }
 

@@ -25,9 +25,9 @@ impl SaslExchange for FakeSaslExchange {
     }
 }
 
-struct SaslReply(i32, Option<&'static str>);
+struct FakeSaslReply(i32, Option<&'static str>);
 
-impl Encode for SaslReply {
+impl Encode for FakeSaslReply {
     fn encode(&self, out: &mut bytes::BytesMut) {
         ReplyHeader { xid: 1, zxid: Zxid::ZERO, err: self.0 }.encode(out);
         SaslToken { token: self.1.map(Into::into) }.encode(out);
@@ -49,9 +49,9 @@ fn token(harness: &mut SessionHarness) -> Secret {
 
 fn log_in(harness: &mut SessionHarness) {
     assert_eq!(*token(harness), b"hello"[..]);
-    harness.receive(&SaslReply(0, Some("who?")));
+    harness.receive(&FakeSaslReply(0, Some("who?")));
     assert_eq!(*token(harness), b"bob"[..]);
-    harness.receive(&SaslReply(0, Some("fine")));
+    harness.receive(&FakeSaslReply(0, Some("fine")));
 }
 
 #[test]
@@ -74,11 +74,11 @@ fn no_request_is_sent_before_login_on_any_connection() {
 #[test]
 fn a_login_that_fails_ends_the_client() {
     let refused = [
-        SaslReply(ErrorCode::AuthFailed.code(), None),
-        SaslReply(ErrorCode::SessionClosedRequireSaslAuth.code(), None),
+        FakeSaslReply(ErrorCode::AuthFailed.code(), None),
+        FakeSaslReply(ErrorCode::SessionClosedRequireSaslAuth.code(), None),
         // A server without SASL configuration replies with a null token.
-        SaslReply(0, None),
-        SaslReply(0, Some("what?")),
+        FakeSaslReply(0, None),
+        FakeSaslReply(0, Some("what?")),
     ];
     for reply in refused {
         let mut harness = harness(2);

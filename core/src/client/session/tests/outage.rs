@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use super::harness::{SessionHarness, TIMEOUT};
-use crate::client::net::four_letter::ServingState;
+use crate::client::net::four_letter::SrvrServingState;
 use crate::client::{ConnectFailure, SessionState};
 use crate::wire::Zxid;
 
@@ -236,7 +236,7 @@ fn host_that_closes_connections_is_probed() {
     assert_eq!(harness.outage_log, ["probe 1"]);
     let failure = |harness: &SessionHarness| harness.failures[0].failure;
     assert_eq!(failure(&harness), ConnectFailure::Closed);
-    harness.complete_state_probe(Some(ServingState::Serving(Zxid(0x5))));
+    harness.complete_state_probe(Some(SrvrServingState::Serving(Zxid(0x5))));
     assert_eq!(failure(&harness), ConnectFailure::Behind(Zxid(0x5)));
     simulate(&mut harness, &[FakeServerBehavior::Closes], TIMEOUT);
     assert_eq!(harness.outage_log[..2], ["probe 1", "outage 9.0"]);
@@ -246,7 +246,7 @@ fn host_that_closes_connections_is_probed() {
         "later closed connections keep the specific reason"
     );
     simulate(&mut harness, &[FakeServerBehavior::Closes], TIMEOUT);
-    harness.complete_state_probe(Some(ServingState::NotServing));
+    harness.complete_state_probe(Some(SrvrServingState::NotServing));
     assert_eq!(failure(&harness), ConnectFailure::NoQuorum);
     simulate(&mut harness, &[FakeServerBehavior::Refuses], SECOND);
     assert_eq!(failure(&harness), ConnectFailure::Refused);

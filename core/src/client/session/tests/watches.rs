@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::harness::{DecodedClientRequest, SessionHarness};
+use super::harness::{HarnessDecodedRequest, SessionHarness};
 use crate::client::event::WatchedEventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
 use crate::wire::jute::Decode;
@@ -13,7 +13,7 @@ const CREATED: i32 = 1;
 const DELETED: i32 = 2;
 const CHANGED: i32 = 3;
 
-fn reconnect(harness: &mut SessionHarness) -> Vec<DecodedClientRequest> {
+fn reconnect(harness: &mut SessionHarness) -> Vec<HarnessDecodedRequest> {
     harness.fail_connection();
     harness.advance(Duration::from_secs(1));
     harness.accept();
@@ -64,7 +64,7 @@ fn last_zxid_does_not_advance_until_all_watches_are_restored() {
     for xid in harness.sent().into_iter().map(|request| request.xid) {
         harness.reply(xid, 0x50, 0);
     }
-    let relative = |sent: &[DecodedClientRequest]| -> Vec<Zxid> {
+    let relative = |sent: &[HarnessDecodedRequest]| -> Vec<Zxid> {
         sent.iter().map(|request| SetWatches::from_bytes(&request.record).unwrap().relative_zxid).collect()
     };
     assert_eq!(relative(&reconnect(&mut harness)), [Zxid(0x50), Zxid(0x50)]);

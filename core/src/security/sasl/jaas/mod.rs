@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-use super::{DigestLogin, KerberosConfig, SaslUsers};
+use super::{DigestMd5Credentials, KerberosConfig, SaslUsers};
 use crate::wire::Secret;
 use tokens::{JaasToken, JaasTokenizer};
 
@@ -142,11 +142,11 @@ impl JaasConfig {
     ///
     /// # Errors
     /// Fails if the section is missing, is not password-based, or lacks the user name or the password.
-    pub fn login(&self, name: &str) -> Result<DigestLogin, JaasError> {
+    pub fn login(&self, name: &str) -> Result<DigestMd5Credentials, JaasError> {
         let section = self.section(name)?;
         let user = section.options.get("username").ok_or_else(|| section.missing(name, "username"))?;
         let password = section.options.get("password").ok_or_else(|| section.missing(name, "password"))?;
-        Ok(DigestLogin::new(String::from_utf8_lossy(user), password.clone()))
+        Ok(DigestMd5Credentials::new(String::from_utf8_lossy(user), password.clone()))
     }
 
     /// Returns the Kerberos settings of the section `name`, if it exists and uses `Krb5LoginModule`.

@@ -8,7 +8,7 @@ use super::*;
 const MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
 
 fn is_login(jaas: &JaasConfig, section: &str, user: &str, password: &str) -> bool {
-    jaas.login(section).unwrap() == DigestLogin::new(user.to_owned(), password.to_owned())
+    jaas.login(section).unwrap() == DigestMd5Credentials::new(user.to_owned(), password.to_owned())
 }
 
 #[test]
@@ -122,5 +122,5 @@ fn login_module_selects_the_mechanism() {
         jaas.kerberos("Cache"),
         Some(KerberosConfig { ticket_cache: Some("/c".into()), ..KerberosConfig::default() })
     );
-    assert_eq!((jaas.kerberos("Kafka"), jaas.login("Kafka")), (None, Ok(DigestLogin::new("bob", "b"))));
+    assert_eq!((jaas.kerberos("Kafka"), jaas.login("Kafka")), (None, Ok(DigestMd5Credentials::new("bob", "b"))));
 }

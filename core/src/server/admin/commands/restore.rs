@@ -20,7 +20,7 @@ use super::output::{AdminError, block_on, blocking, success};
 use super::transfers::{
     BackupRestoreTempDir, BackupTransferGuard, BackupTransferLock, failed_at, parameter, require_space,
 };
-use crate::server::admin::request::{HttpPeer, HttpRequest};
+use crate::server::admin::request::{HttpConnectionInfo, HttpRequest};
 use crate::server::admin::response::HttpResponse;
 use crate::server::config::directories::disk;
 use crate::server::config::keytab;
@@ -213,7 +213,7 @@ fn highest_epoch(context: &ServerContext) -> Result<u32, AdminError> {
 
 /// Stops the event loop from acknowledging writes. The loop exits only after this HTTP connection closes, so the
 /// response is sent before the server stops.
-fn halt(context: &ServerContext, peer: &HttpPeer, zxid: Zxid) {
+fn halt(context: &ServerContext, peer: &HttpConnectionInfo, zxid: Zxid) {
     tracing::warn!(%zxid, remote = %peer.address, "replacing this server's data with a backup; restarting");
     context.restored.store(true, Ordering::Release);
     let (release_tx, release_rx) = mpsc::channel();

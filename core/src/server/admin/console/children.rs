@@ -19,14 +19,14 @@ const MAX_DATA_BYTES: usize = 16 << 10;
 
 /// Selects a page of the sorted child names.
 #[derive(Clone, Copy)]
-pub(super) enum ChildPageCursor<'a> {
+pub(super) enum ConsoleChildrenPageCursor<'a> {
     After(&'a str),
     Before(&'a str),
     End,
 }
 
 #[derive(Default)]
-pub(super) struct ChildPage {
+pub(super) struct ConsoleChildrenPage {
     /// The names on this page, sorted.
     pub(super) names: Vec<String>,
     /// Number of names that match the filter, on all pages. `skipped` of them come before this page.
@@ -39,15 +39,15 @@ pub(super) fn page(
     request: &ConsoleRequest,
     path: &str,
     filter: &str,
-    anchor: ChildPageCursor<'_>,
-) -> Result<ChildPage, ConsoleError> {
-    let is_forward = matches!(anchor, ChildPageCursor::After(_));
+    anchor: ConsoleChildrenPageCursor<'_>,
+) -> Result<ConsoleChildrenPage, ConsoleError> {
+    let is_forward = matches!(anchor, ConsoleChildrenPageCursor::After(_));
     let nearest = |a: &str, b: &str| if is_forward { a.cmp(b) } else { b.cmp(a) };
-    let (mut listing, mut beyond) = (ChildPage::default(), 0);
+    let (mut listing, mut beyond) = (ConsoleChildrenPage::default(), 0);
     for_each_batch(request, path, |mut names| {
         names.retain(|name| name.contains(filter));
         listing.matching += names.len();
-        if let ChildPageCursor::After(from) | ChildPageCursor::Before(from) = anchor {
+        if let ConsoleChildrenPageCursor::After(from) | ConsoleChildrenPageCursor::Before(from) = anchor {
             names.retain(|name| nearest(name, from).is_gt());
         }
         beyond += names.len();

@@ -18,7 +18,7 @@ use crate::wire::{Acl, Id, Perms, path};
 const MAX_LISTED_DEPTH: usize = 64;
 
 /// A request to the console. Renders and writes own it, and can outlive the connection. It must therefore not hold the
-/// `HttpPeer`, whose slot has to be released as soon as the connection is evicted.
+/// `HttpConnectionInfo`, whose slot has to be released as soon as the connection is evicted.
 pub(super) struct ConsoleRequest {
     pub(super) console: Arc<WebConsoleState>,
     pub(super) context: Arc<ServerContext>,

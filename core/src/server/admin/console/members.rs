@@ -52,14 +52,14 @@ pub(super) enum MemberStatusQueryResult {
 
 /// The client connections of all members at one time.
 #[derive(Default)]
-pub(super) struct SessionPacketRates {
-    pub(super) by_session: BTreeMap<i64, SessionPacketRateSample>,
+pub(super) struct EnsembleConnectionsSample {
+    pub(super) by_session: BTreeMap<i64, SessionConnectionSample>,
     /// The monotonic time of the sample, in milliseconds.
     at_ms: u64,
     has_rates: bool,
 }
 
-pub(super) struct SessionPacketRateSample {
+pub(super) struct SessionConnectionSample {
     /// The member that the client is connected to. `None` for this member.
     pub(super) remote_member: Option<ServerId>,
     pub(super) address: String,
@@ -77,7 +77,7 @@ pub(super) struct MemberStatusCache {
     peers: Option<PeerDiagnosticsExchange>,
     /// The latest statuses, and their monotonic expiry time in milliseconds.
     statuses: Mutex<(MemberStatuses, u64)>,
-    sessions: Mutex<Option<Arc<SessionPacketRates>>>,
+    sessions: Mutex<Option<Arc<EnsembleConnectionsSample>>>,
     disagreement: Mutex<MemberDisagreementTimer>,
 }
 
@@ -164,7 +164,7 @@ impl MemberStatusCache {
 
     /// Returns the connections of this member and of the members that answer. With `needs_rates`, samples them twice, a
     /// second apart, if there is no recent sample to compare with.
-    pub(super) fn sessions(&self, context: &ServerContext, needs_rates: bool) -> Arc<SessionPacketRates> {
+    pub(super) fn sessions(&self, context: &ServerContext, needs_rates: bool) -> Arc<EnsembleConnectionsSample> {
         let mut cache = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
         let mut latest = match cache.take() {
             Some(cached) if context.clock.monotonic_ms() < cached.at_ms + SESSIONS_MAX_AGE_MS => cached,
@@ -181,8 +181,8 @@ impl MemberStatusCache {
     fn sample_sessions(
         &self,
         context: &ServerContext,
-        previous: Option<&SessionPacketRates>,
-    ) -> Arc<SessionPacketRates> {
+        previous: Option<&EnsembleConnectionsSample>,
+    ) -> Arc<EnsembleConnectionsSample> {
         let at_ms = context.clock.monotonic_ms();
         let previous = previous.filter(|previous| (1..=MAX_SAMPLE_DISTANCE_MS).contains(&(at_ms - previous.at_ms)));
         let sample = |session: i64, remote_member: Option<ServerId>, address: String, received: u64| {
@@ -190,7 +190,7 @@ impl MemberStatusCache {
                 let earlier = previous.by_session.get(&session).filter(|earlier| earlier.address == address)?;
                 Some(received.checked_sub(earlier.received)? as f64 * 1000.0 / (at_ms - previous.at_ms) as f64)
             });
-            (session, SessionPacketRateSample { remote_member, address, received, per_second })
+            (session, SessionConnectionSample { remote_member, address, received, per_second })
         };
         let mut by_session = BTreeMap::new();
         for handle in context.registry.all() {
@@ -207,7 +207,7 @@ impl MemberStatusCache {
             by_session
                 .extend(listed.map(|one| sample(one.session, Some(member), one.address.to_owned(), one.received)));
         }
-        Arc::new(SessionPacketRates { by_session, at_ms, has_rates: previous.is_some() })
+        Arc::new(EnsembleConnectionsSample { by_session, at_ms, has_rates: previous.is_some() })
     }
 
     /// Asks each other member listed in the report `own` for its data on `topic`. If that fails without a timeout,

@@ -19,13 +19,13 @@ pub(crate) const RELOAD_INTERVAL_MS: u64 = 250;
 /// The burst allowance: after being idle, an identity may send this many milliseconds' worth of requests at once.
 const BURST_MS: u64 = 100;
 const NANOS_PER_MS: u64 = 1_000_000;
-/// The number of low bits of [`RateLimitTable::state`] that hold the generation.
+/// The number of low bits of [`IdentityRateLimitTable::state`] that hold the generation.
 const GENERATION_BITS: u32 = 20;
 const MAX_GENERATION: u64 = (1 << GENERATION_BITS) - 1;
 
 /// This member's copy of the limits, with their schedules.
 #[derive(Debug, Default)]
-pub(crate) struct RateLimitTable {
+pub(crate) struct IdentityRateLimitTable {
     /// The monotonic time of the next reload in milliseconds (high bits), and the generation of the limits (low bits).
     /// They share one word, so that a connection needs a single load to see that nothing has changed.
     state: AtomicU64,
@@ -47,7 +47,7 @@ struct IdentityRateLimiter {
     next_ns: AtomicU64,
 }
 
-impl RateLimitTable {
+impl IdentityRateLimitTable {
     /// Reads the limits from the tree. The caller must not hold the tree's lock.
     pub(crate) fn reload(&self, shared: &SharedReplicaState, now_ms: u64) {
         // Read the tree before taking the mutex, which connections also take while they hold the tree's lock.
@@ -93,7 +93,13 @@ pub(crate) struct ClientRequestRateLimits {
 impl ClientRequestRateLimits {
     /// Reloads `table` from the tree if that is due, and selects this connection's limits again if they have changed.
     /// The caller must not hold the tree's lock.
-    pub(crate) fn refresh(&mut self, table: &RateLimitTable, shared: &SharedReplicaState, now_ms: u64, ids: &[Id]) {
+    pub(crate) fn refresh(
+        &mut self,
+        table: &IdentityRateLimitTable,
+        shared: &SharedReplicaState,
+        now_ms: u64,
+        ids: &[Id],
+    ) {
         let mut state = table.state.load(Ordering::Relaxed);
         if now_ms >= state >> GENERATION_BITS {
             table.reload(shared, now_ms);
@@ -105,7 +111,7 @@ impl ClientRequestRateLimits {
     }
 
     /// Looks up the limits of a client with `ids`. The super user has none, so that it can always remove a limit.
-    pub(crate) fn select(&mut self, table: &RateLimitTable, ids: &[Id]) {
+    pub(crate) fn select(&mut self, table: &IdentityRateLimitTable, ids: &[Id]) {
         self.release_slot();
         let table = table.lock();
         self.generation = table.generation;
@@ -186,15 +192,15 @@ fn canonical(scheme: &str, name: &str) -> String {
 mod tests {
     use super::*;
 
-    fn table(limits: &[(&str, i32)]) -> RateLimitTable {
+    fn table(limits: &[(&str, i32)]) -> IdentityRateLimitTable {
         let limit =
             |&(identity, per_second): &(&str, i32)| IdentityRateLimit { identity: identity.to_owned(), per_second };
-        let table = RateLimitTable::default();
+        let table = IdentityRateLimitTable::default();
         table.update(limits.iter().map(limit).collect(), 0);
         table
     }
 
-    fn connection(table: &RateLimitTable, ids: &[(&str, &str)]) -> ClientRequestRateLimits {
+    fn connection(table: &IdentityRateLimitTable, ids: &[(&str, &str)]) -> ClientRequestRateLimits {
         let mut limits = ClientRequestRateLimits::default();
         limits.select(table, &ids.iter().map(|(scheme, id)| Id::new(*scheme, *id)).collect::<Vec<_>>());
         limits

@@ -14,12 +14,12 @@ use crate::server::telemetry::audit::{AuditOutcome, AuditRecord};
 use crate::state::auth;
 use crate::wire::proto::OperatorAction;
 use crate::wire::{ErrorCode, Id};
-use limits::RateLimitTable;
+use limits::IdentityRateLimitTable;
 
 /// The state that a server keeps for operator actions.
 #[derive(Debug, Default)]
-pub(crate) struct OperatorActionContext {
-    pub(crate) limits: RateLimitTable,
+pub(crate) struct SharedOperatorActionState {
+    pub(crate) limits: IdentityRateLimitTable,
     /// The number of actions passed to the replica, from which each gets its connection id.
     submitted: AtomicU64,
     /// Held while a requested snapshot is written.

@@ -13,7 +13,7 @@ pub(crate) struct ClientBufferBudget {
 
 /// One owner's share of a `ClientBufferBudget`, released on drop.
 #[derive(Debug)]
-pub(crate) struct MemoryReservation {
+pub(crate) struct ClientBufferReservation {
     budget: Arc<ClientBufferBudget>,
     bytes: usize,
 }
@@ -37,12 +37,12 @@ impl ClientBufferBudget {
     }
 
     /// Creates an empty reservation.
-    pub(crate) fn reservation(self: &Arc<Self>) -> MemoryReservation {
-        MemoryReservation { budget: Arc::clone(self), bytes: 0 }
+    pub(crate) fn reservation(self: &Arc<Self>) -> ClientBufferReservation {
+        ClientBufferReservation { budget: Arc::clone(self), bytes: 0 }
     }
 }
 
-impl MemoryReservation {
+impl ClientBufferReservation {
     /// Resizes the reservation to `bytes`.
     pub(crate) fn set(&mut self, bytes: usize) {
         match bytes.checked_sub(self.bytes) {
@@ -54,7 +54,7 @@ impl MemoryReservation {
     }
 }
 
-impl Drop for MemoryReservation {
+impl Drop for ClientBufferReservation {
     fn drop(&mut self) {
         self.budget.release(self.bytes);
     }

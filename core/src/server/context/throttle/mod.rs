@@ -10,6 +10,6 @@ mod requests;
 use crate::server::config::{ConnectRequestThrottleConfig, ThrottleConfig};
 pub(crate) use connect_requests::{ConnectRequestKind, ConnectRequestThrottle};
 pub(crate) use large::{LargeRequestLimiter, LargeRequestPermit};
-pub(crate) use memory_budget::{ClientBufferBudget, MemoryReservation};
+pub(crate) use memory_budget::{ClientBufferBudget, ClientBufferReservation};
 pub(crate) use read_gate::ExpensiveReadGate;
 pub(crate) use requests::{InflightWritePermit, QueuedWriteThrottleDecision, WritePermitWaiter, WriteThrottle};

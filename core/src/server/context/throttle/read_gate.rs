@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::memory_budget::{ClientBufferBudget, MemoryReservation};
+use super::memory_budget::{ClientBufferBudget, ClientBufferReservation};
 
 /// The total cost of the reads that may hold a permit. A read that costs more runs alone.
 const MAX_ADMITTED_COST: usize = 2 << 20;
@@ -74,7 +74,7 @@ impl ExpensiveReadGate {
     }
 
     /// Counts a reply of `bytes` bytes that its client is not accepting yet, until the result is dropped.
-    pub(crate) fn reserve_unsent(&self, bytes: usize) -> MemoryReservation {
+    pub(crate) fn reserve_unsent(&self, bytes: usize) -> ClientBufferReservation {
         let mut reservation = self.unsent.reservation();
         reservation.set(bytes);
         reservation

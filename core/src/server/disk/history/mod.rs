@@ -12,7 +12,7 @@ use crate::server::config::directories::disk;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender};
 use crate::storage::{self, LogRangeIterator};
 use crate::wire::Zxid;
-use crate::zab::{LinkId, LogEntry, ZabInput};
+use crate::zab::{LogEntry, QuorumLinkId, ZabInput};
 
 /// The size at which a chunk ends, in bytes and in transactions. The last transaction may exceed the byte limit.
 const MAX_CHUNK_BYTES: usize = 1 << 20;
@@ -42,7 +42,7 @@ pub(crate) struct LogRangeRequest {
 pub(crate) struct LearnerLogReaders {
     location: TxnLogReadSettings,
     events: EventLoopInputSender,
-    running: BTreeMap<LinkId, (Sender<LogRangeRequest>, CancellationToken)>,
+    running: BTreeMap<QuorumLinkId, (Sender<LogRangeRequest>, CancellationToken)>,
     idle_timeout: Duration,
 }
 
@@ -52,7 +52,7 @@ impl LearnerLogReaders {
     }
 
     /// Requests the next chunk for `link`, starting a reader thread if needed. The result arrives as an event.
-    pub(crate) fn read(&mut self, link: LinkId, request: LogRangeRequest) {
+    pub(crate) fn read(&mut self, link: QuorumLinkId, request: LogRangeRequest) {
         if self.running.get(&link).is_some_and(|(reader, _)| reader.send(request).is_ok()) {
             return;
         }
@@ -72,12 +72,12 @@ impl LearnerLogReaders {
     }
 
     /// Stops the reader thread for `link` once it has answered all requests.
-    pub(crate) fn stop(&mut self, link: LinkId) {
+    pub(crate) fn stop(&mut self, link: QuorumLinkId) {
         self.running.remove(&link);
     }
 
     /// Stops the reader thread for `link`, and discards the result of the request in progress.
-    pub(crate) fn cancel(&mut self, link: LinkId) {
+    pub(crate) fn cancel(&mut self, link: QuorumLinkId) {
         if let Some((_, token)) = self.running.remove(&link) {
             token.cancel();
         }
@@ -86,7 +86,7 @@ impl LearnerLogReaders {
 
 /// The state of one learner's log reader thread.
 struct LearnerLogReader {
-    link: LinkId,
+    link: QuorumLinkId,
     location: TxnLogReadSettings,
     events: EventLoopInputSender,
     requests: Receiver<LogRangeRequest>,

@@ -10,7 +10,7 @@ use crate::storage::{TxnLog, TxnLogOptions};
 use crate::wire::jute::Encode;
 use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 
-const LINK: LinkId = 7;
+const LINK: QuorumLinkId = 7;
 const RECV_TIMEOUT: Duration = Duration::from_mins(1);
 
 struct LearnerLogReaderFixture {

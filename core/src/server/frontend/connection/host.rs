@@ -5,14 +5,14 @@ use std::sync::atomic::Ordering;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::scheduler::{ConnectionFairnessThrottle, RequestSchedulingContext};
+use super::scheduler::{ConnectionFairnessThrottle, FairnessThrottleContext};
 use super::{LENGTH_BYTES, buffers};
-use crate::replica::fairness::InFlightWriteWindow;
+use crate::replica::fairness::FairnessWriteWindow;
 use crate::replica::pipeline::{
     PipelineRequest, REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, RequestPipelineHost, WriteThrottleDecision,
 };
 use crate::replica::read::ReadRequestContext;
-use crate::replica::{ConnId, RequestRoute, route};
+use crate::replica::{ConnId, RequestHandlerKind, route};
 use crate::server::ServerContext;
 use crate::server::context::connection_stats::{CompletedRequestSample, OP_NONE, op_abbreviation};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
@@ -22,7 +22,7 @@ use crate::server::context::throttle::{
 use crate::server::monitor::report;
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
 use crate::server::telemetry::metrics::{
-    ActivityMetricsClient, ConnectionActivityCounts, OpCodeMetricGroup, ReplyBatchMetrics, SentReplyOrWatchEvent,
+    ConnectionActivityCounts, OpCodeMetricGroup, ReplyBatchMetrics, SampledClientIdentity, SentMessageMetricsInput,
 };
 use crate::state::auth;
 use crate::state::tree::DataTree;
@@ -44,12 +44,12 @@ pub(super) struct PendingRequestContext {
     /// The request's record, if activity tracking is enabled. Its path is read only if the request is sampled or slow.
     body: Bytes,
     /// Details of a write for the audit log, if auditing is enabled.
-    audit: Option<Box<AuditedWrite>>,
+    audit: Option<Box<PendingWriteAuditInfo>>,
     /// The throttle permit of a forwarded write. Empty for all other requests.
     pub(super) permit: InflightWritePermit,
-    /// The share of a forwarded write in the connection's [`InFlightWriteWindow`]. Zero for all other requests.
+    /// The share of a forwarded write in the connection's [`FairnessWriteWindow`]. Zero for all other requests.
     cost: u64,
-    /// The result of [`InFlightWriteWindow::min_cost`] for a write. Zero for all other requests.
+    /// The result of [`FairnessWriteWindow::min_cost`] for a write. Zero for all other requests.
     min_cost: u64,
     /// True once the scheduler has admitted a write.
     is_scheduled: bool,
@@ -59,7 +59,7 @@ pub(super) struct PendingRequestContext {
 
 /// A pending write that will be audited.
 #[derive(Debug)]
-struct AuditedWrite {
+struct PendingWriteAuditInfo {
     request: AuditedRequest,
     /// The identities that the connection had when the write arrived. The write runs with these, so its audit record
     /// must not list an identity from a later login.
@@ -153,9 +153,9 @@ impl ConnectionPipelineHost {
         }
     }
 
-    fn scheduler_and_client(&mut self) -> (&mut ConnectionFairnessThrottle, RequestSchedulingContext<'_>) {
+    fn scheduler_and_client(&mut self) -> (&mut ConnectionFairnessThrottle, FairnessThrottleContext<'_>) {
         let ConnectionPipelineHost { context, handle, session, now_ms, scheduler, .. } = self;
-        (scheduler, RequestSchedulingContext { context, handle, session: *session, now_ms: *now_ms })
+        (scheduler, FairnessThrottleContext { context, handle, session: *session, now_ms: *now_ms })
     }
 
     fn count_packet(&mut self) {
@@ -168,8 +168,8 @@ impl ConnectionPipelineHost {
     fn track(&mut self, op: OpCodeMetricGroup, record: &[u8], bytes: usize, zxid: Zxid, received_ms: u64) {
         let tracker = &self.context.metrics.activity;
         if tracker.is_enabled() {
-            let message = SentReplyOrWatchEvent { op, record, bytes, zxid, received_ms, replied_ms: self.now_ms };
-            let client = || ActivityMetricsClient {
+            let message = SentMessageMetricsInput { op, record, bytes, zxid, received_ms, replied_ms: self.now_ms };
+            let client = || SampledClientIdentity {
                 session: self.session,
                 remote: self.handle.remote,
                 ids: Arc::clone(&self.ids),
@@ -181,7 +181,8 @@ impl ConnectionPipelineHost {
     fn count_reply(&mut self, request: &PipelineRequest<PendingRequestContext>, frame: &[u8]) {
         let latency_ms = self.now_ms.saturating_sub(request.tag.received_ms);
         self.metrics.reply((frame.len() - LENGTH_BYTES) as u64, request.op == Some(OpCode::Ping));
-        let is_update = request.op.is_none_or(|op| op != OpCode::Sync && route(op.code()).0 != RequestRoute::Read);
+        let is_update =
+            request.op.is_none_or(|op| op != OpCode::Sync && route(op.code()).0 != RequestHandlerKind::Read);
         if is_update {
             self.metrics.update(&self.context.metrics, latency_ms);
         } else {
@@ -266,7 +267,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         let audit = write
             .filter(|_| self.context.audit.is_enabled())
             .and_then(|op| AuditedRequest::parse(op, body))
-            .map(|request| Box::new(AuditedWrite { request, ids: Arc::clone(&self.ids) }));
+            .map(|request| Box::new(PendingWriteAuditInfo { request, ids: Arc::clone(&self.ids) }));
         // A small slice would keep the whole input allocation alive for as long as the request is pending.
         if REQUEST_HEADER_BYTES + body.len() < self.input_capacity / 2 {
             let arena_bytes = (body.len() + self.input.len()).min(MAX_SHARED_BODY_BYTES);
@@ -280,7 +281,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
             audit,
             permit: InflightWritePermit::default(),
             cost: 0,
-            min_cost: write.map_or(0, |op| InFlightWriteWindow::min_cost(op, body)),
+            min_cost: write.map_or(0, |op| FairnessWriteWindow::min_cost(op, body)),
             is_scheduled: false,
             _large_request: large_request,
         }
@@ -288,7 +289,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
 
     fn admit(&mut self, op: OpCode, bytes: usize, tag: &mut PendingRequestContext) -> WriteThrottleDecision {
         let (cost, was_waiting) =
-            (InFlightWriteWindow::estimate(op, bytes).max(tag.min_cost), self.permits.is_waiting());
+            (FairnessWriteWindow::estimate(op, bytes).max(tag.min_cost), self.permits.is_waiting());
         // A write passes the fairness scheduler first, and then acquires a write permit. A retry skips the scheduler
         // once it has been passed, because a second delay could tie up a permit that other clients need.
         let (scheduler, client) = self.scheduler_and_client();

@@ -23,11 +23,11 @@ use crate::replica::pipeline::{LazyTreeReadGuard, PipelineSubmitOutcome, Request
 use crate::server::ServerContext;
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::context::socket::AcceptedClientSocket;
-use crate::server::context::throttle::MemoryReservation;
+use crate::server::context::throttle::ClientBufferReservation;
 use crate::server::mailbox::EventLoopInput;
 use crate::wire::frame::FrameError;
 use crate::wire::{ErrorCode, Zxid, frame};
-use gate::RequestRateLimitGate;
+use gate::RateLimitAndOperatorActionGate;
 use host::{ConnectionPipelineHost, PendingRequestContext};
 use login::ServerSaslLoginState;
 pub(super) use resume::{SessionResumeAuthDecision, catch_up_for_resume, check_resume};
@@ -43,11 +43,11 @@ pub(super) struct ClientConnection {
     pipeline: RequestPipeline<PendingRequestContext>,
     host: ConnectionPipelineHost,
     login: ServerSaslLoginState,
-    gate: RequestRateLimitGate,
+    gate: RateLimitAndOperatorActionGate,
     /// True once the client has stopped sending. Its earlier requests are still served.
     is_eof: bool,
     /// This connection's share of the server-wide limit on received bytes: its pending requests and its input buffer.
-    memory: MemoryReservation,
+    memory: ClientBufferReservation,
 }
 
 /// The state that a connection keeps while it is idle.
@@ -93,7 +93,7 @@ impl ClientConnection {
             memory: context.registry.received.reservation(),
             host: ConnectionPipelineHost::new(context, conn, session, handle, input),
             login: ServerSaslLoginState::default(),
-            gate: RequestRateLimitGate::default(),
+            gate: RateLimitAndOperatorActionGate::default(),
             is_eof: false,
         }
     }

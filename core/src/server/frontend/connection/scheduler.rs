@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::replica::fairness::{InFlightWriteWindow, WriteDelayDecision};
+use crate::replica::fairness::{FairnessDelayDecision, FairnessWriteWindow};
 use crate::server::ServerContext;
 use crate::server::context::registry::ConnectionHandle;
-use crate::server::context::throttle::MemoryReservation;
+use crate::server::context::throttle::ClientBufferReservation;
 
 /// A heavy client's request is delayed for at most the session timeout divided by this, because clients reconnect after
 /// two thirds of the timeout without a reply.
@@ -24,7 +24,7 @@ const STALL_MS: u64 = 100;
 type ExpensiveReadPermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>> + Send + Sync>>;
 
 /// The connection whose request is scheduled, at the monotonic time `now_ms`.
-pub(super) struct RequestSchedulingContext<'a> {
+pub(super) struct FairnessThrottleContext<'a> {
     pub(super) context: &'a ServerContext,
     pub(super) handle: &'a ConnectionHandle,
     pub(super) session: i64,
@@ -34,7 +34,7 @@ pub(super) struct RequestSchedulingContext<'a> {
 /// The scheduling state of one connection.
 #[derive(Default)]
 pub(super) struct ConnectionFairnessThrottle {
-    pub(super) window: InFlightWriteWindow,
+    pub(super) window: FairnessWriteWindow,
     wait: RequestWaitReason,
     /// The monotonic time at which the current wait began, in milliseconds.
     since_ms: u64,
@@ -102,20 +102,15 @@ impl ConnectionFairnessThrottle {
     }
 
     /// Returns true if a write of the estimated `cost`, which was received at `received_ms`, may be dispatched now.
-    pub(super) fn schedule_write(
-        &mut self,
-        client: &RequestSchedulingContext<'_>,
-        cost: u64,
-        received_ms: u64,
-    ) -> bool {
+    pub(super) fn schedule_write(&mut self, client: &FairnessThrottleContext<'_>, cost: u64, received_ms: u64) -> bool {
         if !client.context.config.throttle.heavy_clients {
             return true;
         }
         let admission = self.window.admit(client.context.shared.load(), client.session, cost, client.now_ms);
         self.wait = match admission {
-            WriteDelayDecision::Now => RequestWaitReason::Nothing,
-            WriteDelayDecision::AfterReply => RequestWaitReason::Reply,
-            WriteDelayDecision::At(end_ms) => {
+            FairnessDelayDecision::Now => RequestWaitReason::Nothing,
+            FairnessDelayDecision::AfterReply => RequestWaitReason::Reply,
+            FairnessDelayDecision::At(end_ms) => {
                 self.since_ms = received_ms;
                 let end_ms = self.limit_pause(client, end_ms, received_ms);
                 if end_ms > client.now_ms { RequestWaitReason::Pause { end_ms } } else { RequestWaitReason::Nothing }
@@ -125,7 +120,7 @@ impl ConnectionFairnessThrottle {
     }
 
     /// Returns true if the connection has the permit for an expensive read. Otherwise starts to wait for it.
-    pub(super) fn schedule_read(&mut self, client: &RequestSchedulingContext<'_>, cost: usize) -> bool {
+    pub(super) fn schedule_read(&mut self, client: &FairnessThrottleContext<'_>, cost: usize) -> bool {
         match &mut self.wait {
             RequestWaitReason::Iteration { permit, .. } => {
                 self.used_permit = permit.take();
@@ -151,7 +146,7 @@ impl ConnectionFairnessThrottle {
         &mut self,
         context: &ServerContext,
         unsent_bytes: usize,
-    ) -> Option<MemoryReservation> {
+    ) -> Option<ClientBufferReservation> {
         match &mut self.wait {
             RequestWaitReason::Gate { queued, .. } => *queued = None,
             RequestWaitReason::Iteration { cost, .. } => {
@@ -164,7 +159,7 @@ impl ConnectionFairnessThrottle {
 
     /// Returns `end_ms`, capped so that a pause that began at `since_ms` lasts at most a third of the session timeout.
     /// Logs the first pause.
-    fn limit_pause(&mut self, client: &RequestSchedulingContext<'_>, end_ms: u64, since_ms: u64) -> u64 {
+    fn limit_pause(&mut self, client: &FairnessThrottleContext<'_>, end_ms: u64, since_ms: u64) -> u64 {
         let end_ms = end_ms.min(since_ms + client.handle.timeout_ms.load(Ordering::Relaxed) / TIMEOUT_PER_PAUSE);
         if end_ms > client.now_ms && !std::mem::replace(&mut self.has_logged_pause, true) {
             tracing::info!(

@@ -3,7 +3,7 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::security::sasl::DigestLogin;
+use crate::security::sasl::DigestMd5Credentials;
 use crate::server::config::QuorumAuthMechanism;
 use crate::server::quorum::security::PeerStream;
 use crate::wire::quorum::QUORUM_AUTH_MAGIC;
@@ -27,7 +27,7 @@ fn settings_with_auth(
         Arc::new(QuorumAuthConfig {
             mechanism: QuorumAuthMechanism::Passwords {
                 users: [("member", "secret")].into_iter().collect(),
-                login: DigestLogin::new("member", password),
+                login: DigestMd5Credentials::new("member", password),
             },
             authenticate_outgoing: step >= SaslRolloutStep::Outgoing,
             is_required: step >= SaslRolloutStep::Required,

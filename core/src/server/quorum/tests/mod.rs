@@ -68,10 +68,10 @@ const INVALID_SNAPSHOT: Zxid = Zxid::new(99, 98);
 /// A snapshot store that records each received snapshot. A test snapshot is a length followed by that many identical
 /// bytes.
 #[derive(Default)]
-struct RecordingSnapshotStore(Mutex<Vec<(LinkId, Zxid, usize)>>);
+struct RecordingSnapshotStore(Mutex<Vec<(QuorumLinkId, Zxid, usize)>>);
 
 impl ReceivedSnapshotStore for RecordingSnapshotStore {
-    fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
+    fn receive(&self, link: QuorumLinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
         if zxid == INVALID_SNAPSHOT {
             return Err(io::Error::other(crate::storage::Error::corrupt("snapshot".as_ref(), 0, "invalid")));
         }
@@ -100,9 +100,9 @@ impl ReceivedSnapshotStore for RecordingSnapshotStore {
     }
 }
 
-struct TestSnapshot(usize);
+struct TestSnapshotSource(usize);
 
-impl LearnerSnapshotSource for TestSnapshot {
+impl LearnerSnapshotSource for TestSnapshotSource {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&(self.0 as u64).to_be_bytes())?;
         let piece = vec![7; 3000];
@@ -122,7 +122,7 @@ async fn start_transport(
     inputs: PeerInputSink,
     snapshots: Arc<RecordingSnapshotStore>,
 ) -> Result<QuorumTransport, ServerError> {
-    QuorumTransport::start(settings, inputs, snapshots, TaskSpawner::for_tests()).await
+    QuorumTransport::start(settings, inputs, snapshots, ServerTaskSpawner::for_tests()).await
 }
 
 /// A transport whose inputs the test can inspect.
@@ -158,18 +158,18 @@ impl QuorumTransportFixture {
         tokio::time::timeout(TEST_TIMEOUT, wait).await.unwrap()
     }
 
-    async fn until_accepted(&mut self) -> LinkId {
+    async fn until_accepted(&mut self) -> QuorumLinkId {
         self.until(|input| if let ZabInput::Accepted { link } = input { Some(link) } else { None }).await
     }
 
     /// Queues a packet and wakes the writer.
-    fn send(&self, link: LinkId, packet: &ZabPacket) {
+    fn send(&self, link: QuorumLinkId, packet: &ZabPacket) {
         self.quorum.send(link, packet);
         self.quorum.wake();
     }
 
     /// Queues a snapshot and wakes the writer.
-    fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: impl LearnerSnapshotSource) {
+    fn send_snapshot(&self, link: QuorumLinkId, zxid: Zxid, source: impl LearnerSnapshotSource) {
         self.quorum.send_snapshot(link, zxid, Box::new(source));
         self.quorum.wake();
     }

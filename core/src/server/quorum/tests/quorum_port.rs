@@ -10,7 +10,7 @@ fn commit(counter: u32) -> ZabPacket {
 }
 
 /// Connects a learner to a leader. Returns each transport with its id for the link.
-async fn linked(network: &str) -> (QuorumTransportFixture, LinkId, QuorumTransportFixture, LinkId) {
+async fn linked(network: &str) -> (QuorumTransportFixture, QuorumLinkId, QuorumTransportFixture, QuorumLinkId) {
     let members = ensemble(network, 2);
     let mut learner = QuorumTransportFixture::start(settings(1, &members)).await;
     let mut leader = QuorumTransportFixture::start(settings(2, &members)).await;
@@ -46,7 +46,7 @@ async fn packets_and_a_snapshot_of_ten_megabytes_arrive_in_order() {
     let (mut learner, learner_link, leader, leader_link) = linked(&network).await;
     let zxid = Zxid::new(1, 7);
     leader.send(leader_link, &commit(1));
-    leader.send_snapshot(leader_link, zxid, TestSnapshot(10 << 20));
+    leader.send_snapshot(leader_link, zxid, TestSnapshotSource(10 << 20));
     for counter in 2..=500 {
         leader.send(leader_link, &commit(counter));
     }
@@ -73,16 +73,16 @@ async fn learner_backs_off_if_the_snapshot_cannot_be_written() {
     for zxid in [UNWRITABLE_SNAPSHOT, INVALID_SNAPSHOT] {
         let (mut learner, learner_link, leader, leader_link) = linked(&network()).await;
         let started = tokio::time::Instant::now();
-        leader.send_snapshot(leader_link, zxid, TestSnapshot(1));
+        leader.send_snapshot(leader_link, zxid, TestSnapshotSource(1));
         learner.until_input(ZabInput::LinkClosed { link: learner_link }).await;
         assert!(started.elapsed() >= Duration::from_secs(1), "{zxid}");
     }
 }
 
 /// A snapshot that keeps writing until the link closes.
-struct EndlessSnapshot;
+struct EndlessSnapshotSource;
 
-impl LearnerSnapshotSource for EndlessSnapshot {
+impl LearnerSnapshotSource for EndlessSnapshotSource {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&u64::MAX.to_be_bytes())?;
         loop {
@@ -97,18 +97,18 @@ impl LearnerSnapshotSource for EndlessSnapshot {
 async fn snapshot_progress_counts_as_learner_liveness() {
     let network = network();
     let (_learner, _, mut leader, leader_link) = linked(&network).await;
-    leader.send_snapshot(leader_link, Zxid::ZERO, TestSnapshot(10));
+    leader.send_snapshot(leader_link, Zxid::ZERO, TestSnapshotSource(10));
     leader.until_input(ZabInput::LinkActivity { link: leader_link }).await;
-    leader.send_snapshot(leader_link, Zxid::ZERO, EndlessSnapshot);
+    leader.send_snapshot(leader_link, Zxid::ZERO, EndlessSnapshotSource);
     for _ in 0..3 {
         leader.until_input(ZabInput::LinkActivity { link: leader_link }).await;
     }
 }
 
 /// A snapshot that fails partway through.
-struct FailingSnapshot;
+struct FailingSnapshotSource;
 
-impl LearnerSnapshotSource for FailingSnapshot {
+impl LearnerSnapshotSource for FailingSnapshotSource {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&1000_u64.to_be_bytes())?;
         Err(io::Error::other("the state cannot be written"))
@@ -116,9 +116,9 @@ impl LearnerSnapshotSource for FailingSnapshot {
 }
 
 /// A complete snapshot that is not followed by `BenWasHere`, the fixed signature that ZooKeeper expects.
-struct BadSignatureSnapshot;
+struct BadSignatureSnapshotSource;
 
-impl LearnerSnapshotSource for BadSignatureSnapshot {
+impl LearnerSnapshotSource for BadSignatureSnapshotSource {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         let mut signature = bytes::BytesMut::new();
         signature.put_str("BenWasNot!");
@@ -131,7 +131,7 @@ impl LearnerSnapshotSource for BadSignatureSnapshot {
 async fn truncated_or_badly_signed_snapshot_is_rejected() {
     let network = network();
     let (mut learner, learner_link, mut leader, leader_link) = linked(&network).await;
-    leader.send_snapshot(leader_link, Zxid::ZERO, FailingSnapshot);
+    leader.send_snapshot(leader_link, Zxid::ZERO, FailingSnapshotSource);
     leader.until_input(ZabInput::LinkClosed { link: leader_link }).await;
     let first = learner.until(|input| match input {
         ZabInput::SnapshotReceived { .. } | ZabInput::LinkClosed { .. } => Some(input),
@@ -144,7 +144,7 @@ async fn truncated_or_badly_signed_snapshot_is_rejected() {
     let learner_link =
         learner.until(|input| if let ZabInput::Connected { link, .. } = input { Some(link) } else { None }).await;
     let leader_link = leader.until_accepted().await;
-    leader.send_snapshot(leader_link, Zxid::ZERO, BadSignatureSnapshot);
+    leader.send_snapshot(leader_link, Zxid::ZERO, BadSignatureSnapshotSource);
     let first = learner.until(|input| match input {
         ZabInput::SnapshotReceived { .. } | ZabInput::LinkClosed { .. } => Some(input),
         _ => None,
@@ -216,7 +216,7 @@ async fn slow_learner_does_not_keep_other_links_open_at_shutdown() {
     let (mut learner, learner_link, mut leader, leader_link) = linked(&network).await;
     let _silent = TcpStream::connect(format!("{network}.2:{QUORUM_PORT}")).await.unwrap();
     let slow_link = leader.until_accepted().await;
-    leader.send_snapshot(slow_link, Zxid::ZERO, EndlessSnapshot);
+    leader.send_snapshot(slow_link, Zxid::ZERO, EndlessSnapshotSource);
     leader.quorum.send(slow_link, &commit(1));
     leader.quorum.send(leader_link, &commit(1));
     let closed = async {

@@ -76,7 +76,7 @@ pub(crate) struct ActivitySampleBuffer {
 /// A sampled request with its reply, or a sampled watch event.
 #[derive(Debug)]
 pub(crate) struct SampledRequestOrWatchEvent {
-    pub(crate) client: ActivityMetricsClient,
+    pub(crate) client: SampledClientIdentity,
     pub(crate) op: OpCodeMetricGroup,
     pub(crate) path: Option<LengthLimitedZnodePath>,
     pub(crate) bytes: u64,
@@ -106,13 +106,13 @@ pub(crate) struct SlowRequestSample {
 
 /// The client that sent a sampled request or received a sampled watch event.
 #[derive(Debug, Clone)]
-pub(crate) struct ActivityMetricsClient {
+pub(crate) struct SampledClientIdentity {
     pub(crate) session: i64,
     pub(crate) remote: SocketAddr,
     pub(crate) ids: Arc<[Id]>,
 }
 
-impl ActivityMetricsClient {
+impl SampledClientIdentity {
     pub(crate) fn details(&self) -> ActivityReportClientInfo {
         let identity = match self.ids.iter().find(|id| !matches!(id.scheme.as_str(), "ip" | "super")) {
             Some(id) => format!("{}:{:.MAX_NAME_CHARS$}", id.scheme, auth::loggable_name(id)),
@@ -226,8 +226,8 @@ impl RequestActivityMetrics {
     fn record_sample(
         &self,
         class: TrafficSamplingCategory,
-        message: &SentReplyOrWatchEvent<'_>,
-        client: ActivityMetricsClient,
+        message: &SentMessageMetricsInput<'_>,
+        client: SampledClientIdentity,
         weight: u64,
     ) {
         let sample = message.sample(client, weight);
@@ -237,8 +237,8 @@ impl RequestActivityMetrics {
     }
 
     #[cold]
-    fn record_slowest(&self, message: &SentReplyOrWatchEvent<'_>, client: ActivityMetricsClient, latency_ms: u64) {
-        let SentReplyOrWatchEvent { zxid, received_ms, replied_ms, .. } = *message;
+    fn record_slowest(&self, message: &SentMessageMetricsInput<'_>, client: SampledClientIdentity, latency_ms: u64) {
+        let SentMessageMetricsInput { zxid, received_ms, replied_ms, .. } = *message;
         let sample = SlowRequestSample { request: message.sample(client, 1), zxid, received_ms, replied_ms };
         let mut buffer = self.buffer();
         if self.settings.slowest_ms.fetch_max(latency_ms, Ordering::Relaxed) < latency_ms {
@@ -253,7 +253,7 @@ impl RequestActivityMetrics {
 
 /// An answered request or a watch event. Times are monotonic, in milliseconds.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SentReplyOrWatchEvent<'a> {
+pub(crate) struct SentMessageMetricsInput<'a> {
     pub(crate) op: OpCodeMetricGroup,
     /// The request without its header, or the frame of the event.
     pub(crate) record: &'a [u8],
@@ -265,8 +265,8 @@ pub(crate) struct SentReplyOrWatchEvent<'a> {
     pub(crate) replied_ms: u64,
 }
 
-impl SentReplyOrWatchEvent<'_> {
-    fn sample(&self, client: ActivityMetricsClient, weight: u64) -> SampledRequestOrWatchEvent {
+impl SentMessageMetricsInput<'_> {
+    fn sample(&self, client: SampledClientIdentity, weight: u64) -> SampledRequestOrWatchEvent {
         SampledRequestOrWatchEvent {
             client,
             op: self.op,
@@ -299,8 +299,8 @@ impl ConnectionActivityCounts {
     pub(crate) fn record(
         &mut self,
         tracker: &RequestActivityMetrics,
-        message: &SentReplyOrWatchEvent<'_>,
-        client: impl Fn() -> ActivityMetricsClient,
+        message: &SentMessageMetricsInput<'_>,
+        client: impl Fn() -> SampledClientIdentity,
     ) {
         let latency_ms = message.replied_ms.saturating_sub(message.received_ms);
         let (count, total_ms) = &mut self.counts[message.op as usize];
@@ -340,12 +340,12 @@ impl ConnectionActivityCounts {
 mod tests {
     use super::*;
 
-    fn client() -> ActivityMetricsClient {
-        ActivityMetricsClient { session: 7, remote: SocketAddr::from(([10, 0, 0, 1], 9)), ids: Arc::new([]) }
+    fn client() -> SampledClientIdentity {
+        SampledClientIdentity { session: 7, remote: SocketAddr::from(([10, 0, 0, 1], 9)), ids: Arc::new([]) }
     }
 
-    fn message(op: OpCodeMetricGroup, bytes: usize, latency_ms: u64) -> SentReplyOrWatchEvent<'static> {
-        SentReplyOrWatchEvent { op, record: &[], bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: latency_ms }
+    fn message(op: OpCodeMetricGroup, bytes: usize, latency_ms: u64) -> SentMessageMetricsInput<'static> {
+        SentMessageMetricsInput { op, record: &[], bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: latency_ms }
     }
 
     fn seeded() -> ConnectionActivityCounts {
@@ -426,7 +426,7 @@ mod tests {
     #[test]
     fn identity_is_the_first_login_without_its_secret() {
         let identity =
-            |ids: &[Id]| ActivityMetricsClient { ids: ids.into(), ..client() }.details().identity.unwrap_or_default();
+            |ids: &[Id]| SampledClientIdentity { ids: ids.into(), ..client() }.details().identity.unwrap_or_default();
         let ip = Id::new("ip", "10.0.0.1");
         assert_eq!(identity(std::slice::from_ref(&ip)), "ip:10.0.0.1");
         assert_eq!(identity(&[ip, Id::new("digest", "app:hash"), Id::new("sasl", "b")]), "digest:app");

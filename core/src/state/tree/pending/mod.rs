@@ -67,7 +67,7 @@ struct PendingPathState {
 
 /// The state of an entry before the current write, kept for rollback.
 #[derive(Debug)]
-struct UndoRecord {
+struct OverlayUndoRecord {
     key: usize,
     /// The entry's previous zxid and znode, or `None` if the entry did not exist.
     entry: Option<(Zxid, Option<PendingZnodeWithDigest>)>,
@@ -86,7 +86,7 @@ pub struct PendingTreeOverlay {
     /// Entry keys in zxid order. A key appears once for each proposal that changes it.
     by_zxid: VecDeque<(Zxid, usize)>,
     /// The undo log of the write that is being validated.
-    undo: Vec<UndoRecord>,
+    undo: Vec<OverlayUndoRecord>,
     /// The session id and key of each entry that is an ephemeral znode.
     ephemerals: BTreeSet<(i64, usize)>,
     digest: u64,
@@ -176,7 +176,7 @@ impl PendingTreeOverlay {
 
     /// Undoes all changes since [`PendingTreeOverlay::begin`].
     pub fn roll_back(&mut self) {
-        for UndoRecord { key, entry } in std::mem::take(&mut self.undo).into_iter().rev() {
+        for OverlayUndoRecord { key, entry } in std::mem::take(&mut self.undo).into_iter().rev() {
             self.by_zxid.pop_back();
             match entry {
                 Some((zxid, node)) => {
@@ -259,7 +259,7 @@ impl PendingTreeOverlay {
         if let Some(by_path) = &mut self.by_path {
             by_path.insert(path.to_owned(), key);
         }
-        self.undo.push(UndoRecord { key, entry: None });
+        self.undo.push(OverlayUndoRecord { key, entry: None });
         self.by_zxid.push_back((zxid, key));
         key
     }
@@ -270,7 +270,7 @@ impl PendingTreeOverlay {
             && entry.zxid != zxid
         {
             let before = std::mem::replace(&mut entry.zxid, zxid);
-            self.undo.push(UndoRecord { key, entry: Some((before, entry.node.clone())) });
+            self.undo.push(OverlayUndoRecord { key, entry: Some((before, entry.node.clone())) });
             self.by_zxid.push_back((zxid, key));
         }
     }

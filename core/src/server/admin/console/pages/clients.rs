@@ -8,12 +8,12 @@ use maud::{Markup, html};
 
 use crate::replica::ConnId;
 use crate::server::admin::console::context::ConsoleRequest;
-use crate::server::admin::console::members::{SessionPacketRateSample, SessionPacketRates};
+use crate::server::admin::console::members::{EnsembleConnectionsSample, SessionConnectionSample};
 use crate::server::context::registry::ConnectionHandle;
 
 pub(super) struct SessionConnectionLookup {
     pub(super) local: BTreeMap<i64, (ConnId, Arc<ConnectionHandle>)>,
-    samples: Arc<SessionPacketRates>,
+    samples: Arc<EnsembleConnectionsSample>,
     is_standalone: bool,
 }
 
@@ -37,7 +37,7 @@ impl SessionConnectionLookup {
         SessionConnectionLookup { local, samples, is_standalone: !context.config.is_distributed() }
     }
 
-    pub(super) fn sample(&self, session: i64) -> Option<&SessionPacketRateSample> {
+    pub(super) fn sample(&self, session: i64) -> Option<&SessionConnectionSample> {
         self.samples.by_session.get(&session)
     }
 
@@ -51,7 +51,9 @@ impl SessionConnectionLookup {
         html! {
             @if let Some((_, handle)) = self.local.get(&session) {
                 span.id { (handle.remote) }
-            } @else if let Some(SessionPacketRateSample { remote_member: Some(member), address, .. }) = self.sample(session) {
+            } @else if let Some(SessionConnectionSample { remote_member: Some(member), address, .. }) =
+                self.sample(session)
+            {
                 span.id { (address) } " " small.time { "at member " (member) }
             } @else if self.is_standalone {
                 span.badge.warn { "disconnected" }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use maud::{Markup, Render, html};
 
-use super::super::children::{self, ChildPageCursor, PAGE_SIZE};
+use super::super::children::{self, ConsoleChildrenPageCursor, PAGE_SIZE};
 use super::super::params::link;
 use super::components::{
     ago, badge, breadcrumbs, fact, filter, number, pager, path_link, session_link, shorten, size, table,
@@ -64,9 +64,9 @@ fn kind_badge(kind: NodeKind) -> Markup {
 fn children(request: &ConsoleRequest, path: &str, stat: &Stat) -> Result<Markup, ConsoleError> {
     let anchor = match request.params.get("before") {
         // A name cannot contain a slash, so "/" is free to mean the last page.
-        Some("/") => ChildPageCursor::End,
-        Some(name) => ChildPageCursor::Before(name),
-        None => ChildPageCursor::After(request.params.text("after")),
+        Some("/") => ConsoleChildrenPageCursor::End,
+        Some(name) => ConsoleChildrenPageCursor::Before(name),
+        None => ConsoleChildrenPageCursor::After(request.params.text("after")),
     };
     let listing = children::page(request, path, request.params.text("filter"), anchor)?;
     let (first, last) =
