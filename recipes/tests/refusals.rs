@@ -130,14 +130,18 @@ async fn consumer_with_an_unreadable_lock_fails_and_keeps_the_delivery_count() -
     let (open, path) = (service.client().await?, service.path("queue"));
     let queue = Queue::<u32>::at(&path).on(&open);
     // The first delivery creates the directory of locks with the open ACL.
-    queue.put_all(&[1, 2]).await?;
+    queue.put_all(&[0, 1, 2, 3, 4, 5, 6, 7, 8]).await?;
     queue.take().await?.ack().await?;
     let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
     let client = builder.acl(unreadable()?).connect().await?;
-    let consumer = Queue::<u32>::at(&path).on(&client).consume(1, |_, _| std::future::pending());
+    let consumer = Queue::<u32>::at(&path).on(&client).consume(8, |_, _| std::future::pending());
     let ended = soon("the consumer fails", consumer.run()).await?;
     assert!(is_watch_refused(&ended), "{ended:?}");
-    assert_eq!(soon("the item is free", queue.take()).await??.attempt(), 1);
+    for _ in 0..8 {
+        let delivery = soon("an item is free", queue.take()).await??;
+        assert_eq!(delivery.attempt(), 1, "item {}", delivery.payload());
+        delivery.ack().await?;
+    }
     Ok(())
 }
 

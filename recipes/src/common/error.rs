@@ -261,7 +261,7 @@ impl Error {
         matches!(self, Error::Client(source) if !is_session_over(source))
     }
 
-    /// Returns `true` if a hold ended because the server refused to watch its znode. A retry would end in the same way.
+    /// Returns `true` if a hold ended because the server refused to watch its znode.
     pub(crate) fn is_watch_refused(&self) -> bool {
         matches!(self, Error::Lost { loss: GuardLossReason::WatchRefused, .. })
     }

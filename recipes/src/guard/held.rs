@@ -348,7 +348,7 @@ impl HeldResource {
         }
     }
 
-    /// Fails if the server has refused to watch the znode. Acquiring the resource again would fail in the same way.
+    /// Fails if the server has refused to watch the znode, because of its ACL or the server's limit on watches.
     pub(crate) fn check_watch(&self) -> Result<(), Error> {
         match self.monitor.loss() {
             Some(loss @ GuardLossReason::WatchRefused) => Err(Error::lost(&self.path, loss)),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use menagerie_core::wire::ErrorCode;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::task::coop::unconstrained;
 use tracing::{Instrument, debug, debug_span, warn};
@@ -142,8 +142,8 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
     /// # Errors
     /// Fails if the client has ended, if the server rejects a request, or if the queue has items of another layout.
     /// Returns [`Error::Invalid`] if a failed item cannot be delayed or rejected because its ACL
-    /// [cannot be copied](super#access-control), and [`Error::Lost`] if the server refuses to watch an item's lock. The
-    /// errors of handlers are not returned.
+    /// [cannot be copied](super#access-control). If the server refuses to watch an item's lock, drains the consumer
+    /// as [`run_until`](Self::run_until) does, and returns [`Error::Lost`]. The errors of handlers are not returned.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the running handlers and returns their items to the queue. Their deliveries count;
@@ -162,7 +162,14 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
     /// after the grace period.
     pub async fn run_until(self, shutdown: impl Future + Send + 'static) -> Result<(), Error> {
         let QueueConsumerBuilder { consumer, handler, concurrency, timeout, retry, grace_period } = self;
-        let shutdown = ShutdownSignal::from_future(shutdown.map(drop));
+        // A refused watch starts a shutdown too. Failing at once would use up a delivery of every other claimed item.
+        let (refusal, mut refused) = watch::channel(None);
+        let shutdown = ShutdownSignal::from_future(async move {
+            tokio::select! {
+                _ = shutdown => {}
+                Ok(()) = refused.changed() => {}
+            }
+        });
         let (cancel, cancelled) = oneshot::channel::<Infallible>();
         let runner = Arc::new(QueueConsumerContext {
             handler,
@@ -172,9 +179,12 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
             concurrency,
             shutdown: shutdown.clone(),
             cancelled: ShutdownSignal::from_future(cancelled.map(drop)),
+            refusal: refusal.clone(),
         });
         let work = Arc::clone(&runner).consume(QueueItemPrefetcher::new(consumer)).boxed();
-        run_and_drain(&mut RunningQueueConsumer { work, runner, cancel: Some(cancel) }, &shutdown, grace_period).await
+        run_and_drain(&mut RunningQueueConsumer { work, runner, cancel: Some(cancel) }, &shutdown, grace_period)
+            .await?;
+        refusal.send_replace(None).map_or(Ok(()), Err)
     }
 }
 
@@ -221,6 +231,8 @@ struct QueueConsumerContext<T> {
     shutdown: ShutdownSignal,
     /// Triggered at the end of the grace period.
     cancelled: ShutdownSignal,
+    /// The error for a lock that the server refused to watch. Setting it triggers `shutdown`.
+    refusal: watch::Sender<Option<Error>>,
 }
 
 impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
@@ -325,8 +337,10 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
         };
         let error = match outcome {
             None | Some(Ok(false)) => {
-                let watched = delivery.check_watch();
-                return watched.and(delivery.hand_back().await);
+                if let Err(error) = delivery.check_watch() {
+                    self.refusal.send_replace(Some(error));
+                }
+                return delivery.hand_back().await;
             }
             Some(Ok(true)) => return delivery.ack().await,
             Some(Err(error)) => error,
@@ -349,7 +363,6 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
 /// reports that.
 fn ignore_loss(settled: Result<(), Error>) -> Result<(), Error> {
     match settled {
-        Err(error) if error.is_watch_refused() => Err(error),
         Err(
             error @ (Error::Lost { .. } | Error::SessionExpired | Error::Indeterminate { .. } | Error::Timeout { .. }),
         ) => {
