@@ -132,7 +132,7 @@ impl Replica {
         }
         self.digests.refuses_new_clients = false;
         if !self.config.digest_enabled {
-            // No later check could clear a mismatch that was found during recovery.
+            // Discard any mismatch found during recovery. Digest checks are disabled, so nothing else would clear it.
             self.digests.mismatches = None;
         }
         if let Some(run) = &mut self.digests.mismatches {

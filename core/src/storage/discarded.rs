@@ -27,7 +27,8 @@ const COPY_CHUNK_BYTES: u64 = 64 << 10;
 pub enum DiscardedHistoryRetention {
     /// Until the operator deletes it, because it may be the only copy.
     Permanent,
-    /// Until the next sync of the same kind or a purge, because the leader's history supersedes it.
+    /// The data is kept only temporarily, because the leader's history supersedes it. A purge deletes it, as does the
+    /// next sync that reuses its directory (`replaced.latest` for SNAP, `truncated.latest` for TRUNC).
     Latest,
 }
 

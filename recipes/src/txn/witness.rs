@@ -38,9 +38,9 @@ type CommitWitnessPoolKey = (String, String);
 
 /// The unused witnesses of one session.
 #[derive(Debug, Default)]
-struct CommitWitnessZnodePool(Mutex<IdleCommitWitnessZnodes>);
+struct CommitWitnessZnodePool(Mutex<UnusedWitnessZnodesByDir>);
 
-type IdleCommitWitnessZnodes = BTreeMap<CommitWitnessPoolKey, Vec<CommitWitnessZnode>>;
+type UnusedWitnessZnodesByDir = BTreeMap<CommitWitnessPoolKey, Vec<CommitWitnessZnode>>;
 
 impl CommitWitnessZnodeGuard {
     /// Takes an unused witness from the session's pool, or creates one.
@@ -112,7 +112,7 @@ async fn create(client: &Client, directory: &str) -> Result<CommitWitnessZnode, 
 }
 
 impl CommitWitnessZnodePool {
-    fn lock(&self) -> MutexGuard<'_, IdleCommitWitnessZnodes> {
+    fn lock(&self) -> MutexGuard<'_, UnusedWitnessZnodesByDir> {
         // Poisoning is ignored: no code panics while holding this lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::metrics::{
-    ActivitySampleBuffer, LengthLimitedZnodePath, OpCodeMetricGroup, SampledRequestOrWatchEvent,
+    LengthLimitedZnodePath, OpCodeMetricGroup, RequestAndWatchSampleBuffer, SampledRequestOrWatchEvent,
     TrafficSamplingCategory,
 };
 use crate::inspect::activity::{
@@ -46,7 +46,7 @@ pub(crate) struct HeavyHitterSketchWindows {
 
 impl HeavyHitterSketchWindows {
     /// Adds the samples of the last second, which lasted `elapsed_ms` milliseconds.
-    pub(crate) fn push(&mut self, samples: &ActivitySampleBuffer, elapsed_ms: u64) {
+    pub(crate) fn push(&mut self, samples: &RequestAndWatchSampleBuffer, elapsed_ms: u64) {
         if self.open_seconds == SLICE_SECONDS {
             self.open_seconds = 0;
             let slice = std::mem::take(&mut self.open).pruned(KEPT_ENTRIES);
@@ -102,7 +102,7 @@ struct HeavyHitterEntry {
 }
 
 impl HeavyHitterSketch {
-    fn of_samples(samples: &ActivitySampleBuffer, duration_ms: u64) -> Self {
+    fn of_samples(samples: &RequestAndWatchSampleBuffer, duration_ms: u64) -> Self {
         let mut sketch = HeavyHitterSketch { duration_ms, ..HeavyHitterSketch::default() };
         // The newest sample comes first, because it has the client's latest login.
         for sample in samples.messages.iter().rev() {

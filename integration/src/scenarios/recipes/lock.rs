@@ -16,7 +16,7 @@ pub struct LockScenario;
 
 /// How sure an actor is that it still owns the durable lock. The actor stashes this value until its next step.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum LockScenarioOwnership {
+enum ActorLockOwnershipCertainty {
     /// An acquire or release was cancelled, or its outcome is unknown.
     Possible,
     /// The session ended while the actor held the lock.
@@ -131,7 +131,7 @@ async fn hold_until_revoked(actor: &RecipeScenarioActor, name: &str) -> Scenario
 
 async fn acquire_durable(actor: &RecipeScenarioActor) -> ScenarioResult {
     let request = Lock::acquire(lock_path(NAMES[0])).on(&actor.client).durable(actor.host());
-    actor.stash(LockScenarioOwnership::Possible);
+    actor.stash(ActorLockOwnershipCertainty::Possible);
     let acquire = async { if actor.one_in(4) { request.try_acquire().await } else { request.await.map(Some) } };
     let Some(guard) = actor.maybe_cancel(800, acquire).await? else { return Ok(()) };
     hold_durable(actor, guard).await
@@ -139,7 +139,7 @@ async fn acquire_durable(actor: &RecipeScenarioActor) -> ScenarioResult {
 
 /// Tries to reclaim the durable lock, which must exist if `claim` is `Certain` and must not exist if it is `None`.
 /// Returns `Ok` only if there was no lock to reclaim.
-async fn reclaim(actor: &RecipeScenarioActor, claim: Option<LockScenarioOwnership>) -> ScenarioResult {
+async fn reclaim(actor: &RecipeScenarioActor, claim: Option<ActorLockOwnershipCertainty>) -> ScenarioResult {
     let lock = Lock::at(lock_path(NAMES[0])).on(&actor.client);
     let reclaimed = actor.maybe_cancel(800, lock.reclaim(actor.host())).await;
     // A failed or cancelled reclaim must leave the lock in place for the next attempt.
@@ -147,7 +147,7 @@ async fn reclaim(actor: &RecipeScenarioActor, claim: Option<LockScenarioOwnershi
         actor.stash(claim);
     }
     let Some(guard) = reclaimed? else {
-        ensure!(claim != Some(LockScenarioOwnership::Certain), "a durable lock disappeared with its session");
+        ensure!(claim != Some(ActorLockOwnershipCertainty::Certain), "a durable lock disappeared with its session");
         return Ok(());
     };
     ensure!(claim.is_some(), "a durable lock still exists after its release");
@@ -164,10 +164,10 @@ async fn hold_durable(actor: &RecipeScenarioActor, guard: LockGuard) -> Scenario
         // The session ends locally even if the request fails.
         let _ = guard.client().close().await;
     }
-    actor.unstash::<LockScenarioOwnership>();
+    actor.unstash::<ActorLockOwnershipCertainty>();
     if guard.client().has_ended() {
-        actor.stash(LockScenarioOwnership::Certain);
+        actor.stash(ActorLockOwnershipCertainty::Certain);
         return Ok(());
     }
-    actor.maybe_cancel(60, guard.release()).await.inspect_err(|_| actor.stash(LockScenarioOwnership::Possible))
+    actor.maybe_cancel(60, guard.release()).await.inspect_err(|_| actor.stash(ActorLockOwnershipCertainty::Possible))
 }

@@ -50,7 +50,8 @@ pub(super) struct WorkerTaskInbox<'a> {
     path: String,
     slots: &'a TaskHandlerLimiter,
     abandoned: watch::Receiver<usize>,
-    /// The czxid of the newest assignment that `mark_inbox_shared` has covered.
+    /// The czxid of the newest active assignment when `mark_inbox_shared` last wrote the inbox znode. That write shows
+    /// the master that the tasks did not run alone. Only a newer assignment needs another write.
     marked_czxid: Option<Zxid>,
     watch: Option<PersistentWatch>,
     needs_listing: bool,

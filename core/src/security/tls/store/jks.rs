@@ -33,7 +33,7 @@ pub(in crate::security::tls) fn parse(
 
 /// Parses the entries of a store, given the bytes before its digest. `password` is in UTF-16BE.
 pub(in crate::security::tls) fn entries(body: &[u8], password: &[u8]) -> Result<KeyStoreContents, KeyStoreDecodeError> {
-    let mut input = JksReader(body);
+    let mut input = JksByteCursor(body);
     let (_magic, version) = (input.int()?, input.int()?);
     let mut contents = KeyStoreContents::default();
     for _ in 0..input.int()? {
@@ -96,9 +96,9 @@ fn octets(der: &[u8]) -> Option<&[u8]> {
 }
 
 /// Reads big-endian values like Java's `DataInputStream`.
-struct JksReader<'a>(&'a [u8]);
+struct JksByteCursor<'a>(&'a [u8]);
 
-impl<'a> JksReader<'a> {
+impl<'a> JksByteCursor<'a> {
     fn take(&mut self, length: usize) -> Result<&'a [u8], KeyStoreDecodeError> {
         let (taken, rest) = self.0.split_at_checked(length).ok_or_else(corrupt)?;
         self.0 = rest;
