@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
     start_with_client, start_with_proxy, wait_for_children, wait_for_fault, wait_for_partition, wait_for_requests,
 };
 use menagerie_core::client::{Client, Version};
@@ -36,7 +36,7 @@ async fn waiter_is_released_only_when_the_barrier_is_removed() -> TestResult {
         client.set_data(&path, "still closed", Version::Any).await?;
         assert!(matches!(
             poll_times(barrier.wait().into_future(), 20, Duration::from_millis(100)).await,
-            LimitedPollOutcome::Idle
+            PollTimesOutcome::Idle
         ));
         assert!(!waiting.is_finished());
         match guard {
@@ -422,7 +422,7 @@ async fn scenario_02_enter_is_cancel_safe_even_with_lost_replies() -> TestResult
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
             let entering = DoubleBarrier::enter(&path, 1).on(&client).into_future();
-            completed |= matches!(poll_times(entering, polls, WAIT_TIMEOUT).await, LimitedPollOutcome::Ready(Ok(_)));
+            completed |= matches!(poll_times(entering, polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(Ok(_)));
             eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             service.assert_no_watches().await?;
             if completed {

@@ -12,8 +12,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    eventually, expire_and_wait, poll_times, soon, start_with_client,
+    FaultProxy, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
+    expire_and_wait, poll_times, soon, start_with_client,
 };
 use futures_util::poll;
 use menagerie_core::client::Client;
@@ -233,16 +233,16 @@ async fn drop_after(
     }
     let context = format!("after {polls} polls with {failure:?}");
     let is_end = match polled {
-        LimitedPollOutcome::Ready(outcome) => {
+        PollTimesOutcome::Ready(outcome) => {
             let guard = outcome.map_err(|error| format!("{error} {context}"))?;
             let actual =
                 if guard.is_some() { ExpectedAcquireOutcome::Acquired } else { ExpectedAcquireOutcome::Refused };
             assert_eq!(actual, expected, "{context}");
             true
         }
-        LimitedPollOutcome::LimitReached => false,
-        LimitedPollOutcome::Idle if expected == ExpectedAcquireOutcome::Blocked => true,
-        LimitedPollOutcome::Idle => return Err(format!("the acquisition hangs {context}").into()),
+        PollTimesOutcome::LimitReached => false,
+        PollTimesOutcome::Idle if expected == ExpectedAcquireOutcome::Blocked => true,
+        PollTimesOutcome::Idle => return Err(format!("the acquisition hangs {context}").into()),
     };
     let tree = || contender_znodes(holder, path);
     eventually(&format!("the znodes are removed {context}"), tree, |left| *left == nodes).await?;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::support::{
-    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
     start_with_client, start_with_proxy, wait_for_fault, wait_for_partition,
 };
 use menagerie_core::client::Version;
@@ -218,11 +218,11 @@ async fn cancelled_addition_leaves_no_receipt() -> TestResult {
     counter.add(0).await?;
     for polls in 1.. {
         match poll_times(counter.add(1), polls, WAIT_TIMEOUT).await {
-            LimitedPollOutcome::Ready(done) => {
+            PollTimesOutcome::Ready(done) => {
                 done?;
                 break;
             }
-            polled => assert!(polls < 60 && matches!(polled, LimitedPollOutcome::LimitReached), "{polls}"),
+            polled => assert!(polls < 60 && matches!(polled, PollTimesOutcome::LimitReached), "{polls}"),
         }
     }
     client.create(&format!("{path}/after"), "", CreateMode::Persistent).await?;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    eventually, expire_while_partitioned, lead_until_lost, lock_ignoring_poison, poll_times, soon, start_with_client,
+    FaultProxy, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
+    expire_while_partitioned, lead_until_lost, lock_ignoring_poison, poll_times, soon, start_with_client,
     start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
@@ -591,13 +591,13 @@ async fn scenario_02_campaign_is_cancel_safe_even_with_lost_replies() -> TestRes
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
             let polled = poll_times(election.campaign("a").into_future(), polls, WAIT_TIMEOUT).await;
-            completed |= matches!(polled, LimitedPollOutcome::Ready(Ok(_)));
+            completed |= matches!(polled, PollTimesOutcome::Ready(Ok(_)));
             drop(polled);
             eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             proxy.inject_all(fault);
             let run =
                 poll_times(election.run("a", lead_until_lost).into_future(), polls, Duration::from_millis(200)).await;
-            assert!(!matches!(run, LimitedPollOutcome::Ready(_)));
+            assert!(!matches!(run, PollTimesOutcome::Ready(_)));
             eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             if completed {
                 break;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::support::{
-    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_once, poll_times, soon,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_once, poll_times, soon,
     start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
 };
 use futures_util::StreamExt;
@@ -165,7 +165,7 @@ async fn two_members_of_one_session_do_not_share_a_name() -> TestResult {
     let first = group.join("a").payload("first").await?;
     let before = client.get_data(first.path()).await?.1.czxid;
     let mut second = Box::pin(group.join("a").payload("second").into_future());
-    assert!(matches!(poll_times(&mut second, 20, Duration::from_millis(200)).await, LimitedPollOutcome::Idle));
+    assert!(matches!(poll_times(&mut second, 20, Duration::from_millis(200)).await, PollTimesOutcome::Idle));
     assert_eq!(client.get_data(first.path()).await?.0, "first");
     first.leave().await?;
     let second = soon("the second member joins", second).await??;
@@ -188,7 +188,7 @@ async fn lost_reply_does_not_make_two_members_of_one_session_share_a_name() -> T
     wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
     assert!(!proxy.is_armed());
     let polled = poll_times(&mut second, 20, Duration::from_millis(500)).await;
-    assert!(matches!(polled, LimitedPollOutcome::Idle), "the second member must wait for the name");
+    assert!(matches!(polled, PollTimesOutcome::Idle), "the second member must wait for the name");
     first.leave().await?;
     let second = soon("the second member joins", second).await???;
     assert!(client.get_data(second.path()).await?.1.czxid > before, "the second member must create its own znode");
@@ -214,7 +214,7 @@ async fn concurrent_joins_do_not_share_a_znode_after_a_lost_reply() -> TestResul
     let (first, mut second) = (first?, others.pop().ok_or("no second join")?);
     assert!(!proxy.is_armed());
     let polled = poll_times(&mut second, 20, Duration::from_millis(500)).await;
-    assert!(!matches!(polled, LimitedPollOutcome::Ready(_)), "the second member must wait for the name");
+    assert!(!matches!(polled, PollTimesOutcome::Ready(_)), "the second member must wait for the name");
     first.leave().await?;
     soon("the second member joins", second).await??.leave().await?;
     Ok(())
@@ -374,7 +374,7 @@ async fn scenario_02_join_is_cancel_safe_even_with_lost_replies() -> TestResult 
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
             let polled = poll_times(group.join("a").into_future(), polls, WAIT_TIMEOUT).await;
-            completed |= matches!(polled, LimitedPollOutcome::Ready(Ok(_)));
+            completed |= matches!(polled, PollTimesOutcome::Ready(Ok(_)));
             drop(polled);
             eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             service.assert_no_watches().await?;

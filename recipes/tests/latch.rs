@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::support::{
-    LimitedPollOutcome, ProxyFault, TestResult, TestService, eventually, poll_times, soon, start_with_client,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, poll_times, soon, start_with_client,
     start_with_follower, start_with_proxy, wait_for_requests,
 };
 use menagerie_core::client::Version;
@@ -71,7 +71,7 @@ async fn scenario_21_waiter_survives_a_reconnect_and_leaves_no_watch() -> TestRe
     let next = Latch::at(service.path("next"), 1).on(&other);
     assert!(matches!(
         poll_times(next.wait().into_future(), 1000, Duration::from_millis(200)).await,
-        LimitedPollOutcome::Idle
+        PollTimesOutcome::Idle
     ));
     service.assert_no_watches().await?;
     Ok(())

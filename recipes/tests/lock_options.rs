@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::support::{
-    AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
     eventually, expire_while_partitioned, poll_times, soon, start_with_client, start_with_proxy, wait_for_children,
     wait_for_fault,
 };
@@ -348,9 +348,9 @@ async fn cancelled_reclaim_keeps_the_durable_lock() -> TestResult {
             let owners: Vec<_> = lock.contenders().await?.into_iter().filter_map(|one| one.owner).collect();
             assert_eq!(owners, ["host-7"], "after {times} polls");
             match reclaimed {
-                LimitedPollOutcome::LimitReached => {}
-                LimitedPollOutcome::Idle if is_held => break,
-                LimitedPollOutcome::Ready(guard) if !is_held => {
+                PollTimesOutcome::LimitReached => {}
+                PollTimesOutcome::Idle if is_held => break,
+                PollTimesOutcome::Ready(guard) if !is_held => {
                     guard?.ok_or("nothing to reclaim")?.release().await?;
                     break;
                 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    LimitedPollOutcome, PausedClockGuard, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
+    PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
     lock_ignoring_poison, poll_times, soon, start_with_client, start_with_proxy,
 };
 use futures_util::StreamExt;
@@ -450,8 +450,7 @@ async fn partition_is_cancel_safe_even_with_lost_replies() -> TestResult {
         let mut completed = false;
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
-            completed |=
-                matches!(poll_times(lifecycle(), polls, WAIT_TIMEOUT).await, LimitedPollOutcome::Ready(Ok(())));
+            completed |= matches!(poll_times(lifecycle(), polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(Ok(())));
             service.assert_no_orphans(&path).await?;
             service.assert_no_watches().await?;
             if completed {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use crate::support::{
-    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, eventually, expire_and_wait, poll_times, soon,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, expire_and_wait, poll_times, soon,
     start_with_client, start_with_follower, start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
 };
 use bytes::Bytes;
@@ -345,7 +345,7 @@ async fn remove_sees_items_put_through_another_member() -> TestResult {
     service.lag(follower).await?;
     other_queue.put(&"unwanted".to_owned()).id("x").await?;
     let removal = poll_times(own_queue.remove("x"), 1000, Duration::from_millis(200)).await;
-    assert!(matches!(removal, LimitedPollOutcome::Idle), "a lagging member answered the removal: {removal:?}");
+    assert!(matches!(removal, PollTimesOutcome::Idle), "a lagging member answered the removal: {removal:?}");
     service.catch_up();
     assert_eq!(soon("`remove` returns", own_queue.remove("x")).await??, 1);
     assert_eq!(drain(&own_queue).await?, ["kept"]);

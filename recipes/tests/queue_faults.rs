@@ -10,7 +10,7 @@ use menagerie_recipes::{Error, GuardLossPolicy, GuardLossReason, MissingParentPo
 
 use crate::queue::{drain, drain_synced, put, queue, take, wait_for_child_watches};
 use crate::support::{
-    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
     expire_while_partitioned, poll_times, soon, start_with_client, start_with_follower, start_with_proxy,
     wait_for_fault, wait_for_requests,
 };
@@ -242,20 +242,20 @@ async fn cancelled_take_leaves_no_claim_or_watch() -> TestResult {
     let mut was_ready = false;
     for polls in 1..60 {
         match poll_times(queue.take(), polls, WAIT_TIMEOUT).await {
-            LimitedPollOutcome::LimitReached => {}
-            LimitedPollOutcome::Ready(delivery) => {
+            PollTimesOutcome::LimitReached => {}
+            PollTimesOutcome::Ready(delivery) => {
                 was_ready = true;
                 drop(delivery?);
                 break;
             }
-            LimitedPollOutcome::Idle => return Err("`take` blocked although an item is available".into()),
+            PollTimesOutcome::Idle => return Err("`take` blocked although an item is available".into()),
         }
         eventually("the claim is removed", || service.children(&locks), Vec::is_empty).await?;
     }
     assert!(was_ready);
     eventually("the claim is removed", || service.children(&locks), Vec::is_empty).await?;
     assert_eq!(drain(&queue).await?, ["work"]);
-    assert!(matches!(poll_times(queue.take(), 1000, Duration::from_millis(300)).await, LimitedPollOutcome::Idle));
+    assert!(matches!(poll_times(queue.take(), 1000, Duration::from_millis(300)).await, PollTimesOutcome::Idle));
     service.assert_no_watches().await?;
     Ok(())
 }
@@ -396,7 +396,7 @@ async fn item_too_large_to_claim_does_not_block_the_queue() -> TestResult {
     next.ack().await?;
     // A waiting consumer must not retry the oversized item in a loop.
     let waiting = poll_times(queue.take(), 1000, Duration::from_millis(200)).await;
-    assert!(matches!(waiting, LimitedPollOutcome::Idle), "{waiting:?}");
+    assert!(matches!(waiting, PollTimesOutcome::Idle), "{waiting:?}");
     assert_eq!(queue.len().await?, 1);
     Ok(())
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::support::{
-    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
     start_with_client, start_with_proxy,
 };
 use menagerie_core::client::Version;
@@ -75,11 +75,11 @@ async fn cancelled_next_leaves_no_znode_and_numbers_keep_increasing() -> TestRes
         let next = sequence.next().await?.number;
         assert!(next > last);
         last = next;
-        if let LimitedPollOutcome::Ready(name) = polled {
+        if let PollTimesOutcome::Ready(name) = polled {
             assert!(name?.number < next);
             break;
         }
-        assert!(polls < 60 && !matches!(polled, LimitedPollOutcome::Idle));
+        assert!(polls < 60 && !matches!(polled, PollTimesOutcome::Idle));
     }
     Ok(())
 }

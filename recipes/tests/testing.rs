@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, LimitedPollOutcome, PausedClockGuard, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
     eventually, poll_times, soon, start_with_client, start_with_proxy,
 };
 use menagerie_core::client::{Client, Version};
@@ -258,13 +258,13 @@ async fn clock_cannot_be_stopped_on_a_multi_thread_runtime() -> TestResult {
 #[tokio::test]
 async fn poll_times_does_not_count_its_own_timer() {
     let polled = poll_times(std::future::pending::<()>(), 2, Duration::from_millis(10)).await;
-    assert_eq!(polled, LimitedPollOutcome::Idle);
+    assert_eq!(polled, PollTimesOutcome::Idle);
 }
 
 /// Regression test: `poll_times` polled the future once when the limit was zero.
 #[tokio::test]
 async fn poll_times_with_a_limit_of_zero_does_not_poll() {
-    assert_eq!(poll_times(std::future::ready(()), 0, WAIT_TIMEOUT).await, LimitedPollOutcome::LimitReached);
+    assert_eq!(poll_times(std::future::ready(()), 0, WAIT_TIMEOUT).await, PollTimesOutcome::LimitReached);
 }
 
 /// Regression test: the check waited forever for a server that accepts connections but does not answer, such as a

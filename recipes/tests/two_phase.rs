@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
     start_with_client, start_with_follower, start_with_proxy, wait_for_fault, wait_for_requests,
 };
 use futures_util::future::try_join_all;
@@ -347,11 +347,11 @@ async fn cancelled_begin_is_rolled_back() -> TestResult {
             proxy.inject_all(fault);
             let begin = TwoPhaseCommit::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
             let polled = poll_times(begin, polls, WAIT_TIMEOUT).await;
-            let begun = matches!(polled, LimitedPollOutcome::Ready(_));
+            let begun = matches!(polled, PollTimesOutcome::Ready(_));
             let path = service.path("tx");
             eventually("the cleanup finishes", || service.children(&path), |left| left.len() == usize::from(begun))
                 .await?;
-            if let LimitedPollOutcome::Ready(tx) = polled {
+            if let PollTimesOutcome::Ready(tx) = polled {
                 assert!(matches!(tx?.abort("").await?, TwoPhaseDecision::Aborted { .. }));
                 break;
             }
@@ -417,8 +417,8 @@ async fn cancelled_operations_can_be_repeated() -> TestResult {
     Ok(())
 }
 
-fn is_ready<T>(polled: &LimitedPollOutcome<T>) -> bool {
-    matches!(polled, LimitedPollOutcome::Ready(_))
+fn is_ready<T>(polled: &PollTimesOutcome<T>) -> bool {
+    matches!(polled, PollTimesOutcome::Ready(_))
 }
 
 #[tokio::test]

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
-    poll_times, soon, start_with_client, start_with_proxy, wait_for_fault, wait_for_partition,
+    LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
+    soon, start_with_client, start_with_proxy, wait_for_fault, wait_for_partition,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
@@ -349,10 +349,10 @@ async fn cancelled_transaction_does_not_leak_witnesses() -> TestResult {
         let run = transactions(&service, &client);
         let adding = run.run(|t| async move { add(&t, a, 1).await });
         let polled = poll_times(Box::pin(adding), polls, WAIT_TIMEOUT).await;
-        if matches!(polled, LimitedPollOutcome::Ready(_)) {
+        if matches!(polled, PollTimesOutcome::Ready(_)) {
             break;
         }
-        assert!(polls < 60 && matches!(polled, LimitedPollOutcome::LimitReached), "{polls}");
+        assert!(polls < 60 && matches!(polled, PollTimesOutcome::LimitReached), "{polls}");
         // An idle witness znode may remain, because the next commit reuses it.
         eventually("at most one witness remains", async || service.children(&witnesses).await, |left| left.len() <= 1)
             .await?;

@@ -60,7 +60,7 @@ pub use menagerie_core::server::ServerId;
 pub use proxy::{FaultProxy, ProxyFault};
 pub use seeded_rng::SeededRngGuard;
 pub use service::{SessionToExpire, TestService};
-pub use wait::{LimitedPollOutcome, eventually, poll_times, soon};
+pub use wait::{PollTimesOutcome, eventually, poll_times, soon};
 
 /// The result type of tests and test helpers, which accepts any error.
 ///

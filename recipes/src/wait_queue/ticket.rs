@@ -23,11 +23,11 @@ use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 #[must_use = "dropping the ticket leaves the queue"]
 pub struct WaitQueueTicket<G> {
     entry: WaitQueueEntry,
-    acquire: WaitQueueAcquireFn<G>,
+    acquire: WaitQueueEntryToGuardFn<G>,
 }
 
 /// A function that waits on a queue entry and converts it into a guard.
-type WaitQueueAcquireFn<G> =
+type WaitQueueEntryToGuardFn<G> =
     Box<dyn FnOnce(WaitQueueEntry) -> Pin<Box<dyn Future<Output = Result<G, Error>> + Send>> + Send + Sync>;
 
 impl<G> WaitQueueTicket<G> {

@@ -19,7 +19,7 @@ use menagerie_core::wire::OpCode;
 use menagerie_recipes::election::ElectionWinnerContext;
 
 pub(crate) use menagerie_recipes::testing::{
-    FaultProxy, LONG_SESSION_TIMEOUT, LimitedPollOutcome, PausedClockGuard, ProxyFault, TestService, WAIT_TIMEOUT,
+    FaultProxy, LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestService, WAIT_TIMEOUT,
     eventually, poll_times, soon,
 };
 pub(crate) use preloaded::PreloadedZnode;

@@ -345,12 +345,12 @@ mod tests {
     const LINK: QuorumLinkId = 7;
 
     /// A reader that yields a complete snapshot but closes the link while being read.
-    struct DisconnectingSnapshotReader<'a> {
+    struct LinkClosingTestSnapshotSource<'a> {
         image: &'a [u8],
         store: &'a DiskReceivedSnapshotStore,
     }
 
-    impl Read for DisconnectingSnapshotReader<'_> {
+    impl Read for LinkClosingTestSnapshotSource<'_> {
         fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
             self.store.close(LINK);
             self.image.read(into)
@@ -380,7 +380,7 @@ mod tests {
         kept.discard();
 
         let ended =
-            store.receive(LINK, Zxid::new(1, 5), &mut DisconnectingSnapshotReader { image: &image, store: &store });
+            store.receive(LINK, Zxid::new(1, 5), &mut LinkClosingTestSnapshotSource { image: &image, store: &store });
         assert!(ended.is_err() && store.take(LINK).is_none());
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "the snapshot file is deleted");
     }

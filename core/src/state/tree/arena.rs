@@ -33,7 +33,7 @@ pub(super) struct NodeArena {
     chunks: Vec<Vec<Option<StoredNode>>>,
     free: Vec<u32>,
     bodies: ZnodeNameAndDataAllocator,
-    index: Vec<HashTable<PathIndexEntry>>,
+    index: Vec<HashTable<ZnodeHashTableEntry>>,
     len: usize,
     hasher: FixedState,
 }
@@ -41,7 +41,7 @@ pub(super) struct NodeArena {
 /// An entry in the path index. Storing the hash lets the index grow without reading nodes, and means that a lookup
 /// rarely compares more than one path.
 #[derive(Debug, Clone, Copy)]
-struct PathIndexEntry {
+struct ZnodeHashTableEntry {
     hash: u32,
     slot: u32,
 }
@@ -103,7 +103,7 @@ impl NodeArena {
         }
         self.chunks[(slot >> CHUNK_BITS) as usize][slot as usize & (CHUNK - 1)] = Some(node);
         self.index[shard_index(hash)]
-            .insert_unique(spread(hash), PathIndexEntry { hash, slot }, |entry| spread(entry.hash));
+            .insert_unique(spread(hash), ZnodeHashTableEntry { hash, slot }, |entry| spread(entry.hash));
         self.len += 1;
         slot
     }
@@ -191,7 +191,7 @@ impl NodeArena {
     }
 
     /// Returns whether `entry` is the node at `path`, comparing names from the node up to the root.
-    fn matches_path(&self, entry: PathIndexEntry, hash: u32, path: &str) -> bool {
+    fn matches_path(&self, entry: ZnodeHashTableEntry, hash: u32, path: &str) -> bool {
         let (mut slot, mut left) = (entry.slot, path.as_bytes());
         if entry.hash != hash {
             return false;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::acl_table::AclTableIndex;
 use super::arena::ROOT;
-use super::effect::{NewZnodeContents, NodeHandleWithPath};
+use super::effect::{NewZnodeContents, TreeNodeHandleAndPath};
 use super::{DataTree, placeholder_acl};
 use crate::wire::{Acl, StatPersisted, Zxid, path};
 
@@ -72,7 +72,7 @@ impl TreeLoader {
         }
         self.has_root = true;
         if let Some(handle) = self.tree.arena.find(path) {
-            self.replace(NodeHandleWithPath { handle, path }, data, &acl, stat);
+            self.replace(TreeNodeHandleAndPath { handle, path }, data, &acl, stat);
             return Ok(());
         }
         let parent = path::split(path).filter(|(_, name)| !name.is_empty());
@@ -111,7 +111,7 @@ impl TreeLoader {
 
     fn replace(
         &mut self,
-        NodeHandleWithPath { handle: slot, path }: NodeHandleWithPath<'_, u32>,
+        TreeNodeHandleAndPath { handle: slot, path }: TreeNodeHandleAndPath<'_, u32>,
         data: Option<&[u8]>,
         acl: &[Acl],
         stat: StatPersisted,
@@ -124,7 +124,7 @@ impl TreeLoader {
             tree.wait_queues.remove(path, node, slot);
         }
         tree.set_acl(slot, acl);
-        tree.set_data(NodeHandleWithPath { handle: slot, path }, data, |old| *old = stat);
+        tree.set_data(TreeNodeHandleAndPath { handle: slot, path }, data, |old| *old = stat);
         if slot != ROOT
             && let Some(node) = tree.arena.get(slot)
         {

@@ -27,7 +27,7 @@ pub struct PersistentNodeScenario {
 }
 
 /// A `PersistentNode` and the data that was last passed to it.
-struct TrackedPersistentNode {
+struct PersistentNodeAndExpectedData {
     node: PersistentNode,
     data: String,
 }
@@ -91,7 +91,7 @@ impl RecipeScenario for PersistentNodeScenario {
 }
 
 /// Returns the stashed `PersistentNode`, or starts one at a path that is never used again.
-async fn unstash_or_start(actor: &RecipeScenarioActor) -> ScenarioResult<TrackedPersistentNode> {
+async fn unstash_or_start(actor: &RecipeScenarioActor) -> ScenarioResult<PersistentNodeAndExpectedData> {
     if let Some(tracked) = actor.unstash() {
         return Ok(tracked);
     }
@@ -106,11 +106,11 @@ async fn unstash_or_start(actor: &RecipeScenarioActor) -> ScenarioResult<Tracked
     let create = PersistentNode::start(format!("{PATH}/{id}"), kind, id.to_string()).on(&actor.client).into_future();
     let node = actor.maybe_cancel(300, actor.record_call(NAME, (id, 0), create, |_| Some(0))).await?;
     actor.journal.record_fact(NAME, format!("{} {id}", node.path()));
-    Ok(TrackedPersistentNode { node, data: id.to_string() })
+    Ok(PersistentNodeAndExpectedData { node, data: id.to_string() })
 }
 
 /// Sets new data on the node. The data must reach the znode even if the call is cancelled or times out.
-async fn update(actor: &RecipeScenarioActor, tracked: &mut TrackedPersistentNode) -> ScenarioResult {
+async fn update(actor: &RecipeScenarioActor, tracked: &mut PersistentNodeAndExpectedData) -> ScenarioResult {
     tracked.data = actor.journal.id().to_string();
     let set = async { require_unless_timed_out(tracked.node.set(tracked.data.clone()).await) };
     if tolerate(actor.maybe_cancel(60, set).await)?.is_some() {
@@ -132,14 +132,14 @@ async fn interfere(actor: &RecipeScenarioActor) {
     }
 }
 
-async fn wait_for_data(actor: &RecipeScenarioActor, tracked: &TrackedPersistentNode) -> ScenarioResult {
+async fn wait_for_data(actor: &RecipeScenarioActor, tracked: &PersistentNodeAndExpectedData) -> ScenarioResult {
     while read(actor, tracked.node.path()).await?.is_none_or(|data| data != tracked.data) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-async fn remove_and_verify(actor: &RecipeScenarioActor, tracked: TrackedPersistentNode) -> ScenarioResult {
+async fn remove_and_verify(actor: &RecipeScenarioActor, tracked: PersistentNodeAndExpectedData) -> ScenarioResult {
     let path = tracked.node.path().to_owned();
     actor.maybe_cancel(60, async { require_unless_timed_out(tracked.node.remove().await) }).await?;
     let data = read(actor, &path).await?;

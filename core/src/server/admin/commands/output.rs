@@ -78,7 +78,7 @@ pub(super) fn json(command: &str, fields: &Value, error: Option<&str>) -> Vec<u8
         command: &'a str,
         error: Option<&'a str>,
     }
-    let mut json = Serializer::with_formatter(Vec::new(), ZooKeeperJsonFormatter::default());
+    let mut json = Serializer::with_formatter(Vec::new(), AdminReplyJsonFormatter::default());
     let written = AdminResponseEnvelope { fields, command, error }.serialize(&mut json);
     debug_assert!(written.is_ok(), "the fields are a JSON object, and writing to a Vec cannot fail");
     json.into_inner()
@@ -86,9 +86,9 @@ pub(super) fn json(command: &str, fields: &Value, error: Option<&str>) -> Vec<u8
 
 /// JSON formatter that reproduces ZooKeeper's whitespace, because health probes grep for `"error" : null`.
 #[derive(Default)]
-struct ZooKeeperJsonFormatter(PrettyFormatter<'static>);
+struct AdminReplyJsonFormatter(PrettyFormatter<'static>);
 
-impl Formatter for ZooKeeperJsonFormatter {
+impl Formatter for AdminReplyJsonFormatter {
     fn begin_array_value<W: ?Sized + Write>(&mut self, out: &mut W, first: bool) -> io::Result<()> {
         out.write_all(if first { b" " } else { b", " })
     }

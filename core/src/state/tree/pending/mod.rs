@@ -14,7 +14,7 @@ use hashbrown::HashTable;
 use slab::Slab;
 
 use super::acl_table::AclTableIndex;
-use super::effect::{self, NewZnodeContents, NodeHandleWithPath, TreeOpEffect, TxnApplyTarget, internal_path};
+use super::effect::{self, NewZnodeContents, TreeNodeHandleAndPath, TreeOpEffect, TxnApplyTarget, internal_path};
 use super::node::{NodeKind, StoredNode};
 use super::{DataTree, digest};
 use crate::wire::txn::{Txn, TxnHeader};
@@ -322,7 +322,7 @@ enum OverlayOrTreeNodeRef {
 impl PendingTreeOverlayWriter<'_> {
     /// Returns the key of the overlay entry for a znode that is about to change, copying the znode from the tree if
     /// needed.
-    fn entry_for_update(&mut self, at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>) -> Option<usize> {
+    fn entry_for_update(&mut self, at: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>) -> Option<usize> {
         let found = match at.handle {
             OverlayOrTreeNodeRef::Changed(key) => Some(key),
             OverlayOrTreeNodeRef::Applied(_) => self.pending.find(at.path),
@@ -345,7 +345,7 @@ impl PendingTreeOverlayWriter<'_> {
 
     fn change(
         &mut self,
-        at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>,
+        at: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>,
         change: impl FnOnce(&mut PendingZnodeWithDigest),
     ) {
         let Some(entry) = self.entry_for_update(at).and_then(|key| self.pending.entries.get_mut(key)) else { return };
@@ -356,7 +356,7 @@ impl PendingTreeOverlayWriter<'_> {
         self.pending.digest = self.pending.digest.wrapping_sub(before).wrapping_add(node.digest);
     }
 
-    fn remove(&mut self, at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>) {
+    fn remove(&mut self, at: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>) {
         let Some(key) = self.entry_for_update(at) else { return };
         if let Some(node) = self.pending.put(key, None) {
             self.pending.digest = self.pending.digest.wrapping_sub(node.digest);
@@ -366,7 +366,7 @@ impl PendingTreeOverlayWriter<'_> {
         if let Some((path, _)) = path::split(at.path)
             && let Some(handle) = self.find(path)
         {
-            self.count_children(NodeHandleWithPath { handle, path }, |children| children.saturating_sub(1));
+            self.count_children(TreeNodeHandleAndPath { handle, path }, |children| children.saturating_sub(1));
         }
     }
 
@@ -381,7 +381,11 @@ impl PendingTreeOverlayWriter<'_> {
     }
 
     /// Updates a parent's child count. The count is not part of the digest.
-    fn count_children(&mut self, parent: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>, count: impl FnOnce(u32) -> u32) {
+    fn count_children(
+        &mut self,
+        parent: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>,
+        count: impl FnOnce(u32) -> u32,
+    ) {
         if let Some(parent) = self.entry_for_update(parent)
             && let Some(PendingPathState { node: Some(parent), .. }) = self.pending.entries.get_mut(parent)
         {
@@ -403,7 +407,7 @@ impl TxnApplyTarget for PendingTreeOverlayWriter<'_> {
     fn insert(&mut self, new: NewZnodeContents<'_, OverlayOrTreeNodeRef>) -> OverlayOrTreeNodeRef {
         let NewZnodeContents { path, parent, data, acl, stat } = new;
         let parent_path = path::split(path).map_or("", |(parent, _)| parent);
-        self.count_children(NodeHandleWithPath { handle: parent, path: parent_path }, |children| children + 1);
+        self.count_children(TreeNodeHandleAndPath { handle: parent, path: parent_path }, |children| children + 1);
         let key = match self.pending.find(path) {
             Some(key) => {
                 self.pending.touch(key, self.zxid);
@@ -425,7 +429,7 @@ impl TxnApplyTarget for PendingTreeOverlayWriter<'_> {
 
     fn update_stat(
         &mut self,
-        at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>,
+        at: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
         self.change(at, |node| change(&mut node.state.stat));
@@ -433,7 +437,7 @@ impl TxnApplyTarget for PendingTreeOverlayWriter<'_> {
 
     fn set_data(
         &mut self,
-        at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>,
+        at: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>,
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
@@ -448,7 +452,7 @@ impl TxnApplyTarget for PendingTreeOverlayWriter<'_> {
         self.count_data_change(at.path, before, data);
     }
 
-    fn set_acl(&mut self, at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>, acl: &[Acl]) {
+    fn set_acl(&mut self, at: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>, acl: &[Acl]) {
         self.change(at, |node| node.state.acl = acl.into());
     }
 }
