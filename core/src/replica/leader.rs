@@ -383,6 +383,7 @@ impl Replica {
 const MINUTE_MS: u64 = 60_000;
 /// Maximum number of expired znodes collected per scan. Containers may fill only half of the batch, so that they cannot
 /// starve the TTL znodes. After a scan that hits either limit, the next one starts as soon as the batch is deleted.
+/// Unit tests use a small limit, so that they can exceed it quickly.
 pub(super) const MAX_REAP_BATCH: usize = if cfg!(test) { 100 } else { 10_000 };
 
 /// The state for deleting empty containers and expired TTL znodes, like ZooKeeper's `ContainerManager`. The leader

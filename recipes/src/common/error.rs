@@ -386,7 +386,7 @@ pub enum GuardLossReason {
     SessionClosed,
     /// The server refused to let the holder read and watch its own znode, because of an ACL or its limit on watches, so
     /// a deletion could not be detected. The session continues.
-    #[error("the server refused to watch the znode; check that its ACL lets this client read it, and the watch limit")]
+    #[error("the server refused to watch the znode; check the watch limit, and that the ACL lets this client read it")]
     WatchRefused,
     /// Another client deleted the znode.
     #[error("the znode was deleted")]

@@ -23,9 +23,9 @@ use crate::guard::monitor::GuardLossSignal;
 /// once its item is held. Items are acquired even if the stream is not polled, and a share that has not been yielded
 /// yet is released immediately when it is recalled.
 ///
-/// The stream ends with an error if the client is closed, or if the server rejects the member's znode, an item's lock,
-/// or the watch on that lock or its release. Session expiry is not an error. If a quota refuses to recreate the
-/// member's znode, the member retries.
+/// The stream ends with an error if the client is closed, or if the server rejects the member's znode or a request to
+/// create, watch or release an item's lock. Session expiry is not an error. If a quota refuses to recreate the member's
+/// znode, the member retries.
 ///
 /// Dropping this value leaves the partition in the background and ends its shares with [`GuardLossReason::Released`].
 /// Use [`PartitionShareStream::leave`] to let the work on them finish first.

@@ -92,7 +92,8 @@ pub(super) async fn ensure_fixed_limit(client: &Client, path: &str, permits: u32
                 return Ok(());
             }
             return Err(Error::Invalid(format!(
-                "{path} has {known} permits, but this client expects {permits}; use {known}, or set the znode's data to {permits}"
+                "{path} has {known} permits, but this client expects {permits}; use {known}, or set the znode's data \
+                 to {permits}"
             )));
         }
         match client.set_data(path, permits.to_string(), Version::Is(stat.version)).await {
