@@ -457,9 +457,10 @@ impl FastLeaderElection {
         let peer_had_leader = self.settled_votes.remove(&from).is_some();
         if !self.has_history() {
             // A server without history can only join a leader elected by the others. They will finish soon, so reset
-            // the backoff to ask again soon.
+            // the backoff to ask again soon. Never postpone the resend: frequent votes would prevent it.
             self.round = self.round.max(received.vote.round);
-            (self.resend_interval_ms, self.send_at_ms) = (self.min_resend_ms, now_ms + self.min_resend_ms);
+            self.resend_interval_ms = self.min_resend_ms;
+            self.send_at_ms = self.send_at_ms.min(now_ms + self.min_resend_ms);
             return;
         }
         if received.vote.round < self.round {
@@ -752,7 +753,9 @@ impl FastLeaderElection {
             && self.quorums.is_voter(from)
             && self.quorums.is_voter(vote.leader);
         // Compare with `highest_round`, so that a round counts as new only once, however often its votes are resent.
-        let is_new_round = vote.round > self.highest_round && (vote.is_fallback() || self.vote.is_fallback());
+        // The winner's own round is not new either, even if this server joined the winner without entering that round.
+        let is_unseen_round = vote.round > self.highest_round && vote.round != self.vote.round;
+        let is_new_round = is_unseen_round && (vote.is_fallback() || self.vote.is_fallback());
         let is_same_round = vote.round == self.round && vote.round >= self.highest_round;
         is_candidacy && (is_new_round || (is_same_round && vote.is_claim() && self.beats(&vote, &self.vote)))
     }

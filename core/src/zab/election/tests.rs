@@ -329,6 +329,35 @@ fn each_round_supersedes_a_winner_only_once() {
     assert!(!one.election.is_superseded_by(2, &next_turn));
 }
 
+/// Regression test: a server joined the winner of a round that it had missed, and then took the next vote of that round
+/// for the start of a new one. It left the winner, which needed it for a quorum.
+#[test]
+fn round_of_the_joined_winner_does_not_supersede_it() {
+    let mut one = looking(1);
+    let won = claim(notification_from(Leading, 3, 7, 5));
+    one.receive(1, 3, &won);
+    assert_eq!(one.winner(1), Some(3));
+    one.election.finish(1, ElectionVote::from(&won));
+    assert!(!one.election.is_superseded_by(3, &won));
+    assert!(!one.election.is_superseded_by(2, &claim(notification_from(L, 3, 7, 5))));
+    assert!(one.election.is_superseded_by(2, &claim(notification_from(L, 2, 8, 5))));
+}
+
+/// Regression test: each LOOKING vote postponed the resend of a server without history. While another voter kept
+/// restarting its election, that server never asked for the leader again.
+#[test]
+fn frequent_votes_do_not_postpone_the_resend_of_a_server_without_history() {
+    let mut one = looking(1);
+    one.election.begin(0, 0, (NO_HISTORY, 3), CandidateEligibility::Always, &mut one.out);
+    let mut resends = 0;
+    for at_ms in (170..=1700).step_by(170) {
+        one.receive(at_ms, 2, &notification_from(L, 2, 2, 5));
+        one.election.tick(at_ms, &mut one.out);
+        resends += usize::from(!one.take_sent().is_empty());
+    }
+    assert!(resends >= 3, "{resends} resends");
+}
+
 #[test]
 fn fallback_round_defers_joining_a_leader_without_a_quorum() {
     let mut one = looking_in(1, &(VOTERS.to_owned() + "server.5=e:1:2\nserver.6=f:1:2"));
