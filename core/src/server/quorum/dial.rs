@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::QuorumTransportState;
-use super::security::{PeerStream, QuorumTlsMode};
+use super::security::{PeerStream, QuorumTlsMode, minimize_send_delay};
 use crate::dns::{self, DnsLookupPool};
 use crate::server::config::bind;
 use crate::wire::HostPort;
@@ -109,8 +109,7 @@ async fn resolve(host: &str, known: Arc<PeerDnsCache>, on_failure: DnsFailurePol
 
 async fn open(security: &QuorumTlsMode, resolved: Vec<SocketAddr>, host: &str, port: u16) -> io::Result<PeerStream> {
     let stream = connect_in_order(resolved, port).await?;
-    // Only complete messages are written, so Nagle's algorithm would just add latency.
-    stream.set_nodelay(true)?;
+    minimize_send_delay(&stream);
     security.open(stream, host).await
 }
 

@@ -13,7 +13,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::QuorumTransportState;
 use super::election_port::ElectionPortHandle;
 use super::links::QuorumLinks;
-use super::security::PeerStream;
+use super::security::{PeerStream, minimize_send_delay};
 use crate::dns::lookup_host;
 use crate::server::ServerError;
 use crate::server::capacity::descriptors::FileDescriptorBudget;
@@ -21,10 +21,6 @@ use crate::server::capacity::slots::{EvictingConnectionLimiter, PortConnectionPe
 use crate::server::config::bind;
 use crate::wire::{HostPort, normalize_host};
 
-/// `TCP_NOTSENT_LOWAT` for accepted connections: limits the unsent data in the kernel. On a slow link, pings queue
-/// behind that data, and the learner would appear to lag.
-#[cfg(target_os = "linux")]
-const MAX_UNSENT_BYTES: u32 = 256 << 10;
 /// Delay between attempts to bind a port, as in ZooKeeper.
 const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay after a failed `accept`, which usually means that file descriptors are exhausted.
@@ -178,10 +174,7 @@ impl PeerListeners {
                 match accepted {
                     Ok((stream, remote)) => {
                         let Some(slot) = slots.acquire(remote.ip()).await else { continue };
-                        // This fails only if the peer has already disconnected, which the first read reports.
-                        let _ = stream.set_nodelay(true);
-                        #[cfg(target_os = "linux")]
-                        let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
+                        minimize_send_delay(&stream);
                         if shared.security.is_plain() {
                             on_accepted(PeerStream::Left(stream), remote, slot);
                         } else {

@@ -33,6 +33,11 @@ type PeerTlsStream = TcpStream;
 #[cfg(feature = "tls")]
 const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
+/// `TCP_NOTSENT_LOWAT`: limits the unsent data in the kernel. On a slow link, pings and ACKs queue behind that data in
+/// both directions, and the learner would appear to lag.
+#[cfg(target_os = "linux")]
+const MAX_UNSENT_BYTES: u32 = 256 << 10;
+
 /// Whether connections between members use TLS.
 pub(super) enum QuorumTlsMode {
     Plain,
@@ -199,6 +204,16 @@ pub(super) fn tcp(stream: &PeerStream) -> &TcpStream {
         #[cfg(not(feature = "tls"))]
         Either::Right(stream) => stream,
     }
+}
+
+/// Sets the socket options of a new connection between members, whichever side opened it.
+///
+/// Errors are ignored: they occur if the peer has already disconnected, which the first read reports.
+pub(super) fn minimize_send_delay(stream: &TcpStream) {
+    // Only complete messages are written, so Nagle's algorithm would just add latency.
+    let _ = stream.set_nodelay(true);
+    #[cfg(target_os = "linux")]
+    let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
 }
 
 /// Returns the peer's certificate, if the stream uses TLS and the peer presented one.

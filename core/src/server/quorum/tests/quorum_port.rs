@@ -251,6 +251,40 @@ async fn flush_is_reported_only_after_peer_reads() {
     leader.until_input(ZabInput::Flushed { link }).await;
 }
 
+/// Regression test: only the leader's side of a link limited the unsent data in the kernel. On a slow link, a learner's
+/// ACKs and pings waited behind megabytes of forwarded requests.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn learner_ack_overtakes_a_backlog_of_forwarded_requests() {
+    use tokio::io::AsyncReadExt;
+
+    use crate::wire::quorum::ForwardedRequest;
+
+    let network = network();
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(64 << 10).unwrap();
+    socket.bind(format!("{network}.2:{QUORUM_PORT}").parse().unwrap()).unwrap();
+    let listener = socket.listen(1).unwrap();
+    let mut learner = QuorumTransportFixture::start(settings(1, &ensemble(&network, 2))).await;
+    learner.quorum.connect(2);
+    let (mut leader, _) = listener.accept().await.unwrap();
+    let link =
+        learner.until(|input| if let ZabInput::Connected { link, .. } = input { Some(link) } else { None }).await;
+    let body = vec![0; 64 << 10].into();
+    let request = ZabPacket::Request(ForwardedRequest { session: 1, cxid: 1, op: 1, body, ids: None });
+    for _ in 0..200 {
+        learner.send(link, &request);
+    }
+    // Let the writer fill the socket. If it is slower than this, less data precedes the ACK.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    let ack = ZabPacket::Ack { zxid: Zxid::new(1, 7) };
+    learner.send(link, &ack);
+    let mut received = vec![0; 3 << 19];
+    leader.read_exact(&mut received).await.unwrap();
+    let ack = ack.to_bytes();
+    assert!(received.windows(ack.len()).any(|window| window == ack), "the ACK is not in the first 1.5 MiB");
+}
+
 /// A learner pauses reads when its disk falls behind, so that the backlog stays on the leader.
 #[tokio::test]
 async fn paused_link_is_not_read() {
