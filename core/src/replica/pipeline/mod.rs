@@ -485,6 +485,11 @@ impl<T> RequestPipeline<T> {
         self.pending.bytes()
     }
 
+    /// Returns the number of pending requests that count towards `globalOutstandingLimit`: all except pings.
+    pub fn outstanding_count(&self) -> usize {
+        self.pending.outstanding_count()
+    }
+
     /// Returns the number of writes that have not been dispatched yet.
     pub fn queued_writes(&self) -> usize {
         self.pending.queued_writes()

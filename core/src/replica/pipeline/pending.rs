@@ -190,6 +190,11 @@ impl<T> PipelineRequestQueue<T> {
         self.entries.len()
     }
 
+    /// Returns this queue's part of the server-wide outstanding count.
+    pub(super) fn outstanding_count(&self) -> usize {
+        self.entries.iter().map(PipelineRequest::weight).sum()
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -205,7 +210,7 @@ impl<T> PipelineRequestQueue<T> {
 
 impl<T> Drop for PipelineRequestQueue<T> {
     fn drop(&mut self) {
-        self.outstanding.fetch_sub(self.entries.iter().map(PipelineRequest::weight).sum(), Ordering::Relaxed);
+        self.outstanding.fetch_sub(self.outstanding_count(), Ordering::Relaxed);
     }
 }
 

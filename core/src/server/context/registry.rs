@@ -244,7 +244,8 @@ impl ConnectionHandle {
     /// Returns the monotonic time of the last client activity, in milliseconds.
     ///
     /// While reads are paused this is the current time, because the server causes the silence. The pause ends when
-    /// pending requests are answered or a write blocks or fails, and a dead client then times out normally.
+    /// pending requests are answered or a write blocks or fails, and a dead client then times out normally. A rate
+    /// limit can pause reads for much longer, so the connection then sets a TCP timeout to make its writes fail.
     pub(crate) fn last_activity_ms(&self) -> u64 {
         let read_paused = self.read_paused.load(Ordering::Relaxed);
         if read_paused { self.clock.monotonic_ms() } else { self.activity_ms.load(Ordering::Relaxed) }
@@ -293,6 +294,8 @@ pub(crate) struct ConnectionRegistry {
     /// Total bytes of queued replies and watch events.
     queued: Arc<ClientBufferBudget>,
     pub(crate) read_gate: ExpensiveReadGate,
+    /// The number of outstanding requests on connections whose clients are not reading their output.
+    pub(crate) blocked_requests: AtomicUsize,
     /// Limits four-letter words with large responses to one at a time.
     pub(crate) large_response_permit: Semaphore,
     /// Recent failed logins on the client ports and the HTTP port.
@@ -309,6 +312,7 @@ impl Default for ConnectionRegistry {
             received: ClientBufferBudget::new(MAX_TOTAL_RECEIVED_BYTES),
             queued: ClientBufferBudget::new(MAX_TOTAL_QUEUED_BYTES),
             read_gate: ExpensiveReadGate::default(),
+            blocked_requests: AtomicUsize::new(0),
             large_response_permit: Semaphore::new(1),
             failed_logins: FailedLogins::default(),
         }

@@ -353,10 +353,11 @@ impl RequestPipelineHost for ConnectionPipelineHost {
     fn is_overloaded(&self) -> bool {
         let limit = self.context.config.global_outstanding_limit as usize;
         let (outstanding, registry) = (self.context.outstanding.load(Ordering::Relaxed), &self.context.registry);
-        // Expensive reads that wait at the read gate do not count as outstanding. Otherwise many such readers would
-        // stop all other clients from pipelining.
+        // Do not count expensive reads that wait at the read gate, or the requests of clients that are not reading.
+        // They would stop all other clients from pipelining.
+        let uncounted = || registry.read_gate.waiting() + registry.blocked_requests.load(Ordering::Relaxed);
         self.scheduler.is_waiting()
-            || (outstanding > limit && outstanding - limit > registry.read_gate.waiting())
+            || (outstanding > limit && outstanding - limit > uncounted())
             || registry.received.is_exceeded()
     }
 

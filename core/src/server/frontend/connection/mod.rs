@@ -190,6 +190,9 @@ impl ClientConnection {
             handle.reading.store(!paused, Ordering::Relaxed);
             let may_miss_pings = paused && !is_disconnected && !self.is_eof && !self.can_read_ahead();
             self.host.context.registry.set_read_paused(&handle, may_miss_pings);
+            if may_miss_pings {
+                self.detect_dead_host(stream);
+            }
             if std::mem::replace(&mut has_waited, true) && !is_disconnected && self.is_idle() {
                 return None;
             }

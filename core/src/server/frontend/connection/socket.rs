@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::mem::MaybeUninit;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use bytes::Buf;
 use tokio::time::Instant;
 
 use super::{ClientConnection, ConnectionCloseInitiator, buffers};
-use crate::server::context::registry::ConnectionHandle;
+use crate::server::context::registry::{ConnectionHandle, ConnectionRegistry};
 use crate::server::context::socket::AcceptedClientSocket;
 use crate::server::context::throttle::InflightWritePermit;
 use crate::wire::frame;
@@ -70,7 +71,7 @@ impl ClientConnection {
     ) -> Result<(), ConnectionCloseInitiator> {
         let output_bytes = self.pipeline.output().len();
         let (mut waited, mut unsent_reply, mut deadline) = (false, None, None);
-        let (mut release_at, mut silent_since) = (None, None);
+        let (mut release_at, mut silent_since, mut blocked) = (None, None, None);
         while !self.pipeline.output().is_empty() || stream.has_unsent() {
             let written = if self.pipeline.output().is_empty() {
                 stream.try_flush().map(|()| 0)
@@ -93,6 +94,7 @@ impl ClientConnection {
             if !std::mem::replace(&mut waited, true) {
                 unsent_reply = self.host.scheduler.leave_read_gate(&self.host.context, output_bytes);
                 release_at = Some(Instant::now() + PERMIT_RELEASE_INTERVAL);
+                blocked = Some(BlockedRequestsGuard::new(self));
                 // A session is kept alive while the server pauses reads on its connection. This client is not reading
                 // its replies, so mark reads as not paused to let the session expire.
                 self.host.context.registry.set_read_paused(&self.host.handle, false);
@@ -130,7 +132,7 @@ impl ClientConnection {
                 }
             }
         }
-        if waited {
+        if blocked.take().is_some() {
             self.host.handle.writing.store(false, Ordering::Relaxed);
         }
         buffers::release(self.pipeline.output());
@@ -165,6 +167,27 @@ impl ClientConnection {
         let has_unanswered = in_flight.len() > answered;
         in_flight.take(answered).for_each(|tag| tag.permit = InflightWritePermit::default());
         has_unanswered
+    }
+}
+
+/// Exempts a connection's outstanding requests from `globalOutstandingLimit` while its output is blocked.
+struct BlockedRequestsGuard {
+    registry: Arc<ConnectionRegistry>,
+    count: usize,
+}
+
+impl BlockedRequestsGuard {
+    fn new(connection: &ClientConnection) -> Self {
+        let (registry, count) =
+            (Arc::clone(&connection.host.context.registry), connection.pipeline.outstanding_count());
+        registry.blocked_requests.fetch_add(count, Ordering::Relaxed);
+        BlockedRequestsGuard { registry, count }
+    }
+}
+
+impl Drop for BlockedRequestsGuard {
+    fn drop(&mut self) {
+        self.registry.blocked_requests.fetch_sub(self.count, Ordering::Relaxed);
     }
 }
 
@@ -237,7 +260,7 @@ mod tests {
     #[tokio::test]
     async fn input_is_read_during_a_backlog_of_watch_events() {
         let (connection, handle, _events) = default_connection();
-        let registry = std::sync::Arc::clone(&connection.host.context.registry);
+        let registry = Arc::clone(&connection.host.context.registry);
         let (mut client, mut stream) = socket_pair().await;
         handle.session.store(1, Ordering::Relaxed);
         for _ in 0..2 {

@@ -804,6 +804,32 @@ async fn blocked_output_releases_the_permits_of_answered_writes() {
     serving.abort();
 }
 
+/// Regression test: the requests of a client that had stopped reading counted towards `globalOutstandingLimit`. Every
+/// other client was then limited to one request at a time, although the server was idle.
+#[tokio::test]
+async fn requests_behind_blocked_output_do_not_throttle_other_clients() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
+    let count = context.config.global_outstanding_limit as usize + 1;
+    client.write_all(&write_request(1).repeat(count)).await.unwrap();
+    wait_until(|| handle.pending_requests.load(Ordering::Relaxed) == count).await;
+    let accepted_of_three = || {
+        let (mut other, _) = connection(Arc::clone(&context));
+        other.host.input.extend_from_slice(&write_request(1).repeat(3));
+        other.iterate(None);
+        other.pipeline.pending_count()
+    };
+    assert_eq!(accepted_of_three(), 1);
+    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
+    handle.wake();
+    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    assert_eq!(accepted_of_three(), 3);
+    client.read_exact(&mut vec![0; 15 << 20]).await.unwrap();
+    wait_until(|| !handle.writing.load(Ordering::Relaxed)).await;
+    assert_eq!(accepted_of_three(), 1, "the requests count again once the client reads");
+    serving.abort();
+}
+
 /// A client may send its last requests, including `closeSession`, and disconnect immediately.
 #[tokio::test]
 async fn requests_sent_before_eof_are_executed_in_order() {
@@ -859,6 +885,24 @@ fn rate_limited_client_that_does_not_ping_gets_a_reply_in_time() {
     assert_eq!(send(last, 3_500, read_request(3)), [1], "the client's read timeout is 4 s");
     assert_eq!(send(last, 6_000, request(-2, OpCode::Ping, b"")), [-2]);
     assert!(send(last, 7_000, read_request(4)).is_empty(), "the reply to the ping was enough");
+}
+
+/// Regression test: the backlog of a rate-limited client kept its session alive for many minutes after its host died.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn rate_limited_connection_is_closed_if_its_host_dies() {
+    /// The classic BPF instruction `ret #k`. With `k` set to 0, the socket drops every incoming packet.
+    const BPF_RET_K: u16 = 0x06;
+    let (context, _events) = context(&ThrottleConfig::default());
+    limit_rate(&context, 1);
+    let (mut client, handle, serving) = spawn_connection(context).await;
+    handle.timeout_ms.store(500, Ordering::Relaxed);
+    let request = read_request(1);
+    client.write_all(&request.repeat(3 * MAX_READ_AHEAD_BYTES / 2 / request.len())).await.unwrap();
+    wait_until(|| handle.input_bytes.load(Ordering::Relaxed) >= MAX_READ_AHEAD_BYTES).await;
+    socket2::SockRef::from(&client).attach_filter(&[socket2::SockFilter::new(BPF_RET_K, 0, 0, 0)]).unwrap();
+    let closed_by = tokio::time::timeout(std::time::Duration::from_secs(50), serving).await;
+    assert_eq!(closed_by.unwrap().unwrap(), ConnectionCloseInitiator::Client);
 }
 
 /// Regression test: when a client shut down its sending side, the requests that a rate limit was holding were dropped.
