@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use crate::log_capture::LogCapture;
 use crate::outage_warnings::wait_for_log_line;
 use crate::subscriber::set_subscriber;
-use crate::support::task_cluster::{MasterWorkerFixture, completed};
+use crate::support::task_cluster::{MasterWorkerFixture, completed, failure};
 use crate::support::{TestResult, TestService, eventually, soon};
 
 const LIMITS: &str = "/zookeeper/quota/q/zookeeper_limits";
@@ -117,6 +117,32 @@ async fn dead_letters_expire_at_a_byte_quota() -> TestResult {
     quota.set_limits(UNLIMITED, 1).await?;
     quota.client.create("/q/dead/task-0000000000", "", CreateMode::Persistent).await?;
     quota.cluster.wait_for_children("dead", 0).await?;
+    Ok(())
+}
+
+/// Regression test: the dead letter of an idempotency key was deleted before its replacement was written, so it was
+/// lost if that write never succeeded.
+#[tokio::test]
+async fn dead_letter_stays_until_its_replacement_is_written() -> TestResult {
+    let (lines, quota) = (LogCapture::default(), QuotaFixture::start().await?);
+    let _guard = set_subscriber(lines.clone());
+    let (_master, _worker) = (quota.cluster.master("m").await?, quota.cluster.worker("w").await?);
+    let tasks = quota.cluster.tasks().await?;
+    let errors = async || -> TestResult<Vec<String>> {
+        Ok(tasks.dead_letters().await?.into_iter().map(|letter| letter.error).collect())
+    };
+    drop(tasks.submit_raw("long", "-1").key("k").result_ttl(Duration::from_millis(1)).await?);
+    quota.cluster.wait_for_children("tasks", 0).await?;
+
+    // The second task fits into the quota, but a copy of its input does not.
+    quota.set_limits(UNLIMITED, 15_000).await?;
+    let second = tasks.submit_raw("long", format!("-{}2", "0".repeat(10_000))).key("k").await?;
+    wait_for_log_line(&lines, &["WARN", "task-long@k", "QUOTAEXCEEDED"]).await?;
+    assert_eq!(errors().await?, ["x"]);
+
+    quota.set_limits(UNLIMITED, UNLIMITED).await?;
+    failure(&second).await?;
+    assert_eq!(errors().await?, ["xx"]);
     Ok(())
 }
 

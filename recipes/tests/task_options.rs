@@ -313,7 +313,8 @@ async fn delayed_worker_keeps_a_newer_dead_letter_with_the_same_key() -> TestRes
     drop(tasks.submit_raw("long", "-1").key("again").result_ttl(SHORT).await?);
     cluster.wait_for_children("tasks", 0).await?;
 
-    delayed.proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Delete));
+    // The worker lists the children of the old dead letter after the server has rejected the new one.
+    delayed.proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetChildren2));
     let stuck = tasks.submit_raw("long", "-2").key("again").result_ttl(SHORT).await?;
     wait_for_fault(&delayed.proxy).await?;
     assert!(stuck.cancel().await?);

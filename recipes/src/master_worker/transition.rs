@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, Error, Version};
-use menagerie_core::wire::{CreateMode, Stat, Zxid};
+use menagerie_core::wire::{CreateMode, Stat};
 use tracing::{debug, warn};
 use uuid::Uuid;
 
@@ -54,6 +54,8 @@ pub(super) struct EndAssignmentOps {
     assignment: TaskAssignment,
     ending: TaskAssignmentEndReason,
     ops: Vec<MasterWorkerMultiOp>,
+    /// The znodes of an older dead letter with the same idempotency key, which `ops` deletes.
+    replaced: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -138,7 +140,7 @@ impl TaskAssignment {
 
     fn end(self, paths: &MasterWorkerPaths, ending: TaskAssignmentEndReason) -> EndAssignmentOps {
         let ops = self.ops(paths, &ending);
-        EndAssignmentOps { assignment: self, ending, ops }
+        EndAssignmentOps { assignment: self, ending, ops, replaced: Vec::new() }
     }
 
     fn ops(&self, paths: &MasterWorkerPaths, ending: &TaskAssignmentEndReason) -> Vec<MasterWorkerMultiOp> {
@@ -242,6 +244,48 @@ impl EndAssignmentOps {
         };
     }
 
+    /// Handles `error` if the dead letter could not be created. Returns `true` if a retry can now succeed.
+    ///
+    /// Task names with an idempotency key are reused, and the newer dead letter replaces the older one in the same
+    /// multi. Other names repeat only if `/tasks` was recreated. The older dead letter is then unrelated, so it is
+    /// renamed.
+    pub(super) async fn make_room_for_dead_letter(
+        &mut self,
+        client: &Client,
+        paths: &MasterWorkerPaths,
+        error: &Error,
+    ) -> bool {
+        if error.path().is_none_or(|path| relative(path, &paths.dead).is_none()) {
+            return false;
+        }
+        let path = paths.dead_letter(&self.assignment.task);
+        if is_keyed(&self.assignment.task) && (is_conflict(error) || error.is_not_empty()) {
+            let Ok(found) = dead_letter_znodes(client, &path).await else { return false };
+            let znodes = found.map(|(znodes, _)| znodes).unwrap_or_default();
+            if znodes != self.replaced || error.is_node_exists() {
+                self.replace_dead_letter(&path, znodes);
+                return true;
+            }
+        } else if error.is_node_exists() {
+            let Err(error) = rename_dead_letter(client, &path).await else { return true };
+            warn!(path, %error, "cannot rename the dead letter that has this failed task's name; retrying later");
+            return false;
+        }
+        error.is_no_node() && ensure_directory(client, &paths.dead).await.is_ok()
+    }
+
+    /// Makes the transition delete `znodes` just before it creates the dead letter at `path`.
+    ///
+    /// The checks of the task stay first, so that an obsolete transition is always rejected as obsolete.
+    fn replace_dead_letter(&mut self, path: &str, znodes: Vec<String>) {
+        let is_create = |op: &_| matches!(op, MasterWorkerMultiOp::Create(created, _) if created == path);
+        if let Some(create) = self.ops.iter().position(is_create) {
+            let deletes = znodes.iter().cloned().map(MasterWorkerMultiOp::Delete);
+            self.ops.splice(create - self.replaced.len()..create, deletes);
+            self.replaced = znodes;
+        }
+    }
+
     /// Logs the transition and records its metrics, after it was committed.
     pub(super) fn report(&self) {
         let TaskAssignment { worker, task, record, .. } = &self.assignment;
@@ -302,25 +346,6 @@ pub(super) async fn repair_id(
     }
 }
 
-/// Removes the cause of `error` if a dead letter could not be created. Returns `true` if a retry can now succeed.
-///
-/// Task names with an idempotency key are reused, and the newer dead letter replaces the older one. Other names repeat
-/// only if `/tasks` was recreated. The older dead letter is then unrelated, so it is renamed.
-pub(super) async fn make_room_for_dead_letter(client: &Client, paths: &MasterWorkerPaths, error: &Error) -> bool {
-    let Some(path) = error.path() else { return false };
-    let Some(task) = relative(path, &paths.dead) else { return false };
-    if error.is_node_exists() && !is_keyed(task) {
-        let Err(error) = rename_dead_letter(client, path).await else { return true };
-        warn!(path, %error, "cannot rename the dead letter that has this failed task's name; retrying later");
-        false
-    } else if error.is_node_exists() {
-        // A dead letter that is created after the rejection belongs to a later task, and must stay.
-        delete_dead_letter(client, path, client.last_zxid()).await.is_ok()
-    } else {
-        error.is_no_node() && ensure_directory(client, &paths.dead).await.is_ok()
-    }
-}
-
 /// Moves the dead letter at `path`, if there is one, to a name that ends with its czxid.
 async fn rename_dead_letter(client: &Client, path: &str) -> Result<(), RecipeError> {
     // The dead letter may be replaced between these reads, for example during a reconnect. Read the data last, so that
@@ -334,14 +359,13 @@ async fn rename_dead_letter(client: &Client, path: &str) -> Result<(), RecipeErr
     Ok(())
 }
 
-/// Deletes the dead letter at `path`, if any, unless it was created after `max_czxid` and has an ID child.
-pub(super) async fn delete_dead_letter(client: &Client, path: &str, max_czxid: Zxid) -> Result<(), Error> {
+/// Deletes the dead letter at `path`, if there is one.
+pub(super) async fn delete_dead_letter(client: &Client, path: &str) -> Result<(), Error> {
     match until_answered(|| client.delete(path, Version::Any)).await {
         Err(error) if error.is_not_empty() => {}
         deleted => return optional(deleted).map(drop),
     }
-    let found = dead_letter_znodes(client, path).await?;
-    let Some((znodes, _)) = found.filter(|(_, stat)| stat.czxid <= max_czxid) else { return Ok(()) };
+    let Some((znodes, _)) = dead_letter_znodes(client, path).await? else { return Ok(()) };
     let delete = || znodes.iter().fold(client.multi(), |multi, znode| multi.delete(znode, Version::Any)).commit();
     optional(until_answered(delete).await).map(drop)
 }

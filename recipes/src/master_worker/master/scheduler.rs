@@ -30,7 +30,7 @@ use crate::master_worker::batch::{
 };
 use crate::master_worker::event::{MasterEvent, MasterWorkerEventCallback};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
-use crate::master_worker::transition::{is_finished, is_obsolete, make_room_for_dead_letter, repair_id};
+use crate::master_worker::transition::{is_finished, is_obsolete, repair_id};
 
 /// The interval between metric reports, and between retries of requests that an ACL or a quota has rejected. The
 /// retries need a timer, because no watch fires when an ACL or a quota changes.
@@ -420,7 +420,13 @@ impl<'a> MasterTaskScheduler<'a> {
         debug!(%error, "master's multi was rejected");
         let worker = match change {
             PlannedMasterWrite::Repair(task) => {
-                if !make_room_for_dead_letter(client, paths, error).await {
+                let can_retry = match self.cluster.repairs.get_mut(task) {
+                    Some(TaskCleanupWrite::EndAssignment(transition)) => {
+                        transition.make_room_for_dead_letter(client, paths, error).await
+                    }
+                    _ => false,
+                };
+                if !can_retry {
                     self.cluster.repairs.remove(task);
                     if is_obsolete(paths, error) {
                         self.cluster.mark_stale(Arc::clone(task));

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
-use menagerie_core::wire::{Acl, Zxid};
+use menagerie_core::wire::Acl;
 
 pub use self::dead_letter::DeadLetter;
 use self::driver::TaskBatcherHandle;
@@ -209,7 +209,7 @@ impl TaskClient {
     pub async fn delete_dead_letter(&self, task: &str) -> Result<(), Error> {
         check_name(task)?;
         let driver = self.synced_driver().await?;
-        Ok(delete_dead_letter(&driver.client, &driver.paths.dead_letter(task), Zxid(i64::MAX)).await?)
+        Ok(delete_dead_letter(&driver.client, &driver.paths.dead_letter(task)).await?)
     }
 
     async fn requeue_with<O>(

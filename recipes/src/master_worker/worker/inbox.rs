@@ -35,9 +35,7 @@ use crate::master_worker::batch::{
 use crate::master_worker::event::WorkerEvent;
 use crate::master_worker::paths::{ensure_directory, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord, encode_progress};
-use crate::master_worker::transition::{
-    EndAssignmentOps, TaskAssignment, is_finished, is_obsolete, make_room_for_dead_letter,
-};
+use crate::master_worker::transition::{EndAssignmentOps, TaskAssignment, is_finished, is_obsolete};
 
 /// The minimum time between two writes of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -518,7 +516,7 @@ impl<'a> WorkerTaskInbox<'a> {
                 if is_obsolete(paths, &error) {
                     self.drop_entry(&task);
                     self.stale.insert(task);
-                } else if !make_room_for_dead_letter(client, paths, &error).await {
+                } else if !self.make_room_for_dead_letter(&task, &error).await {
                     // Keep the result and retry the write later. Giving the task up would make another worker repeat
                     // it.
                     self.defer(task, &error);
@@ -533,6 +531,17 @@ impl<'a> WorkerTaskInbox<'a> {
             }
         }
         Ok(true)
+    }
+
+    /// Handles a rejected dead letter of `task`. Returns `true` if a retry can now succeed.
+    async fn make_room_for_dead_letter(&mut self, task: &str, error: &client::Error) -> bool {
+        let (client, paths) = (&self.registration.client, &self.registration.paths);
+        match self.entries.get_mut(task).map(|entry| &mut entry.phase) {
+            Some(TaskAssignmentPhase::Ending(transition)) => {
+                transition.make_room_for_dead_letter(client, paths, error).await
+            }
+            _ => false,
+        }
     }
 
     fn on_committed(&mut self, task: String) {
