@@ -240,7 +240,9 @@ async fn run_task_command(command: &TaskSubcommand, connect: &ConnectCliOptions)
 
 /// Logs to standard error. Only the first call has an effect.
 fn start_logging(filter: EnvFilter) {
-    let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false).try_init();
+    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false);
+    // By default, a failed write is reported with `eprintln!`, which panics because standard error fails again.
+    let _ = subscriber.log_internal_errors(false).try_init();
 }
 
 /// Shortens clap's message to its first paragraph and one hint, on one line.

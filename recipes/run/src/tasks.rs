@@ -6,6 +6,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use menagerie_core::wire::path;
 use menagerie_recipes::master_worker::{TaskClient, TaskResultStream};
 use menagerie_recipes::{Bytes, Client};
 
@@ -188,16 +189,32 @@ async fn print_outputs(results: TaskResultStream<Bytes>) -> SubcommandResult {
 
 pub(crate) async fn list(options: &ListTasksCliOptions, client: &Client) -> SubcommandResult {
     let tasks = options.cluster.tasks(client);
-    if options.dead {
-        for letter in tasks.dead_letters().await? {
-            print_line(&format!("{}\t{}\t{}", letter.task, letter.kind, letter.error))?;
-        }
+    let lines: Vec<String> = if options.dead {
+        let letters = tasks.dead_letters().await?;
+        letters.iter().map(|letter| format!("{}\t{}\t{}", letter.task, letter.kind, letter.error)).collect()
     } else {
-        for (name, kind, status) in tasks.list_with_kinds().await? {
-            print_line(&format!("{name}\t{kind}\t{status}"))?;
-        }
+        let listed = tasks.list_with_kinds().await?;
+        listed.iter().map(|(name, kind, status)| format!("{name}\t{kind}\t{status}")).collect()
+    };
+    if lines.is_empty() {
+        check_root(&options.cluster.root, client).await?;
     }
+    lines.iter().try_for_each(|line| print_line(line))?;
     Ok(0)
+}
+
+/// Fails if `root` has no job queue, which would otherwise look like a queue whose tasks are all done.
+async fn check_root(root: &str, client: &Client) -> Result<(), MenagerieRunCliError> {
+    let tasks = path::join(root, "tasks");
+    // Sync first, because this server may not have seen a queue that was just created. Any other error shows nothing
+    // about the root, and the listing has succeeded.
+    let (_, found) = tokio::join!(client.sync(&tasks), client.exists(&tasks));
+    if matches!(found, Ok(None)) {
+        return Err(MenagerieRunCliError::Usage(format!(
+            "no job queue at {root}: {tasks} does not exist; check --root and --server, or start a master"
+        )));
+    }
+    Ok(())
 }
 
 pub(crate) async fn cancel(options: &TaskSelectionCliOptions, client: &Client) -> SubcommandResult {

@@ -1,9 +1,10 @@
 //! The subcommand `watch`, which runs a command after each change of a znode.
 
 use std::process::Stdio;
+use std::sync::Arc;
 
 use futures_util::FutureExt;
-use menagerie_core::wire::ErrorCode;
+use menagerie_core::wire::{ErrorCode, Zxid};
 use menagerie_recipes::cache::{CacheBuilder, CacheEvent, CacheSnapshot};
 use menagerie_recipes::codec::RawCodec;
 use menagerie_recipes::{Bytes, Error};
@@ -48,7 +49,7 @@ pub(crate) async fn watch(
         if let Some((_, error)) = snapshot.unreadable().find(|(path, _)| *path == options.path) {
             return Err(error.clone().into());
         }
-        let state = Some(snapshot.iter().map(|node| (node.path.clone(), node.stat.mzxid)).collect::<Vec<_>>());
+        let state = Some(last_writes(&snapshot));
         if state == handled {
             let event = signals.unless_interrupted(events.next()).await?.ok_or(Error::SessionExpired)?;
             check_event(event, &options.path)?;
@@ -59,6 +60,11 @@ pub(crate) async fn watch(
             return Ok(code);
         }
     }
+}
+
+/// Returns the path, mzxid and mtime of each znode. The zxid alone is not enough: a rebuilt ensemble can repeat it.
+fn last_writes(snapshot: &CacheSnapshot<Bytes>) -> Vec<(Arc<str>, Zxid, i64)> {
+    snapshot.iter().map(|node| (node.path.clone(), node.stat.mzxid, node.stat.mtime)).collect()
 }
 
 /// Fails if `event` is an error, except for a denied read of a znode below `root`, which is only reported.

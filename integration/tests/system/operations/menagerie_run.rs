@@ -100,7 +100,7 @@ fn book_transcripts_print_the_same_on_zookeeper() -> TestResult {
 #[test]
 fn each_failure_gives_one_line_and_its_exit_code() -> TestResult {
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
-    let table: [(&[&str], i32, &str); 27] = [
+    let table: [(&[&str], i32, &str); 29] = [
         (&[], 125, "requires a subcommand"),
         (&["lcok"], 125, "unrecognized subcommand 'lcok'"),
         (&["lok"], 125, "similar"),
@@ -128,6 +128,8 @@ fn each_failure_gives_one_line_and_its_exit_code() -> TestResult {
         (&["lock", "/x", "--", "/"], 126, "cannot run /"),
         (&["lock", "/x", "--", "/no/such/program"], 127, "cannot run /no/such/program"),
         (&["requeue", "task-0000000007"], 1, "has no dead letter"),
+        (&["tasks", "--root", "/typo"], 125, "no job queue at /typo"),
+        (&["tasks", "--dead"], 125, "check --root"),
     ];
     for (args, code, message) in table {
         let mut command = Command::new(MENAGERIE_RUN);
@@ -148,6 +150,42 @@ fn rejected_request_names_its_cause() -> TestResult {
         menagerie-run lock /closed -- true 2>&1 | grep -c 'NOAUTH.*getAcl'
     ";
     check(script, "1\n")
+}
+
+/// Regression test: the first warning caused a panic if standard error could not be written.
+#[test]
+fn cron_continues_if_its_warnings_cannot_be_written() -> TestResult {
+    let script = r"
+        touch runs
+        menagerie-run cron /s '* * * * * *' -- sh -c 'echo >> runs; exit 1' 2> /dev/full &
+        runner=$!
+        until [ $(wc -l < runs) -ge 2 ] || ! kill -0 $runner; do sleep 0.05; done
+        kill $runner; wait $runner; echo $?
+    ";
+    check(script, "0\n")
+}
+
+/// Regression test: `watch` compared only zxids, so it missed the new data of a rebuilt ensemble that repeated one.
+#[test]
+fn watch_runs_for_new_data_with_a_repeated_zxid() -> TestResult {
+    let start = || ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS]);
+    let servers = [start()?, start()?];
+    let [one, two] = servers.each_ref().map(ServerProcess::connect_string);
+    let [pid_one, pid_two] = servers.each_ref().map(|server| server.pid().unwrap_or_default());
+    let script = r#"
+        on() { MENAGERIE_CONNECT=${hosts[$1]} menagerie cli "${@:2}"; }
+        for i in 0 1; do on $i create /v $i > /dev/null 2>&1; sleep 0.01; done
+        [ "$(on 0 stat /v | grep mZxid)" = "$(on 1 stat /v | grep mZxid)" ] && echo same zxid
+        menagerie-run watch /v -- sh -c 'touch "seen$(cat)"' &
+        until [ -e seen0 ] || [ -e seen1 ]; do sleep 0.05; done
+        [ -e seen0 ]; first=$?
+        # A server refuses a client that has seen a later zxid than its own.
+        for _ in 1 2 3; do on $((1 - first)) set / x > /dev/null; done
+        kill -9 ${pids[$first]}
+        await seen$((1 - first)); kill $!; wait
+    "#;
+    let script = format!("hosts=({one} {two}) pids=({pid_one} {pid_two}){HELPERS}{script}");
+    check_script(&format!("{one},{two}"), &script, "same zxid\n")
 }
 
 /// Regression test: if SIGTERM arrived while `cron` was recording the start of a scheduled run, that run's command
