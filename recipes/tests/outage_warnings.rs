@@ -10,7 +10,8 @@ use menagerie_core::embedded::Server;
 use menagerie_core::server::ServerConfig;
 use menagerie_core::wire::{CreateMode, ErrorCode};
 use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
-use menagerie_recipes::{Election, Error, Lock, MissingParentPolicy, PersistentNodeStatus, Queue};
+use menagerie_recipes::topic::TopicRetentionPolicy;
+use menagerie_recipes::{Election, Error, Lock, MissingParentPolicy, PersistentNodeStatus, Queue, Topic};
 
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
@@ -234,4 +235,21 @@ async fn refused_ttl_refresh_logs_the_reason() -> TestResult {
     service.set_permissions(&format!("{path}/touch"), "cdra").await?;
     skip_time(ttl / 2).await?;
     wait_for_log_line(&lines, &["WARN", "kept/touch", "cannot refresh TTL znode"]).await
+}
+
+/// Regression test: a topic grew without limit, and without a warning, if its publisher could not delete messages.
+#[tokio::test]
+async fn publisher_warns_once_that_it_cannot_delete_old_messages() -> TestResult {
+    let (lines, service) = (LogCapture::default(), TestService::server().await?);
+    let _guard = set_subscriber(lines.clone());
+    let topic = Topic::<u32>::at("/news").on(&service.client().await?).retention(TopicRetentionPolicy::Last(1));
+    topic.publish(&1).await?;
+    for (permissions, expected) in [("crwa", 1), ("cdrwa", 0), ("crwa", 1)] {
+        service.set_permissions("/news/messages", permissions).await?;
+        topic.publish(&2).await?;
+        topic.clone().publish(&3).await?;
+        let warnings = lines.take().iter().filter(|line| line.contains("WARN") && line.contains("NOAUTH")).count();
+        assert_eq!(warnings, expected, "{permissions}");
+    }
+    Ok(())
 }

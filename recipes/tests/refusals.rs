@@ -35,6 +35,21 @@ fn unreadable() -> TestResult<Vec<Acl>> {
     Ok(vec![Acl::new(Perms::parse("cwda").ok_or("no permissions")?, "world", "anyone")])
 }
 
+/// Regression test: a subscriber got no event for an unreadable message, and reported it as deleted.
+#[tokio::test]
+async fn subscriber_does_not_skip_an_unreadable_message() -> TestResult {
+    let (service, client, _proxy) = start_with_proxy().await?;
+    let path = service.path("topic");
+    let topic = Topic::<u32>::at(&path).on(&client);
+    let mut messages = topic.subscribe(TopicStartPosition::Now).await?;
+    let options = CreateOptions::new(CreateMode::PersistentSequential).acl(unreadable()?);
+    client.create(&format!("{path}/messages/message-"), "1", options).await?;
+    topic.publish(&2).await?;
+    let first = soon("the subscriber reads a message", messages.next()).await?;
+    assert!(matches!(&first, Some(Err(Error::Client(error))) if error.code() == Some(ErrorCode::NoAuth)), "{first:?}");
+    Ok(())
+}
+
 /// Regression test: a consumer got no event for another consumer's unreadable lock, and retried the claim in a loop.
 #[tokio::test]
 async fn idle_consumer_does_not_spin_on_an_unreadable_lock() -> TestResult {

@@ -165,7 +165,8 @@ impl<T> fmt::Debug for GroupMemberList<T> {
 /// always sees the latest one.
 ///
 /// While disconnected, it keeps the last list. After session expiry, it continues in a new session. The stream ends
-/// when the client is closed or the server rejects a read. A rejected read is logged as a warning.
+/// when the client is closed or the server rejects a read. A rejected read is logged as a warning. Servers send no
+/// events for an unreadable znode, so the list can be wrong about such a member until the next reconnect.
 ///
 /// The watches are removed once this value and all its receivers are dropped.
 ///

@@ -20,6 +20,8 @@
 //!
 //! - Watches survive reconnects, continue in a new session after an expiry, and then report any change that they
 //!   missed.
+//! - If the znode is written while a watcher may not read it, the server removes the watch without an event. That
+//!   watcher then misses all updates until it reconnects, even if its permission is restored.
 //! - If the session expires during a call, the call continues in a new session. A write whose outcome can no longer be
 //!   determined fails with `Error::Indeterminate` instead.
 //! - A znode that is deleted and recreated counts as a new value, even if it has the same version.

@@ -2,17 +2,18 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use menagerie_core::client::{self, Client, MultiOpOutcome, Version};
 use menagerie_core::wire::path;
-use tracing::{Instrument, debug, debug_span};
+use tracing::{Instrument, debug, debug_span, warn};
 
 use super::TopicStartPosition;
 use super::message_name::{MESSAGE_PREFIX, is_message, sequence_number, sorted_messages};
 use super::reader::{TopicReader, TopicSubscription};
 use crate::common::codec::{Codec, DynCodec};
-use crate::common::error::Error;
+use crate::common::error::{Error, is_session_over};
 use crate::common::number::{SequenceNumber, is_from_counter};
 use crate::common::retry::{children_or_empty, has_child, until_answered};
 use crate::reliable_write::acl::AclForZnodeCopy;
@@ -99,6 +100,8 @@ pub struct Topic<T> {
     codec: DynCodec<T>,
     retention: TopicRetentionPolicy,
     parents: MissingParentPolicy,
+    /// Whether the server has refused to delete old messages since the last successful trim. Shared by all clones.
+    is_trim_refused: Arc<AtomicBool>,
 }
 
 #[cfg(feature = "json")]
@@ -118,6 +121,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
             codec: Arc::new(codec),
             retention: TopicRetentionPolicy::default(),
             parents: MissingParentPolicy::default(),
+            is_trim_refused: Arc::default(),
         }
     }
 
@@ -186,11 +190,8 @@ impl<T: Send + Sync + 'static> Topic<T> {
                     Err(error) => return Err(error),
                 }
             };
-            if let TopicRetentionPolicy::Last(count) = self.retention
-                && let Err(error) = trim(&client, &messages, count, sequence).await
-            {
-                // The publish itself succeeded, and the next one trims again.
-                debug!(path = self.path, %error, "could not delete old topic messages");
+            if let TopicRetentionPolicy::Last(count) = self.retention {
+                self.report_trim(trim(&client, &messages, count, sequence).await);
             }
             Ok(())
         };
@@ -226,6 +227,22 @@ impl<T: Send + Sync + 'static> Topic<T> {
     pub async fn is_empty(&self) -> Result<bool, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         Ok(!has_child(&client, &self.messages(), is_message).await?)
+    }
+
+    /// Logs a failed trim. The publish itself has succeeded, and the next one trims again.
+    fn report_trim(&self, result: Result<(), client::Error>) {
+        let Err(error) = result else { return self.is_trim_refused.store(false, Ordering::Relaxed) };
+        let is_refused = !error.is_retryable() && !error.may_have_applied() && !is_session_over(&error);
+        if is_refused && !self.is_trim_refused.swap(true, Ordering::Relaxed) {
+            warn!(
+                path = self.path,
+                %error,
+                "cannot delete old topic messages, so the topic exceeds its retention limit; check that the publisher \
+                 has read and delete permission on the topic's `messages` znode"
+            );
+        } else {
+            debug!(path = self.path, %error, "could not delete old topic messages");
+        }
     }
 
     fn messages(&self) -> String {
@@ -301,6 +318,7 @@ impl<T> Clone for Topic<T> {
             codec: Arc::clone(&self.codec),
             retention: self.retention,
             parents: self.parents,
+            is_trim_refused: Arc::clone(&self.is_trim_refused),
         }
     }
 }

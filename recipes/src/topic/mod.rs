@@ -29,6 +29,9 @@
 //!   oldest retained message, so it can receive messages twice, and [`TopicMessage::is_missed_exact`] is `false`. It
 //!   cannot detect the restore once new messages have reached its position, so start subscribers before publishers.
 //! - A payload that cannot be decoded yields an error in its position, and the stream continues.
+//! - A message that the subscriber may not read ends the stream with `NOAUTH`. Servers send no event for such a
+//!   message, so the subscriber may find it only at the next readable message, or after a reconnect.
+//! - A publisher that may not delete old messages logs a warning, and the topic exceeds its retention limit.
 //!
 //! # Fencing
 //!

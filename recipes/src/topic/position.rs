@@ -84,6 +84,6 @@ impl TopicReaderPosition {
 }
 
 /// Returns the lowest number that the next message in `directory` can have.
-fn end_of(directory: &Stat, listed: &BTreeMap<SequenceNumber, String>) -> SequenceNumber {
+pub(super) fn end_of(directory: &Stat, listed: &BTreeMap<SequenceNumber, String>) -> SequenceNumber {
     listed.last_key_value().map_or(0, |(sequence, _)| sequence + 1).max(number::children_created(directory))
 }

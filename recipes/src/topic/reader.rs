@@ -13,11 +13,11 @@ use menagerie_core::client::{self, Call, Client};
 use menagerie_core::wire::{Stat, Zxid, path};
 
 use super::message_name::{sequence_number, sorted_messages};
-use super::position::{SkippedTopicMessages, TopicReaderPosition};
+use super::position::{SkippedTopicMessages, TopicReaderPosition, end_of};
 use super::{TopicResumeToken, TopicStartPosition};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
-use crate::common::number::SequenceNumber;
+use crate::common::number::{SequenceNumber, is_from_counter};
 use crate::common::retry::{await_or_retry, until_answered};
 use crate::common::server_clock::created_at;
 use crate::reliable_write::parents::{self, MissingParentPolicy};
@@ -114,6 +114,8 @@ pub(super) struct TopicReader<T> {
     listed: BTreeMap<SequenceNumber, String>,
     /// The lowest sequence number that has not been requested.
     next_read: SequenceNumber,
+    /// The sequence number that the next creation event has if the server has hidden none.
+    next_created: SequenceNumber,
     /// The higher of the directory's pzxid and mzxid at the last listing. A message with a czxid up to this one belongs
     /// to the listed directory, and not to a recreated one.
     listed_at: Zxid,
@@ -137,6 +139,7 @@ impl<T: Send + 'static> TopicReader<T> {
             position: TopicReaderPosition::default(),
             listed: BTreeMap::new(),
             next_read: 0,
+            next_created: 0,
             listed_at: Zxid(0),
             pending_reads: VecDeque::new(),
             is_finished: false,
@@ -233,13 +236,24 @@ impl<T: Send + 'static> TopicReader<T> {
             && let Poll::Ready(change) = self.names.poll(context)
         {
             match change {
-                Some(ChildChange::Created(name)) => self.listed.extend(sorted_messages(vec![name])),
+                Some(ChildChange::Created(name)) => self.on_created(name),
                 Some(ChildChange::Deleted(name)) => {
                     sequence_number(&name).and_then(|sequence| self.listed.remove(&sequence));
                 }
                 None => {}
             }
         }
+    }
+
+    fn on_created(&mut self, name: String) {
+        let Some((sequence, name)) = sorted_messages(vec![name]).pop() else { return };
+        if is_from_counter(sequence) && sequence > self.next_created {
+            // The server sends no event for a message that this client cannot read, but a listing includes it. Without
+            // one, the message would be reported as deleted.
+            return self.names.invalidate();
+        }
+        self.next_created = self.next_created.max(sequence + 1);
+        self.listed.insert(sequence, name);
     }
 
     fn deliver(
@@ -261,6 +275,7 @@ impl<T: Send + 'static> TopicReader<T> {
     async fn list(&mut self) -> Result<Stat, client::Error> {
         let (names, stat) = self.names.list_with_stat(&self.client).await?;
         self.listed = sorted_messages(names).into_iter().collect();
+        self.next_created = end_of(&stat, &self.listed);
         // Once the directory's sequence counter has overflowed, creates no longer advance its pzxid. Publishers then
         // write the directory's data with each message, which advances its mzxid.
         self.listed_at = stat.pzxid.max(stat.mzxid);
