@@ -433,12 +433,18 @@ fn try_snapshot(
         return Err(Error::corrupt(&file.path, length, "it was not written to its end"));
     }
     let image = snapshot::read(disk, file, options.max_entry_bytes, options.seed)?;
-    // The digest is taken after the zxid in the name, so an older one means that the file was renamed or overwritten.
-    // ZooKeeper's digest can be one transaction behind, which at the start of an epoch is any earlier zxid.
-    if file.zxid.counter() > 1 && image.digest.is_some_and(|digest| digest.zxid.0 < file.zxid.0 - 1) {
+    check_snapshot_name(file, image.digest.map(|digest| digest.zxid))?;
+    Ok(image)
+}
+
+/// Fails if the zxid of a snapshot's digest shows that the file was renamed, or overwritten with an older snapshot.
+pub(super) fn check_snapshot_name(file: &SnapshotFile, digest_zxid: Option<Zxid>) -> Result<(), Error> {
+    // The digest is taken after the zxid in the name. ZooKeeper's digest can be one transaction behind, which at the
+    // start of an epoch is any earlier zxid.
+    if file.zxid.counter() > 1 && digest_zxid.is_some_and(|zxid| zxid.0 < file.zxid.0 - 1) {
         return Err(Error::corrupt(&file.path, 0, "it holds an older state than its name says"));
     }
-    Ok(image)
+    Ok(())
 }
 
 /// Records torn tails in `report`, and deletes log files that have no header. An empty file could otherwise end up

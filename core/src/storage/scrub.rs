@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::aside::move_aside_in_order;
 use super::disk::exists;
 use super::file_names::{log_files, snapshot_files};
+use super::recovery::check_snapshot_name;
 use super::snapshot::{SnapshotCompression, SnapshotReader};
 use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, LogIterator, SnapshotFile, move_aside};
@@ -116,6 +117,7 @@ impl ScrubDirectories {
                 }
                 offset = reader.offset();
             }
+            check_snapshot_name(&file, reader.digest().map(|digest| digest.zxid))?;
             Ok(Some(file.clone()))
         };
         read()
@@ -278,6 +280,16 @@ mod tests {
 
     fn scrub(files: &ScrubDirectories) -> Option<Box<ScrubDamageReport>> {
         files.scrub(&DURABLE, &mut StopAfterBytesScrubPacer(u64::MAX)).err()
+    }
+
+    /// Regression test: the scrub passed such a snapshot, although recovery rejects it.
+    #[test]
+    fn snapshot_that_is_older_than_its_name_is_found() {
+        let (disk, files) = fixture();
+        let older = disk.contents(Path::new("/d/snapshot.100000002")).unwrap();
+        disk.insert_file(Path::new("/d/snapshot.200000003"), &older);
+        let damage = scrub(&files).unwrap();
+        assert_eq!(damage.snapshot.map(|file| file.zxid), Some(DURABLE[1]));
     }
 
     #[test]
