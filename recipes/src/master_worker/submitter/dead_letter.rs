@@ -18,8 +18,8 @@ use crate::master_worker::record::TaskRecord;
 /// A copy of a task that failed permanently or used all its attempts.
 ///
 /// It is independent of the failed task's outcome: collecting or expiring the outcome does not remove it. It stays
-/// until it is requeued, deleted or [expires](crate::master_worker::Master::dead_letter_ttl). The dead letter of a later
-/// task with the same idempotency key replaces it atomically.
+/// until it is requeued, deleted or [expires](crate::master_worker::Master::dead_letter_ttl). The dead letter of a
+/// later task with the same idempotency key replaces it atomically.
 ///
 /// Its znode gets the default ACL of the worker or master that writes it, not the task's ACL.
 ///
