@@ -294,7 +294,7 @@ pub(crate) struct ConnectionRegistry {
     /// Total bytes of queued replies and watch events.
     queued: Arc<ClientBufferBudget>,
     pub(crate) read_gate: ExpensiveReadGate,
-    /// The number of outstanding requests on connections whose clients are not reading their output.
+    /// The number of outstanding requests on connections whose clients are not reading, or whose login is delayed.
     pub(crate) blocked_requests: AtomicUsize,
     /// Limits four-letter words with large responses to one at a time.
     pub(crate) large_response_permit: Semaphore,

@@ -15,7 +15,6 @@ use super::{ClientConnection, LENGTH_BYTES};
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
 use crate::server::context::actions::limits::{ClientRequestRateLimits, RELOAD_INTERVAL_MS};
 use crate::server::context::actions::{self, OperatorActionCaller, OperatorActionError};
-use crate::server::context::socket::AcceptedClientSocket;
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{OperatorAction, OperatorActionResponse, xid};
 use crate::wire::{ErrorCode, OpCode, Zxid, frame};
@@ -35,8 +34,6 @@ pub(super) struct RateLimitAndOperatorActionGate {
     scanned_bytes: usize,
     /// Whether the input buffer contains a `closeSession`. If so, the requests ahead of it bypass the rate limit.
     has_close: bool,
-    /// Whether [`ClientConnection::detect_dead_host`] has set the socket's timeout.
-    has_tcp_timeout: bool,
     action: Option<Box<RunningOperatorAction>>,
 }
 
@@ -126,18 +123,6 @@ impl ClientConnection {
         let replied_ms = self.gate.progress_ms.max(self.host.handle.stats().last_response_ms);
         let due_ms = replied_ms + self.host.handle.timeout_ms.load(Ordering::Relaxed) / 2;
         (!self.gate.has_close && now_ms < due_ms).then(|| wait_ms.min(due_ms - now_ms))
-    }
-
-    /// Makes the connection fail if the gate holds a request and the client's host stops acknowledging replies.
-    ///
-    /// Call this when the input buffer is full. The server then keeps the session alive without seeing pings, and a
-    /// rate limit can stretch the backlog over many minutes. The gate sends a reply at least every half session
-    /// timeout, so there is always data to acknowledge. This has an effect only on Linux.
-    pub(super) fn detect_dead_host(&mut self, stream: &AcceptedClientSocket) {
-        if self.gate.is_holding() && !std::mem::replace(&mut self.gate.has_tcp_timeout, true) {
-            let timeout = Duration::from_millis(self.host.handle.timeout_ms.load(Ordering::Relaxed));
-            stream.set_tcp_user_timeout(timeout);
-        }
     }
 
     /// Answers the pings that are in the input behind a waiting request, so that the client does not reconnect. Clients

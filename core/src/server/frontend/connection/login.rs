@@ -95,7 +95,7 @@ impl ClientConnection {
         self.host.context.registry.set_read_paused(&self.host.handle, false);
         match std::mem::take(&mut self.login.delay_ms) {
             0 => self.verify_kerberos_token().await,
-            delay_ms => tokio::time::sleep(Duration::from_millis(delay_ms.into())).await,
+            delay_ms => self.sleep_without_blocking_others(Duration::from_millis(delay_ms.into())).await,
         }
         // The input may hold hundreds of further logins, whose delays would postpone the close by minutes.
         if self.host.handle.is_closed() {

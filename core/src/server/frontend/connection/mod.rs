@@ -46,6 +46,8 @@ pub(super) struct ClientConnection {
     gate: RateLimitAndOperatorActionGate,
     /// True once the client has stopped sending. Its earlier requests are still served.
     is_eof: bool,
+    /// Whether [`ClientConnection::detect_dead_host`] has set the socket's timeout.
+    has_tcp_timeout: bool,
     /// This connection's share of the server-wide limit on received bytes: its pending requests and its input buffer.
     memory: ClientBufferReservation,
 }
@@ -95,6 +97,7 @@ impl ClientConnection {
             login: ServerSaslLoginState::default(),
             gate: RateLimitAndOperatorActionGate::default(),
             is_eof: false,
+            has_tcp_timeout: false,
         }
     }
 
@@ -190,7 +193,7 @@ impl ClientConnection {
             handle.reading.store(!paused, Ordering::Relaxed);
             let may_miss_pings = paused && !is_disconnected && !self.is_eof && !self.can_read_ahead();
             self.host.context.registry.set_read_paused(&handle, may_miss_pings);
-            if may_miss_pings {
+            if (may_miss_pings && self.gate.is_holding()) || self.host.scheduler.is_waiting() {
                 self.detect_dead_host(stream);
             }
             if std::mem::replace(&mut has_waited, true) && !is_disconnected && self.is_idle() {

@@ -188,10 +188,13 @@ impl ClientConnection {
         if let Some(request) = deferred {
             let timeout = Duration::from_millis(self.host.context.config.sessionless_cnxn_timeout_ms.into());
             let proved = tokio::time::timeout(timeout, Box::pin(self.await_identity(stream))).await;
-            proved.unwrap_or(Err(ConnectionCloseInitiator::Server))?;
+            let replied_ms = proved.unwrap_or(Err(ConnectionCloseInitiator::Server))?;
+            self.check_client_is_waiting(stream, replied_ms).await?;
             // Resume the session before sending the buffered reply to the last login. A client that receives that reply
             // can then rely on having its session.
             self.resume(request).await?;
+            // The resume may have been slow. From here on, a move to another connection makes these requests fail.
+            self.check_client_is_waiting(stream, replied_ms).await?;
             self.host.end_iteration();
             self.write_output(stream).await?;
         }
@@ -216,14 +219,40 @@ impl ClientConnection {
             .send(EventLoopInput::Requests { requests: vec![request], sent_ms: context.clock.monotonic_ms() });
     }
 
-    /// Serves only authentication requests, until the client has the session's identity.
-    async fn await_identity(&mut self, stream: &mut AcceptedClientSocket) -> Result<(), ConnectionCloseInitiator> {
+    /// Fails if the client has closed this connection, or has had no reply since `replied_ms` for its read timeout.
+    ///
+    /// Such a client may have resumed its session elsewhere. This connection must not take the session back, or the
+    /// writes that the client sent behind its login would take effect after its later ones.
+    async fn check_client_is_waiting(
+        &mut self,
+        stream: &mut AcceptedClientSocket,
+        replied_ms: u64,
+    ) -> Result<(), ConnectionCloseInitiator> {
+        // EOF is visible only after the requests ahead of it have been read.
+        self.read_ahead(stream).await;
+        if self.is_eof {
+            return Err(ConnectionCloseInitiator::Client);
+        }
+        // Clients reconnect after two thirds of the session timeout without a reply.
+        let read_timeout_ms = self.host.handle.timeout_ms.load(Ordering::Relaxed) * 2 / 3;
+        if self.host.context.clock.monotonic_ms() >= replied_ms + read_timeout_ms {
+            let remote = self.host.handle.remote;
+            tracing::info!(%remote, read_timeout_ms, "logging in and resuming a session took too long; closing connection");
+            return Err(ConnectionCloseInitiator::Server);
+        }
+        Ok(())
+    }
+
+    /// Serves only authentication requests, until the client has the session's identity. Returns the monotonic time at
+    /// which the last reply was sent, in milliseconds.
+    async fn await_identity(&mut self, stream: &mut AcceptedClientSocket) -> Result<u64, ConnectionCloseInitiator> {
+        let mut replied_ms = self.host.context.clock.monotonic_ms();
         loop {
             while self.login.is_waiting() {
                 self.finish_login_step().await;
             }
             match match_identity(&self.host.context, self.host.session, &self.host.ids) {
-                SessionIdentityMatch::Proved if !self.pipeline.is_closing() => return Ok(()),
+                SessionIdentityMatch::Proved if !self.pipeline.is_closing() => return Ok(replied_ms),
                 SessionIdentityMatch::Different => {
                     self.log_refused_resume();
                     return Err(ConnectionCloseInitiator::Server);
@@ -241,6 +270,7 @@ impl ClientConnection {
                 continue;
             }
             if !self.pipeline.output().is_empty() {
+                replied_ms = self.host.context.clock.monotonic_ms();
                 // Writing may also read, so look at the input again.
                 self.write_output(stream).await?;
                 continue;

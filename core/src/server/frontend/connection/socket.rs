@@ -49,6 +49,13 @@ impl ClientConnection {
         !self.is_eof
     }
 
+    /// Reads what the kernel has already received, including an EOF, up to the read-ahead limit.
+    pub(super) async fn read_ahead(&mut self, stream: &mut AcceptedClientSocket) {
+        while self.can_read_ahead() && !peek(stream).is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
+            self.is_eof = stream.readable().await.is_err() || !self.read_input(stream);
+        }
+    }
+
     /// Returns true if the socket should be read even while requests are paused.
     pub(super) fn can_read_ahead(&self) -> bool {
         !self.is_eof && self.host.input.len() < MAX_READ_AHEAD_BYTES
@@ -57,6 +64,17 @@ impl ClientConnection {
     pub(super) fn record_heartbeat(&self) {
         if !self.host.is_disconnected {
             self.host.context.registry.record_activity(&self.host.handle, self.host.context.clock.monotonic_ms());
+        }
+    }
+
+    /// Makes the connection fail if the client's host acknowledges no reply for the session timeout. Has an effect only
+    /// on Linux.
+    ///
+    /// Call this when a rate limit or the fairness throttle delays requests. Working through them keeps the session
+    /// alive, and can take many minutes, during which a dead client would keep its locks.
+    pub(super) fn detect_dead_host(&mut self, stream: &AcceptedClientSocket) {
+        if !std::mem::replace(&mut self.has_tcp_timeout, true) {
+            stream.set_tcp_user_timeout(Duration::from_millis(self.host.handle.timeout_ms.load(Ordering::Relaxed)));
         }
     }
 
@@ -140,13 +158,23 @@ impl ClientConnection {
         if !self.host.handle.is_idle() {
             if self.can_read_ahead() {
                 self.read_input(stream);
-            } else if !self.is_eof && has_unread_bytes(stream) {
+            } else if !self.is_eof && peek(stream).is_ok_and(|bytes| bytes > 0) {
                 // The input buffer is full, and the socket's unread bytes may include pings. A dead client still
                 // expires: either the events end and its input is read, or they fill the socket and the write blocks.
                 self.record_heartbeat();
             }
         }
         Ok(())
+    }
+
+    /// Sleeps for `delay` without reading or writing. As with blocked output, the connection's pending requests do not
+    /// hold up other clients meanwhile.
+    pub(super) async fn sleep_without_blocking_others(&mut self, delay: Duration) {
+        let (_blocked, end) = (BlockedRequestsGuard::new(self), Instant::now() + delay);
+        while self.release_write_permits() && Instant::now() + PERMIT_RELEASE_INTERVAL < end {
+            tokio::time::sleep(PERMIT_RELEASE_INTERVAL).await;
+        }
+        tokio::time::sleep_until(end).await;
     }
 
     /// Counts and logs a connection that is closed because its client does not read.
@@ -170,7 +198,7 @@ impl ClientConnection {
     }
 }
 
-/// Exempts a connection's outstanding requests from `globalOutstandingLimit` while its output is blocked.
+/// Exempts a connection's outstanding requests from `globalOutstandingLimit` while it cannot send their replies.
 struct BlockedRequestsGuard {
     registry: Arc<ConnectionRegistry>,
     count: usize,
@@ -191,9 +219,10 @@ impl Drop for BlockedRequestsGuard {
     }
 }
 
-/// Returns true if the kernel holds unread input for `stream`. Tokio's readiness flag can be set without any.
-fn has_unread_bytes(stream: &AcceptedClientSocket) -> bool {
-    socket2::SockRef::from(stream.tcp()).peek(&mut [MaybeUninit::uninit()]).is_ok_and(|bytes| bytes > 0)
+/// Asks the kernel for the state of the input, because tokio's readiness flag can be outdated. Returns 1 if there are
+/// unread bytes, 0 at EOF, and `WouldBlock` otherwise.
+fn peek(stream: &AcceptedClientSocket) -> std::io::Result<usize> {
+    socket2::SockRef::from(stream.tcp()).peek(&mut [MaybeUninit::uninit()])
 }
 
 /// Waits until the connection's session timeout has passed, counted from `since`. Never completes if it has none.

@@ -1,6 +1,9 @@
 //! Tests of a client connection. The tests play the replica's part by filling the connection's message queue.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod login;
+mod rate_limit;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicI64;
@@ -338,45 +341,6 @@ async fn backlog_of_a_disconnected_client_is_no_heartbeat() {
     assert_eq!(context.registry.take_touched_sessions(), []);
 }
 
-/// Regression test: a connection stayed in the queue for write permits while its logins were delayed. It could not use
-/// the permit that it was then granted, and other clients had to wait for it.
-#[tokio::test]
-async fn delayed_login_leaves_the_queue_for_write_permits() {
-    let (context, _events) = context(&ThrottleConfig { max_requests: Some(1), ..ThrottleConfig::default() });
-    let permit = context.write_throttle.waiter().try_acquire(1).unwrap();
-    let (mut connection, _handle) = connection(Arc::clone(&context));
-    connection.host.input.extend_from_slice(&write_request(1));
-    connection.iterate(None);
-    let mut task = std::task::Context::from_waker(std::task::Waker::noop());
-    assert!(std::pin::pin!(connection.host.permits.ready()).poll(&mut task).is_pending());
-    while !connection.login.is_waiting() {
-        connection.throttle_login(true);
-    }
-    drop(permit);
-    connection.finish_login_step().await;
-    assert!(context.write_throttle.waiter().try_acquire(1).is_some());
-}
-
-/// Regression test: a closed connection still served all buffered logins, each with its delay. The server's shutdown
-/// had to wait for them.
-#[tokio::test]
-async fn closed_connection_takes_no_request_after_a_delayed_login() {
-    let (mut context, _events) = context(&ThrottleConfig::default());
-    Arc::get_mut(&mut context).unwrap().auth.super_digest = Some("super:unknown".into());
-    let (mut connection, handle) = connection(context);
-    let login = AuthPacket { kind: 0, scheme: "digest".into(), auth: Some("super:wrong".into()) }.to_bytes();
-    for _ in 0..10 {
-        connection.host.input.extend_from_slice(&request(-4, OpCode::Auth, &login));
-    }
-    connection.iterate(None);
-    let before_close = handle.stats().received;
-    assert!(connection.login.is_waiting() && before_close < 10);
-    handle.close();
-    let (_client, mut stream) = socket_pair().await;
-    assert_eq!(Box::new(connection).run(&mut stream, || {}).await, ConnectionCloseInitiator::Server);
-    assert_eq!(handle.stats().received, before_close);
-}
-
 #[tokio::test]
 async fn client_that_stops_reading_leaves_the_gate() {
     let (context, _events) = context(&ThrottleConfig::default());
@@ -511,21 +475,6 @@ fn large_requests_beyond_their_limit_close_the_connection() {
     third.host.input.extend_from_slice(&request(1, OpCode::SetData, &[0; 1000])[..4]);
     third.iterate(None);
     assert!(!third.pipeline.is_closing(), "the first connection released its reservation");
-}
-
-/// Regression test: identities accompany every request, and megabytes of them disconnected followers from the leader.
-#[test]
-fn identities_per_connection_are_limited() {
-    // The client's IP address counts as one identity.
-    for (length, expected) in [(10, 64), (10_000, 2)] {
-        let (mut connection, _handle, _events) = default_connection();
-        for user in 0..100 {
-            let auth = Some(format!("{user:0length$}:secret").into());
-            connection.authenticate(-4, &AuthPacket { kind: 0, scheme: "digest".into(), auth }.to_bytes());
-        }
-        assert!(connection.pipeline.is_closing());
-        assert_eq!(connection.host.ids.len(), expected);
-    }
 }
 
 /// Regression test: the audit record of a write listed a login that had arrived after the write.
@@ -849,75 +798,6 @@ async fn requests_sent_before_eof_are_executed_in_order() {
     handle.wake();
     assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Server);
     assert_eq!(done, [1, 2]);
-}
-
-/// Sets a rate limit on the address of the test connections.
-fn limit_rate(context: &ServerContext, per_second: u32) {
-    let mut tree = DataTree::new();
-    for path in ["/zookeeper/limits", "/zookeeper/limits/ip:127.0.0.1"] {
-        let (path, data) = (path.to_owned(), Some(Bytes::from(per_second.to_string())));
-        let create = CreateTxn { path, data, acl: Acl::read_only(), ephemeral: false, parent_cversion: -1 };
-        tree.apply(&TxnHeader::default(), &Txn::Create(false, create), &mut Vec::new());
-    }
-    context.shared.replace(tree, BTreeMap::new());
-}
-
-/// Regression test: a client that keeps sending requests sends no pings. If many connections shared its rate limit, it
-/// received nothing until its read timeout, and all its queued requests failed.
-#[test]
-fn rate_limited_client_that_does_not_ping_gets_a_reply_in_time() {
-    let (context, _events) = context(&ThrottleConfig::default());
-    limit_rate(&context, 1);
-    let send = |client: &mut ClientConnection, now_ms: u64, frame: Bytes| {
-        client.host.input.extend_from_slice(&frame);
-        client.host.now_ms = now_ms;
-        client.gate.begin_iteration(&client.host);
-        client.submit_requests(&mut LazyTreeReadGuard::new(&context.shared));
-        output_xids(client)
-    };
-    let mut clients: Vec<_> = (0..60).map(|_| connection(Arc::clone(&context))).collect();
-    for (client, handle) in &mut clients {
-        handle.timeout_ms.store(6_000, Ordering::Relaxed);
-        send(client, 0, read_request(1));
-    }
-    let (last, _) = clients.last_mut().unwrap();
-    assert!(send(last, 2_500, read_request(2)).is_empty());
-    assert_eq!(send(last, 3_500, read_request(3)), [1], "the client's read timeout is 4 s");
-    assert_eq!(send(last, 6_000, request(-2, OpCode::Ping, b"")), [-2]);
-    assert!(send(last, 7_000, read_request(4)).is_empty(), "the reply to the ping was enough");
-}
-
-/// Regression test: the backlog of a rate-limited client kept its session alive for many minutes after its host died.
-#[cfg(target_os = "linux")]
-#[tokio::test]
-async fn rate_limited_connection_is_closed_if_its_host_dies() {
-    /// The classic BPF instruction `ret #k`. With `k` set to 0, the socket drops every incoming packet.
-    const BPF_RET_K: u16 = 0x06;
-    let (context, _events) = context(&ThrottleConfig::default());
-    limit_rate(&context, 1);
-    let (mut client, handle, serving) = spawn_connection(context).await;
-    handle.timeout_ms.store(500, Ordering::Relaxed);
-    let request = read_request(1);
-    client.write_all(&request.repeat(3 * MAX_READ_AHEAD_BYTES / 2 / request.len())).await.unwrap();
-    wait_until(|| handle.input_bytes.load(Ordering::Relaxed) >= MAX_READ_AHEAD_BYTES).await;
-    socket2::SockRef::from(&client).attach_filter(&[socket2::SockFilter::new(BPF_RET_K, 0, 0, 0)]).unwrap();
-    let closed_by = tokio::time::timeout(std::time::Duration::from_secs(50), serving).await;
-    assert_eq!(closed_by.unwrap().unwrap(), ConnectionCloseInitiator::Client);
-}
-
-/// Regression test: when a client shut down its sending side, the requests that a rate limit was holding were dropped.
-#[tokio::test]
-async fn rate_limited_requests_are_answered_after_eof() {
-    let (context, _events) = context(&ThrottleConfig::default());
-    limit_rate(&context, 10);
-    let (mut client, handle, serving) = spawn_connection(context).await;
-    handle.timeout_ms.store(30_000, Ordering::Relaxed);
-    client.write_all(&[1, 2, 3, 4, 5].map(read_request).concat()).await.unwrap();
-    client.shutdown().await.unwrap();
-    for xid in 1..=5 {
-        assert_eq!(receive_xid(&mut client).await, xid);
-    }
-    assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Client);
 }
 
 /// Regression test: an exiting client sent `closeSession` without waiting for the reply. The request was dropped if it
