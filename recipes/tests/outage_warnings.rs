@@ -5,16 +5,17 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{Client, ClientUnavailableReason};
+use menagerie_core::client::{Client, ClientUnavailableReason, CreateOptions};
 use menagerie_core::embedded::Server;
 use menagerie_core::server::ServerConfig;
-use menagerie_core::wire::{CreateMode, ErrorCode};
+use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Perms};
 use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::topic::TopicRetentionPolicy;
 use menagerie_recipes::{Election, Error, Lock, MissingParentPolicy, PersistentNodeStatus, Queue, Topic};
 
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
+use crate::support::task_cluster::{MasterWorkerFixture, completed};
 use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT, eventually, expire_while_partitioned,
     skip_past_session_timeout, skip_time, soon,
@@ -250,6 +251,37 @@ async fn publisher_warns_once_that_it_cannot_delete_old_messages() -> TestResult
         topic.clone().publish(&3).await?;
         let warnings = lines.take().iter().filter(|line| line.contains("WARN") && line.contains("NOAUTH")).count();
         assert_eq!(warnings, expected, "{permissions}");
+    }
+    Ok(())
+}
+
+/// Regression test: servers send no event for an unreadable znode. A task therefore waited without a log line if the
+/// master could not read it, or if the worker could not read its assignment, even after the ACL was corrected.
+#[tokio::test]
+async fn unreadable_task_or_assignment_is_reported_and_retried() -> TestResult {
+    let unreadable = vec![Acl::new(Perms::parse("cdwa").ok_or("no permissions")?, "world", "anyone")];
+    for is_assignment in [false, true] {
+        let (lines, cluster) = (LogCapture::default(), MasterWorkerFixture::start().await?);
+        let _guard = set_subscriber(lines.clone());
+        let (tasks, _worker) = (cluster.tasks().await?, cluster.worker("w1").await?);
+        let mut master = cluster.master("m1").await?;
+        master.joined(1).await?;
+        // Once a task has completed, the master and the worker have finished their first listings.
+        completed(&tasks.submit_raw("echo", "").await?).await?;
+        let client = cluster.service.client().await?;
+        let hidden = if is_assignment { "assign/w1/task-x" } else { "tasks/task-x" };
+        if is_assignment {
+            // Without a master, only the worker can find the assignment.
+            master.shut_down().await?;
+            client.create(&cluster.path("tasks/task-x"), "echo 1", CreateMode::Persistent).await?;
+        }
+        let options = CreateOptions::new(CreateMode::Persistent).acl(unreadable.clone());
+        client.create(&cluster.path(hidden), "echo 1", options).await?;
+        skip_time(Duration::from_secs(10)).await?;
+        wait_for_log_line(&lines, &["WARN", hidden, "NOAUTH"]).await?;
+        cluster.set_permissions(hidden, "cdrwa").await?;
+        eventually("the task has an outcome", || cluster.children("tasks/task-x"), |names| names == &["status"])
+            .await?;
     }
     Ok(())
 }

@@ -174,6 +174,7 @@
 
 mod batch;
 mod event;
+mod hidden_children;
 #[cfg(feature = "json")]
 mod kind;
 mod master;

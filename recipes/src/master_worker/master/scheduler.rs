@@ -29,6 +29,7 @@ use crate::master_worker::batch::{
     ZnodeReadResult, is_conflict, optional,
 };
 use crate::master_worker::event::{MasterEvent, MasterWorkerEventCallback};
+use crate::master_worker::hidden_children::HiddenChildrenCheck;
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
 use crate::master_worker::transition::{is_finished, is_obsolete, repair_id};
 
@@ -50,6 +51,7 @@ pub(super) struct MasterTaskScheduler<'a> {
     reader: ZnodeBatchReader,
     writer: SizeLimitedMultiWriter,
     needs_listing: bool,
+    hidden_tasks: HiddenChildrenCheck,
     /// The czxid of `/tasks`. If it changes, the directory was recreated, and a known name may belong to a new task.
     tasks_czxid: Option<Zxid>,
     /// The tasks to read again at the next tick that finds no pending repairs, because a request for them was denied.
@@ -88,6 +90,7 @@ impl<'a> MasterTaskScheduler<'a> {
             reader: ZnodeBatchReader::new(),
             writer: SizeLimitedMultiWriter::new(),
             needs_listing: true,
+            hidden_tasks: HiddenChildrenCheck::new(),
             tasks_czxid: None,
             deferred: BTreeSet::new(),
             retried: BTreeSet::new(),
@@ -127,7 +130,11 @@ impl<'a> MasterTaskScheduler<'a> {
         }
         let MasterSchedulingState { stale_tasks, unverified_tasks, stale_workers, .. } = &self.cluster;
         if stale_tasks.is_empty() && unverified_tasks.is_empty() && stale_workers.is_empty() {
-            self.wait().await;
+            let (known, MasterTerm { client, paths, .. }) = (self.cluster.tasks.len() + self.deferred.len(), self.term);
+            self.needs_listing = self.hidden_tasks.finds_more_than(known, client, &paths.tasks).await;
+            if !self.needs_listing {
+                self.wait().await;
+            }
         }
         Ok(None)
     }
@@ -135,6 +142,7 @@ impl<'a> MasterTaskScheduler<'a> {
     fn apply_events(&mut self) {
         let paths = &self.term.paths;
         for event in self.feed.take() {
+            self.hidden_tasks.postpone();
             match event.kind {
                 WatchedEventKind::NodeDeleted
                     if [&paths.tasks, &paths.workers, &paths.assign].contains(&&event.path) =>
@@ -180,10 +188,8 @@ impl<'a> MasterTaskScheduler<'a> {
         let is_backing_off = self.cluster.workers.values().any(|worker| worker.backoff_until.is_some());
         let has_retries = !self.deferred.is_empty() || !self.unreadable_workers.is_empty();
         let needs_tick = is_backing_off || has_retries || !self.cluster.ready.is_idle();
-        match needs_tick.then_some(self.next_tick).into_iter().chain(self.cluster.next_timer()).min() {
-            Some(deadline) => timeout_at(deadline, self.feed.changed()).await.unwrap_or(()),
-            None => self.feed.changed().await,
-        }
+        let timers = needs_tick.then_some(self.next_tick).into_iter().chain(self.cluster.next_timer());
+        timeout_at(timers.fold(self.hidden_tasks.due, Instant::min), self.feed.changed()).await.unwrap_or(());
     }
 
     /// Lists the tasks, workers and inboxes. Runs after the election, and whenever the cached state may be incomplete.

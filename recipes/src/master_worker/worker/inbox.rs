@@ -33,6 +33,7 @@ use crate::master_worker::batch::{
     MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader, ZnodeReadResult, optional,
 };
 use crate::master_worker::event::WorkerEvent;
+use crate::master_worker::hidden_children::HiddenChildrenCheck;
 use crate::master_worker::paths::{ensure_directory, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord, encode_progress};
 use crate::master_worker::transition::{EndAssignmentOps, TaskAssignment, is_finished, is_obsolete};
@@ -53,6 +54,7 @@ pub(super) struct WorkerTaskInbox<'a> {
     marked_czxid: Option<Zxid>,
     watch: Option<PersistentWatch>,
     needs_listing: bool,
+    hidden_assignments: HiddenChildrenCheck,
     entries: BTreeMap<String, AssignmentInboxEntry>,
     /// The tasks whose assignment must be read.
     stale: BTreeSet<String>,
@@ -132,6 +134,11 @@ impl DrainableJobConsumer for WorkerTaskInbox<'_> {
             if self.is_draining && self.entries.is_empty() {
                 return Ok(());
             }
+            let (known, client) = (self.entries.len() + self.deferred.len(), &self.registration.client);
+            if self.hidden_assignments.finds_more_than(known, client, &self.path).await {
+                self.needs_listing = true;
+                continue;
+            }
             self.wait().await;
         }
     }
@@ -178,6 +185,7 @@ impl<'a> WorkerTaskInbox<'a> {
             marked_czxid: None,
             watch: None,
             needs_listing: true,
+            hidden_assignments: HiddenChildrenCheck::new(),
             entries: BTreeMap::new(),
             stale: BTreeSet::new(),
             deferred: BTreeSet::new(),
@@ -205,6 +213,7 @@ impl<'a> WorkerTaskInbox<'a> {
     }
 
     fn on_event(&mut self, event: &WatchedEvent) {
+        self.hidden_assignments.postpone();
         match (event.kind, relative(&event.path, &self.path)) {
             (WatchedEventKind::NodeDataChanged, _) | (WatchedEventKind::NodeCreated, None) => {}
             (WatchedEventKind::NodeDeleted, Some(task)) if !self.entries.contains_key(task) => {}
@@ -226,7 +235,7 @@ impl<'a> WorkerTaskInbox<'a> {
             TaskAssignmentPhase::Ending(_) => false,
         };
         let progress_due = self.entries.values().any(has_progress).then_some(self.next_progress);
-        let deadline = progress_due.into_iter().chain(self.retry_at).min();
+        let deadline = progress_due.into_iter().chain(self.retry_at).fold(self.hidden_assignments.due, Instant::min);
         let Some(watch) = &mut self.watch else { return };
         tokio::select! {
             biased;
@@ -237,7 +246,7 @@ impl<'a> WorkerTaskInbox<'a> {
             Some(joined) = self.handlers.join_next_with_id() => self.on_joined(joined),
             Ok(()) = self.abandoned.changed() => {}
             () = self.registration.attempt_changed.notified() => {}
-            () = sleep_until(deadline.unwrap_or(self.next_progress)), if deadline.is_some() => {}
+            () = sleep_until(deadline) => {}
         }
     }
 
