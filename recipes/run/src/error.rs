@@ -55,6 +55,9 @@ impl MenagerieRunCliError {
             MenagerieRunCliError::Recipe(menagerie_recipes::Error::Client(error)) if error.is_connection_loss() => {
                 EXIT_NO_SERVER
             }
+            MenagerieRunCliError::Recipe(menagerie_recipes::Error::Timeout { unavailable_reason: Some(_), .. }) => {
+                EXIT_NO_SERVER
+            }
             MenagerieRunCliError::Lost { .. } => EXIT_LOST,
             MenagerieRunCliError::Spawn { source, .. } if source.kind() == io::ErrorKind::NotFound => EXIT_NOT_FOUND,
             MenagerieRunCliError::Spawn { .. } => EXIT_CANNOT_EXECUTE,

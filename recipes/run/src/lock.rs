@@ -109,6 +109,8 @@ pub(crate) async fn lock(
     let guard = match signals.unless_interrupted(Box::pin(options.acquire(&session.client))).await? {
         Ok(Some(guard)) => guard,
         Ok(None) => return Ok(options.give_up(&format!("{} is held by another process", options.path))),
+        // Without a server, the lock may well be free, so this is not a conflict.
+        Err(error @ Error::Timeout { unavailable_reason: Some(_), .. }) => return Err(error.into()),
         Err(error) if error.is_timeout() => return Ok(options.give_up(&error.to_string())),
         Err(error) => return Err(error.into()),
     };

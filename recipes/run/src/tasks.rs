@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use menagerie_core::wire::path;
 use menagerie_recipes::master_worker::{TaskClient, TaskResultStream};
-use menagerie_recipes::{Bytes, Client};
+use menagerie_recipes::{Bytes, Client, Error};
 
 use crate::error::{EXIT_TASK_FAILED, MenagerieRunCliError, SubcommandResult, explain};
 use crate::values;
@@ -134,13 +134,15 @@ pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> Subco
         }
     }
     // The stream yields the errors of the rejected tasks first.
+    let mut code = 0;
     for _ in 0..rejected {
         if let Some((index, Err(error))) = results.next().await {
             // Do not say "not submitted": after a lost reply, the task may exist. The error describes that case.
             note!("line {}: {}", index + 1, explain(&error));
+            code = code.max(task_exit_code(error));
         }
     }
-    Ok(if rejected == 0 { 0 } else { EXIT_TASK_FAILED })
+    Ok(code)
 }
 
 async fn wait_for_outputs(
@@ -180,11 +182,19 @@ async fn print_outputs(results: TaskResultStream<Bytes>) -> SubcommandResult {
             Ok(output) => print(&output)?,
             Err(error) => {
                 note!("{}", explain(&error));
-                code = EXIT_TASK_FAILED;
+                code = code.max(task_exit_code(error));
             }
         }
     }
     Ok(code)
+}
+
+/// Returns the exit code for the error of one task. Among several tasks, the highest code applies.
+fn task_exit_code(error: Error) -> u8 {
+    match error {
+        Error::TaskFailed { .. } | Error::TaskCancelled { .. } | Error::TaskNotFound { .. } => EXIT_TASK_FAILED,
+        error => MenagerieRunCliError::from(error).exit_code(),
+    }
 }
 
 pub(crate) async fn list(options: &ListTasksCliOptions, client: &Client) -> SubcommandResult {
@@ -233,7 +243,7 @@ pub(crate) async fn requeue(options: &TaskSelectionCliOptions, client: &Client) 
     for name in &options.names {
         match tasks.requeue_raw(name).await {
             Ok(task) => print_line(task.name())?,
-            Err(error @ menagerie_recipes::Error::DeadLetterNotFound { .. }) => {
+            Err(error @ Error::DeadLetterNotFound { .. }) => {
                 note!("{error}");
                 code = EXIT_TASK_FAILED;
             }

@@ -152,6 +152,28 @@ fn rejected_request_names_its_cause() -> TestResult {
     check(script, "1\n")
 }
 
+/// Regression test: a timeout during an outage counted as a conflict, which `-E 0` turned into a silent success.
+#[test]
+fn lock_timeout_without_a_server_is_not_a_conflict() -> TestResult {
+    let script = r"
+        menagerie-run lock /x -- sh -c ': >held; exec sleep 600' &
+        await held
+        menagerie-run lock /x -w 20 -E 0 -- true 2> log &
+        until menagerie cli ls /x | grep -q ,; do sleep 0.05; done
+        kill -9 $SERVER
+        wait $!; echo $?; grep -c 'no server' log";
+    check(script, "122\n1\n")
+}
+
+/// Regression test: these failures exited with 1, which is reserved for a task that failed.
+#[test]
+fn rejected_task_request_is_not_a_task_failure() -> TestResult {
+    let script = r"
+        head -c 2000000 /dev/zero | menagerie-run submit k --lines; echo $?
+        menagerie-run submit k --acl world:anyone:cdwa --wait; echo $?";
+    check(script, "125\n125\n")
+}
+
 /// Regression test: the first warning caused a panic if standard error could not be written.
 #[test]
 fn cron_continues_if_its_warnings_cannot_be_written() -> TestResult {
