@@ -34,12 +34,13 @@ impl AcceptedClientSocket {
         }
     }
 
-    /// Makes reads and writes fail once sent data has been unacknowledged for `timeout`. Has an effect only on Linux.
+    /// Makes reads and writes fail once sent data has been unacknowledged, or the client's receive window has been
+    /// full, for `timeout`. `None` restores the system's default. Has an effect only on Linux.
     #[cfg_attr(not(target_os = "linux"), allow(unused_variables, clippy::unused_self, reason = "no effect"))]
-    pub(crate) fn set_tcp_user_timeout(&self, timeout: std::time::Duration) {
+    pub(crate) fn set_tcp_user_timeout(&self, timeout: Option<std::time::Duration>) {
         // This fails only if the client has already disconnected, which the next read or write reports.
         #[cfg(target_os = "linux")]
-        let _ = socket2::SockRef::from(self.tcp()).set_tcp_user_timeout(Some(timeout));
+        let _ = socket2::SockRef::from(self.tcp()).set_tcp_user_timeout(timeout);
     }
 
     /// Waits for read readiness. Unlike [`TcpStream::readable`], it supports only one waiting task and keeps the future

@@ -1,8 +1,6 @@
 //! Accepts client connections, then establishes their sessions or answers their four-letter words.
 
 use std::future::poll_fn;
-use std::io::ErrorKind;
-use std::mem::MaybeUninit;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -18,7 +16,7 @@ use super::admission::{ClientConnectionLimiter, ClientConnectionPermit, Connecti
 use super::client_port::ClientPortListeners;
 use super::connection::{
     ClientConnection, ConnectionCloseInitiator, MAX_UNAUTHENTICATED_FRAME_BYTES, SessionResumeAuthDecision,
-    catch_up_for_resume, check_resume, describe_frame_error, take_word,
+    catch_up_for_resume, check_resume, describe_frame_error, has_hung_up, may_have_timed_out, take_word,
 };
 use crate::replica::ConnId;
 use crate::server::ServerContext;
@@ -329,7 +327,7 @@ impl PreSessionConnection<'_> {
             caught_up = catch_up_for_resume(self.context, &request) => caught_up?,
             () = handle.closed() => return Err(ConnectionCloseInitiator::Server),
         }
-        if request.session_id != 0 && self.has_hung_up() {
+        if request.session_id != 0 && has_hung_up(self.stream, &mut self.input).await {
             return Err(ConnectionCloseInitiator::Client);
         }
         self.admit(&request)?;
@@ -354,7 +352,29 @@ impl PreSessionConnection<'_> {
             // The client got no session, so its retries must not use up the limit of its address.
             self.permit.record_session_closed();
         }
-        self.send_response(&response?, since_ms).await
+        let response = response?;
+        if !is_new && response.timeout_ms > 0 {
+            self.check_client_is_waiting(&response, since_ms).await?;
+        }
+        self.send_response(&response, since_ms).await
+    }
+
+    /// Fails if the client may have given up while the replica resumed its session. If it moves the session after this
+    /// check, the writes that it sent behind its connect request fail with `SESSIONMOVED`.
+    async fn check_client_is_waiting(
+        &mut self,
+        response: &ConnectResponse,
+        since_ms: u64,
+    ) -> Result<(), ConnectionCloseInitiator> {
+        if has_hung_up(self.stream, &mut self.input).await {
+            return Err(ConnectionCloseInitiator::Client);
+        }
+        let (waited_ms, timeout_ms) =
+            (self.context.clock.monotonic_ms() - since_ms, response.timeout_ms.unsigned_abs());
+        if may_have_timed_out(&self.input, waited_ms, timeout_ms.into()) {
+            return Err(ConnectionCloseInitiator::Server);
+        }
+        Ok(())
     }
 
     /// Passes a connect request to the replica and returns its response. Fails if the connection is rejected or closed
@@ -374,18 +394,6 @@ impl PreSessionConnection<'_> {
             return Err(ConnectionCloseInitiator::Server);
         };
         Ok(response)
-    }
-
-    /// Returns whether the client has already closed the connection. A client that timed out resumes its session on a
-    /// new connection, and processing the stale connect request would steal the session back.
-    fn has_hung_up(&mut self) -> bool {
-        let read = match self.stream {
-            AcceptedClientSocket::Plain(stream) => SockRef::from(&*stream).peek(&mut [MaybeUninit::uninit()]),
-            // With TLS, a `close_notify` record precedes EOF and must be read, so peeking is not enough.
-            #[cfg(feature = "tls")]
-            AcceptedClientSocket::Tls(socket) => socket.try_read_buf(&mut self.input),
-        };
-        read.map_or_else(|error| error.kind() != ErrorKind::WouldBlock, |read| read == 0)
     }
 
     /// Counts a new session for this address, waiting while the address has too many unclosed sessions.
@@ -579,5 +587,49 @@ mod tests {
         let remaining =
             |permit: &ClientConnectionPermit| (0..200_000).take_while(|_| permit.try_count_session(0)).count();
         assert_eq!(remaining(&permit), remaining(&admit()));
+    }
+
+    /// Regression test: a client sent a write behind its connect request, gave up, and resumed its session elsewhere.
+    /// The write hid the EOF, so this server took the session back and ran the write after the client's later ones.
+    #[tokio::test]
+    async fn abandoned_resume_without_a_login_is_refused() {
+        use tokio::io::AsyncWriteExt;
+
+        for case in ["waits", "closes before the resume", "closes during the resume", "times out"] {
+            let (context, events) = context(&ThrottleConfig::default());
+            let (remote, metrics) = (SocketAddr::from(([127, 0, 0, 1], 1)), Arc::clone(&context.metrics));
+            let handle = Arc::new(ConnectionHandle::new(remote, context.clock, metrics, &context.registry));
+            let permit = ClientConnectionLimiter::new(0, 0, u32::MAX).admit(remote.ip()).unwrap();
+            let slot = EvictingConnectionLimiter::new("test", 8).acquire(remote.ip()).await.unwrap();
+            let (mut client, mut stream) = socket_pair().await;
+            client.write_all(b"a pipelined request").await.unwrap();
+            if case == "closes before the resume" {
+                client.shutdown().await.unwrap();
+            }
+            let input = BytesMut::from(&frame::encode(&ConnectRequest { session_id: 7, ..Default::default() })[..]);
+            let (context, handle, permit, slot, stream) = (&*context, &handle, &permit, &slot, &mut stream);
+            let mut handshake =
+                PreSessionConnection { context, conn: 1, handle, permit, slot, stream, input, deferred: None };
+            let replica = async {
+                while !matches!(events.try_recv(), Ok(EventLoopInput::Connect { .. })) {
+                    tokio::task::yield_now().await;
+                }
+                assert_ne!(case, "closes before the resume");
+                if case == "closes during the resume" {
+                    client.shutdown().await.unwrap();
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+                let timeout_ms = if case == "times out" { 30 } else { 600_000 };
+                let response = ConnectResponse { session_id: 7, timeout_ms, ..ConnectResponse::default() };
+                handle.queue(ConnectionOutboxMessage::Connected(response));
+                handle.wake();
+                std::future::pending().await
+            };
+            let opened = tokio::select! {
+                opened = handshake.open() => opened,
+                never = replica => never,
+            };
+            assert_eq!(opened.is_ok(), case == "waits", "the client {case}");
+        }
     }
 }

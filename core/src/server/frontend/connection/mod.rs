@@ -30,7 +30,9 @@ use crate::wire::{ErrorCode, Zxid, frame};
 use gate::RateLimitAndOperatorActionGate;
 use host::{ConnectionPipelineHost, PendingRequestContext};
 use login::ServerSaslLoginState;
-pub(super) use resume::{SessionResumeAuthDecision, catch_up_for_resume, check_resume};
+pub(super) use resume::{
+    SessionResumeAuthDecision, catch_up_for_resume, check_resume, has_hung_up, may_have_timed_out,
+};
 use socket::{MAX_READ_AHEAD_BYTES, READ_CHUNK_BYTES};
 
 /// Size of the length prefix of a frame.
@@ -46,7 +48,7 @@ pub(super) struct ClientConnection {
     gate: RateLimitAndOperatorActionGate,
     /// True once the client has stopped sending. Its earlier requests are still served.
     is_eof: bool,
-    /// Whether [`ClientConnection::detect_dead_host`] has set the socket's timeout.
+    /// Whether [`ClientConnection::set_dead_host_detection`] has set the socket's timeout.
     has_tcp_timeout: bool,
     /// This connection's share of the server-wide limit on received bytes: its pending requests and its input buffer.
     memory: ClientBufferReservation,
@@ -155,18 +157,18 @@ impl ClientConnection {
                 Box::pin(self.finish_login_step()).await;
                 continue;
             }
+            self.set_dead_host_detection(stream, self.has_delayed_backlog());
             let must_yield = std::mem::take(&mut has_more_input) || self.pipeline.must_yield();
             let input_bytes = self.host.input.len();
-            if !self.host.is_disconnected {
-                match self.write_output(stream).await {
-                    Ok(()) => {}
-                    Err(ConnectionCloseInitiator::Client) => {
-                        self.host.is_disconnected = true;
-                        self.host.context.registry.set_read_paused(&handle, false);
-                        on_disconnect();
-                    }
-                    Err(ConnectionCloseInitiator::Server) => return Some(ConnectionCloseInitiator::Server),
+            if !self.host.is_disconnected
+                && let Err(closed_by) = self.write_output(stream).await
+            {
+                if closed_by == ConnectionCloseInitiator::Server {
+                    return Some(closed_by);
                 }
+                self.host.is_disconnected = true;
+                self.host.context.registry.set_read_paused(&handle, false);
+                on_disconnect();
             }
             let is_disconnected = self.host.is_disconnected;
             if is_disconnected {
@@ -193,9 +195,6 @@ impl ClientConnection {
             handle.reading.store(!paused, Ordering::Relaxed);
             let may_miss_pings = paused && !is_disconnected && !self.is_eof && !self.can_read_ahead();
             self.host.context.registry.set_read_paused(&handle, may_miss_pings);
-            if (may_miss_pings && self.gate.is_holding()) || self.host.scheduler.is_waiting() {
-                self.detect_dead_host(stream);
-            }
             if std::mem::replace(&mut has_waited, true) && !is_disconnected && self.is_idle() {
                 return None;
             }
@@ -221,6 +220,11 @@ impl ClientConnection {
                 }
             }
         }
+    }
+
+    /// Returns true if a rate limit or the fairness throttle delays requests that would keep the session alive.
+    fn has_delayed_backlog(&self) -> bool {
+        (self.gate.is_holding() && !self.can_read_ahead()) || self.host.scheduler.is_delaying()
     }
 
     /// Sends the replies that were queued before the close, as far as the socket accepts them without blocking.

@@ -4,11 +4,13 @@
 //! replica sees the connect request only once the client has proved its identity. Until then the session, its timeout
 //! and its current connection are unaffected, and the handle's session id is 0.
 
+use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, Bytes, BytesMut};
 
+use super::socket::{MAX_READ_AHEAD_BYTES, READ_CHUNK_BYTES, peek};
 use super::{ClientConnection, ConnectionCloseInitiator, MAX_UNAUTHENTICATED_FRAME_BYTES};
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
 use crate::replica::session_identity::HashedSessionIdentity;
@@ -87,6 +89,36 @@ fn may_lack_record(context: &ServerContext, request: &ConnectRequest) -> bool {
 fn requires_identity(context: &ServerContext) -> bool {
     !context.auth.enforced_schemes.is_empty()
         || (context.tls.is_some() && context.config.tls.clients.client_auth == ClientAuth::Need)
+}
+
+/// Returns whether a client that is resuming its session has closed the connection. Appends the requests ahead of the
+/// EOF to `input`, up to the read-ahead limit.
+///
+/// Such a client may have resumed its session elsewhere. The writes that it sent on this connection must not run,
+/// because they would take effect after its later ones.
+pub(in crate::server::frontend) async fn has_hung_up(stream: &mut AcceptedClientSocket, input: &mut BytesMut) -> bool {
+    let would_block = |error: std::io::Error| error.kind() == ErrorKind::WouldBlock;
+    while input.len() < MAX_READ_AHEAD_BYTES && !peek(stream).is_err_and(would_block) {
+        input.reserve(READ_CHUNK_BYTES);
+        let read = stream.readable().await.and_then(|()| stream.try_read_buf(input));
+        if read.map_or_else(|error| !would_block(error), |bytes| bytes == 0) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns whether a client that is resuming its session has sent the requests in `input` and may have given up on them
+/// after `waited_ms` without a reply. This covers an EOF that [`has_hung_up`] cannot see yet.
+pub(in crate::server::frontend) fn may_have_timed_out(input: &[u8], waited_ms: u64, timeout_ms: u64) -> bool {
+    // Clients reconnect after two thirds of the session timeout, and sometimes after one third. Use the shorter time if
+    // the input is too long to read to its end.
+    let thirds = if input.len() < MAX_READ_AHEAD_BYTES { 2 } else { 1 };
+    let has_timed_out = !input.is_empty() && waited_ms >= timeout_ms * thirds / 3;
+    if has_timed_out {
+        tracing::info!(waited_ms, timeout_ms, "resuming a session took too long; closing connection");
+    }
+    has_timed_out
 }
 
 /// Decides how to handle the connect request of a client that has the identities `ids` so far. May clear or replace the
@@ -193,7 +225,8 @@ impl ClientConnection {
             // Resume the session before sending the buffered reply to the last login. A client that receives that reply
             // can then rely on having its session.
             self.resume(request).await?;
-            // The resume may have been slow. From here on, a move to another connection makes these requests fail.
+            // Check again, because the resume may have been slow. If the client resumes its session elsewhere after
+            // this point, its buffered writes fail with `SESSIONMOVED`.
             self.check_client_is_waiting(stream, replied_ms).await?;
             self.host.end_iteration();
             self.write_output(stream).await?;
@@ -219,25 +252,17 @@ impl ClientConnection {
             .send(EventLoopInput::Requests { requests: vec![request], sent_ms: context.clock.monotonic_ms() });
     }
 
-    /// Fails if the client has closed this connection, or has had no reply since `replied_ms` for its read timeout.
-    ///
-    /// Such a client may have resumed its session elsewhere. This connection must not take the session back, or the
-    /// writes that the client sent behind its login would take effect after its later ones.
+    /// Fails if the client may have given up on this connection, on which it last got a reply at `replied_ms`.
     async fn check_client_is_waiting(
         &mut self,
         stream: &mut AcceptedClientSocket,
         replied_ms: u64,
     ) -> Result<(), ConnectionCloseInitiator> {
-        // EOF is visible only after the requests ahead of it have been read.
-        self.read_ahead(stream).await;
-        if self.is_eof {
+        if self.is_eof || has_hung_up(stream, &mut self.host.input).await {
             return Err(ConnectionCloseInitiator::Client);
         }
-        // Clients reconnect after two thirds of the session timeout without a reply.
-        let read_timeout_ms = self.host.handle.timeout_ms.load(Ordering::Relaxed) * 2 / 3;
-        if self.host.context.clock.monotonic_ms() >= replied_ms + read_timeout_ms {
-            let remote = self.host.handle.remote;
-            tracing::info!(%remote, read_timeout_ms, "logging in and resuming a session took too long; closing connection");
+        let timeout_ms = self.host.handle.timeout_ms.load(Ordering::Relaxed);
+        if may_have_timed_out(&self.host.input, self.host.context.clock.monotonic_ms() - replied_ms, timeout_ms) {
             return Err(ConnectionCloseInitiator::Server);
         }
         Ok(())

@@ -63,11 +63,15 @@ impl ConnectionFairnessThrottle {
         !matches!(self.wait, RequestWaitReason::Nothing)
     }
 
+    /// Returns true if a request waits for a pause to end or for the read gate.
+    pub(super) fn is_delaying(&self) -> bool {
+        matches!(self.wait, RequestWaitReason::Pause { .. } | RequestWaitReason::Gate { .. })
+    }
+
     /// Returns true if a request has waited at least `STALL_MS` for a pause to end or for the read gate. The caller
     /// then answers pings ahead of it, so that the client does not time out.
     pub(super) fn is_stalled(&self, now_ms: u64) -> bool {
-        matches!(self.wait, RequestWaitReason::Pause { .. } | RequestWaitReason::Gate { .. })
-            && now_ms >= self.since_ms + STALL_MS
+        self.is_delaying() && now_ms >= self.since_ms + STALL_MS
     }
 
     /// Releases the read gate's permit, so that the next expensive read can start. Call this after yielding.

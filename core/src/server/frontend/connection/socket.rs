@@ -49,13 +49,6 @@ impl ClientConnection {
         !self.is_eof
     }
 
-    /// Reads what the kernel has already received, including an EOF, up to the read-ahead limit.
-    pub(super) async fn read_ahead(&mut self, stream: &mut AcceptedClientSocket) {
-        while self.can_read_ahead() && !peek(stream).is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
-            self.is_eof = stream.readable().await.is_err() || !self.read_input(stream);
-        }
-    }
-
     /// Returns true if the socket should be read even while requests are paused.
     pub(super) fn can_read_ahead(&self) -> bool {
         !self.is_eof && self.host.input.len() < MAX_READ_AHEAD_BYTES
@@ -67,14 +60,16 @@ impl ClientConnection {
         }
     }
 
-    /// Makes the connection fail if the client's host acknowledges no reply for the session timeout. Has an effect only
-    /// on Linux.
+    /// Sets whether the connection fails if the client's host acknowledges no reply for the session timeout. Has an
+    /// effect only on Linux.
     ///
-    /// Call this when a rate limit or the fairness throttle delays requests. Working through them keeps the session
-    /// alive, and can take many minutes, during which a dead client would keep its locks.
-    pub(super) fn detect_dead_host(&mut self, stream: &AcceptedClientSocket) {
-        if !std::mem::replace(&mut self.has_tcp_timeout, true) {
-            stream.set_tcp_user_timeout(Duration::from_millis(self.host.handle.timeout_ms.load(Ordering::Relaxed)));
+    /// Enable this while a rate limit or the fairness throttle delays requests. Working through them keeps the session
+    /// alive, and can take many minutes, during which a dead client would keep its locks. Disable it otherwise, because
+    /// it also disconnects a slow reader whose receive window stays full for that long.
+    pub(super) fn set_dead_host_detection(&mut self, stream: &AcceptedClientSocket, is_enabled: bool) {
+        if std::mem::replace(&mut self.has_tcp_timeout, is_enabled) != is_enabled {
+            let timeout = Duration::from_millis(self.host.handle.timeout_ms.load(Ordering::Relaxed));
+            stream.set_tcp_user_timeout(is_enabled.then_some(timeout));
         }
     }
 
@@ -113,6 +108,7 @@ impl ClientConnection {
                 unsent_reply = self.host.scheduler.leave_read_gate(&self.host.context, output_bytes);
                 release_at = Some(Instant::now() + PERMIT_RELEASE_INTERVAL);
                 blocked = Some(BlockedRequestsGuard::new(self));
+                self.set_dead_host_detection(stream, false);
                 // A session is kept alive while the server pauses reads on its connection. This client is not reading
                 // its replies, so mark reads as not paused to let the session expire.
                 self.host.context.registry.set_read_paused(&self.host.handle, false);
@@ -154,17 +150,22 @@ impl ClientConnection {
             self.host.handle.writing.store(false, Ordering::Relaxed);
         }
         buffers::release(self.pipeline.output());
-        // Queued messages take priority over the socket, so a steady stream of watch events would hide the pings.
         if !self.host.handle.is_idle() {
-            if self.can_read_ahead() {
-                self.read_input(stream);
-            } else if !self.is_eof && peek(stream).is_ok_and(|bytes| bytes > 0) {
-                // The input buffer is full, and the socket's unread bytes may include pings. A dead client still
-                // expires: either the events end and its input is read, or they fill the socket and the write blocks.
-                self.record_heartbeat();
-            }
+            self.look_for_pings(stream);
         }
         Ok(())
+    }
+
+    /// Reads ahead although messages are queued. They take priority over the socket, so a steady stream of watch events
+    /// would hide the client's pings.
+    fn look_for_pings(&mut self, stream: &mut AcceptedClientSocket) {
+        if self.can_read_ahead() {
+            self.read_input(stream);
+        } else if !self.is_eof && peek(stream).is_ok_and(|bytes| bytes > 0) {
+            // The input buffer is full, and the socket's unread bytes may include pings. A dead client still expires:
+            // either the events end and its input is read, or they fill the socket and the write blocks.
+            self.record_heartbeat();
+        }
     }
 
     /// Sleeps for `delay` without reading or writing. As with blocked output, the connection's pending requests do not
@@ -221,7 +222,7 @@ impl Drop for BlockedRequestsGuard {
 
 /// Asks the kernel for the state of the input, because tokio's readiness flag can be outdated. Returns 1 if there are
 /// unread bytes, 0 at EOF, and `WouldBlock` otherwise.
-fn peek(stream: &AcceptedClientSocket) -> std::io::Result<usize> {
+pub(super) fn peek(stream: &AcceptedClientSocket) -> std::io::Result<usize> {
     socket2::SockRef::from(stream.tcp()).peek(&mut [MaybeUninit::uninit()])
 }
 

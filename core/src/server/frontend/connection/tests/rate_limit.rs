@@ -76,14 +76,54 @@ async fn connection_with_delayed_reads_is_closed_if_its_host_dies() {
     let (context, _events) = context(&ThrottleConfig::default());
     let gate = &context.registry.read_gate;
     let permit = gate.acquire(usize::MAX).await;
-    let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
+    let (mut client, socket, handle, serving) = spawn_with_socket(Arc::clone(&context)).await;
     handle.timeout_ms.store(500, Ordering::Relaxed);
     client.write_all(&expensive_read(1)).await.unwrap();
     wait_until(|| gate.waiting() == 1).await;
     drop_incoming_packets(&client);
+    // The read stays delayed. The event stands for the reply to an earlier read of the backlog.
+    handle.queue(ConnectionOutboxMessage::Event(vec![0; 100].into()));
+    handle.wake();
+    let disconnected = wait_until(|| socket.peer_addr().is_err());
+    tokio::time::timeout(std::time::Duration::from_secs(50), disconnected).await.unwrap();
     drop(permit);
-    let closed_by = tokio::time::timeout(std::time::Duration::from_secs(50), serving).await;
-    assert_eq!(closed_by.unwrap().unwrap(), ConnectionCloseInitiator::Client);
+    assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Client);
+}
+
+/// Linux applies `TCP_USER_TIMEOUT` to a full receive window too, so it would disconnect a client that reads slowly.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn tcp_timeout_applies_only_while_a_request_is_delayed_and_output_is_not_blocked() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let gate = &context.registry.read_gate;
+    let (mut client, socket, handle, serving) = spawn_with_socket(Arc::clone(&context)).await;
+    handle.timeout_ms.store(600_000, Ordering::Relaxed);
+    let has_timeout = || socket.tcp_user_timeout().unwrap().is_some();
+    let permit = gate.acquire(usize::MAX).await;
+    client.write_all(&expensive_read(1)).await.unwrap();
+    wait_until(has_timeout).await;
+    drop(permit);
+    assert_eq!(receive_xid(&mut client).await, 1);
+    assert!(!has_timeout(), "no request is delayed");
+
+    let _permit = gate.acquire(usize::MAX).await;
+    client.write_all(&expensive_read(2)).await.unwrap();
+    wait_until(has_timeout).await;
+    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
+    handle.wake();
+    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    assert!(!has_timeout(), "the output is blocked");
+    serving.abort();
+}
+
+/// Like [`spawn_connection`], but also returns a duplicate of the server's socket.
+#[cfg(target_os = "linux")]
+async fn spawn_with_socket(
+    context: Arc<ServerContext>,
+) -> (TcpStream, socket2::Socket, Arc<ConnectionHandle>, tokio::task::JoinHandle<ConnectionCloseInitiator>) {
+    let ((connection, handle), (client, mut stream)) = (connection(context), socket_pair().await);
+    let socket = socket2::SockRef::from(stream.tcp()).try_clone().unwrap();
+    (client, socket, handle, tokio::spawn(async move { Box::new(connection).run(&mut stream, || {}).await }))
 }
 
 /// Makes `socket` acknowledge nothing, like a host that has lost power.
