@@ -148,6 +148,9 @@ impl ClientBuilder {
     /// Any other client that uses the session is disconnected. If the session has already expired,
     /// [`connect`](Self::connect) fails, while [`connect_lazily`](Self::connect_lazily) reports the expiry and starts a
     /// new session. A resumed session that expires later is replaced like any other.
+    ///
+    /// If the servers require a `digest` login, pass the credentials to [`auth`](Self::auth). `add_auth` can come too
+    /// late for the first connection, which the server then closes.
     pub fn resume(mut self, session: SessionCredentials) -> Self {
         self.resume = Some(session);
         self

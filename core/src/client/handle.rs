@@ -235,8 +235,8 @@ impl Client {
     /// After that time the session may have expired, and another client may own any resource that its ephemeral znodes
     /// protected, even while [`Client::state`] is still [`SessionState::Suspended`]. Returns `None` before a session is
     /// established and after it has ended. An unbound handle reports on its newest session, so ask the
-    /// [bound](Client::bind_session) handle that created the znodes. A session that is resumed with
-    /// [credentials](super::ClientBuilder::auth) reports `None` until the server has accepted them.
+    /// [bound](Client::bind_session) handle that created the znodes. A resumed session reports `None` until the
+    /// server has answered its first request or ping, one round trip after the handshake.
     ///
     /// A standalone server keeps the session at least until this time. An ensemble can expire it earlier in one case. A
     /// server that is partitioned from the leader keeps answering pings until it notices, for up to `syncLimit` ×

@@ -45,6 +45,23 @@ async fn assert_next_read(client: &Client, connection: &mut ScriptedConnection, 
     call.await.unwrap();
 }
 
+/// Regression test: `connect` failed with an expiry if its new session expired before the first login had finished.
+#[cfg(feature = "sasl")]
+#[tokio::test]
+async fn connect_replaces_a_session_that_expires_during_the_first_login() {
+    let server = ScriptedServer::start().await;
+    let script = async {
+        let mut connection = grant_new(&server, 7).await;
+        connection.expect(OpCode::Sasl).await;
+        expire(&server, connection).await;
+        grant_new(&server, 8).await.expect(OpCode::Sasl).await;
+    };
+    tokio::select! {
+        connected = server.builder().sasl("bob", "secret").connect() => panic!("{:?}", connected.err()),
+        () = script => {}
+    }
+}
+
 #[tokio::test]
 async fn calls_made_for_the_old_session_never_run_in_the_new_one() {
     let server = ScriptedServer::start().await;

@@ -67,7 +67,9 @@ impl ClientBuilder {
         let wait = self.connect_timeout.unwrap_or(self.session_timeout);
         // If there is a session to resume, the servers are known to exist, so retry refused connections.
         let should_wait = self.waits_for_servers || self.resume.is_some();
-        let client = self.start(SessionRenewalPolicy::OnceConnected)?;
+        let renewal =
+            if self.resume.is_some() { SessionRenewalPolicy::OnceConnected } else { SessionRenewalPolicy::Always };
+        let client = self.start(renewal)?;
         let mut states = client.states();
         let session = async {
             tokio::select! {

@@ -60,6 +60,10 @@ pub(crate) struct ServerConnector {
     /// Address of the session's latest connection. It is tried last, because a new connection normally means that this
     /// server has failed.
     pub(crate) previous: Option<SocketAddr>,
+    /// For each `host:port`, the address whose TLS handshake has failed or not finished. It is tried last, instead of
+    /// `previous`.
+    #[cfg(feature = "tls")]
+    pub(crate) unfinished_handshakes: Arc<std::sync::Mutex<std::collections::BTreeMap<String, SocketAddr>>>,
     pub(crate) resolver: Arc<HostResolver>,
     /// Whether to use a host's last known addresses while DNS is down. Must be false when a session is created,
     /// because another ensemble may have these addresses by now.
@@ -120,15 +124,27 @@ impl ServerConnector {
     /// Opens a stream to `host`. With TLS, the server's certificate must be valid for `name`.
     #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "without TLS there is no certificate"))]
     pub(crate) async fn open(&self, host: HostPort, name: &str) -> io::Result<ClientTransportStream> {
-        let stream = self.open_transport(host).await?;
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
-            return Ok(ClientTransportStream::Tls(Box::new(tls.connect(stream, name).await?)));
+            let unfinished = || self.unfinished_handshakes.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let key = host.to_string();
+            let last_resort = unfinished().get(&key).copied().or(self.previous);
+            let stream = self.open_transport(host, last_resort).await?;
+            // Record the address first, because an attempt that times out is cancelled during the handshake.
+            unfinished().extend(stream.peer().map(|address| (key.clone(), address)));
+            let stream = tls.connect(stream, name).await?;
+            unfinished().remove(&key);
+            return Ok(ClientTransportStream::Tls(Box::new(stream)));
         }
-        Ok(stream)
+        self.open_transport(host, self.previous).await
     }
 
-    async fn open_transport(&self, host: HostPort) -> io::Result<ClientTransportStream> {
+    /// Opens a stream without TLS. Tries `last_resort` after the other addresses of `host`.
+    async fn open_transport(
+        &self,
+        host: HostPort,
+        last_resort: Option<SocketAddr>,
+    ) -> io::Result<ClientTransportStream> {
         match &self.transport {
             None => {
                 let mut addresses = if self.uses_last_known {
@@ -139,7 +155,7 @@ impl ServerConnector {
                 for address in &mut addresses {
                     address.set_port(host.port);
                 }
-                let stream = connect_to_any(addresses, self.previous, TcpStream::connect).await?;
+                let stream = connect_to_any(addresses, last_resort, TcpStream::connect).await?;
                 // The client batches requests itself, so Nagle's algorithm would only add latency.
                 stream.set_nodelay(true)?;
                 Ok(ClientTransportStream::Tcp(stream))
@@ -308,8 +324,41 @@ mod tests {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
             let host = HostPort { host: "localhost".to_owned(), port: listener.local_addr().unwrap().port() };
             let connector = ServerConnector::default();
-            timeout(Duration::from_secs(30), connector.open_transport(host)).await.unwrap().unwrap();
+            timeout(Duration::from_secs(30), connector.open_transport(host, None)).await.unwrap().unwrap();
         });
+    }
+
+    /// Regression test: if another address of the name accepted connections but failed every TLS handshake, the client
+    /// never returned to the address of its previous connection.
+    #[cfg(all(feature = "tls", target_os = "linux"))]
+    #[tokio::test]
+    async fn address_with_a_failed_tls_handshake_is_tried_last() {
+        use crate::security::tls::TlsConfig;
+
+        let first = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let previous = first.local_addr().unwrap();
+        let second = tokio::net::TcpListener::bind(("127.0.0.2", previous.port())).await.unwrap();
+        let trusted = rcgen::generate_simple_self_signed(["zk".to_owned()]).unwrap();
+        let tls = ReloadingTlsConnector::new(&TlsConfig::trusting_pem(trusted.cert.pem())).unwrap();
+        let connector =
+            ServerConnector { tls: Some(tls), previous: Some(previous), uses_last_known: true, ..Default::default() };
+        connector.resolver.set_last_known("zk", vec![previous, second.local_addr().unwrap()]);
+        let await_client_hello = async |listener: &tokio::net::TcpListener| {
+            let (stream, _) = listener.accept().await.unwrap();
+            stream.peek(&mut [0]).await.unwrap();
+            stream.local_addr().unwrap()
+        };
+        let mut chosen = Vec::new();
+        for _ in 0..2 {
+            let host = HostPort { host: "zk".to_owned(), port: previous.port() };
+            // The attempt is cancelled during its handshake, as after a timeout.
+            chosen.push(tokio::select! {
+                _ = connector.open(host, "zk") => panic!("the handshake ended"),
+                address = await_client_hello(&first) => address,
+                address = await_client_hello(&second) => address,
+            });
+        }
+        assert_eq!(chosen, [second.local_addr().unwrap(), previous]);
     }
 
     /// Regression test: if the first address of a host name never responded, the other addresses were never tried.

@@ -163,6 +163,13 @@ mod tests {
     use super::*;
 
     impl HostResolver {
+        /// Makes `addresses` the last known ones of `name`, and makes all lookups of it hang.
+        #[cfg(all(feature = "tls", target_os = "linux"))]
+        pub(crate) fn set_last_known(&self, name: &str, addresses: Vec<SocketAddr>) {
+            self.channel(name)
+                .send_modify(|state| (state.addresses, state.running) = (addresses, MAX_LOOKUPS_PER_NAME));
+        }
+
         /// Waits until a lookup of `name` has succeeded, and makes all later ones hang. Starts no lookup itself.
         pub(crate) async fn hang_once_resolved(&self, name: &str) {
             let channel = self.channel(name);

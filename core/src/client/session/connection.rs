@@ -268,13 +268,15 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         self.end_outage(now);
         self.read_write_search = (read_only && self.closing.is_none()).then(|| ReadWriteServerSearch::begin(now));
         self.set_state(if read_only { SessionState::ConnectedReadOnly } else { SessionState::Connected });
-        // A server that requires authentication renews the session only once it has the credentials. So after a
-        // reconnect or a resume with credentials, the auth reply extends `valid_until`, and the handshake does not.
+        // A server that requires authentication answers the handshake of a reconnect or a resume at once, but renews
+        // the session only once it has the owner's credentials. So only a later reply extends `valid_until`.
         let is_new = !is_reconnect && self.origin == NewOrResumedSession::New;
-        if self.can_extend_validity() && (is_new || self.auths.is_empty()) {
+        if self.can_extend_validity() && is_new {
             self.valid_until = Some(sent_at + self.timeout);
         }
         self.restore_auth_and_watches(now);
+        self.pending_control.needs_confirmation =
+            !is_new && self.pending_control.rewatches.is_empty() && self.closing.is_none();
         if is_reconnect {
             for (path, watcher) in self.watches.persistent() {
                 self.notify(watcher, WatchedEventKind::Resynced, &path);
@@ -292,7 +294,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     fn restore_auth_and_watches(&mut self, now: TimeSinceSessionStart) {
         for (index, auth) in self.auths.iter().enumerate() {
             self.control.extend_from_slice(&auth.frame);
-            self.pending_control.auths.push_back((now, index));
+            self.pending_control.auths.push_back(index);
         }
         if self.closing.is_some() && !self.pending.has_queued_application_call() {
             // Do not restore the watches if only `closeSession` is left to send. They would be needed only to deliver
@@ -311,8 +313,9 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// connection for [`MIN_STABLE_CONNECTION`]. The next failure then starts a new round immediately. Does nothing
     /// while closing: a server may answer a call but never the close.
     ///
-    /// Auth and `setWatches` replies do not count. Every connection starts with these requests, so a server that
-    /// answers them and then disconnects would cause a busy loop.
+    /// The replies to auth requests, `setWatches` and the ping that follows the handshake do not count. Every
+    /// connection starts with these requests, so a server that answers them and then disconnects would cause a busy
+    /// loop.
     pub(super) fn reset_backoff(&mut self) {
         if self.attempts > 0 && self.closing.is_none() && self.pending_control.rewatches.is_empty() {
             self.attempts = 0;

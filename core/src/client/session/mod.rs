@@ -265,8 +265,10 @@ struct PendingControlRequests {
     deferred_events: Vec<(WatchedEventKind, String)>,
     /// Size of the entries of `deferred_events`, including their paths.
     deferred_event_bytes: usize,
-    /// Send time and index into `ClientSessionStateMachine::auths` of each auth request.
-    auths: VecDeque<(TimeSinceSessionStart, usize)>,
+    /// Index into `ClientSessionStateMachine::auths` of each auth request.
+    auths: VecDeque<usize>,
+    /// Whether the session was resumed, and nothing whose reply would extend `valid_until` has been sent yet.
+    needs_confirmation: bool,
 }
 
 impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
@@ -352,12 +354,14 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
 
     /// Returns whether [`ClientSessionStateMachine::transmit`] has bytes to write.
     pub(super) fn wants_to_transmit(&self) -> bool {
-        !self.control.is_empty() || (self.is_up() && self.switch_deadline.is_none() && self.pending.queued() > 0)
+        let has_request = self.switch_deadline.is_none() && self.pending.queued() > 0;
+        !self.control.is_empty() || (self.is_up() && (has_request || self.pending_control.needs_confirmation))
     }
 
     /// Appends the next batch to `out`: control bytes first, then queued requests in order.
     pub(super) fn transmit(&mut self, now: TimeSinceSessionStart, out: &mut BytesMut) {
-        let before = out.len();
+        // An auth request does not replace a ping, because ZooKeeper does not renew the session for it.
+        let mut is_heartbeat = !self.control.is_empty();
         out.extend_from_slice(&self.control);
         self.control.clear();
         if let ClientConnectionPhase::Up { last_sent, .. } = &mut self.connection_state {
@@ -370,12 +374,18 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
                     let start = out.len() - request.frame.len();
                     let index = auth_index(&mut self.auths, &out[start..]);
                     self.auths[index].responders.extend(request.responder);
-                    self.pending_control.auths.push_back((now, index));
+                    self.pending_control.auths.push_back(index);
                 } else {
                     self.pending.write(request, now, out);
+                    (is_heartbeat, self.pending_control.needs_confirmation) = (true, false);
                 }
             }
-            if out.len() > before {
+            // This ping goes last, because a server that requires authentication refuses it ahead of the credentials.
+            if std::mem::take(&mut self.pending_control.needs_confirmation) {
+                out.extend_from_slice(&encode_frame(xid::PING, OpCode::Ping, &EmptyRecord));
+                self.pending_control.pings.push_back(self.established_at);
+            }
+            if is_heartbeat {
                 *last_sent = now;
             }
             self.release_unsent_watches(dropped);
@@ -425,8 +435,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
                 self.drop_connection(now, "no data from the server for two thirds of the session timeout");
             }
             ClientConnectionPhase::Up { last_sent, last_received } if now >= last_sent + self.ping_interval() => {
-                let ping = encode_frame(xid::PING, OpCode::Ping, &EmptyRecord);
-                self.control.extend_from_slice(&ping);
+                self.control.extend_from_slice(&encode_frame(xid::PING, OpCode::Ping, &EmptyRecord));
                 self.pending_control.pings.push_back(now);
                 self.connection_state = ClientConnectionPhase::Up { last_sent: now, last_received };
             }

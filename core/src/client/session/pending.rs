@@ -56,9 +56,11 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
         self.queued.len()
     }
 
-    /// Returns whether any unsent request is a call that the application made.
+    /// Returns whether any unsent request is a call that the application made and has not cancelled.
     pub(crate) fn has_queued_application_call(&self) -> bool {
-        self.queued.iter().any(|request| matches!(request.special, None | Some(SessionControlRequestKind::Auth)))
+        self.queued.iter().any(|request| {
+            matches!(request.special, None | Some(SessionControlRequestKind::Auth)) && !request.is_abandoned()
+        })
     }
 
     /// Returns the number of requests that await a reply.

@@ -76,15 +76,17 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             xid::NOTIFICATION => self.on_event(header.zxid, &WatcherEvent::decode(&mut reader)?),
             xid::PING => {
                 let sent_at = self.pending_control.pings.pop_front();
-                self.reset_backoff();
-                self.acknowledge(sent_at);
+                if sent_at != Some(self.established_at) {
+                    self.reset_backoff();
+                }
+                self.acknowledge(sent_at, header.err);
             }
             xid::AUTH => self.on_auth(header.err),
             xid::SET_WATCHES => self.on_set_watches_reply(now, &header),
             xid => match self.pending.take_matching(xid) {
                 Some(request) => {
                     self.reset_backoff();
-                    self.acknowledge(Some(request.sent_at));
+                    self.acknowledge(Some(request.sent_at), header.err);
                     self.advance_last_zxid(header.zxid);
                     request.responder.iter().for_each(|responder| responder.replied(header.zxid));
                     self.on_reply(now, request, header.err, reader.rest());
@@ -178,18 +180,17 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         }
         self.deliver_deferred_events(header.zxid);
         let sent_at = self.pending_control.rewatches.pop_front();
-        self.acknowledge(sent_at);
+        self.acknowledge(sent_at, header.err);
         self.advance_last_zxid(header.zxid);
     }
 
     /// Handles an auth reply. Servers answer auth requests immediately, in order among themselves but ahead of other
-    /// requests.
+    /// requests. The reply does not show that the session was renewed.
     fn on_auth(&mut self, err: i32) {
         if err != 0 {
             return self.finish(SessionState::AuthFailed, false);
         }
-        if let Some((sent_at, index)) = self.pending_control.auths.pop_front() {
-            self.acknowledge(Some(sent_at));
+        if let Some(index) = self.pending_control.auths.pop_front() {
             let responders = self.auths.get_mut(index).map(|auth| std::mem::take(&mut auth.responders));
             for responder in responders.unwrap_or_default() {
                 self.complete(Some(responder), Ok(Bytes::new()));
@@ -197,10 +198,12 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         }
     }
 
-    /// Records a reply to a request sent at `sent_at`. Extends `valid_until` if the reply proves that the session is
-    /// alive.
-    fn acknowledge(&mut self, sent_at: Option<TimeSinceSessionStart>) {
-        if self.can_extend_validity() {
+    /// Records a reply with the error code `err` to a request sent at `sent_at`. Extends `valid_until` if the reply
+    /// proves that the session is alive.
+    fn acknowledge(&mut self, sent_at: Option<TimeSinceSessionStart>, err: i32) {
+        let is_refused =
+            matches!(ErrorCode::from_i32(err), ErrorCode::SessionClosedRequireSaslAuth | ErrorCode::SessionMoved);
+        if self.can_extend_validity() && !is_refused {
             self.valid_until = self.valid_until.max(sent_at.map(|sent_at| sent_at + self.timeout));
         }
     }

@@ -107,7 +107,7 @@ fn repeated_credentials_are_resent_once() {
     assert_eq!(harness.ops(), [OpCode::Auth, OpCode::Auth]);
     harness.fail_connection();
     harness.accept();
-    assert_eq!(harness.ops(), [OpCode::Auth]);
+    assert_eq!(harness.ops(), [OpCode::Auth, OpCode::Ping]);
     harness.reply(xid::AUTH, 0, 0);
     assert!(second.is_ok() && third.is_ok());
 }

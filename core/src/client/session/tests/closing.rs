@@ -219,6 +219,16 @@ fn drop_before_resume_leaves_the_session_open() {
     assert!(close.is_ok());
 }
 
+/// Regression test: a cancelled call counted as queued, so the dropped client went on to close the session.
+#[test]
+fn drop_before_resume_ignores_cancelled_calls() {
+    let resume = SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) };
+    let mut harness = SessionHarness::with(2, |config| config.resume = Some(resume));
+    harness.read().abandon();
+    harness.command(SessionCommand::Close(None));
+    assert!(harness.session.is_ended());
+}
+
 /// Regression test: a client kept running after its session was resumed elsewhere, and repeatedly took the session
 /// back.
 #[test]

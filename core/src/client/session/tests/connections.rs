@@ -10,7 +10,7 @@ use crate::client::error::ClientErrorCause;
 use crate::client::session::request::WatchKind;
 use crate::client::{ConnectFailure, SessionCredentials, SessionState};
 use crate::wire::proto::xid;
-use crate::wire::{OpCode, Zxid};
+use crate::wire::{ErrorCode, OpCode, Zxid};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
@@ -96,16 +96,64 @@ fn resume_sends_the_given_credentials() {
 /// Regression test: the handshake of a resume started `valid_until`, although a server that requires authentication
 /// renews the session only once it has the credentials.
 #[test]
-fn resume_with_credentials_is_valid_only_after_the_auth_reply() {
+fn resume_with_credentials_is_valid_only_after_a_ping_reply() {
     let mut harness = SessionHarness::with(1, |config| {
         config.resume = Some(SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) });
         config.auths = vec![("digest".into(), "bob:secret".into())];
     });
     harness.accept();
-    assert_eq!(harness.ops(), [OpCode::Auth]);
-    assert_eq!(harness.valid_until(), None);
+    assert_eq!(harness.ops(), [OpCode::Auth, OpCode::Ping]);
     harness.reply(xid::AUTH, 0, 0);
+    assert_eq!(harness.valid_until(), None);
+    harness.reply(xid::PING, 0, 0);
     assert_eq!(harness.valid_until(), Some(TIMEOUT));
+}
+
+/// Regression test: a server that requires a login answers the handshake of a resume, and the auth requests, without
+/// renewing the session. A client that lacked the right credentials kept extending `valid_until` until it had expired.
+#[test]
+fn refused_resume_does_not_extend_validity() {
+    for auths in [vec![], vec![("digest".into(), "bob:wrong".into())]] {
+        let mut harness = SessionHarness::with(2, |config| config.auths.clone_from(&auths));
+        harness.accept();
+        harness.advance(TIMEOUT / 10);
+        harness.fail_connection();
+        harness.accept();
+        harness.advance(TIMEOUT / 3);
+        assert!(harness.ops().contains(&OpCode::Ping));
+        if !auths.is_empty() {
+            harness.reply(xid::AUTH, 0, 0);
+        }
+        harness.reply(xid::PING, 0, ErrorCode::SessionClosedRequireSaslAuth.code());
+        assert_eq!(harness.valid_until(), Some(TIMEOUT), "{} credentials", auths.len());
+    }
+}
+
+#[test]
+fn reconnect_with_a_queued_auth_request_confirms_the_session_behind_it() {
+    let mut harness = SessionHarness::connected(2);
+    harness.advance(TIMEOUT / 10);
+    harness.fail_connection();
+    let _auth = harness.auth();
+    harness.accept();
+    assert_eq!(harness.ops(), [OpCode::Auth, OpCode::Ping]);
+    harness.reply(xid::AUTH, 0, 0);
+    harness.reply(xid::PING, 0, 0);
+    assert_eq!(harness.valid_until(), Some(harness.now + TIMEOUT));
+}
+
+/// Regression test: an auth request counted as a heartbeat, although ZooKeeper does not renew the session for it.
+#[test]
+fn auth_request_is_not_a_heartbeat() {
+    let mut harness = SessionHarness::connected(1);
+    harness.advance(TIMEOUT / 4);
+    let auth = harness.auth();
+    assert_eq!(harness.ops(), [OpCode::Auth]);
+    harness.reply(xid::AUTH, 0, 0);
+    assert!(auth.is_ok());
+    assert_eq!(harness.valid_until(), Some(TIMEOUT));
+    harness.advance(TIMEOUT / 10);
+    assert_eq!(harness.ops(), [OpCode::Ping]);
 }
 
 /// Regression test: a client with credentials kept its old `valid_until` when a new server granted a shorter timeout.
@@ -119,8 +167,9 @@ fn shorter_timeout_on_a_reconnect_shortens_validity() {
     harness.open();
     harness.grant(TIMEOUT / 3, false);
     assert_eq!(harness.valid_until(), Some(TIMEOUT / 3));
-    assert_eq!(harness.ops(), [OpCode::Auth]);
+    assert_eq!(harness.ops(), [OpCode::Auth, OpCode::Ping]);
     harness.reply(xid::AUTH, 0, 0);
+    harness.reply(xid::PING, 0, 0);
     assert_eq!(harness.valid_until(), Some(TIMEOUT / 3));
 }
 
@@ -285,8 +334,13 @@ fn auth_and_set_watches_replies_do_not_reset_the_backoff() {
             harness.fail_connection();
             harness.advance_until_connecting();
             harness.accept();
-            assert_eq!(harness.ops(), [op]);
+            // Without watches, the client sends a ping to confirm the session.
+            let expected = if op == OpCode::Auth { vec![op, OpCode::Ping] } else { vec![op] };
+            assert_eq!(harness.ops(), expected);
             harness.reply(reply_xid, 1, 0);
+            if op == OpCode::Auth {
+                harness.reply(xid::PING, 1, 0);
+            }
         }
         assert!(harness.now >= Duration::from_secs(1), "{op:?}: {:?}", harness.now);
         harness.advance(TIMEOUT / 3);
@@ -307,6 +361,7 @@ fn stable_connection_resets_the_backoff_before_the_first_ping() {
         harness.advance_until_connecting();
     }
     harness.accept();
+    assert_eq!(harness.ops(), [OpCode::Ping], "this ping only confirms the session, and stays unanswered");
     harness.advance(Duration::from_secs(1));
     assert_eq!(harness.ops(), []);
     for _ in 0..2 {
@@ -347,6 +402,8 @@ fn read_only_server_does_not_extend_validity() {
     harness.fail_connection();
     harness.advance(Duration::from_secs(1));
     harness.accept();
+    assert_eq!(harness.ops(), [OpCode::Ping]);
+    harness.reply(xid::PING, 1, 0);
     assert_eq!(harness.valid_until(), Some(harness.now + TIMEOUT));
 }
 

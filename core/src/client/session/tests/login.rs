@@ -68,7 +68,7 @@ fn no_request_is_sent_before_login_on_any_connection() {
     harness.fail_connection();
     harness.accept();
     log_in(&mut harness);
-    assert_eq!((harness.state(), harness.ops()), (SessionState::Connected, vec![OpCode::Auth]));
+    assert_eq!((harness.state(), harness.ops()), (SessionState::Connected, vec![OpCode::Auth, OpCode::Ping]));
 }
 
 #[test]

@@ -20,6 +20,11 @@ fn reconnect(harness: &mut SessionHarness) -> Vec<HarnessDecodedRequest> {
     harness.sent()
 }
 
+/// Like [`reconnect`], but returns only the opcodes. A client without watches sends a ping.
+fn reconnect_ops(harness: &mut SessionHarness) -> Vec<OpCode> {
+    reconnect(harness).iter().map(|request| request.op).collect()
+}
+
 #[test]
 fn watch_is_set_only_by_a_successful_reply() {
     let mut harness = SessionHarness::connected(1);
@@ -52,7 +57,7 @@ fn watches_are_restored_from_the_last_reply_zxid() {
     harness.notify(CHANGED, "/a", -1);
     harness.reply(xid::SET_WATCHES, 0x61, 0);
     assert_eq!(watched.take(), [WatchedEventKind::NodeDataChanged]);
-    assert_eq!(reconnect(&mut harness), [], "a fired watch is not restored");
+    assert_eq!(reconnect_ops(&mut harness), [OpCode::Ping], "a fired watch is not restored");
 }
 
 /// Regression test: the watches needed two `setWatches` requests, and the connection was lost between the replies. The
@@ -184,7 +189,7 @@ fn a_watch_whose_reply_was_lost_is_not_set_again() {
     let mut harness = SessionHarness::connected(1);
     let (call, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
-    assert_eq!(reconnect(&mut harness), []);
+    assert_eq!(reconnect_ops(&mut harness), [OpCode::Ping]);
     assert!(call.is_connection_loss());
     harness.notify(CHANGED, "/a", 3);
     assert_eq!(watched.take(), []);
@@ -236,7 +241,7 @@ fn watch_dropped_while_disconnected_sends_no_request() {
     watched.abandon();
     harness.command(SessionCommand::Unwatch(id));
     harness.accept();
-    assert_eq!(harness.ops(), []);
+    assert_eq!(harness.ops(), [OpCode::Ping]);
 }
 
 #[test]
@@ -246,7 +251,7 @@ fn a_removal_does_not_outlive_its_connection() {
     harness.sent();
     harness.reply(1, 1, 0);
     harness.command(SessionCommand::Unwatch(id));
-    assert_eq!(reconnect(&mut harness), []);
+    assert_eq!(reconnect_ops(&mut harness), [OpCode::Ping]);
 }
 
 #[test]
