@@ -216,8 +216,8 @@ pub(crate) async fn list(options: &ListTasksCliOptions, client: &Client) -> Subc
 /// Fails if `root` has no job queue, which would otherwise look like a queue whose tasks are all done.
 async fn check_root(root: &str, client: &Client) -> Result<(), MenagerieRunCliError> {
     let tasks = path::join(root, "tasks");
-    // Sync first, because this server may not have seen a queue that was just created. Any other error shows nothing
-    // about the root, and the listing has succeeded.
+    // Sync first, because this server may not have seen a queue that was just created. Ignore errors: the listing has
+    // succeeded, and only a missing znode shows a wrong root.
     let (_, found) = tokio::join!(client.sync(&tasks), client.exists(&tasks));
     if matches!(found, Ok(None)) {
         return Err(MenagerieRunCliError::Usage(format!(

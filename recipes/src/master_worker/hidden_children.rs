@@ -1,17 +1,18 @@
 //! Detects children whose creation was not reported, because servers send no events for an unreadable znode.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, WatchedEventKind};
 use tokio::time::Instant;
 
-/// How long a master or worker goes without a watch event before it counts the children of its directory. An idle
+/// How long a master or worker sees no znode created or deleted before it counts the children of its directory. An idle
 /// client sends a ping about as often, so the count adds little load.
 const QUIET_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A timer for comparing a directory's number of children with the number that watch events have reported.
 ///
-/// It fires only while no events arrive, because the two numbers also differ while events are in flight.
+/// It fires only while no znodes are created or deleted, because the numbers also differ while events are in flight.
 pub(super) struct HiddenChildrenCheck {
     pub(super) due: Instant,
 }
@@ -21,18 +22,27 @@ impl HiddenChildrenCheck {
         HiddenChildrenCheck { due: Instant::now() + QUIET_INTERVAL }
     }
 
-    /// Restarts the timer. Call this for each watch event.
-    pub(super) fn postpone(&mut self) {
-        *self = Self::new();
+    /// Restarts the timer if the event is a creation or a deletion.
+    pub(super) fn on_event(&mut self, kind: WatchedEventKind) {
+        if matches!(kind, WatchedEventKind::NodeCreated | WatchedEventKind::NodeDeleted) {
+            *self = Self::new();
+        }
     }
 
-    /// Returns `true` if the check is due and `directory` has more than `known` children. The caller should then list
-    /// them, so that its reads report which znode is unreadable. Cancel safe.
-    pub(super) async fn finds_more_than(&mut self, known: usize, client: &Client, directory: &str) -> bool {
+    /// Returns `true` if the check is due and `directory` has more children than `known` and `deferred` together
+    /// name. The caller should then list them, so that its reads report which znode is unreadable. Cancel safe.
+    pub(super) async fn finds_unknown<K: Ord, V>(
+        &mut self,
+        client: &Client,
+        directory: &str,
+        known: &BTreeMap<K, V>,
+        deferred: &BTreeSet<K>,
+    ) -> bool {
         if self.due > Instant::now() {
             return false;
         }
-        self.postpone();
+        *self = Self::new();
+        let known = known.len() + deferred.iter().filter(|name| !known.contains_key(name)).count();
         // Ignore errors: the next check repeats the request, and the watch reports the end of the session.
         let stat = client.exists(directory).await.ok().flatten();
         stat.is_some_and(|stat| usize::try_from(stat.num_children).is_ok_and(|children| children > known))

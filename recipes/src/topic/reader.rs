@@ -249,7 +249,7 @@ impl<T: Send + 'static> TopicReader<T> {
         let Some((sequence, name)) = sorted_messages(vec![name]).pop() else { return };
         if is_from_counter(sequence) && sequence > self.next_created {
             // The server sends no event for a message that this client cannot read, but a listing includes it. Without
-            // one, the message would be reported as deleted.
+            // a new listing, the message would be reported as deleted.
             return self.names.invalidate();
         }
         self.next_created = self.next_created.max(sequence + 1);

@@ -130,8 +130,9 @@ impl<'a> MasterTaskScheduler<'a> {
         }
         let MasterSchedulingState { stale_tasks, unverified_tasks, stale_workers, .. } = &self.cluster;
         if stale_tasks.is_empty() && unverified_tasks.is_empty() && stale_workers.is_empty() {
-            let (known, MasterTerm { client, paths, .. }) = (self.cluster.tasks.len() + self.deferred.len(), self.term);
-            self.needs_listing = self.hidden_tasks.finds_more_than(known, client, &paths.tasks).await;
+            let MasterTerm { client, paths, .. } = self.term;
+            self.needs_listing =
+                self.hidden_tasks.finds_unknown(client, &paths.tasks, &self.cluster.tasks, &self.deferred).await;
             if !self.needs_listing {
                 self.wait().await;
             }
@@ -142,7 +143,7 @@ impl<'a> MasterTaskScheduler<'a> {
     fn apply_events(&mut self) {
         let paths = &self.term.paths;
         for event in self.feed.take() {
-            self.hidden_tasks.postpone();
+            self.hidden_tasks.on_event(event.kind);
             match event.kind {
                 WatchedEventKind::NodeDeleted
                     if [&paths.tasks, &paths.workers, &paths.assign].contains(&&event.path) =>

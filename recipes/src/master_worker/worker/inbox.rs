@@ -134,8 +134,8 @@ impl DrainableJobConsumer for WorkerTaskInbox<'_> {
             if self.is_draining && self.entries.is_empty() {
                 return Ok(());
             }
-            let (known, client) = (self.entries.len() + self.deferred.len(), &self.registration.client);
-            if self.hidden_assignments.finds_more_than(known, client, &self.path).await {
+            let client = &self.registration.client;
+            if self.hidden_assignments.finds_unknown(client, &self.path, &self.entries, &self.deferred).await {
                 self.needs_listing = true;
                 continue;
             }
@@ -213,7 +213,7 @@ impl<'a> WorkerTaskInbox<'a> {
     }
 
     fn on_event(&mut self, event: &WatchedEvent) {
-        self.hidden_assignments.postpone();
+        self.hidden_assignments.on_event(event.kind);
         match (event.kind, relative(&event.path, &self.path)) {
             (WatchedEventKind::NodeDataChanged, _) | (WatchedEventKind::NodeCreated, None) => {}
             (WatchedEventKind::NodeDeleted, Some(task)) if !self.entries.contains_key(task) => {}
