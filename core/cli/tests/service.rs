@@ -226,7 +226,8 @@ fn outdated_list_in_the_data_does_not_replace_new_voters() {
     fs::write(&file, &three).unwrap();
     let log = service.restart(&format!("{keys}dynamicConfigFile={}\n", file.display()));
     assert!(log.contains(LISTENING) && !log.contains("newer member list"), "{log}");
-    // The member has now run with `reconfigEnabled`, so it trusts its data, but warns.
+    // The previous start had `reconfigEnabled`, so the member list in the data no longer counts as outdated. The server
+    // starts, and warns that this list replaces the one in `zoo.cfg`.
     let log = service.restart(&format!("{keys}{three}"));
     assert!(log.contains(LISTENING) && log.contains("newer member list"), "{log}");
 }

@@ -19,8 +19,11 @@ use crate::zab::{QuorumLinkId, ZabRole};
 
 /// Returns whether the client may have seen a transaction that a member in `role` has yet to apply after `applied`.
 ///
-/// A member with a leader has applied all committed transactions of earlier epochs. That covers the start of an epoch,
-/// which a ZooKeeper leader reports until its first write, and a discarded zxid that a read-only server has reported.
+/// A member with a leader has applied all committed transactions of earlier epochs. So it accepts two kinds of zxid
+/// above `applied`, neither of which names a committed transaction:
+/// - A zxid with counter 0, up to the current epoch. A ZooKeeper leader reports such a zxid until its first write.
+/// - A zxid of an earlier epoch, if the client allows read-only mode. A read-only server may have reported the zxid of
+///   an uncommitted transaction that was later discarded.
 pub(crate) fn is_client_ahead(request: &ConnectRequest, role: ZabRole, applied: Zxid) -> bool {
     let (zxid, allows_read_only) = (request.last_zxid_seen, request.read_only == Some(true));
     let is_covered = match role {

@@ -38,11 +38,11 @@ use crate::common::error::Error;
 pub struct IdAllocator {
     counter: Counter,
     chunk: u32,
-    reserved: Arc<ReservedIds>,
+    reserved: Arc<IdAllocatorChunk>,
 }
 
 #[derive(Debug, Default)]
-struct ReservedIds {
+struct IdAllocatorChunk {
     /// The unused part of the current chunk.
     unused: Mutex<Range<i64>>,
     /// Held while a chunk is being reserved.
@@ -90,7 +90,7 @@ impl IdAllocator {
     }
 }
 
-impl ReservedIds {
+impl IdAllocatorChunk {
     fn take(&self) -> Option<i64> {
         self.unused().next()
     }

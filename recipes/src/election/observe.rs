@@ -21,7 +21,7 @@ use crate::guard::fence::FencingToken;
 use crate::guard::revocation_request;
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::queue::{contenders, sorted_contenders};
-use crate::watch::state_watcher::{DerivedStateWatcher, ReadAndWatchZnodes};
+use crate::watch::state_watcher::{DerivedStateWatcher, WatchedStateSource};
 
 /// How many names from its cached candidate list an observer reads before it lists the children again. Two covers a
 /// normal handover: the old leader, which is gone, and its successor.
@@ -124,7 +124,7 @@ struct CurrentLeaderReader {
     candidates: VecDeque<String>,
 }
 
-impl ReadAndWatchZnodes for CurrentLeaderReader {
+impl WatchedStateSource for CurrentLeaderReader {
     type State = Option<LeaderInfo>;
 
     fn client(&self) -> &Client {

@@ -19,7 +19,7 @@ use crate::common::error::Error;
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::watch::children::ChildrenCache;
-use crate::watch::state_watcher::{DerivedStateWatcher, ReadAndWatchZnodes};
+use crate::watch::state_watcher::{DerivedStateWatcher, WatchedStateSource};
 
 /// An entry in a group's member list.
 ///
@@ -223,7 +223,7 @@ struct GroupMemberListAssembler<T> {
     codec: DynCodec<T>,
 }
 
-impl<T: 'static> ReadAndWatchZnodes for GroupMemberListAssembler<T> {
+impl<T: 'static> WatchedStateSource for GroupMemberListAssembler<T> {
     type State = GroupMemberList<T>;
 
     fn client(&self) -> &Client {

@@ -29,7 +29,7 @@ pub(crate) struct SequentialZnodeSeries<'a, F> {
     pub(crate) acl: AclForZnodeCopy,
 }
 
-/// The end of a series whose sequence counter has overflowed.
+/// The state of a parent znode whose sequence counter has overflowed.
 ///
 /// Appends are then serialized by a version check on the parent znode, so numbers still increase in commit order.
 pub(crate) struct OverflowedSequenceParent {
@@ -62,7 +62,8 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         })
     }
 
-    /// Reads the end of the series. Returns `None` if the parent znode does not exist.
+    /// Reads the parent znode's version, data and `mzxid`, which an append needs to assign its own sequence numbers
+    /// after the server's counter has overflowed. Returns `None` if the parent does not exist.
     pub(crate) async fn tail(&self) -> Result<Option<OverflowedSequenceParent>, client::Error> {
         match until_answered(|| self.client.get_data(self.directory)).await {
             Ok((data, stat)) => {

@@ -32,8 +32,8 @@ struct CommitWitnessZnode {
     cleanup: ZnodeCleanupGuard,
 }
 
-/// The client's chroot and the witness directory. Handles with different chroots share a session, and so share its
-/// pool.
+/// The key of a session's pool of witnesses, the ephemeral znodes that show whether a commit with a lost reply was
+/// applied. It holds the chroot and the witnesses' parent path, because clients with different chroots share a session.
 type CommitWitnessPoolKey = (String, String);
 
 /// The unused witnesses of one session.

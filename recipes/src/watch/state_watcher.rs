@@ -14,7 +14,7 @@ use crate::common::error::Error;
 ///
 /// Unless the client is [bound to one session](Client::bind_session), a session expiry needs no handling: it fires
 /// every watch, and the next read goes to the new session.
-pub(crate) trait ReadAndWatchZnodes: Send + 'static {
+pub(crate) trait WatchedStateSource: Send + 'static {
     type State: Clone + PartialEq + Send + Sync + 'static;
 
     fn client(&self) -> &Client;
@@ -40,7 +40,7 @@ pub(crate) struct DerivedStateWatcher<S> {
 
 impl<S: Clone + PartialEq + Send + Sync + 'static> DerivedStateWatcher<S> {
     /// Reads the initial state, then spawns a task that keeps it up to date. `path` is for the log. Cancel safe.
-    pub(crate) async fn open(path: String, mut source: impl ReadAndWatchZnodes<State = S>) -> Result<Self, Error> {
+    pub(crate) async fn open(path: String, mut source: impl WatchedStateSource<State = S>) -> Result<Self, Error> {
         let (sender, state) = watch::channel(source.read().await?);
         let mut receiver = state.clone();
         receiver.mark_changed();
@@ -67,7 +67,7 @@ impl<S: Clone + PartialEq + Send + Sync + 'static> DerivedStateWatcher<S> {
     }
 }
 
-async fn run_watcher<S: ReadAndWatchZnodes>(path: String, mut source: S, sender: watch::Sender<S::State>) {
+async fn run_watcher<S: WatchedStateSource>(path: String, mut source: S, sender: watch::Sender<S::State>) {
     tokio::select! {
         biased;
         () = sender.closed() => {}
@@ -80,7 +80,7 @@ async fn run_watcher<S: ReadAndWatchZnodes>(path: String, mut source: S, sender:
     }
 }
 
-async fn update_until_error<S: ReadAndWatchZnodes>(source: &mut S, sender: &watch::Sender<S::State>) -> Error {
+async fn update_until_error<S: WatchedStateSource>(source: &mut S, sender: &watch::Sender<S::State>) -> Error {
     loop {
         source.changed().await;
         let now = match source.read().await {

@@ -76,7 +76,8 @@ pub trait RequestPipelineHost {
     /// dropped.
     fn is_drained(&self) -> bool;
 
-    /// Creates the tag of a request that has to wait. `write` is its opcode, if it is a write.
+    /// Creates the host's state for one request, such as a throttle permit. Called when the request is queued or fails
+    /// the eager ACL check. `write` is the opcode if the request must go to the replica, and `None` otherwise.
     ///
     /// The host may replace `body` with a copy, so that the request does not keep a large receive buffer alive.
     fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> Self::Tag;

@@ -35,7 +35,8 @@ pub(crate) struct QuorumTransportSettings {
     /// election connection.
     pub(crate) greeting_timeout: Duration,
     /// `initLimit` as a duration: timeout for the first packet on a link, and for an incoming SASL login on the quorum
-    /// port. Also the minimum timeout for looking up a peer's host name.
+    /// port. Also the minimum timeout for looking up a peer's host name. Half of it caps the backoff after a failure to
+    /// save a received snapshot.
     pub(crate) init_timeout: Duration,
     /// `connectToLearnerMasterLimit` as a duration: timeout for connecting to the leader, and again for the SASL login.
     pub(crate) leader_timeout: Duration,

@@ -58,7 +58,7 @@ struct LeaderSnapshotLineageCheck<'a> {
 
 /// Counts of a znode's children whose creation is committed.
 #[derive(Default)]
-struct LineageCheckChildCounts {
+struct CommittedChildZnodeCounts {
     all: i64,
     persistent: i64,
     /// The children that are also in the snapshot and are not ephemeral.
@@ -67,7 +67,7 @@ struct LineageCheckChildCounts {
 
 impl LeaderSnapshotLineageCheck<'_> {
     /// Compares two versions of one znode. Returns `None` if they conflict.
-    fn compare(&mut self, own: &StoredNode, other: &StoredNode) -> Option<LineageCheckChildCounts> {
+    fn compare(&mut self, own: &StoredNode, other: &StoredNode) -> Option<CommittedChildZnodeCounts> {
         let (own_stat, other_stat, committed) = (own.stat(), other.stat(), self.committed);
         let is_data_unchanged = own_stat.mzxid <= committed && other_stat.mzxid <= committed;
         if is_data_unchanged && (own_stat.mzxid, own_stat.mtime) != (other_stat.mzxid, other_stat.mtime) {
@@ -99,8 +99,8 @@ impl LeaderSnapshotLineageCheck<'_> {
 
     /// Looks up each committed child of `parent` in the snapshot, and queues it if it is there. Returns `None` if the
     /// snapshot has another znode at its path that is too old to have replaced it.
-    fn match_children(&mut self, parent: &StoredNode) -> Option<LineageCheckChildCounts> {
-        let mut counts = LineageCheckChildCounts::default();
+    fn match_children(&mut self, parent: &StoredNode) -> Option<CommittedChildZnodeCounts> {
+        let mut counts = CommittedChildZnodeCounts::default();
         let mut path = if parent.children().is_empty() { String::new() } else { self.own.arena.path(parent) + "/" };
         let prefix_len = path.len();
         for slot in parent.children() {

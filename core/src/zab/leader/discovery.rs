@@ -54,8 +54,9 @@ impl Leader {
             learner.offers_history = is_voter && info.protocol_version & version_flags::OFFERS_HISTORY != 0;
         }
         if core.is_tree_disputed() {
-            // A snapshot would be withheld, and this learner's digest may be needed to end the dispute. So try the
-            // on-disk log again, even if an earlier search was interrupted.
+            // A voter's tree digest differs from the leader's, and the leader sends no snapshot until a quorum agrees
+            // on one digest. That quorum may need this learner, so try to sync it from the on-disk log again, even if
+            // an earlier attempt was interrupted.
             self.needs_snapshot.remove(&info.server_id);
         }
         if let LeaderPhase::Discovery { accepted: known, highest } = &mut self.phase {

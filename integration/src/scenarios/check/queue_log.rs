@@ -151,7 +151,8 @@ impl CommittedQueueItemStates {
         Ok(put)
     }
 
-    /// Checks that each deleted item was either acknowledged, removed by id, or moved to the dead letters.
+    /// Checks that each deleted item was either acknowledged, removed by id, or moved to the dead letters, and that
+    /// each acknowledged item was deleted and is not a dead letter.
     ///
     /// # Errors
     /// Describes the item or the put that is not accounted for.

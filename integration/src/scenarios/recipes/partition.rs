@@ -139,7 +139,7 @@ fn is_even(actor: &RecipeScenarioActor) -> bool {
 }
 
 /// Takes each item that is assigned to this actor, until `is_done` returns true for the list of held items. Returns one
-/// future for each item that has not been released yet.
+/// future for each item that is still held. The future releases the item and returns its name.
 async fn hold_shares<'a>(
     actor: &'a RecipeScenarioActor,
     shares: &mut PartitionShareStream,

@@ -45,7 +45,8 @@ const PARTITION_MS: Range<u64> = 1_000..5_500;
 pub(super) struct SimPersistentWatchSet(u8);
 
 impl SimPersistentWatchSet {
-    /// Returns the set that results from the request with this xid, if it is a watch request.
+    /// Decodes the watch set from the xid of a watch request, or returns `None` for any other xid. The xid encodes the
+    /// watches that the client has once the request is applied.
     pub(super) fn from_xid(xid: i32) -> Option<Self> {
         u8::try_from(xid.checked_sub(WATCH_XID_BASE)?).ok().map(Self)
     }

@@ -98,7 +98,8 @@ fn server_raises_its_soft_limit_on_open_files() -> TestResult {
     Ok(())
 }
 
-/// Idle connections must be evicted for a new client even if they come from its own address, as they do behind a proxy.
+/// At the connection limit, connections without a session are evicted for a new client. This must hold even if they
+/// share the new client's address, as they do behind a proxy.
 #[test]
 fn idle_connections_give_way_at_the_configured_limits() -> TestResult {
     for key in ["maxCnxns", "maxClientCnxns"] {

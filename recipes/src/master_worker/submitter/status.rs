@@ -206,8 +206,8 @@ async fn read_inbox(
     Ok(tasks.into_iter().zip(progress).collect())
 }
 
-/// Returns a stream of one task's status changes, which ends after a final status or an error. `outcome` is the cache
-/// of the task's handle.
+/// Returns a stream of one task's status changes, which ends after a final status or an error. `outcome` is shared with
+/// the task's handle, which stores the task's outcome there before the task is deleted.
 pub(super) fn watch(
     driver: Arc<TaskBatcherHandle>,
     task: String,
