@@ -145,9 +145,9 @@ impl ZabPeerCore {
         self.emit(ZabOutput::TreeDigestVerdict { zxid, verdict });
     }
 
-    /// Returns whether a voter's tree differs from this member's, and no quorum has decided between them.
+    /// Returns whether a voter's tree differs from this member's, and no quorum has confirmed this member's.
     pub(super) fn is_tree_disputed(&self) -> bool {
-        self.tree.disputes.iter().any(|id| self.members.quorums().is_voter(*id))
+        self.tree.is_outvoted || self.tree.disputes.iter().any(|id| self.members.quorums().is_voter(*id))
     }
 
     /// Returns whether to send a snapshot even to a learner that could be synced from the log. A leader whose tree may

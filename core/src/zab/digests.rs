@@ -7,7 +7,7 @@
 //! - Any single tree may be corrupt, so two voters must agree even if a weight makes one of them a quorum.
 //! - A tree that came from a leader's snapshot repeats that leader's errors. It counts towards no quorum until a quorum
 //!   without it, or the whole ensemble, has confirmed it.
-//! - A leader whose tree is disputed sends no snapshot, because that could overwrite the correct tree.
+//! - A leader whose tree is disputed or outvoted sends no snapshot, because that could overwrite the correct tree.
 //! - A ZooKeeper member reports no digest, so it counts like a member that is down.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +23,8 @@ pub(super) struct TreeDigestTrustState {
     pub(super) is_copy: bool,
     /// Whether the tree failed to match a transaction's digest and has not been compared since.
     pub(super) is_suspect: bool,
+    /// Whether a quorum has agreed on another tree than this one.
+    pub(super) is_outvoted: bool,
     /// The members whose trees differed from this one without a quorum for either.
     pub(super) disputes: BTreeSet<ServerId>,
 }
@@ -33,6 +35,7 @@ impl TreeDigestTrustState {
         self.is_suspect &= verdict == TreeDigestVerdict::NotCompared;
         self.is_copy &= verdict != TreeDigestVerdict::Confirmed;
         if matches!(verdict, TreeDigestVerdict::Confirmed | TreeDigestVerdict::Outvoted) {
+            self.is_outvoted = verdict == TreeDigestVerdict::Outvoted;
             self.disputes.clear();
         }
     }

@@ -151,3 +151,61 @@ impl Leader {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use crate::zab::ZabConfig;
+    use crate::zab::epoch::Epochs;
+    use crate::zab::leader::LeaderPhase;
+    use crate::zab::members::EnsembleMembership;
+    use crate::zab::recent_log::InMemoryTxnLogTail;
+
+    const ZXID: Zxid = Zxid::new(1, 9);
+
+    /// Returns the established leader 1, with the active followers 2 and 3 and an observer 4 that needs a snapshot.
+    /// Each learner's link has the number of its server.
+    fn leader_with_a_new_observer() -> (ZabPeerCore, Leader) {
+        let servers = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer";
+        let config = ZabConfig { compares_digests: true, ..ZabConfig::new(1, servers.parse().unwrap()) };
+        let members = EnsembleMembership::new(1, config.ensemble.clone());
+        let log = InMemoryTxnLogTail::new(ZXID, Vec::new(), 9, 99);
+        let core = ZabPeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
+        let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
+        leader.epoch = 1;
+        leader.synced_members.extend([1, 2, 3]);
+        for link in 2..=4 {
+            leader.on_accepted(&core, 0, link);
+            let learner = leader.learners.get_mut(&link).unwrap();
+            (learner.id, learner.observer, learner.compares_digests) = (link as ServerId, link == 4, true);
+            if learner.observer {
+                learner.stage = LearnerHandlerStage::EpochAcked { last: Zxid::ZERO };
+            } else {
+                learner.stage = LearnerHandlerStage::Active;
+                learner.feed.begin_after(ZXID);
+            }
+        }
+        (core, leader)
+    }
+
+    /// Regression test: a leader that lost the dispute sent the snapshot that it had withheld, from its wrong tree.
+    #[test]
+    fn withheld_snapshot_is_sent_only_if_the_leader_wins_the_dispute() {
+        for (last_digest, is_confirmed) in [(7, true), (9, false)] {
+            let (mut core, mut leader) = leader_with_a_new_observer();
+            let vote = |digest| MemberTreeDigest { digest: Some(digest), is_copy: false };
+            let has_sent =
+                |core: &ZabPeerCore| core.outputs.iter().any(|output| matches!(output, ZabOutput::SendSnapshot { .. }));
+            leader.compare_digests_soon(&mut core);
+            leader.on_digest_vote(&mut core, None, ZXID, vote(7));
+            leader.on_digest_vote(&mut core, Some(2), ZXID, vote(9));
+            leader.synchronize(&mut core, 0, 4);
+            assert!(!has_sent(&core));
+
+            leader.on_digest_vote(&mut core, Some(3), ZXID, vote(last_digest));
+            assert_eq!(has_sent(&core), is_confirmed);
+            assert!(core.tree.disputes.is_empty(), "a remaining dispute would keep the next leader from repairing it");
+        }
+    }
+}

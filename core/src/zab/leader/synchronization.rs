@@ -76,7 +76,7 @@ impl Leader {
     }
 
     /// Marks a learner as waiting for a snapshot, and logs that once. The leader sends no snapshot while its tree
-    /// differs from a voter's and no quorum has decided which is correct. The learner may time out meanwhile.
+    /// differs from a voter's and no quorum has confirmed it. The learner may time out meanwhile.
     fn withhold_snapshot(&mut self, link: QuorumLinkId) {
         if let Some(handler) = self.learners.get_mut(&link)
             && !std::mem::replace(&mut handler.is_snapshot_withheld, true)
