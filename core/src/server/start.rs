@@ -466,7 +466,7 @@ fn finish_recovery(
     needs_snapshot: bool,
 ) -> Result<(), ServerError> {
     if needs_snapshot {
-        snapshotter.write()?;
+        snapshotter.write_recovered()?;
     }
     storage::remove_initialize_marker(disk().as_ref(), &directories(config))?;
     snapshotter.start_purge_thread();

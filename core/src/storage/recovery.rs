@@ -437,6 +437,18 @@ fn try_snapshot(
     Ok(image)
 }
 
+/// Checks a snapshot's checksums and name as recovery does, without building its tree. Returns its uncompressed size in
+/// bytes.
+///
+/// # Errors
+/// Returns [`Error::Corrupt`] if a check fails, or [`Error::Io`].
+pub fn verify_snapshot(disk: &dyn Disk, file: &SnapshotFile, max_entry_bytes: usize) -> Result<u64, Error> {
+    let mut reader = snapshot::SnapshotReader::open(disk, file, max_entry_bytes)?;
+    while reader.next_item()?.is_some() {}
+    check_snapshot_name(file, reader.digest().map(|digest| digest.zxid))?;
+    Ok(reader.offset())
+}
+
 /// Fails if the zxid of a snapshot's digest shows that the file was renamed, or overwritten with an older snapshot.
 pub(super) fn check_snapshot_name(file: &SnapshotFile, digest_zxid: Option<Zxid>) -> Result<(), Error> {
     // The digest is taken after the zxid in the name. ZooKeeper's digest can be one transaction behind, which at the

@@ -79,8 +79,8 @@ impl ScrubDirectories {
         }
     }
 
-    /// Verifies the checksums of the newest snapshot, which a repair has just written with `compression`. Returns the
-    /// file, or `None` if `pacer` ended the scrub.
+    /// Verifies the checksums of the newest snapshot up to the zxid `applied`, which a repair has just written with
+    /// `compression`. Returns the file, or `None` if `pacer` ended the scrub.
     ///
     /// If the compression setting has changed, the damaged snapshot may have the same zxid under another file name. The
     /// file with `compression` is then the one that is verified.
@@ -89,13 +89,12 @@ impl ScrubDirectories {
     /// Returns the damage if the snapshot is missing or cannot be read.
     pub fn scrub_replacement(
         &self,
+        applied: Zxid,
         compression: Option<SnapshotCompression>,
         pacer: &mut impl ScrubPacer,
     ) -> Result<Option<SnapshotFile>, Box<ScrubDamageReport>> {
-        self.scrub_snapshot(
-            |all| all.into_iter().max_by_key(|file| (file.zxid, file.compression == compression)),
-            pacer,
-        )
+        let rank = |file: &SnapshotFile| (file.zxid, file.compression == compression);
+        self.scrub_snapshot(|all| all.into_iter().filter(|file| file.zxid <= applied).max_by_key(rank), pacer)
     }
 
     /// Verifies the snapshot that `select` picks from all snapshots, which it gets in ascending zxid order.
@@ -177,7 +176,7 @@ impl ScrubDirectories {
     /// Moves the files that `damage` has made useless into subdirectories called `name`. Returns the subdirectories
     /// that received files.
     ///
-    /// The log must have been rolled at `rolled`, and the newest snapshot, `fresh`, must be verified and not older.
+    /// The log must have been rolled at `rolled`, and the new snapshot, `fresh`, must be verified and not older.
     /// If the log is damaged, all earlier logs and snapshots are moved: recovery from one of these snapshots, or a DIFF
     /// sync from these logs, would have to cross the damage.
     ///
@@ -192,7 +191,6 @@ impl ScrubDirectories {
     ) -> Result<Vec<PathBuf>, Error> {
         let disk = self.disk.as_ref();
         let (mut snapshots, mut logs) = (Vec::new(), Vec::new());
-        let is_superseded = |file: &SnapshotFile| file.zxid <= fresh.zxid && file.path != fresh.path;
         if damage.is_log_damaged {
             let old = snapshot_files(disk, &self.snap_dir)?.into_iter().filter(|file| file.zxid < rolled);
             snapshots.extend(old.map(|file| file.path));
@@ -200,7 +198,7 @@ impl ScrubDirectories {
             logs.extend(old.map(|(_, path)| path));
         }
         if let Some(file) = &damage.snapshot
-            && is_superseded(file)
+            && file.path != fresh.path
             && !snapshots.contains(&file.path)
             && exists(disk, &file.path)?
         {
@@ -339,7 +337,8 @@ mod tests {
         disk.insert_file(Path::new("/d/log.100000004"), b"not a transaction log");
         let damage = scrub(&files).unwrap();
         write_snapshot(&disk, DURABLE[1]);
-        let fresh = files.scrub_replacement(None, &mut StopAfterBytesScrubPacer(u64::MAX)).unwrap().unwrap();
+        let fresh =
+            files.scrub_replacement(Zxid(i64::MAX), None, &mut StopAfterBytesScrubPacer(u64::MAX)).unwrap().unwrap();
         assert_eq!(files.retire(&damage, DURABLE[1], &fresh, "damaged").unwrap(), [Path::new("/d/damaged")]);
         assert_eq!(disk.list(Path::new("/d/damaged")).unwrap().len(), NEEDED.len());
         assert!(scrub(&files).is_none());
@@ -358,7 +357,10 @@ mod tests {
             disk.insert_file(Path::new("/d/log.200000001"), b"not a transaction log");
             let damage = scrub(&files).unwrap();
             write_snapshot(&disk, DURABLE[1]);
-            let fresh = files.scrub_replacement(None, &mut StopAfterBytesScrubPacer(u64::MAX)).unwrap().unwrap();
+            let fresh = files
+                .scrub_replacement(Zxid(i64::MAX), None, &mut StopAfterBytesScrubPacer(u64::MAX))
+                .unwrap()
+                .unwrap();
             files.retire(&damage, DURABLE[1], &fresh, "damaged").unwrap();
             let recovered = recover(&files.disk, &files.snap_dir, &files.log_dir, &StorageRecoveryOptions::default());
             assert_eq!(recovered.unwrap().last_zxid, DURABLE[1], "{name}");

@@ -59,6 +59,18 @@ async fn x509_provider_enables_the_scheme_without_a_tls_port() {
 /// path.
 #[tokio::test]
 async fn orphaned_ephemeral_cleanup_does_not_delete_a_recreated_znode() {
+    check_orphan_cleanup(None).await;
+}
+
+/// Regression test: the snapshot without the orphan got another file name, and the next start loaded the old one.
+#[tokio::test]
+async fn orphaned_ephemeral_cleanup_replaces_a_snapshot_in_another_format() {
+    check_orphan_cleanup(Some(SnapshotCompression::Gzip)).await;
+}
+
+/// Starts a server without compression on a snapshot with `compression` that has an orphaned ephemeral znode. Checks
+/// that a new znode at the same path survives a restart.
+async fn check_orphan_cleanup(compression: Option<SnapshotCompression>) {
     let directory = tempfile::tempdir().unwrap();
     let mut tree = DataTree::new();
     let header = TxnHeader {
@@ -77,7 +89,8 @@ async fn orphaned_ephemeral_cleanup_does_not_delete_a_recreated_znode() {
     tree.apply(&header, &Txn::Create(false, orphan), &mut Vec::new());
     let version = directory.path().join("version-2");
     std::fs::create_dir_all(&version).unwrap();
-    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
+    let (cursor, options) =
+        (SnapshotCursor::new(&tree), SnapshotWriteOptions { compression, ..SnapshotWriteOptions::default() });
     snapshot::write(&RealDisk, &version, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
 
     let (server, client) = start(config(directory.path())).await;
@@ -281,6 +294,26 @@ async fn idle_server_repairs_a_compressed_snapshot_after_compression_is_turned_o
 #[tokio::test]
 async fn idle_server_repairs_an_uncompressed_snapshot_after_compression_is_turned_on() {
     check_repair_after_compression_change(None, Some(SnapshotCompression::Gzip)).await;
+}
+
+/// Regression test: the repair took a damaged snapshot with a future zxid for its own new one. It failed every minute,
+/// and left one more snapshot and one more copy of the damaged file each time.
+#[tokio::test]
+async fn damaged_snapshot_beyond_the_end_of_the_log_is_moved_aside() {
+    let directory = tempfile::tempdir().unwrap();
+    let scrubbing = ServerConfig { scrub_interval: Some(Duration::from_millis(20)), ..config(directory.path()) };
+    let server = Server::start(scrubbing).await.unwrap();
+    let (garbage, version) = (directory.path().join("garbage"), directory.path().join("version-2"));
+    std::fs::write(&garbage, "not a snapshot").unwrap();
+    std::fs::rename(&garbage, version.join("snapshot.ffff")).unwrap();
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while version.join("snapshot.ffff").exists() {
+        assert!(Instant::now() < deadline, "the damaged snapshot was not moved aside");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    server.stop().await;
+    assert!(version.join("damaged.0/snapshot.ffff").exists());
+    Server::start(config(directory.path())).await.unwrap().stop().await;
 }
 
 /// Damages a snapshot that was written with the compression `before`, and checks that an idle server replaces it with

@@ -580,3 +580,17 @@ fn installed_zookeeper_snapshot_matches_its_file_byte_for_byte() {
         assert_eq!((dump(&found.tree), found.sessions), (dump(&expected.tree), expected.sessions));
     }
 }
+
+/// Regression test: a truncation chose a base that recovery rejects, and removed the later, intact snapshots.
+#[test]
+fn snapshot_that_is_older_than_its_name_is_not_a_truncation_base() {
+    let (disk, dir, mut history) = (MemDisk::new(), Path::new(SNAP), TxnGenerator::new());
+    disk.create_dir_all(dir).unwrap();
+    history.write_snapshot(&disk, SNAP);
+    for _ in 0..2 {
+        history.step(&GeneratedClientOp::Set { node: 0, data: None });
+    }
+    history.write_snapshot(&disk, SNAP);
+    disk.rename(&dir.join("snapshot.2"), &dir.join("snapshot.5")).unwrap();
+    assert_eq!(base_snapshot(&disk, dir, Zxid(6), 1 << 20, |_| {}).unwrap().zxid, Zxid::ZERO);
+}

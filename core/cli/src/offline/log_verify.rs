@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use menagerie_core::storage::snapshot::{self, SnapshotReader};
+use menagerie_core::storage::snapshot;
 use menagerie_core::storage::{self, Disk, Error, LogFileEndState, LogFileTxn, LogReader, SnapshotFile};
 use menagerie_core::wire::Zxid;
 use serde_json::json;
@@ -34,7 +34,7 @@ struct TxnLogFileVerifyReport {
 struct TxnLogVerifyState {
     /// The previous transaction. `None` at the start, and after a damaged record.
     last: Option<Zxid>,
-    /// The zxid of the newest complete snapshot. Recovery replays the log from here.
+    /// The zxid of the newest intact snapshot. Recovery replays the log from here.
     snapshot: Option<Zxid>,
     /// The highest zxid seen so far, in the newest snapshot's name or in a log record.
     reached: Zxid,
@@ -173,32 +173,34 @@ fn verify_directory(
     Ok(is_intact)
 }
 
-/// Returns the zxid of the newest complete snapshot in `directory`.
+/// Returns the zxid of the newest intact snapshot in `directory`.
 fn newest_snapshot(disk: &dyn Disk, directory: &Path, max_length: usize) -> Result<Option<Zxid>, OfflineToolError> {
     for file in storage::snapshot_files(disk, directory)?.iter().rev() {
-        if is_complete(disk, file, max_length)? {
+        if is_intact_snapshot(disk, file, max_length)? {
             return Ok(Some(file.zxid));
         }
     }
     Ok(None)
 }
 
-/// Returns whether a snapshot was written completely. An uncompressed file needs only a check of its end; a compressed
-/// one must be read in full.
-pub(super) fn is_complete(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Result<bool, OfflineToolError> {
+/// Returns whether a snapshot is complete, and has valid checksums and a matching name. Reads the whole file.
+pub(super) fn is_intact_snapshot(
+    disk: &dyn Disk,
+    file: &SnapshotFile,
+    max_length: usize,
+) -> Result<bool, OfflineToolError> {
     if !snapshot::appears_complete(disk, file)? {
         return Ok(false);
     }
-    if file.compression.is_none() {
-        return Ok(true);
-    }
-    let read = SnapshotReader::open(disk, file, max_length).and_then(|mut reader| {
-        while reader.next_item()?.is_some() {}
-        Ok(())
-    });
-    match read {
+    match storage::verify_snapshot(disk, file, max_length) {
+        // The server may have a higher limit. Only an uncompressed file is known to be complete without a full read.
+        Err(error) if error.exceeds_limit() => Ok(file.compression.is_none()),
         Err(Error::Corrupt { .. }) => Ok(false),
-        read => Ok(read.map(|()| true)?),
+        Err(error) => {
+            note!("note: ignoring a snapshot that cannot be read: {error}");
+            Ok(false)
+        }
+        Ok(_) => Ok(true),
     }
 }
 
@@ -385,6 +387,29 @@ mod tests {
             disk.remove(&log_path(file)).unwrap();
             let (is_intact, output) = verify(disk, DIR);
             assert!(!is_intact && output.matches("DAMAGED").count() == 1, "without {file:?}:\n{output}");
+        }
+    }
+
+    /// Regression test: a snapshot that no server can load excused a missing log before it.
+    #[test]
+    fn unloadable_snapshot_does_not_cover_a_missing_log() {
+        for (digest_zxid, is_flipped, is_loadable) in
+            [(Zxid::new(3, 2), false, true), (Zxid::new(3, 2), true, false), (Zxid::new(1, 1), false, false)]
+        {
+            let (disk, dir, mut tree) = (data_directory(), Path::new(DIR), DataTree::new());
+            let txn = Txn::Error { err: -4 };
+            let header = TxnHeader { zxid: digest_zxid, kind: txn.kind().code(), ..TxnHeader::default() };
+            tree.apply(&header, &txn, &mut Vec::new());
+            let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
+            snapshot::write(&disk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+            let written = dir.join(format!("snapshot.{:x}", digest_zxid.0));
+            let mut bytes = disk.contents(&written).unwrap();
+            bytes[100] ^= u8::from(is_flipped);
+            disk.remove(&written).unwrap();
+            disk.insert_file(&dir.join("snapshot.300000002"), &bytes);
+            disk.remove(&log_path(FILES[1])).unwrap();
+            let (is_intact, output) = verify(disk, DIR);
+            assert_eq!(is_intact, is_loadable, "{output}");
         }
     }
 

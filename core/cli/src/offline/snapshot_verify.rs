@@ -12,7 +12,7 @@ use menagerie_core::wire::Zxid;
 use serde_json::json;
 
 use super::error::MAX_BUFFER_HINT;
-use super::log_verify::is_complete;
+use super::log_verify::is_intact_snapshot;
 use super::options::SnapshotVerifyOptions;
 use super::source::{self, CliSelectedSnapshotFile};
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render};
@@ -105,11 +105,11 @@ fn verify(
     Ok(is_intact)
 }
 
-/// Returns the last zxid that the server recorded as durable in `snap_dir`, unless a complete snapshot there covers it.
+/// Returns the last zxid that the server recorded as durable in `snap_dir`, unless an intact snapshot there covers it.
 fn required_log_end(disk: &dyn Disk, snap_dir: &Path, max_length: usize) -> Result<Option<Zxid>, OfflineToolError> {
     let Some(end) = storage::min_last_zxid(disk, snap_dir)? else { return Ok(None) };
     for file in storage::snapshot_files(disk, snap_dir)? {
-        if file.zxid >= end && is_complete(disk, &file, max_length)? {
+        if file.zxid >= end && is_intact_snapshot(disk, &file, max_length)? {
             return Ok(None);
         }
     }

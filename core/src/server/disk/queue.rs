@@ -37,7 +37,7 @@ pub(crate) enum DiskTask {
 #[derive(Debug, Default)]
 pub(crate) struct TxnLogBatch {
     pub(crate) entries: Vec<(Zxid, Bytes)>,
-    /// The write sequence number of the last entry.
+    /// The write sequence number of the last entry. The entries have consecutive numbers.
     pub(crate) through: DiskWriteSeq,
     /// Monotonic time at which the batch was queued, in milliseconds.
     pub(crate) sent_ms: u64,
@@ -180,13 +180,41 @@ impl DiskTask {
 
     /// Returns the number of bytes that this task adds to the transaction log.
     pub(super) fn log_bytes(&self) -> u64 {
-        /// Bytes per entry for the checksum, length and end marker.
-        const ENTRY_OVERHEAD_BYTES: u64 = 13;
         match self {
-            DiskTask::Append(batch) => {
-                batch.entries.iter().map(|(_, entry)| entry.len() as u64 + ENTRY_OVERHEAD_BYTES).sum()
-            }
+            DiskTask::Append(batch) => batch.entries.iter().map(|(_, entry)| entry_bytes(entry)).sum(),
             DiskTask::Operation { .. } | DiskTask::Checkpoint(_) => 0,
         }
     }
+}
+
+/// Returns the number of bytes that `entry` adds to the transaction log.
+fn entry_bytes(entry: &Bytes) -> u64 {
+    /// Bytes per entry for the checksum, length and end marker.
+    const ENTRY_OVERHEAD_BYTES: u64 = 13;
+    entry.len() as u64 + ENTRY_OVERHEAD_BYTES
+}
+
+/// Removes and returns the first tasks, which add less than `allowance` bytes to the log. Splits a batch if necessary.
+/// Takes no further entry once it has `target_bytes`.
+pub(super) fn take_prefix(tasks: &mut Vec<DiskTask>, allowance: u64, target_bytes: u64) -> Vec<DiskTask> {
+    if allowance == 0 {
+        return Vec::new();
+    }
+    let mut taken_bytes = 0;
+    for index in 0..tasks.len() {
+        let DiskTask::Append(batch) = &mut tasks[index] else { continue };
+        let first_excluded = batch.entries.iter().position(|(_, entry)| {
+            let has_enough = taken_bytes >= target_bytes;
+            taken_bytes += entry_bytes(entry);
+            has_enough || taken_bytes >= allowance
+        });
+        let Some(count) = first_excluded else { continue };
+        let head = (count > 0).then(|| {
+            let entries = batch.entries.drain(..count).collect();
+            let through = batch.through - batch.entries.len() as DiskWriteSeq;
+            DiskTask::Append(TxnLogBatch { entries, through, sent_ms: batch.sent_ms })
+        });
+        return tasks.drain(..index).chain(head).collect();
+    }
+    std::mem::take(tasks)
 }

@@ -12,15 +12,15 @@ use std::time::{Duration, Instant};
 
 use super::snapshotter::{Snapshotter, log_outcome, retry_backoff, uncompressed_bytes};
 use super::space::{
-    DiskSpaceMonitor, FreeAndReservedSpace, FreeDiskSpaceProbe, MEASUREMENT_TTL, SnapshotSpaceReservation, file_sizes,
-    resume_margin,
+    DiskSpaceMonitor, FreeAndReservedSpace, FreeDiskSpaceProbe, MEASUREMENT_TTL, SnapshotSpaceReservation,
+    allocated_bytes, file_sizes, resume_margin,
 };
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
 use crate::server::config::directories::disk;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender};
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::storage::snapshot::{SnapshotCompression, SnapshotReader, sizes_with_compression};
+use crate::storage::snapshot::{SnapshotCompression, appears_complete, sizes_with_compression};
 use crate::storage::{self, LogIterator, SnapshotFile};
 use crate::wire::Zxid;
 use crate::zab::ZabInput;
@@ -148,6 +148,12 @@ impl DiskSpaceReclaimer {
         now >= self.last_attempt + retry_backoff(self.job.failures.load(Ordering::Relaxed))
     }
 
+    /// Returns whether purging is on, space is low, and there are enough old files for an attempt to free space.
+    pub(super) fn has_space_to_free(&self, snapshotter: &Snapshotter) -> bool {
+        snapshotter.retained_snapshots().is_some()
+            && self.job.shortage(self.estimate.0).is_some_and(|shortage| shortage.is_worth_reclaiming)
+    }
+
     /// Returns whether attempts to free space keep failing while the tree lags behind the log. No snapshot can then
     /// cover the log, so the log cannot be purged.
     pub(super) fn is_blocked_by_unapplied_log(&self, snapshotter: &Snapshotter) -> bool {
@@ -195,6 +201,11 @@ impl DiskSpaceReclaimJob {
         log_end: Zxid,
         reservation: SnapshotSpaceReservation,
     ) {
+        let has_closed_logs = || {
+            let logs = storage::log_files(disk().as_ref(), &self.gauge.log_dir).unwrap_or_default();
+            logs.first().is_some_and(|(first, _)| *first <= log_end)
+        };
+        let had_closed_logs = has_closed_logs();
         let purge = || {
             snapshotter.run_purge(|| self.purge(snapshotter, events, log_end));
             self.shortage(self.snapshot_bytes()).filter(|shortage| shortage.is_worth_reclaiming)
@@ -224,14 +235,14 @@ impl DiskSpaceReclaimJob {
             );
             return;
         }
-        // The attempt has succeeded if no further purge is worthwhile, or if all logs up to `log_end` are gone. Free
+        // The attempt has succeeded if no further purge is worthwhile, or if it removed all logs up to `log_end`. Free
         // space alone is not a fair test, because new writes may already have used up the freed space.
-        let logs = storage::log_files(disk().as_ref(), &self.gauge.log_dir).unwrap_or_default();
         let is_resolved = self.shortage(self.snapshot_bytes()).is_none_or(|shortage| !shortage.is_worth_reclaiming);
-        if is_resolved || logs.first().is_none_or(|(first, _)| *first > log_end) {
+        if is_resolved || (had_closed_logs && !has_closed_logs()) {
             self.failures.store(0, Ordering::Relaxed);
             self.metrics.low_space_purges.add(1);
-            let snapshots_kept = file_sizes(&self.gauge.snapshot_dir, "snapshot.").count();
+            let snapshots_kept =
+                storage::snapshot_files(disk().as_ref(), &self.gauge.snapshot_dir).map_or(0, |files| files.len());
             tracing::warn!(snapshots_kept, "disk space was low; purged old snapshots and logs early");
         }
     }
@@ -247,9 +258,13 @@ impl DiskSpaceReclaimJob {
         let Some(configured) = snapshotter.retained_snapshots() else { return Ok(()) };
         storage::purge_superseded(disk.as_ref(), snapshot_dir, log_dir)?;
         let snapshots = storage::snapshot_files(disk.as_ref(), snapshot_dir)?;
-        let Some(newest) = snapshots.last() else { return Ok(()) };
-        // Verify the newest snapshot first, because the purge may delete all others.
-        self.verify(newest)?;
+        // Verify a snapshot first, because the purge may delete all older ones.
+        let Some(newest) = self.newest_intact(&snapshots)? else { return Ok(()) };
+        // `storage::purge` counts a damaged snapshot among the retained ones if its end looks complete.
+        let mut damaged = 0;
+        for file in snapshots.iter().filter(|file| file.zxid > newest.zxid) {
+            damaged += usize::from(appears_complete(disk.as_ref(), file)?);
+        }
         // The send fails only if the server is stopping.
         let _ = events.send(EventLoopInput::Peer(ZabInput::Purging { oldest_snapshot: newest.zxid }.into()));
         // During a sync with the leader, the tree cannot catch up with the log, so no snapshot reaches `log_end`. Purge
@@ -259,7 +274,7 @@ impl DiskSpaceReclaimJob {
             if self.shortage(self.snapshot_bytes()).is_none() {
                 break;
             }
-            storage::purge(disk.as_ref(), snapshot_dir, log_dir, retain)?;
+            storage::purge(disk.as_ref(), snapshot_dir, log_dir, damaged + retain)?;
             storage::purge_closed_logs(disk.as_ref(), snapshot_dir, log_dir, log_end)?;
         }
         Ok(())
@@ -273,15 +288,27 @@ impl DiskSpaceReclaimJob {
         storage::log_files(disk.as_ref(), log_dir).is_ok_and(|logs| logs.iter().any(|(first, _)| *first == next.zxid))
     }
 
-    /// Reads `file` to its end, which verifies its checksums, and records how well it is compressed.
+    /// Returns the newest of `snapshots` that passes verification. If none does, returns the newest one's error.
+    fn newest_intact<'a>(&self, snapshots: &'a [SnapshotFile]) -> Result<Option<&'a SnapshotFile>, storage::Error> {
+        let mut first_error = None;
+        for file in snapshots.iter().rev() {
+            match self.verify(file) {
+                Ok(()) => return Ok(Some(file)),
+                Err(error) if error.is_corruption() => first_error = first_error.or(Some(error)),
+                Err(error) => return Err(error),
+            }
+        }
+        first_error.map_or(Ok(None), Err)
+    }
+
+    /// Reads `file` to its end, which verifies its checksums and name, and records how well it is compressed.
     fn verify(&self, file: &SnapshotFile) -> Result<(), storage::Error> {
-        let mut reader = SnapshotReader::open(disk().as_ref(), file, self.max_entry_bytes)?;
-        while reader.next_item()?.is_some() {}
+        let uncompressed = storage::verify_snapshot(disk().as_ref(), file, self.max_entry_bytes)?;
         if file.compression.is_some()
             && file.compression == self.compression
             && let Ok(bytes) = disk().len(&file.path)
         {
-            let permille = (bytes * UNCOMPRESSED_PERMILLE).div_ceil(reader.offset().max(1));
+            let permille = (bytes * UNCOMPRESSED_PERMILLE).div_ceil(uncompressed.max(1));
             self.compressed_permille.store(permille, Ordering::Relaxed);
         }
         Ok(())
@@ -330,11 +357,12 @@ impl DiskSpaceReclaimJob {
         let device = |dir: &Path| std::fs::metadata(dir).ok().map(|metadata| metadata.dev());
         let mut reclaimable = 0;
         if is_snapshot_low {
-            let sizes: Vec<u64> = file_sizes(snapshot_dir, "snapshot.").collect();
-            reclaimable += sizes.iter().sum::<u64>() - sizes.iter().max().unwrap_or(&0) + superseded(snapshot_dir);
+            let applied = self.shared.tree().last_zxid();
+            reclaimable += old_snapshot_bytes(snapshot_dir, applied) + superseded(snapshot_dir);
         }
         if is_log_low || device(log_dir) == device(snapshot_dir) {
-            reclaimable += file_sizes(log_dir, "log.").sum::<u64>();
+            let logs = storage::log_files(disk().as_ref(), log_dir).unwrap_or_default();
+            reclaimable += logs.iter().map(|(_, path)| allocated_bytes(path)).sum::<u64>();
             reclaimable += if disk().is_same_dir(log_dir, snapshot_dir) { 0 } else { superseded(log_dir) };
         }
         // A large tree on a small disk is always short of space. Let the logs grow to the size of a snapshot first, or
@@ -348,9 +376,23 @@ impl DiskSpaceReclaimJob {
     }
 }
 
+/// Returns the disk space in bytes that a purge of all but one snapshot in `directory` would free.
+///
+/// A purge ignores files with other names, such as an operator's copies. It keeps all formats of a retained snapshot,
+/// and any damaged snapshot after the zxid `applied`.
+fn old_snapshot_bytes(directory: &Path, applied: Zxid) -> u64 {
+    let mut files = storage::snapshot_files(disk().as_ref(), directory).unwrap_or_default();
+    files.retain(|file| file.zxid <= applied);
+    let same_zxid = files.chunk_by(|a, b| a.zxid == b.zxid);
+    let sizes: Vec<u64> = same_zxid.map(|files| files.iter().map(|file| allocated_bytes(&file.path)).sum()).collect();
+    sizes.iter().sum::<u64>() - sizes.iter().max().unwrap_or(&0)
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::path::PathBuf;
+
     use super::*;
     use crate::server::config::directories::version_dir;
     use crate::server::disk::purge::PurgeSchedule;
@@ -359,31 +401,97 @@ mod tests {
     use crate::wire::Acl;
     use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 
-    /// Runs one attempt to free space in `home`, on a disk that has room only for a compressed snapshot. New snapshots
-    /// use gzip. The existing snapshot has `compression`, and `permille` is the last measured compression ratio.
-    fn reclaim(home: &Path, status: TreeIntegrityStatus, compression: Option<SnapshotCompression>, permille: u64) {
-        let (data_dir, data_log_dir, dir) = (home.to_owned(), home.to_owned(), version_dir(home));
-        let mut config =
-            ServerConfig { data_dir, data_log_dir, snapshot_compression: compression, ..ServerConfig::default() };
-        let (mut tree, path, data) = (DataTree::new(), "/large".to_owned(), Some(vec![1_u8; 200_000].into()));
-        let txn = Txn::Create(false, CreateTxn { path, data, acl: Acl::open(), ephemeral: false, parent_cversion: -1 });
-        tree.apply(&TxnHeader { zxid: Zxid(1), kind: txn.kind().code(), ..TxnHeader::default() }, &txn, &mut vec![]);
-        let (shared, metrics) = (Arc::new(SharedReplicaState::with_tree_for_tests(tree, status)), Arc::default());
-        let schedule = Some(PurgeSchedule { delay: Duration::ZERO, interval: Duration::MAX });
-        std::fs::create_dir_all(&dir).unwrap();
-        Snapshotter::new(&config, schedule, Arc::clone(&shared), Arc::clone(&metrics)).write().unwrap();
-        // This log follows the snapshot, so only a new snapshot could make it unnecessary.
-        std::fs::write(dir.join("log.2"), vec![0; 100_000]).unwrap();
+    /// A server with one snapshot, at zxid 1, on a disk that has room only for a compressed snapshot.
+    struct LowSpaceServer {
+        config: ServerConfig,
+        shared: Arc<SharedReplicaState>,
+        /// The directory of the snapshots and logs.
+        dir: PathBuf,
+    }
 
-        config.snapshot_compression = Some(SnapshotCompression::Gzip);
-        let snapshotter = Arc::new(Snapshotter::new(&config, schedule, Arc::clone(&shared), Arc::clone(&metrics)));
-        let mut space = DiskSpaceMonitor::new(&config, Arc::clone(&metrics));
-        space.gauge.stats = |_| Some([100_000, 1 << 20, u64::MAX]);
-        let mut reclaimer = DiskSpaceReclaimer::new(&config, &space, &shared, &metrics);
-        reclaimer.job.compressed_permille.store(permille, Ordering::Relaxed);
-        assert!(reclaimer.is_due(&snapshotter));
-        reclaimer.start(&snapshotter, &mut space, &mailbox::open().0);
-        snapshotter.join();
+    impl LowSpaceServer {
+        /// Writes the snapshot to `home`, with `compression`.
+        fn new(home: &Path, status: TreeIntegrityStatus, compression: Option<SnapshotCompression>) -> Self {
+            let (data_dir, data_log_dir, dir) = (home.to_owned(), home.to_owned(), version_dir(home));
+            let config =
+                ServerConfig { data_dir, data_log_dir, snapshot_compression: compression, ..ServerConfig::default() };
+            let (mut tree, path, data) = (DataTree::new(), "/large".to_owned(), Some(vec![1_u8; 200_000].into()));
+            let create = CreateTxn { path, data, acl: Acl::open(), ephemeral: false, parent_cversion: -1 };
+            let txn = Txn::Create(false, create);
+            let header = TxnHeader { zxid: Zxid(1), kind: txn.kind().code(), ..TxnHeader::default() };
+            tree.apply(&header, &txn, &mut vec![]);
+            let shared = Arc::new(SharedReplicaState::with_tree_for_tests(tree, status));
+            std::fs::create_dir_all(&dir).unwrap();
+            Snapshotter::new(&config, None, Arc::clone(&shared), Arc::default()).write().unwrap();
+            LowSpaceServer { config, shared, dir }
+        }
+
+        /// Runs one attempt to free space if one is due, and returns whether it was. `permille` is the last measured
+        /// compression ratio.
+        fn reclaim(&self, permille: u64) -> bool {
+            let (LowSpaceServer { config, shared, .. }, metrics) = (self, Arc::default());
+            let schedule = Some(PurgeSchedule { delay: Duration::ZERO, interval: Duration::MAX });
+            let snapshotter = Arc::new(Snapshotter::new(config, schedule, Arc::clone(shared), Arc::clone(&metrics)));
+            let mut space = DiskSpaceMonitor::new(config, Arc::clone(&metrics));
+            space.gauge.stats = |_| Some([100_000, 1 << 20, u64::MAX]);
+            let mut reclaimer = DiskSpaceReclaimer::new(config, &space, shared, &metrics);
+            reclaimer.job.compressed_permille.store(permille, Ordering::Relaxed);
+            let is_due = reclaimer.is_due(&snapshotter);
+            if is_due {
+                reclaimer.start(&snapshotter, &mut space, &mailbox::open().0);
+                snapshotter.join();
+            }
+            is_due
+        }
+
+        fn copy_snapshot(&self, name: &str) {
+            std::fs::copy(self.dir.join("snapshot.1"), self.dir.join(name)).unwrap();
+        }
+    }
+
+    /// Runs one attempt to free space on a [`LowSpaceServer`] whose new snapshots use gzip.
+    fn reclaim(home: &Path, status: TreeIntegrityStatus, compression: Option<SnapshotCompression>, permille: u64) {
+        let mut server = LowSpaceServer::new(home, status, compression);
+        // This log follows the snapshot, so only a new snapshot could make it unnecessary.
+        std::fs::write(server.dir.join("log.2"), vec![0; 100_000]).unwrap();
+        server.config.snapshot_compression = Some(SnapshotCompression::Gzip);
+        assert!(server.reclaim(permille));
+    }
+
+    /// Regression test: a damaged newest snapshot made every early purge fail, so a full disk stayed full. If the
+    /// newest snapshot was intact but older than its name, the purge deleted the only one that recovery accepts.
+    #[test]
+    fn purge_keeps_the_newest_snapshot_that_recovery_accepts() {
+        for damage in ["older than its name", "truncated", "flipped bit"] {
+            let home = tempfile::tempdir().unwrap();
+            let server = LowSpaceServer::new(home.path(), TreeIntegrityStatus::Exact, None);
+            server.copy_snapshot("snapshot.0");
+            let mut bytes = std::fs::read(server.dir.join("snapshot.1")).unwrap();
+            match damage {
+                "truncated" => bytes.truncate(1000),
+                "flipped bit" => bytes[100_000] ^= 1,
+                _ => {}
+            }
+            std::fs::write(server.dir.join("snapshot.9"), bytes).unwrap();
+            for log in ["log.2", "log.5"] {
+                std::fs::write(server.dir.join(log), "transactions").unwrap();
+            }
+            assert!(server.reclaim(UNCOMPRESSED_PERMILLE));
+            let exists = ["snapshot.0", "snapshot.1", "log.2", "log.5"].map(|name| server.dir.join(name).exists());
+            assert_eq!(exists, [false, true, true, true], "{damage}");
+        }
+    }
+
+    /// Regression test: files that no purge deletes counted as space to free. While space was low, even an idle server
+    /// wrote one snapshot after another.
+    #[test]
+    fn files_that_cannot_be_purged_start_no_attempt() {
+        for name in ["snapshot.1.bak", "log.1.gz", "snapshot.1.gz", "snapshot.ffff"] {
+            let home = tempfile::tempdir().unwrap();
+            let server = LowSpaceServer::new(home.path(), TreeIntegrityStatus::Exact, None);
+            server.copy_snapshot(name);
+            assert!(!server.reclaim(UNCOMPRESSED_PERMILLE), "{name}");
+        }
     }
 
     /// Regression test: writes stayed paused although a compressed snapshot would fit. The server kept an outdated

@@ -145,12 +145,13 @@ impl DiskScrubber {
         let snapshotter = &self.server.snapshotter;
         let rolled = self.checkpoint(false)?;
         // The snapshot must contain every transaction of the closed log files.
-        self.wait_until(|| self.server.shared.tree().last_zxid() >= rolled && !snapshotter.is_busy())?;
+        let applied = || self.server.shared.tree().last_zxid();
+        self.wait_until(|| applied() >= rolled && !snapshotter.is_busy())?;
         let name = format!("damaged.{:x}", rolled.0);
         let mut directories = Vec::new();
         // With the same zxid and compression, the new snapshot overwrites the damaged one.
         if let Some(file) = &damage.snapshot
-            && file.zxid >= rolled
+            && (rolled..=applied()).contains(&file.zxid)
             && file.compression == self.compression
         {
             // Keep a copy of the damaged snapshot only if that leaves room for a new snapshot of the same size.
@@ -166,7 +167,8 @@ impl DiskScrubber {
         }
         self.checkpoint(true)?;
         self.wait_until(|| !snapshotter.is_busy())?;
-        let fresh = self.files.scrub_replacement(self.compression, &mut self.pacer()).map_err(|damage| damage.error)?;
+        let fresh = self.files.scrub_replacement(applied(), self.compression, &mut self.pacer());
+        let fresh = fresh.map_err(|damage| damage.error)?;
         let fresh = fresh.filter(|fresh| fresh.zxid >= rolled).ok_or(ScrubRepairError::NoSnapshot)?;
         let retired = snapshotter.if_files_unchanged(version, || self.files.retire(damage, rolled, &fresh, &name));
         directories.extend(retired.ok_or(ScrubRepairError::Interrupted)??);

@@ -279,6 +279,17 @@ impl Snapshotter {
         self.write_with(|| ())
     }
 
+    /// Writes a snapshot of the tree that recovery has changed without a transaction. Moves aside any snapshot with the
+    /// same zxid in another format, because such a file lacks the change and the next recovery could prefer it.
+    pub(crate) fn write_recovered(&self) -> Result<(), storage::Error> {
+        let (disk, dir, zxid) = (disk(), &self.snapshot_dir, self.shared.tree().last_zxid());
+        self.write()?;
+        let files = storage::snapshot_files(disk.as_ref(), dir)?.into_iter();
+        let outdated = files.filter(|file| file.zxid == zxid && file.compression != self.options.compression);
+        let outdated: Vec<_> = outdated.map(|file| file.path).collect();
+        storage::move_aside(disk.as_ref(), dir, &format!("outdated.{:x}", zxid.0), &outdated).map(drop)
+    }
+
     /// Writes a snapshot on the disk thread as it exits, and returns its zxid. Returns `None` if the tree may be wrong.
     pub(super) fn write_final(&self) -> Result<Option<Zxid>, storage::Error> {
         self.join();

@@ -117,6 +117,11 @@ impl DiskSpaceMonitor {
         self.allowance
     }
 
+    /// Measures how many bytes may be logged after [`DiskSpaceMonitor::admit`] has refused a larger write.
+    pub(super) fn allowance_while_paused(&self) -> u64 {
+        self.fullest(true).map_or(u64::MAX, |space| space.allowance(true))
+    }
+
     /// Subtracts `bytes` from the number of bytes that may be written before free space is measured again.
     pub(super) fn consume(&mut self, bytes: u64) {
         self.allowance = self.allowance.saturating_sub(bytes);
@@ -275,12 +280,17 @@ fn lacks_inode_count(directory: &Path, stats: FileSystemStatsFn) -> bool {
     is_created
 }
 
-/// Returns the disk space in bytes of each file in `directory` whose name starts with `prefix`. The preallocated part
-/// of a log takes no space.
+/// Returns the disk space in bytes of the file at `path`, or 0 if it is gone. The preallocated part of a log takes no
+/// space.
+pub(super) fn allocated_bytes(path: &Path) -> u64 {
+    std::fs::symlink_metadata(path).map_or(0, |metadata| metadata.blocks() * 512)
+}
+
+/// Returns the disk space in bytes of each file in `directory` whose name starts with `prefix`.
 pub(super) fn file_sizes(directory: &Path, prefix: &str) -> impl Iterator<Item = u64> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let matching = entries.filter(move |entry| entry.file_name().to_string_lossy().starts_with(prefix));
-    matching.filter_map(|entry| Some(entry.metadata().ok()?.blocks() * 512))
+    matching.map(|entry| allocated_bytes(&entry.path()))
 }
 
 impl FreeAndReservedSpace<'_> {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::commits::CommittedZxidRecorder;
 use super::missing::MissingDataFileCheck;
-use super::queue::{DiskTask, DiskTaskQueue, NonAppendDiskOperation, TxnLogBatch};
+use super::queue::{DiskTask, DiskTaskQueue, NonAppendDiskOperation, TxnLogBatch, take_prefix};
 use super::reclaim::DiskSpaceReclaimer;
 use super::snapshotter::Snapshotter;
 use super::space::{DiskSpaceMonitor, MEASUREMENT_TTL};
@@ -32,6 +32,9 @@ const FULL_DISK_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval for rechecking free space while the snapshot thread is running, and may free space at any moment. The other
 /// members keep committing meanwhile, so a long wait could queue more entries than a small disk can hold.
 const RECLAIM_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// While the queue exceeds the free space, it is logged in parts of about this many bytes. They are small, so that an
+/// early purge starts while its snapshot still fits.
+const PART_BYTES: u64 = 256 << 10;
 
 /// A data tree and its session timeouts in milliseconds, keyed by session ID.
 type TreeAndSessions = (DataTree, BTreeMap<i64, i32>);
@@ -243,8 +246,9 @@ impl DiskWriter {
         Ok(())
     }
 
-    /// Waits until the disk has space for `tasks` and any tasks queued meanwhile. Zab treats the wait like a stalled
-    /// disk: it bounds the queue and lets the other members continue without this one.
+    /// Waits until the disk has space for `tasks` and any tasks queued meanwhile, and returns the tasks that remain
+    /// to be executed. Zab treats the wait like a stalled disk: it bounds the queue and lets the other members continue
+    /// without this one.
     fn wait_for_space(&mut self, mut tasks: Vec<DiskTask>) -> Result<Vec<DiskTask>, DiskThreadExit> {
         let (started, mut is_first_refusal) = (Instant::now(), true);
         loop {
@@ -274,12 +278,33 @@ impl DiskWriter {
                 }
             }
             let is_reclaiming = was_busy || self.snapshotter.is_busy();
+            if !is_reclaiming && self.execute_part(&mut tasks)? {
+                continue;
+            }
             std::thread::sleep(if is_reclaiming { RECLAIM_POLL_INTERVAL } else { FULL_DISK_POLL_INTERVAL });
             if self.queue.is_closed() {
                 return Err(DiskThreadExit::EventLoopStopped);
             }
             tasks.append(&mut self.queue.take());
         }
+    }
+
+    /// Executes the first `tasks` if they fit and nothing can be purged, and returns whether it did.
+    ///
+    /// The disk may never have room for all tasks at once. A later snapshot and purge can remove the logged part.
+    fn execute_part(&mut self, tasks: &mut Vec<DiskTask>) -> Result<bool, DiskThreadExit> {
+        let allowance = self.timed(|writer| {
+            if writer.reclaimer.has_space_to_free(&writer.snapshotter) {
+                0
+            } else {
+                writer.space.allowance_while_paused()
+            }
+        });
+        let part = take_prefix(tasks, allowance, PART_BYTES);
+        if part.is_empty() {
+            return Ok(false);
+        }
+        self.execute(part).map(|()| true)
     }
 
     /// Requests a restart if a member cannot finish a sync for lack of space, and cannot purge its log because the tree
@@ -764,8 +789,8 @@ mod tests {
         assert!(writer.admit(2_700), "the space is still reserved");
     }
 
-    /// Regression test: an early purge made the scrubber discard its findings even if it had removed nothing. Damage to
-    /// the newest snapshot makes every such purge fail, so the scrubber might never report it.
+    /// Regression test: an early purge made the scrubber discard its findings even if it had removed nothing. Such
+    /// purges can repeat, so the scrubber might never report a damaged snapshot.
     #[test]
     fn purge_invalidates_a_scrub_only_if_it_removes_files() {
         let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
@@ -784,5 +809,26 @@ mod tests {
         }
         snapshotter.purge();
         assert_ne!(snapshotter.files_version(), version);
+    }
+
+    /// Regression test: the disk thread waited until all queued entries fitted at once. If a pause had queued more than
+    /// the disk could hold, writes never resumed, although every purge would have made room for more entries.
+    #[test]
+    fn queue_that_exceeds_the_free_space_is_logged_in_parts() {
+        let (home, (events, received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+        let mut writer = new_writer(home.path(), None, events);
+        // 87,500 bytes may be logged while writes are paused, which is 43 of these entries.
+        writer.space.gauge.stats = |_| Some([100_000, 200_000, 100]);
+        let entries = (1..=100).map(|zxid| (Zxid(zxid), Bytes::from(vec![1_u8; 2000]))).collect();
+        let sender = DiskTaskSender(Arc::clone(&writer.queue));
+        sender.send(&mut vec![DiskTask::Append(TxnLogBatch { entries, through: 107, sent_ms: 0 })]).unwrap();
+        // A closed queue ends any wait for space.
+        drop(sender);
+
+        assert!(writer.run_queued().is_ok());
+        assert_eq!(writer.snapshotter.durable(), Zxid(100));
+        let persisted = std::iter::from_fn(|| received.queue.try_recv().ok())
+            .filter_map(|event| if let EventLoopInput::Persisted(through) = event { Some(through) } else { None });
+        assert_eq!(persisted.collect::<Vec<_>>(), [7 + 43, 7 + 86, 107]);
     }
 }

@@ -331,6 +331,7 @@ impl EventLoop {
             self.tasks.push(DiskTask::Append(TxnLogBatch::default()));
         }
         if let Some(DiskTask::Append(batch)) = self.tasks.last_mut() {
+            debug_assert!(batch.entries.is_empty() || seq == batch.through + 1, "a gap in the write sequence numbers");
             batch.entries.push((zxid, payload));
             batch.through = seq;
         }

@@ -130,9 +130,10 @@ impl Leader {
         self.broadcast.ack(id, zxid);
         let mut any = false;
         // Stop committing while the leader's own disk backlog is full. This applies backpressure to writers; otherwise
-        // the backlog would grow in memory without bound.
+        // the backlog would grow in memory without bound. A sole voter commits only what has left its backlog, and must
+        // do so: a full disk can be purged only up to the last commit.
         while self.handover.is_none()
-            && !core.is_disk_backlog_full()
+            && (!core.is_disk_backlog_full() || core.members.quorums().voters().len() == 1)
             && let Some(zxid) = self.broadcast.take_committed()
         {
             any = true;

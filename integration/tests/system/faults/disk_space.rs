@@ -12,7 +12,7 @@ use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Zxid};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tmpfs::SmallTmpfs;
-use menagerie_integration::harness::{four_letter, offline, server::ServerProcess, wait};
+use menagerie_integration::harness::{four_letter, offline, probe, server::ServerProcess, wait};
 use menagerie_integration::{LONG_SESSION, TestResult};
 
 const DISK_MIB: u32 = 20;
@@ -35,6 +35,33 @@ async fn writes_continue_on_a_small_disk() -> TestResult {
     server.kill()?;
     server.start_again()?;
     assert_eq!(connect(&server).await?.get_data("/node").await?.1.version, 3 * WRITES_TO_FILL);
+    Ok(())
+}
+
+/// Regression test: writes never resumed if more of them had queued up during a pause than the disk could hold.
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_resume_if_the_queue_is_larger_than_the_disk() -> TestResult {
+    let Some(disk) = SmallTmpfs::mount(DISK_MIB)? else { return Ok(()) };
+    let server = start_on(&disk, &[probe::LONG_SESSIONS])?;
+    let mut clients = Vec::new();
+    for _ in 0..32 {
+        clients.push(connect(&server).await?);
+    }
+    clients[0].create("/node", "", CreateMode::Persistent).await?;
+    let filler = disk.path().join("filler");
+    std::fs::write(&filler, vec![1; (DISK_MIB as usize - 1) << 20])?;
+    assert!(wait::until(3 * WRITE_TIMEOUT, || server.log().contains("the disk is almost full")));
+
+    // 29 MB, which is also more than the backlog at which a leader pauses its commits.
+    let set = |client: &Client| client.set_data("/node", vec![1; 900_000], Version::Any);
+    let calls: Vec<_> = clients.iter().map(set).collect();
+    let outstanding =
+        || four_letter::counter(&four_letter::send(server.port(), "mntr").ok()?, "outstanding_requests").ok();
+    assert!(wait::until(3 * WRITE_TIMEOUT, || outstanding().is_some_and(|count| count >= 32)), "{:?}", outstanding());
+    std::fs::remove_file(filler)?;
+    for call in calls {
+        tokio::time::timeout(WRITE_TIMEOUT, call).await.map_err(|_| server.log_tail())??;
+    }
     Ok(())
 }
 
