@@ -94,7 +94,7 @@ impl Replica {
             && now_ms >= self.freshness.sessions_extended_to_ms
         {
             self.freshness.sessions_extended_to_ms = now_ms + self.config.tick_ms;
-            self.clients.sessions.extend_all(self.config.tick_ms);
+            self.clients.sessions.extend_all(self.config.tick_ms, self.freshness.sessions_extended_to_ms);
         }
         if now_ms >= self.freshness.next_probe_ms {
             self.probe();

@@ -407,10 +407,10 @@ impl Replica {
             && (self.is_leader() || self.read_only.serving)
         {
             tracing::warn!(stalled_ms, "server was stalled for more than a tick; extending session deadlines");
-            self.clients.sessions.extend_all(stalled_ms);
+            self.clients.sessions.extend_all(stalled_ms, now.monotonic_ms);
         }
         if stalled_ms > self.config.tick_ms {
-            self.clients.local.extend_all(stalled_ms);
+            self.clients.local.extend_all(stalled_ms, now.monotonic_ms);
         }
     }
 

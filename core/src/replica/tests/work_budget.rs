@@ -253,6 +253,21 @@ fn stall_does_not_expire_active_sessions() {
     );
 }
 
+/// Regression test: every stall was rounded up to whole ticks and added to the deadlines. After an overload, a dead
+/// client kept its session for about as long as the overload had lasted.
+#[test]
+fn repeated_stalls_extend_a_session_by_at_most_its_timeout() {
+    let (mut member, session) = TestReplica::connected();
+    for _ in 0..100 {
+        member.now.monotonic_ms += 2_100;
+        member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, member.now.monotonic_ms)]));
+        assert_eq!(member.run_until_idle(), []);
+    }
+    // The session timeout is 4 s, and a tick 2 s.
+    member.advance_to(member.now.monotonic_ms + 6_000);
+    assert!(member.run_until_idle().contains(&ReplicaOutput::Close { conn: CONN }));
+}
+
 /// Regression test: a `removeRecursive` that failed after its walk counted as almost no work. A client that pipelined
 /// such requests delayed all others.
 #[test]

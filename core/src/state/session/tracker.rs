@@ -105,15 +105,17 @@ impl SessionTracker {
         self.sessions.remove(id);
     }
 
-    /// Extends every session's deadline by `more_ms`, rounded up to whole ticks, to make up for a server stall. Takes
-    /// time linear in the number of sessions.
-    pub fn extend_all(&mut self, more_ms: u64) {
+    /// Extends every session's deadline by `more_ms`, rounded up to whole ticks, to make up for a server stall that
+    /// ends at `end_ms`. Takes time linear in the number of sessions.
+    ///
+    /// No session gets more time than a touch at `end_ms` would give it, so the rounding of stalls cannot add up.
+    pub fn extend_all(&mut self, more_ms: u64, end_ms: u64) {
         let more_ms = more_ms.next_multiple_of(self.tick_ms);
-        self.buckets = std::mem::take(&mut self.buckets).into_iter().map(|(due, ids)| (due + more_ms, ids)).collect();
-        for id in self.buckets.values().flatten() {
-            if let Some(session) = self.sessions.get_mut(*id) {
-                session.bucket_ms += more_ms;
-            }
+        for id in std::mem::take(&mut self.buckets).into_values().flatten() {
+            let Some(session) = self.sessions.get_mut(id) else { continue };
+            let latest_ms = bucket(self.tick_ms, end_ms, session.timeout_ms);
+            session.bucket_ms = latest_ms.clamp(session.bucket_ms, session.bucket_ms + more_ms);
+            session.index = Some(add_to_bucket(&mut self.buckets, session.bucket_ms, id));
         }
     }
 
@@ -212,7 +214,7 @@ mod tests {
         let mut tracker = SessionTracker::new(2000);
         tracker.open(1, 4000, 0);
         tracker.open(2, 9000, 0);
-        tracker.extend_all(6500);
+        tracker.extend_all(6500, 8000);
         assert!(tracker.take_expired(13_999).is_empty());
         assert_eq!(tracker.touch(2, 8000), Ok(()));
         assert_eq!(tracker.take_expired(14_000), [1]);
