@@ -5,6 +5,7 @@ mod escape;
 mod rate_limit;
 mod retention;
 mod stderr;
+mod write_errors;
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
@@ -25,6 +26,7 @@ use rate_limit::RateLimitedFormatter;
 use retention::{RotatingLogAppender, is_daily_file};
 use stderr::StderrWriter;
 pub(crate) use stderr::{flush, start_queue};
+use write_errors::ErrorReportingAuditFile;
 
 /// The format of the log on standard error: human-readable text, or one JSON object per line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -109,7 +111,8 @@ fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedTracingL
     let directory = absolute.parent().unwrap_or(&absolute);
     let opened = builder.build(directory);
     let opened = opened.map_err(|source| AuditFileError::Create { file: file.display().to_string(), source })?;
-    Ok(audit_layer(audit.format, RotatingLogAppender::new(opened, directory.to_owned(), name, audit.max_files)))
+    let appender = RotatingLogAppender::new(opened, directory.to_owned(), name, audit.max_files);
+    Ok(audit_layer(audit.format, ErrorReportingAuditFile::new(appender, log)))
 }
 
 /// Returns whether `file`, whose file name is `name`, exists and is not a link to one of its daily files. The appender

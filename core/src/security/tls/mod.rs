@@ -56,6 +56,8 @@ pub(crate) use expiry::{CertificateExpiry, CertificateExpiryTracker};
 pub use failure::TlsHandshakeFailureReason;
 #[cfg(feature = "tls")]
 pub(crate) use own_certificate::OwnCertificateChecker;
+#[cfg(all(feature = "tls", feature = "server"))]
+pub(crate) use reload::read_files_detached;
 #[cfg(feature = "tls")]
 pub(crate) use socket::TlsSocket;
 #[cfg(feature = "tls")]

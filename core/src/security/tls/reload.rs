@@ -8,12 +8,16 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use tokio::sync::oneshot;
+
 use super::build;
 use super::error::TlsConfigError;
 use super::settings::TlsConfig;
 
 /// Minimum interval between checks for changed files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a new connection waits for a check before it uses the existing configuration. Shorter than `cnxTimeout`.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A function from [`build`] that creates a rustls configuration from the settings.
 pub(super) type RustlsConfigFactory<T> = fn(&TlsConfig) -> Result<T, TlsConfigError>;
@@ -22,6 +26,8 @@ pub(super) struct ReloadingTlsConfig<T> {
     config: TlsConfig,
     build_fn: RustlsConfigFactory<T>,
     state: Mutex<TlsReloadState<T>>,
+    /// Locked while a check runs, so that a file system that hangs blocks only one thread.
+    check_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct TlsReloadState<T> {
@@ -47,16 +53,29 @@ impl<T: Send + Sync + 'static> ReloadingTlsConfig<T> {
             last_check: Instant::now(),
             last_error: None,
         };
-        Ok(Arc::new(ReloadingTlsConfig { config: config.clone(), build_fn, state: Mutex::new(state) }))
+        Ok(Arc::new(ReloadingTlsConfig {
+            config: config.clone(),
+            build_fn,
+            state: Mutex::new(state),
+            check_lock: Arc::default(),
+        }))
     }
 
-    /// Returns the current configuration. If a check for changed files is due, this caller performs it and waits;
-    /// concurrent callers get the existing configuration.
+    /// Returns the current configuration. If a check for changed files is due, this caller starts it and waits for up
+    /// to `CHECK_TIMEOUT`; concurrent callers get the existing configuration.
     pub(super) async fn current(self: &Arc<Self>) -> Arc<T> {
-        if self.is_due() {
+        if self.is_due()
+            && let Ok(guard) = Arc::clone(&self.check_lock).try_lock_owned()
+        {
             let this = Arc::clone(self);
-            // A join error is ignored: the runtime is shutting down, and the existing configuration is still valid.
-            let _ = tokio::task::spawn_blocking(move || this.reload_if_changed()).await;
+            let check = read_files_detached(move || {
+                this.reload_if_changed();
+                drop(guard);
+            });
+            if tokio::time::timeout(CHECK_TIMEOUT, check).await.is_err() {
+                let files = build::files(&self.config);
+                tracing::warn!(?files, "reading the TLS certificates is slow; the previous ones stay in use meanwhile");
+            }
         }
         Arc::clone(&self.state().built)
     }
@@ -103,6 +122,17 @@ impl<T: Send + Sync + 'static> ReloadingTlsConfig<T> {
     }
 }
 
+/// Runs `read` on a detached thread. Returns `None` if the thread cannot start or panics.
+///
+/// Certificates are often on a network file system. If it hangs, a task in tokio's blocking pool would keep the runtime
+/// from shutting down.
+pub(crate) async fn read_files_detached<R: Send + 'static>(read: impl FnOnce() -> R + Send + 'static) -> Option<R> {
+    let (sender, result) = oneshot::channel();
+    let run = move || drop(sender.send(read()));
+    std::thread::Builder::new().name("menagerie-certs".to_owned()).spawn(run).ok()?;
+    result.await.ok()
+}
+
 pub(super) fn stamps(config: &TlsConfig) -> Vec<FileMetadataFingerprint> {
     build::files(config).iter().map(|file| stamp(file)).collect()
 }
@@ -114,4 +144,42 @@ fn stamp(file: &Path) -> FileMetadataFingerprint {
     #[cfg(not(unix))]
     let inode = 0;
     Some((inode, metadata.len(), metadata.modified().ok()))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::*;
+
+    /// Regression test: while a file system hung, one handshake per second waited for it without a timeout. Each kept a
+    /// thread of tokio's blocking pool, which snapshot transfers need.
+    #[tokio::test]
+    async fn hung_reload_keeps_the_previous_configuration_and_starts_no_other() {
+        static BUILDS: AtomicU32 = AtomicU32::new(0);
+        static FILE_SYSTEM: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+        let build: RustlsConfigFactory<u32> = |_| {
+            let number = BUILDS.fetch_add(1, Ordering::Relaxed);
+            if number > 0 {
+                drop(FILE_SYSTEM.blocking_lock());
+            }
+            Ok(number)
+        };
+        let reloading = ReloadingTlsConfig::new(&TlsConfig::default(), build).unwrap();
+        // A failed reload is retried even if no file has changed.
+        reloading.state().last_error = Some(String::new());
+        let hang = FILE_SYSTEM.lock().await;
+        for _ in 0..3 {
+            reloading.state().last_check = Instant::now().checked_sub(CHECK_INTERVAL).unwrap();
+            assert_eq!(*tokio::time::timeout(Duration::from_secs(30), reloading.current()).await.unwrap(), 0);
+        }
+        assert!(BUILDS.load(Ordering::Relaxed) <= 2);
+
+        drop(hang);
+        while *reloading.current().await == 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        assert_eq!(BUILDS.load(Ordering::Relaxed), 2);
+    }
 }

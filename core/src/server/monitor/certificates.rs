@@ -1,14 +1,14 @@
 //! Reloads the server's certificates on a timer, exports their earliest expiry date, and warns when it is near.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use jiff::Timestamp;
 
 use crate::security::tls::{
     CertificateExpiry, CertificateExpiryTracker, ClientAuth, OwnCertificateChecker, ReloadingTlsAcceptor,
-    ReloadingTlsConnector, TlsConfig,
+    ReloadingTlsConnector, TlsConfig, read_files_detached,
 };
 use crate::server::quorum::QuorumTransport;
 use crate::server::{ServerConfig, ServerContext, ServerError};
@@ -21,28 +21,36 @@ const WARNING_PERIOD_S: i64 = 30 * DAY_S;
 
 /// Checks the certificates until the server stops. Returns at once if no port uses TLS.
 pub(crate) async fn watch(context: Arc<ServerContext>, quorum: Option<Arc<QuorumTransport>>) {
-    let mut trackers: Vec<CertificateExpiryTracker> =
+    // Cancel a running check too, because its file system may hang.
+    context.stop.run_until_cancelled(check_periodically(&context, quorum.as_deref())).await;
+}
+
+async fn check_periodically(context: &ServerContext, quorum: Option<&QuorumTransport>) {
+    let trackers: Vec<CertificateExpiryTracker> =
         configs_in_use(&context.config).iter().map(|(_, config)| CertificateExpiryTracker::new(config)).collect();
-    let mut own = has_quorum_tls(&context.config).then(|| OwnCertificateChecker::new(&context.config.tls.members));
+    if trackers.is_empty() {
+        return;
+    }
+    let own = has_quorum_tls(&context.config).then(|| OwnCertificateChecker::new(&context.config.tls.members));
+    let checkers = Arc::new(Mutex::new((trackers, own)));
     // The certificates that were logged, each with the days that it had left, so that each is logged once a day.
     let mut logged = Vec::new();
-    while !trackers.is_empty() {
+    loop {
         if let Some(clients) = &context.tls {
             clients.acceptor.refresh().await;
         }
-        if let Some(quorum) = &quorum {
+        if let Some(quorum) = quorum {
             quorum.refresh_certificates().await;
         }
-        let read = tokio::task::spawn_blocking(move || {
-            if let Some(own) = &mut own {
+        let checkers = Arc::clone(&checkers);
+        let read = read_files_detached(move || {
+            let (trackers, own) = &mut *checkers.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(own) = own {
                 own.check();
             }
-            let expiries: Vec<CertificateExpiry> =
-                trackers.iter_mut().filter_map(CertificateExpiryTracker::earliest).collect();
-            ((trackers, own), expiries)
+            trackers.iter_mut().filter_map(CertificateExpiryTracker::earliest).collect::<Vec<_>>()
         });
-        let Ok((returned, expiries)) = read.await else { return };
-        (trackers, own) = returned;
+        let expiries = read.await.unwrap_or_default();
         if let Some(earliest) = expiries.iter().min() {
             context.metrics.certificate_expiry_s.store(earliest.not_after_s.max(1) as u64, Ordering::Relaxed);
         }
@@ -55,9 +63,7 @@ pub(crate) async fn watch(context: Arc<ServerContext>, quorum: Option<Arc<Quorum
             }
             logged.push(entry);
         }
-        if context.stop.run_until_cancelled(tokio::time::sleep(CHECK_INTERVAL)).await.is_none() {
-            return;
-        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 

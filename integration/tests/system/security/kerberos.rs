@@ -127,6 +127,21 @@ fn client_waits_for_the_kdc_and_reconnects_without_it() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a server that briefly could not read its keytab rejected the login, which ends a client for good.
+#[test]
+fn client_retries_while_the_server_cannot_read_its_keytab() -> TestResult {
+    let Some(kdc) = Kdc::find()? else { return Ok(()) };
+    let server = server(&kdc, menagerie_with_kerberos(&kdc), &[])?;
+    std::fs::rename(kdc.file("server.keytab"), kdc.file("moved.keytab"))?;
+    let mut shell =
+        InteractiveProcess::start(shell(&kdc, &server, &kdc.jaas_section("Client", "alice", "alice"), "")?)?;
+    shell.send_line("whoami")?;
+    server.wait_for_log("no Kerberos credentials")?;
+    std::fs::rename(kdc.file("moved.keytab"), kdc.file("server.keytab"))?;
+    shell.expect("sasl: alice@TEST.ORG")?;
+    Ok(())
+}
+
 #[test]
 fn rejection_names_the_setting_on_both_ends() -> TestResult {
     let Some(kdc) = Kdc::find()? else { return Ok(()) };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::ClientConnection;
-use crate::security::kerberos::{GssAcceptStep, GssAcceptor};
+use crate::security::kerberos::{GssAcceptStep, GssAcceptor, KerberosError};
 use crate::security::sasl::{DigestMd5Challenge, DigestMd5Error, SaslServiceKind};
 use crate::server::config::sasl::{self, SaslConfig};
 use crate::wire::jute::{Decode, Encode};
@@ -124,13 +124,25 @@ impl ClientConnection {
                 None => GssAcceptor::begin(kerberos).await?.process(token).await,
             }
         };
-        match checked.await {
+        // Reading the keytab can hang, which must not keep the connection open or the server from stopping.
+        let checked = tokio::select! {
+            biased;
+            checked = checked => checked,
+            () = self.host.handle.closed() => return,
+        };
+        match checked {
             Ok(GssAcceptStep::Continue(acceptor, token)) => {
                 self.reply_with_token(xid, Some(token));
                 self.set_sasl_step(SaslHandshakeStage::AwaitingKerberos(acceptor));
             }
             Ok(GssAcceptStep::Authenticated { principal, default_realm }) => {
                 self.complete_login(xid, &principal_mapping.id(&principal, default_realm.as_deref()), None);
+            }
+            // The fault is this server's. Clients treat a rejection as final, but retry after a lost connection.
+            Err(error @ KerberosError::Credentials(_)) if !self.allows_failed_login() => {
+                let remote = self.host.handle.remote;
+                tracing::warn!(%remote, %error, "cannot load this server's Kerberos keys; closing connection");
+                self.pipeline.close();
             }
             Err(error) => self.handle_bad_credentials(xid, "", &error.to_string()),
         }
@@ -187,8 +199,7 @@ impl ClientConnection {
     fn handle_bad_credentials(&mut self, xid: i32, name: &str, reason: &str) {
         self.throttle_login(true);
         self.host.audit_login("sasl", name, ErrorCode::AuthFailed);
-        let is_allowed = self.host.context.config.sasl.as_ref().is_some_and(|config| config.allow_failed);
-        if is_allowed && !self.is_login_required() {
+        if self.allows_failed_login() {
             self.host.context.metrics.auth_failed.add(1);
             tracing::warn!(
                 remote = %self.host.handle.remote,
@@ -210,6 +221,11 @@ impl ClientConnection {
             SaslToken { token: None }.encode(out);
         });
         self.pipeline.close();
+    }
+
+    /// Returns whether a client may continue unauthenticated after a failed login.
+    fn allows_failed_login(&self) -> bool {
+        self.host.context.config.sasl.as_ref().is_some_and(|config| config.allow_failed) && !self.is_login_required()
     }
 
     fn is_login_required(&self) -> bool {
