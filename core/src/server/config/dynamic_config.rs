@@ -37,7 +37,7 @@ impl DynamicConfigFiles {
 
     /// Writes a proposed membership, including its version, to `<zoo.cfg>.dynamic.next`.
     pub(crate) fn propose(&self, members: &EnsembleConfig) -> io::Result<()> {
-        self.write(&self.path_with_suffix(".dynamic.next"), members.to_string().as_bytes())
+        self.write(&self.path_with_suffix(".dynamic.next"), to_properties(members).as_bytes())
     }
 
     /// Writes the active membership to `<zoo.cfg>.dynamic.<version>` and points `zoo.cfg` at it. As in ZooKeeper,
@@ -59,7 +59,7 @@ impl DynamicConfigFiles {
             }
             keep_client_addresses(&mut new, previous, own)?;
         }
-        let text = members.to_string();
+        let text = to_properties(members);
         let lines = text.lines().filter(|line| !line.starts_with("version="));
         self.write(&dynamic, (lines.collect::<Vec<_>>().join("\n") + "\n").as_bytes())?;
         if previous_file.is_none() {
@@ -158,7 +158,9 @@ fn keep_client_addresses(
         ("secureClientPort", previous.secure_client, next.is_some_and(|next| next.secure_client.is_some())),
     ] {
         if let Some(at) = address.filter(|_| !is_listed && value(key).is_none_or(|port| port == "0")) {
-            zoo_cfg.extend_from_slice(format!("{key}={}\n{key}Address={}\n", at.port, at.host).as_bytes());
+            zoo_cfg.extend_from_slice(
+                format!("{key}={}\n{key}Address={}\n", at.port, properties::escape_value(&at.host)).as_bytes(),
+            );
         }
     }
     Ok(())
@@ -176,6 +178,11 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     io::Read::read_to_end(&mut disk().read_from(path, 0)?, &mut bytes)?;
     Ok(bytes)
+}
+
+/// Formats `members` for a properties file, which is read as ISO-8859-1.
+fn to_properties(members: &EnsembleConfig) -> String {
+    members.to_string().split('\n').map(properties::escape_value).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
@@ -353,5 +360,18 @@ mod tests {
             let own = CFG.replace("clientPort=2181", ports).replace("server.1=a:1:2", "server.1=a:1:2;2181");
             assert_stays_tls_only(&own, &[next], "0.0.0.0:2281");
         }
+    }
+
+    /// Regression test: hosts were written as UTF-8 and read as ISO-8859-1, so no member could restart.
+    #[test]
+    fn host_that_is_not_ascii_is_loaded_on_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = directory.path().join("zoo.cfg");
+        std::fs::write(directory.path().join("myid"), "1").unwrap();
+        std::fs::write(&config, format!("{CFG}dataDir={}\n", directory.path().display())).unwrap();
+        let list = "server.1=a:1:2;127.0.0.1:2185\nserver.4=voilà:1:2";
+        let members = EnsembleConfig { version: 0x1_0000_0000, ..list.parse().unwrap() };
+        DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
+        assert_eq!(zoo_cfg::load(&config, "").unwrap().ensemble, Some(members));
     }
 }

@@ -17,6 +17,8 @@ use crate::wire::HostPort;
 
 /// How long to wait for a lookup before using the previous result. Shorter than a learner's time to join a leader.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
+/// Delay before the next address of a host name is tried in parallel.
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 
 /// The pool for connecting to listed members. It is separate, so that lookups of names that peers supply, for example
 /// in certificates, cannot fill it.
@@ -113,18 +115,25 @@ async fn open(security: &QuorumTlsMode, resolved: Vec<SocketAddr>, host: &str, p
     security.open(stream, host).await
 }
 
-/// Tries the addresses of one host in the order in which a member tries to bind them. If all fail, returns the first
-/// error.
+/// Tries the addresses of one host in the order in which a member tries to bind them. An attempt that is slow continues
+/// in parallel with the next one, because packets to its address may be dropped. If all fail, returns the first error.
 async fn connect_in_order(addresses: Vec<SocketAddr>, port: u16) -> io::Result<TcpStream> {
-    let mut failure = None;
-    for mut address in bind::ipv4_first(addresses.into_iter()) {
-        address.set_port(port);
-        match TcpStream::connect(address).await {
+    let (mut attempts, mut failure) = (JoinSet::new(), None);
+    let mut untried = bind::ipv4_first(addresses.into_iter());
+    loop {
+        if let Some(mut address) = untried.next() {
+            address.set_port(port);
+            attempts.spawn(TcpStream::connect(address));
+        }
+        let Ok(finished) = tokio::time::timeout(NEXT_ADDRESS_DELAY, attempts.join_next()).await else { continue };
+        let Some(attempt) = finished else {
+            return Err(failure.unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into()));
+        };
+        match attempt.map_err(io::Error::other)? {
             Ok(stream) => return Ok(stream),
             Err(error) => failure = failure.or(Some(error)),
         }
     }
-    Err(failure.unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into()))
 }
 
 #[cfg(test)]
@@ -153,5 +162,21 @@ mod tests {
             let found = tokio::time::timeout(Duration::from_mins(1), lookup).await.unwrap().unwrap();
             assert_eq!(known.lock().unwrap()["localhost"], found);
         });
+    }
+
+    /// Regression test: if packets to a name's first address were dropped, every attempt timed out on that address.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn unresponsive_address_does_not_block_the_next_one() {
+        let working = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let second = working.local_addr().unwrap();
+        let (socket, first) = (tokio::net::TcpSocket::new_v4().unwrap(), ([127, 0, 0, 2], second.port()).into());
+        socket.bind(first).unwrap();
+        // The kernel drops connection requests while the accept queue is full.
+        let _full = socket.listen(0).unwrap();
+        let _queued = TcpStream::connect(first).await.unwrap();
+        let opened =
+            tokio::time::timeout(Duration::from_secs(30), connect_in_order(vec![first, second], second.port()));
+        assert!(opened.await.unwrap().is_ok());
     }
 }
