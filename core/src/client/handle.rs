@@ -236,7 +236,7 @@ impl Client {
     /// protected, even while [`Client::state`] is still [`SessionState::Suspended`]. Returns `None` before a session is
     /// established and after it has ended. An unbound handle reports on its newest session, so ask the
     /// [bound](Client::bind_session) handle that created the znodes. A resumed session reports `None` until the
-    /// server has answered its first request or ping, one round trip after the handshake.
+    /// server has answered its first request or ping. An idle client sends that ping within a third of the timeout.
     ///
     /// A standalone server keeps the session at least until this time. An ensemble can expire it earlier in one case. A
     /// server that is partitioned from the leader keeps answering pings until it notices, for up to `syncLimit` ×

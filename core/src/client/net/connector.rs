@@ -24,6 +24,9 @@ const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 /// Head start of the other addresses over the previous connection's address. Without it, a near server that has no
 /// quorum would win every attempt against distant ones. It is below the one-second timeout of a `srvr` probe.
 const PREVIOUS_ADDRESS_DELAY: Duration = Duration::from_millis(700);
+/// Maximum number of addresses per host whose failed TLS handshakes are remembered.
+#[cfg(feature = "tls")]
+const MAX_UNFINISHED_HANDSHAKES: usize = 32;
 
 /// A bidirectional byte stream, such as a TLS stream, a Unix socket, or one end of a [`tokio::io::duplex`].
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -60,10 +63,10 @@ pub(crate) struct ServerConnector {
     /// Address of the session's latest connection. It is tried last, because a new connection normally means that this
     /// server has failed.
     pub(crate) previous: Option<SocketAddr>,
-    /// For each `host:port`, the address whose TLS handshake has failed or not finished. It is tried last, instead of
-    /// `previous`.
+    /// For each `host:port`, the addresses whose TLS handshakes have failed or not finished since the last success,
+    /// oldest failure first. They are tried last, instead of `previous`.
     #[cfg(feature = "tls")]
-    pub(crate) unfinished_handshakes: Arc<std::sync::Mutex<std::collections::BTreeMap<String, SocketAddr>>>,
+    pub(crate) unfinished_handshakes: Arc<std::sync::Mutex<std::collections::BTreeMap<String, Vec<SocketAddr>>>>,
     pub(crate) resolver: Arc<HostResolver>,
     /// Whether to use a host's last known addresses while DNS is down. Must be false when a session is created,
     /// because another ensemble may have these addresses by now.
@@ -128,23 +131,22 @@ impl ServerConnector {
         if let Some(tls) = &self.tls {
             let unfinished = || self.unfinished_handshakes.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
             let key = host.to_string();
-            let last_resort = unfinished().get(&key).copied().or(self.previous);
-            let stream = self.open_transport(host, last_resort).await?;
+            let mut failed = unfinished().get(&key).cloned().unwrap_or_default();
+            let stream = self.open_transport(host, &failed).await?;
             // Record the address first, because an attempt that times out is cancelled during the handshake.
-            unfinished().extend(stream.peer().map(|address| (key.clone(), address)));
+            failed.retain(|address| Some(*address) != stream.peer());
+            failed.extend(stream.peer());
+            failed.drain(..failed.len().saturating_sub(MAX_UNFINISHED_HANDSHAKES));
+            unfinished().insert(key.clone(), failed);
             let stream = tls.connect(stream, name).await?;
             unfinished().remove(&key);
             return Ok(ClientTransportStream::Tls(Box::new(stream)));
         }
-        self.open_transport(host, self.previous).await
+        self.open_transport(host, &[]).await
     }
 
-    /// Opens a stream without TLS. Tries `last_resort` after the other addresses of `host`.
-    async fn open_transport(
-        &self,
-        host: HostPort,
-        last_resort: Option<SocketAddr>,
-    ) -> io::Result<ClientTransportStream> {
+    /// Opens a stream without TLS. Tries the addresses in `last_resorts` after all other addresses of `host`.
+    async fn open_transport(&self, host: HostPort, last_resorts: &[SocketAddr]) -> io::Result<ClientTransportStream> {
         match &self.transport {
             None => {
                 let mut addresses = if self.uses_last_known {
@@ -155,7 +157,11 @@ impl ServerConnector {
                 for address in &mut addresses {
                     address.set_port(host.port);
                 }
-                let stream = connect_to_any(addresses, last_resort, TcpStream::connect).await?;
+                let stream = if last_resorts.is_empty() {
+                    connect_to_any(addresses, self.previous, TcpStream::connect).await?
+                } else {
+                    connect_with_last_resorts(addresses, last_resorts, TcpStream::connect).await?
+                };
                 // The client batches requests itself, so Nagle's algorithm would only add latency.
                 stream.set_nodelay(true)?;
                 Ok(ClientTransportStream::Tcp(stream))
@@ -184,6 +190,22 @@ async fn connect_to_any<S, F: Future<Output = io::Result<S>>>(
     // Apply `PREVIOUS_ADDRESS_DELAY` only if `previous` is in the preferred address family. If the last connection used
     // the other family, the preferred one is probably unreachable, and waiting for it would waste time.
     connect_in_order(addresses, previous.filter(|address| address.is_ipv6() == prefers_ipv6), connect).await
+}
+
+/// Like [`connect_to_any`], but tries `last_resorts` in their order, after the other addresses of both families.
+#[expect(clippy::disallowed_methods, reason = "simulations use a custom transport, which does not get here")]
+async fn connect_with_last_resorts<S, F: Future<Output = io::Result<S>>>(
+    mut addresses: Vec<SocketAddr>,
+    last_resorts: &[SocketAddr],
+    connect: impl Fn(SocketAddr) -> F,
+) -> io::Result<S> {
+    fastrand::shuffle(&mut addresses);
+    // Prefer the family that last accepted a TCP connection.
+    let prefers_ipv6 = last_resorts.last().is_some_and(SocketAddr::is_ipv6);
+    let rank = |address: &SocketAddr| last_resorts.iter().position(|last| last == address);
+    addresses.sort_by_key(|address| (rank(address), address.is_ipv6() != prefers_ipv6));
+    let first_resort = addresses.iter().copied().find(|address| last_resorts.contains(address));
+    connect_in_order(addresses, first_resort, connect).await
 }
 
 /// Connects to the first address that accepts. Attempts are staggered and run in parallel, because a host name may
@@ -324,7 +346,7 @@ mod tests {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
             let host = HostPort { host: "localhost".to_owned(), port: listener.local_addr().unwrap().port() };
             let connector = ServerConnector::default();
-            timeout(Duration::from_secs(30), connector.open_transport(host, None)).await.unwrap().unwrap();
+            timeout(Duration::from_secs(30), connector.open_transport(host, &[])).await.unwrap().unwrap();
         });
     }
 
@@ -359,6 +381,17 @@ mod tests {
             });
         }
         assert_eq!(chosen, [second.local_addr().unwrap(), previous]);
+    }
+
+    /// Regression test: if all addresses of one family failed their TLS handshakes, the other family was never tried.
+    #[tokio::test]
+    async fn last_resort_follows_the_other_address_family() {
+        let addresses = ["[fd00::1]:1", "[fd00::2]:1", "10.0.0.1:1"].map(|address| address.parse().unwrap());
+        let connect = |address| std::future::ready(Ok(address));
+        for failed in 1..=3 {
+            let opened = connect_with_last_resorts(addresses.to_vec(), &addresses[..failed], connect).await;
+            assert_eq!(opened.unwrap(), addresses[failed % 3]);
+        }
     }
 
     /// Regression test: if the first address of a host name never responded, the other addresses were never tried.

@@ -275,8 +275,11 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             self.valid_until = Some(sent_at + self.timeout);
         }
         self.restore_auth_and_watches(now);
+        // After a resume without credentials, a ping would precede the application's `add_auth`, and a server that
+        // requires authentication would close the connection.
+        let is_ping_allowed = is_reconnect || !self.auths.is_empty();
         self.pending_control.needs_confirmation =
-            !is_new && self.pending_control.rewatches.is_empty() && self.closing.is_none();
+            !is_new && is_ping_allowed && self.pending_control.rewatches.is_empty() && self.closing.is_none();
         if is_reconnect {
             for (path, watcher) in self.watches.persistent() {
                 self.notify(watcher, WatchedEventKind::Resynced, &path);

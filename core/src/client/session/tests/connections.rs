@@ -93,6 +93,18 @@ fn resume_sends_the_given_credentials() {
     assert_eq!(harness.state(), SessionState::Expired);
 }
 
+/// Regression test: a ping preceded the `add_auth` after a resume, so a server that requires a login closed the
+/// connection.
+#[test]
+fn resume_without_credentials_leaves_the_first_request_to_the_application() {
+    let resume = SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) };
+    let mut harness = SessionHarness::with(1, |config| config.resume = Some(resume));
+    harness.accept();
+    assert_eq!((harness.ops(), harness.valid_until()), (vec![], None));
+    let _auth = harness.auth();
+    assert_eq!(harness.ops(), [OpCode::Auth]);
+}
+
 /// Regression test: the handshake of a resume started `valid_until`, although a server that requires authentication
 /// renews the session only once it has the credentials.
 #[test]
