@@ -30,7 +30,7 @@ use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
 use crate::common::paths::RECEIPT_PREFIX;
-use crate::common::retry::{Backoff, until_answered};
+use crate::common::retry::{self, Backoff, until_answered};
 use crate::reliable_write::combined::BatchingCasRegister;
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
@@ -171,6 +171,11 @@ impl Latch {
                     ZnodeCasRegister::new(&client, &self.path, true, self.parents)
                         .create_if_missing(&encode(self.count))
                         .await?;
+                }
+                // A count of zero needs no watch.
+                Err(error) if retry::is_watch_limit(&error) => {
+                    let (data, _) = until_answered(|| client.get_data(&self.path)).await?;
+                    return if self.decode(&data)? == 0 { Ok(()) } else { Err(error.into()) };
                 }
                 Err(error) => return Err(error.into()),
             }

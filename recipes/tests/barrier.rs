@@ -462,3 +462,19 @@ async fn nested_directory_is_not_a_double_barrier_member() -> TestResult {
     assert_eq!(wait_for_children(&service, &path, 2).await?, ["inner", "notes"]);
     Ok(())
 }
+
+/// Regression test: `raise` took the znode of a dropped guard for a raised barrier, and the guard's cleanup then
+/// deleted it.
+#[tokio::test]
+async fn barrier_raised_after_dropping_a_guard_stays_up() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("gate");
+    let barrier = Barrier::at(&path).on(&client);
+    for _ in 0..20 {
+        drop(barrier.hold().await?);
+        barrier.raise().await?;
+        assert_eq!(client.exists(&path).await?.map(|stat| stat.ephemeral_owner), Some(0));
+        assert!(barrier.lift().await?);
+    }
+    Ok(())
+}

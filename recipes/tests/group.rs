@@ -430,3 +430,14 @@ async fn oversized_payload_fails_only_its_own_set() -> TestResult {
     assert_eq!(stat.czxid, created);
     Ok(())
 }
+
+/// Regression test: the parent znode of a nested group counted as a member that never left.
+#[tokio::test]
+async fn non_ephemeral_child_is_not_a_member() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("group");
+    let _nested = Group::join(format!("{path}/eu"), "a").on(&client).await?;
+    let _member = Group::join(&path, "b").on(&client).await?;
+    assert_eq!(payloads(&Group::at(&path).on(&client).members().await?), [("b".to_owned(), String::new())]);
+    Ok(())
+}

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::support::{
     PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, poll_times, soon, start_with_client,
-    start_with_follower, start_with_proxy, wait_for_requests,
+    start_with_follower, start_with_proxy, start_with_watch_limit, wait_for_requests,
 };
 use menagerie_core::client::Version;
-use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::{Error, Latch};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -145,4 +145,15 @@ async fn decrement_on_a_lagging_server_uses_the_count_after_a_reset() -> TestRes
     service.catch_up();
     assert_eq!(soon("`count_down` returns", decrement).await??, 3);
     Ok(())
+}
+
+/// Regression test: at the server's watch limit, `wait` failed even if the count was zero.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn open_latch_needs_no_watch() -> TestResult {
+    let (_directory, _server, client) = start_with_watch_limit(0).await?;
+    let latch = Latch::at("/latch", 1).on(&client);
+    let refused = latch.wait().await;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments)));
+    latch.count_down().await?;
+    Ok(latch.wait().await?)
 }

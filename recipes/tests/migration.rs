@@ -310,3 +310,21 @@ async fn step_is_reported_after_its_reply_and_the_lock_are_lost() -> TestResult 
     }
     Ok(())
 }
+
+/// Regression test: if the timeout elapsed while the lock was released, a finished migration returned `Error::Timeout`.
+#[tokio::test]
+async fn timeout_during_the_release_keeps_the_result() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    service.create_znode(&service.path("place")).await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Delete));
+    // The session must outlast the timeout.
+    let timeout = LONG_SESSION_TIMEOUT / 2;
+    let migration = two_step_migration(&service, &client).timeout(timeout);
+    let applying = tokio::spawn(async move { migration.apply().await });
+    wait_for_fault(&proxy).await?;
+    tokio::time::pause();
+    tokio::time::advance(timeout).await;
+    tokio::time::resume();
+    assert_eq!(soon("the migration returns", applying).await???, ["1-shelf", "2-till"]);
+    Ok(())
+}

@@ -9,7 +9,7 @@ use crate::support::{
 };
 use futures_util::future::try_join_all;
 use futures_util::{FutureExt, StreamExt};
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, MultiBuilder};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::cache::CacheEvent;
 use menagerie_recipes::discovery::{ServiceInstance, ServiceResolver};
@@ -146,7 +146,8 @@ async fn group_change_does_not_list_or_copy_other_members() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let (other, path) = (service.client().await?, service.path("group"));
     service.create_znode(&path).await?;
-    fill(&client, &path, str::to_owned).await?;
+    let join = |multi: MultiBuilder, id| multi.create(&format!("{path}/{id}"), "", CreateMode::Ephemeral);
+    (0..SIZE).fold(client.multi(), join).commit().await?;
     let mut members = Group::at(&path).on(&client).members().await?.watch();
     let (first, before) = (members.borrow().clone(), listings(&proxy));
     for _ in 0..EVENTS {

@@ -475,3 +475,13 @@ async fn request_for_millions_of_permits_is_rejected() -> TestResult {
     assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
     Ok(())
 }
+
+/// Regression test: at the server's watch limit, `try_acquire` failed instead of reporting that no permit is free.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn try_acquire_does_not_watch_a_shared_limit() -> TestResult {
+    let (_directory, _server, client) = crate::support::start_with_watch_limit(0).await?;
+    let pool = Semaphore::at("/pool", SemaphoreLimit::Shared("/count".to_owned())).on(&client);
+    pool.resize(0).await?;
+    assert!(pool.try_acquire().await?.is_none());
+    Ok(())
+}

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::support::{
     FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
-    start_with_client, start_with_follower, start_with_proxy, wait_for_fault, wait_for_requests,
+    start_with_client, start_with_follower, start_with_proxy, start_with_watch_limit, wait_for_fault,
+    wait_for_requests,
 };
 use futures_util::future::try_join_all;
 use menagerie_core::client::{Client, Version};
@@ -712,5 +713,31 @@ async fn timeout_on_a_lagging_server_counts_all_votes() -> TestResult {
     assert!(tokio::time::timeout(Duration::from_millis(500), &mut decision).await.is_err());
     service.catch_up();
     assert_eq!(soon("the coordinator decides", decision).await??, TwoPhaseDecision::Committed);
+    Ok(())
+}
+
+/// Regression test: at the server's watch limit every call failed, so a prepared participant could not learn the
+/// decision.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transaction_finishes_at_the_watch_limit() -> TestResult {
+    let (_directory, _server, client) = start_with_watch_limit(0).await?;
+    let transactions = TwoPhaseCommit::at("/tx").on(&client);
+    let tx = transactions.coordinate(["a", "b"]).begin().await?;
+    let participants = join(&transactions, &tx, &["a", "b"]).await?;
+    vote(&participants[..1], TwoPhaseVote::Yes).await?;
+    let last_vote = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        vote(&participants[1..], TwoPhaseVote::Yes).await
+    };
+    let all = async { tokio::join!(tx.decision(), participants[0].decision(), last_vote) };
+    let (decided, observed, voted) = soon("both learn the decision", all).await?;
+    voted?;
+    assert_eq!((decided?, observed?), (TwoPhaseDecision::Committed, TwoPhaseDecision::Committed));
+    let acknowledged = try_join_all(participants.iter().map(TwoPhaseParticipant::done));
+    let (finished, acknowledged) = soon("it is removed", async { tokio::join!(tx.finished(), acknowledged) }).await?;
+    finished.and(acknowledged)?;
+
+    let late = transactions.coordinate(["a"]).timeout(ZERO_TIMEOUT).begin().await?;
+    assert_eq!(late.decision().await?, aborted("no vote in time from a"));
     Ok(())
 }

@@ -6,6 +6,7 @@ use menagerie_core::wire::{CreateMode, Zxid, path};
 use super::{BarrierHoldBuilder, BarrierWaitBuilder};
 use crate::common::error::Error;
 use crate::common::retry::{self, until_answered};
+use crate::reliable_write::cleanup;
 use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::session::ambient::{self, on_client};
 use crate::session::outage::ShutdownOutageTimeout;
@@ -116,6 +117,8 @@ impl BarrierHandle {
     /// If the future is dropped, the barrier may or may not have been raised.
     pub async fn raise(&self) -> Result<(), Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
+        // The znode of a dropped guard or a cancelled `hold` must not count as a raised barrier.
+        cleanup::until_deleted(&client, &self.path).await;
         loop {
             match client.create(&self.path, "", CreateMode::Persistent).await {
                 Err(error) if !error.is_node_exists() => {

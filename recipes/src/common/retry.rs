@@ -83,6 +83,11 @@ impl ResettingBackoff {
     }
 }
 
+/// Returns whether a read that sets a watch has failed because the server's limit on watches is reached.
+pub(crate) fn is_watch_limit(error: &Error) -> bool {
+    error.code() == Some(ErrorCode::BadArguments)
+}
+
 /// Waits before the retry of a request that failed with the retryable `error`.
 pub(crate) async fn pause_after(error: &Error) {
     let is_refusal = error.is_read_only() || error.code() == Some(ErrorCode::ThrottledOp);

@@ -232,7 +232,7 @@ impl<T: 'static> WatchedStateSource for GroupMemberListAssembler<T> {
 
     async fn read(&mut self) -> Result<GroupMemberList<T>, Error> {
         let GroupMemberListAssembler { children, list: GroupMemberList(members), codec } = self;
-        let update = |id: &str, child: Option<(&Bytes, &Stat)>| match child.map(|child| peer(id, child, codec)) {
+        let update = |id: &str, child: Option<(&Bytes, &Stat)>| match child.and_then(|child| peer(id, child, codec)) {
             // Leave the map untouched if nothing changed, because `is_same` compares it by identity.
             member if member.as_ref() == members.get(id) => {}
             Some(member) => members.insert_mut(id.to_owned(), member),
@@ -251,13 +251,14 @@ impl<T: 'static> WatchedStateSource for GroupMemberListAssembler<T> {
     }
 }
 
-fn peer<T>(id: &str, (payload, stat): (&Bytes, &Stat), codec: &DynCodec<T>) -> GroupMemberInfo<T> {
-    GroupMemberInfo {
+/// Returns the member that a child znode represents, or `None` if the znode is not ephemeral and so has no process.
+fn peer<T>(id: &str, (payload, stat): (&Bytes, &Stat), codec: &DynCodec<T>) -> Option<GroupMemberInfo<T>> {
+    (stat.ephemeral_owner != 0).then(|| GroupMemberInfo {
         id: id.to_owned(),
         payload: payload.clone(),
         session: stat.ephemeral_owner,
         token: stat.czxid.into(),
         since: created_at(stat),
         codec: Arc::clone(codec),
-    }
+    })
 }

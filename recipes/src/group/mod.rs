@@ -24,7 +24,7 @@
 //! * **Cost.** An observer reads each member once, and again when it changes. Before ZooKeeper 3.6, it also lists the
 //!   group whenever a member joins or leaves.
 //! * **Layout.** As in Apache Curator's `GroupMember`, each member is an ephemeral znode `<path>/<id>` whose data is
-//!   the payload.
+//!   the payload. Other children, such as the parent of a nested group, are not members.
 //! * **Testing.** Tested with disconnects, lost replies and session expiry.
 
 mod handle;

@@ -29,8 +29,12 @@ pub(super) struct ZnodeMigrationRunner<'a> {
 }
 
 impl ZnodeMigrationRunner<'_> {
-    /// Applies the pending steps and returns their names.
-    pub(super) async fn run(&self, lock: &AcquireOptions) -> Result<Vec<String>, Error> {
+    /// Applies the pending steps and returns their names. Leaves the lock, if it took one, in `unreleased`.
+    pub(super) async fn run(
+        &self,
+        lock: &AcquireOptions,
+        unreleased: &mut Option<HeldResource>,
+    ) -> Result<Vec<String>, Error> {
         // A GUID that is appended to each step record that this call creates. If a reply and then the lock are lost, it
         // is the only way to find out whether this call or another process applied the step.
         let own_mark = mark::new();
@@ -47,8 +51,7 @@ impl ZnodeMigrationRunner<'_> {
                     debug!(set = self.set, %error, "migration lock lost; reacquiring");
                 }
                 outcome => {
-                    // A failed release does not affect the outcome of the migration.
-                    let _released = held.release().await;
+                    *unreleased = Some(held);
                     return outcome;
                 }
             }

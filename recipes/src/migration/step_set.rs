@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use menagerie_core::client::Client;
 use menagerie_core::wire::path;
+use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 
 use super::apply::ZnodeMigrationRunner;
@@ -154,7 +155,14 @@ impl Migration {
             ZnodeMigrationRunner { client: &client, set: &self.set, directory: &directory, steps: &self.steps };
         let mut lock = AcquireOptions::new(Some(client.clone()), format!("{directory}{LOCK_SUFFIX}"), "migration");
         lock.timeout = self.timeout;
-        lock.wait_timeout().apply(runner.run(&lock)).await
+        let (started, mut unreleased) = (Instant::now(), None);
+        let outcome = lock.wait_timeout().apply(runner.run(&lock, &mut unreleased)).await;
+        if let Some(held) = unreleased {
+            // A failed or slow release does not affect the outcome. After the timeout it continues in the background.
+            lock.timeout = self.timeout.map(|timeout| timeout.saturating_sub(started.elapsed()));
+            let _released = lock.wait_timeout().apply(held.release()).await;
+        }
+        outcome
     }
 
     fn directory(&self) -> String {

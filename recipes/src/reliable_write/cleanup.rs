@@ -128,6 +128,7 @@ impl ZnodeCleanupGuard {
             first_attempt: None,
             close_delay: None,
             registered_name: None,
+            registered_path: None,
             done,
         };
         ZnodeCleanupGuard { worker, request: Some(request), outcome, outage_limit: ShutdownOutageTimeout::new(client) }
@@ -234,12 +235,22 @@ pub(crate) fn names_being_deleted(client: &Client) -> Vec<String> {
     client.extension(|| CleanupWorkerHandle::start(client)).names.keys()
 }
 
+/// Waits until this session's background deletes of its ephemeral znodes at `path` have a result. Cancel safe.
+pub(crate) async fn until_deleted(client: &Client, path: &str) {
+    let worker = client.extension(|| CleanupWorkerHandle::start(client));
+    let mut pending = worker.paths.get_or_create(client.complete_path(path), || watch::Sender::new(())).subscribe();
+    // No value is ever sent. The channel closes when the last request drops the sender.
+    let _closed = pending.changed().await;
+}
+
 /// The handle to a session's cleanup task, stored with `Client::extension`.
 #[derive(Debug)]
 struct CleanupWorkerHandle {
     requests: mpsc::UnboundedSender<ZnodeCleanupRequest>,
     /// See [`names_being_deleted`].
     names: WeakValueMap<String, ()>,
+    /// Keyed by the path on the server, which includes any chroot. See [`until_deleted`].
+    paths: WeakValueMap<String, watch::Sender<()>>,
 }
 
 #[derive(Debug)]
@@ -261,6 +272,8 @@ struct ZnodeCleanupRequest {
     close_delay: Option<ClientCloseDelayGuard>,
     /// Keeps the target among the [`names_being_deleted`] from the submission until this request is dropped.
     registered_name: Option<Arc<()>>,
+    /// Makes [`until_deleted`] wait from the submission of this request until its result.
+    registered_path: Option<Arc<watch::Sender<()>>>,
     done: watch::Sender<Option<BackgroundDeleteResult>>,
 }
 
@@ -270,7 +283,7 @@ impl CleanupWorkerHandle {
     fn start(client: &Client) -> Self {
         let (sender, requests) = request_channel();
         client.spawn_on_session_thread(run_worker(requests));
-        CleanupWorkerHandle { requests: sender, names: WeakValueMap::new() }
+        CleanupWorkerHandle { requests: sender, names: WeakValueMap::new(), paths: WeakValueMap::new() }
     }
 
     fn submit(&self, mut request: ZnodeCleanupRequest) {
@@ -280,6 +293,12 @@ impl CleanupWorkerHandle {
             _ => None,
         };
         request.registered_name = name.map(|name| self.names.get_or_create(name.to_owned(), || ()));
+        if let ZnodeCleanupTarget::Marked { path, .. } | ZnodeCleanupTarget::Ephemeral { path, .. } = &request.target
+            && let Some(client) = request.client.upgrade()
+        {
+            request.registered_path =
+                Some(self.paths.get_or_create(client.complete_path(path), || watch::Sender::new(())));
+        }
         if let Err(refused) = self.requests.send(request) {
             // The send fails only if the runtime has shut down. The session then ends, which deletes its ephemeral
             // znodes. A non-ephemeral znode may remain.
@@ -423,7 +442,7 @@ async fn run_cleanup(
 /// session ends.
 async fn retry_denied(mut request: ZnodeCleanupRequest, listings: &CoalescedChildListings) {
     // The ACL may never be repaired, so the retries must not keep the client open.
-    (request.session, request.close_delay) = (None, None);
+    (request.session, request.close_delay, request.registered_path) = (None, None, None);
     let Some(mut states) = request.client.upgrade().map(|client| client.states()) else { return };
     let mut delay = RETRY_DELAY;
     while tokio::time::timeout(delay, states.ended()).await.is_err() {

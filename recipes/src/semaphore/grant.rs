@@ -53,7 +53,7 @@ impl SemaphoreAcquireParams {
             // List the leases before reading the limit. Only this contender, the head of the queue, can add leases, so
             // the listed count is still an upper bound when the limit is read.
             let names = children_or_empty(entry.client(), &self.leases).await?;
-            let limit = permits::read(entry.client(), &self.permits).await?;
+            let limit = permits::read_once(entry.client(), &self.permits).await?;
             if !self.fits(names, limit.permits)? {
                 break;
             }

@@ -44,7 +44,7 @@ pub(super) struct WatchedPermitLimit {
     pub(super) permits: usize,
     /// The data version of a shared limit's znode, or 0 for a fixed limit.
     pub(super) version: i32,
-    /// The watch on the znode of a shared limit, or `None` for a fixed limit.
+    /// The watch on the znode of a shared limit, or `None` if none was set.
     pub(super) watch: Option<OneshotWatch>,
 }
 
@@ -67,11 +67,21 @@ pub(super) async fn read(client: &Client, permits: &SemaphoreLimit) -> Result<Wa
         SemaphoreLimit::Shared(limit_path) => limit_path,
     };
     let (data, stat, watch) = until_answered(|| client.get_data_and_watch(limit_path)).await?;
-    let bytes = if data.is_empty() { Ok([0; 4]) } else { <[u8; 4]>::try_from(&data[..]) };
+    Ok(WatchedPermitLimit { permits: decode(limit_path, &data)?, version: stat.version, watch: Some(watch) })
+}
+
+/// Like [`read`], but sets no watch.
+pub(super) async fn read_once(client: &Client, permits: &SemaphoreLimit) -> Result<WatchedPermitLimit, Error> {
+    let SemaphoreLimit::Shared(limit_path) = permits else { return read(client, permits).await };
+    let (data, stat) = until_answered(|| client.get_data(limit_path)).await?;
+    Ok(WatchedPermitLimit { permits: decode(limit_path, &data)?, version: stat.version, watch: None })
+}
+
+fn decode(limit_path: &str, data: &[u8]) -> Result<usize, Error> {
+    let bytes = if data.is_empty() { Ok([0; 4]) } else { <[u8; 4]>::try_from(data) };
     let bytes =
-        bytes.map_err(|_| Error::Malformed { path: limit_path.clone(), detail: "expected a 4-byte integer" })?;
-    let permits = usize::try_from(i32::from_be_bytes(bytes)).unwrap_or(0);
-    Ok(WatchedPermitLimit { permits, version: stat.version, watch: Some(watch) })
+        bytes.map_err(|_| Error::Malformed { path: limit_path.to_owned(), detail: "expected a 4-byte integer" })?;
+    Ok(usize::try_from(i32::from_be_bytes(bytes)).unwrap_or(0))
 }
 
 /// Stores the fixed limit in the semaphore's znode, or checks that the stored limit is the same. The znode must exist.

@@ -15,7 +15,7 @@ use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::pipeline::pipelined;
 use crate::common::random;
-use crate::common::retry::until_writable;
+use crate::common::retry::{Backoff, until_writable};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::parents::{self, MissingParentPolicy};
@@ -293,9 +293,10 @@ impl TwoPhaseCoordinator {
     /// # Cancel safety
     /// Dropping the future removes its watch.
     pub async fn finished(self) -> Result<(), Error> {
+        let mut backoff = Backoff::new();
         // The last acknowledgement deletes the transaction's znode, which fires the watch.
         while let Some(state) = self.node.acknowledge(TwoPhaseAckParticipants::NoParticipant).await? {
-            state.watch.changed().await;
+            state.changed(&mut backoff).await;
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use tracing::{Instrument, debug_span};
 use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
 use super::txn_node::{INITIAL_VERSION, TwoPhaseAckParticipants, TwoPhaseTxnZnode, sleep_until};
 use crate::common::error::Error;
-use crate::common::retry;
+use crate::common::retry::{self, Backoff};
 use crate::session::outage::ShutdownOutageTimeout;
 
 /// One participant in a two-phase transaction.
@@ -178,6 +178,7 @@ impl TwoPhaseParticipant {
     }
 
     async fn await_decision(&self) -> Result<TwoPhaseDecision, Error> {
+        let mut backoff = Backoff::new();
         loop {
             let state = self.node.read().await?;
             if let Some(decision) = state.record.decision {
@@ -185,7 +186,7 @@ impl TwoPhaseParticipant {
             }
             tokio::select! {
                 biased;
-                _event = state.watch.changed() => {}
+                () = state.changed(&mut backoff) => {}
                 () = sleep_until(self.deadline) => return self.node.decide(self.deadline).await,
             }
         }

@@ -1,5 +1,6 @@
 //! Operations on a transaction's znodes that coordinators and participants share: read, decide and acknowledge.
 
+use bytes::Bytes;
 use menagerie_core::client::{self, Client, OneshotWatch, Version};
 use menagerie_core::wire::{ErrorCode, Stat, path};
 use tokio::time::Instant;
@@ -8,7 +9,7 @@ use tracing::debug;
 use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
 use crate::common::error::Error;
 use crate::common::random;
-use crate::common::retry::{self, await_or_retry, until_answered};
+use crate::common::retry::{self, Backoff, await_or_retry, until_answered};
 use crate::watch::children::ChildrenCache;
 
 /// The znode version of an undecided transaction, and of a participant that has not voted.
@@ -30,8 +31,22 @@ pub(super) struct TwoPhaseTxnZnode {
 pub(super) struct WatchedTwoPhaseRecord {
     pub(super) record: TwoPhaseRecord,
     stat: Stat,
-    pub(super) watch: OneshotWatch,
+    /// `None` if the server's limit on watches is reached.
+    watch: Option<OneshotWatch>,
 }
+
+impl WatchedTwoPhaseRecord {
+    /// Waits until the znode may have changed. Without a watch, waits for one pause of `backoff`.
+    pub(super) async fn changed(self, backoff: &mut Backoff) {
+        match self.watch {
+            Some(watch) => drop(watch.changed().await),
+            None => backoff.pause().await,
+        }
+    }
+}
+
+/// The data and stat of each participant's znode, in the order of the transaction's participants. `None` if missing.
+type ParticipantZnodes = Vec<Option<(Bytes, Stat)>>;
 
 /// The participants on whose behalf a decision is acknowledged.
 #[derive(Debug, Clone, Copy)]
@@ -76,7 +91,14 @@ impl TwoPhaseTxnZnode {
 
     /// Reads the transaction from the connected server, which may be lagging.
     pub(super) async fn read(&self) -> Result<WatchedTwoPhaseRecord, Error> {
-        let (data, stat, watch) = until_answered(|| self.client.get_data_and_watch(&self.path)).await?;
+        let (data, stat, watch) = match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
+            Ok((data, stat, watch)) => (data, stat, Some(watch)),
+            Err(error) if retry::is_watch_limit(&error) => {
+                let (data, stat) = until_answered(|| self.client.get_data(&self.path)).await?;
+                (data, stat, None)
+            }
+            Err(error) => return Err(error.into()),
+        };
         Ok(WatchedTwoPhaseRecord { record: TwoPhaseRecord::decode(&self.path, &data)?, stat, watch })
     }
 
@@ -84,9 +106,9 @@ impl TwoPhaseTxnZnode {
     /// process already has.
     pub(super) async fn decide(&self, deadline: Option<Instant>) -> Result<TwoPhaseDecision, Error> {
         let new_children = || ChildrenCache::new(self.client.clone(), self.path.clone());
-        let mut children = new_children();
+        let (mut children, mut backoff) = (new_children(), Backoff::new());
         loop {
-            let state = self.read().await?;
+            let mut state = self.read().await?;
             if let Some(decision) = &state.record.decision {
                 return Ok(decision.clone());
             }
@@ -95,14 +117,14 @@ impl TwoPhaseTxnZnode {
                 // A missing vote now aborts the transaction, and a lagging server may not show all votes yet.
                 until_answered(|| self.client.sync(&self.path)).await?;
             }
-            match children.refresh().await {
+            let votes = match self.read_votes(&mut state, &mut children).await {
                 // Do not abort before the deadline: a process that may read all votes can still commit.
                 Err(Error::Client(error)) if is_late && error.code() == Some(ErrorCode::NoAuth) => {
                     return self.abort(&state.record, "an ACL denies reading a vote".to_owned()).await;
                 }
-                refreshed => refreshed?,
-            }
-            match self.tally(&state.record, &children) {
+                votes => votes?,
+            };
+            match self.tally(&state.record, &votes) {
                 TwoPhaseVoteTally::AllYes => {
                     if let Some(decision) = self.commit(&state.record).await? {
                         return Ok(decision);
@@ -116,12 +138,41 @@ impl TwoPhaseTxnZnode {
                 }
                 TwoPhaseVoteTally::Missing(_) => tokio::select! {
                     biased;
-                    () = children.changed() => {}
-                    _event = state.watch.changed() => {}
+                    () = children.changed(), if state.watch.is_some() => {}
+                    () = state.changed(&mut backoff) => {}
                     () = sleep_until(deadline) => {}
                 },
             }
         }
+    }
+
+    /// Reads the participants' znodes through `cache`. At the server's limit on watches, reads them directly instead
+    /// and drops the watch of `state`, so that the caller polls.
+    async fn read_votes(
+        &self,
+        state: &mut WatchedTwoPhaseRecord,
+        cache: &mut ChildrenCache,
+    ) -> Result<ParticipantZnodes, Error> {
+        let names = &state.record.participants;
+        if state.watch.is_some() {
+            match cache.refresh().await {
+                Ok(()) => return Ok(names.iter().map(|name| cache.get(name).cloned()).collect()),
+                Err(Error::Client(error)) if retry::is_watch_limit(&error) => state.watch = None,
+                Err(error) => return Err(error),
+            }
+        }
+        // Give up the cache's watches, which other recipes may need.
+        *cache = ChildrenCache::new(self.client.clone(), self.path.clone());
+        let read = |name: &String| self.client.get_data(&self.participant_path(name));
+        let calls: Vec<_> = names.iter().map(|name| (name, read(name))).collect();
+        let mut znodes = Vec::new();
+        for (name, call) in calls {
+            match await_or_retry(call, || read(name)).await {
+                Err(error) if error.is_no_node() => znodes.push(None),
+                znode => znodes.push(Some(znode?)),
+            }
+        }
+        Ok(znodes)
     }
 
     /// Aborts the transaction unless it is already decided, and returns the decision in effect.
@@ -171,10 +222,10 @@ impl TwoPhaseTxnZnode {
         Error::Malformed { path: self.path.clone(), detail: "expected a decision" }
     }
 
-    fn tally(&self, record: &TwoPhaseRecord, children: &ChildrenCache) -> TwoPhaseVoteTally {
+    fn tally(&self, record: &TwoPhaseRecord, znodes: &ParticipantZnodes) -> TwoPhaseVoteTally {
         let mut missing = Vec::new();
-        for name in &record.participants {
-            let Some((data, stat)) = children.get(name) else {
+        for (name, znode) in record.participants.iter().zip(znodes) {
+            let Some((data, stat)) = znode else {
                 return TwoPhaseVoteTally::No(format!("the znode of participant {name} is missing"));
             };
             let Ok(vote) = TwoPhaseVote::decode(&self.participant_path(name), data) else {
