@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::file_names::snapshot_files;
-use super::recovery::check_snapshot_name;
 use super::snapshot::{self, LoadedSnapshotImage, SnapshotItem, SnapshotReader};
 use super::{Disk, Error, LogIterator, SnapshotFile};
 use crate::state::tree::CONFIG_PATH;
@@ -48,7 +47,7 @@ pub fn base_snapshot(
         }
         on_read(&file.path);
         let image = snapshot::read(disk, &file, limit, 0)
-            .and_then(|image| check_snapshot_name(&file, image.digest.map(|digest| digest.zxid)).map(|()| image));
+            .and_then(|image| snapshot::check_name(&file, image.digest.map(|digest| digest.zxid)).map(|()| image));
         match image {
             Ok(image) if has_later_changes(disk, &file, &image, to, limit)? => later.push(file.path),
             Ok(_) => return Ok(TruncationBaseSnapshot { zxid: file.zxid, later, oversized }),

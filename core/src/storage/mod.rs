@@ -79,7 +79,6 @@ pub use member_markers::{DataDirMarkerKind, write_my_id};
 pub use recent::{LogRangeIterator, RecentTxnLogEntries, log_range, recent_entries};
 pub use recovery::{
     RecoveredData, SalvagedState, check_file_locations, recover, recover_from_snapshot, salvage, state_at,
-    verify_snapshot,
 };
 pub use report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport};
 pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopurge_marker};

@@ -433,30 +433,8 @@ fn try_snapshot(
         return Err(Error::corrupt(&file.path, length, "it was not written to its end"));
     }
     let image = snapshot::read(disk, file, options.max_entry_bytes, options.seed)?;
-    check_snapshot_name(file, image.digest.map(|digest| digest.zxid))?;
+    snapshot::check_name(file, image.digest.map(|digest| digest.zxid))?;
     Ok(image)
-}
-
-/// Checks a snapshot's checksums and name as recovery does, without building its tree. Returns its uncompressed size in
-/// bytes.
-///
-/// # Errors
-/// Returns [`Error::Corrupt`] if a check fails, or [`Error::Io`].
-pub fn verify_snapshot(disk: &dyn Disk, file: &SnapshotFile, max_entry_bytes: usize) -> Result<u64, Error> {
-    let mut reader = snapshot::SnapshotReader::open(disk, file, max_entry_bytes)?;
-    while reader.next_item()?.is_some() {}
-    check_snapshot_name(file, reader.digest().map(|digest| digest.zxid))?;
-    Ok(reader.offset())
-}
-
-/// Fails if the zxid of a snapshot's digest shows that the file was renamed, or overwritten with an older snapshot.
-pub(super) fn check_snapshot_name(file: &SnapshotFile, digest_zxid: Option<Zxid>) -> Result<(), Error> {
-    // The digest is taken after the zxid in the name. ZooKeeper's digest can be one transaction behind, which at the
-    // start of an epoch is any earlier zxid.
-    if file.zxid.counter() > 1 && digest_zxid.is_some_and(|zxid| zxid.0 < file.zxid.0 - 1) {
-        return Err(Error::corrupt(&file.path, 0, "it holds an older state than its name says"));
-    }
-    Ok(())
 }
 
 /// Records torn tails in `report`, and deletes log files that have no header. An empty file could otherwise end up

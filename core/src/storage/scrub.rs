@@ -8,8 +8,7 @@ use std::sync::Arc;
 use super::aside::move_aside_in_order;
 use super::disk::exists;
 use super::file_names::{log_files, snapshot_files};
-use super::recovery::check_snapshot_name;
-use super::snapshot::{SnapshotCompression, SnapshotReader};
+use super::snapshot::{self, SnapshotCompression, SnapshotReader};
 use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, LogIterator, SnapshotFile, move_aside};
 use crate::wire::Zxid;
@@ -116,7 +115,7 @@ impl ScrubDirectories {
                 }
                 offset = reader.offset();
             }
-            check_snapshot_name(&file, reader.digest().map(|digest| digest.zxid))?;
+            snapshot::check_name(&file, reader.digest().map(|digest| digest.zxid))?;
             Ok(Some(file.clone()))
         };
         read()

@@ -192,7 +192,7 @@ pub(super) fn is_intact_snapshot(
     if !snapshot::appears_complete(disk, file)? {
         return Ok(false);
     }
-    match storage::verify_snapshot(disk, file, max_length) {
+    match snapshot::verify(disk, file, max_length) {
         // The server may have a higher limit. Only an uncompressed file is known to be complete without a full read.
         Err(error) if error.exceeds_limit() => Ok(file.compression.is_none()),
         Err(Error::Corrupt { .. }) => Ok(false),

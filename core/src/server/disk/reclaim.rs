@@ -303,7 +303,7 @@ impl DiskSpaceReclaimJob {
 
     /// Reads `file` to its end, which verifies its checksums and name, and records how well it is compressed.
     fn verify(&self, file: &SnapshotFile) -> Result<(), storage::Error> {
-        let uncompressed = storage::verify_snapshot(disk().as_ref(), file, self.max_entry_bytes)?;
+        let uncompressed = storage::snapshot::verify(disk().as_ref(), file, self.max_entry_bytes)?;
         if file.compression.is_some()
             && file.compression == self.compression
             && let Ok(bytes) = disk().len(&file.path)

@@ -86,7 +86,7 @@ impl RecipeScenario for MasterWorkerScenario {
             actor.rendezvous(NAME).await;
             Ok(())
         };
-        first_of(run_master(actor), first_of(run_worker(actor), client)).await
+        Box::pin(first_of(run_master(actor), first_of(run_worker(actor), client))).await
     }
 
     /// Collects the remaining results, then waits until the master has emptied the directories `assign` and `receipts`.
