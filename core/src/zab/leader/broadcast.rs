@@ -130,8 +130,8 @@ impl Leader {
         self.broadcast.ack(id, zxid);
         let mut any = false;
         // Stop committing while the leader's own disk backlog is full. This applies backpressure to writers; otherwise
-        // the backlog would grow in memory without bound. A sole voter commits only what has left its backlog, and must
-        // do so: a full disk can be purged only up to the last commit.
+        // the backlog would grow in memory without bound. A sole voter keeps committing, because its commits are
+        // already on its disk, and a full disk can be purged only up to the last commit.
         while self.handover.is_none()
             && (!core.is_disk_backlog_full() || core.members.quorums().voters().len() == 1)
             && let Some(zxid) = self.broadcast.take_committed()
