@@ -29,8 +29,9 @@ impl HiddenChildrenCheck {
         }
     }
 
-    /// Returns `true` if the check is due and `directory` has more children than `known` and `deferred` together
-    /// name. The caller should then list them, so that its reads report which znode is unreadable. Cancel safe.
+    /// Returns `true` if the check is due and `directory` has more children than there are distinct names in `known`
+    /// and `deferred`. The caller should then list them, so that its reads report which znode is unreadable. Cancel
+    /// safe.
     pub(super) async fn finds_unknown<K: Ord, V>(
         &mut self,
         client: &Client,

@@ -193,7 +193,8 @@ pub(super) fn is_intact_snapshot(
         return Ok(false);
     }
     match snapshot::verify(disk, file, max_length) {
-        // The server may have a higher limit. Only an uncompressed file is known to be complete without a full read.
+        // A record exceeds `max_length`, which ended the verification. The server may allow larger records, so accept
+        // an uncompressed file, whose end was checked above.
         Err(error) if error.exceeds_limit() => Ok(file.compression.is_none()),
         Err(Error::Corrupt { .. }) => Ok(false),
         Err(error) => {

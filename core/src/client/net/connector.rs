@@ -64,7 +64,7 @@ pub(crate) struct ServerConnector {
     /// server has failed.
     pub(crate) previous: Option<SocketAddr>,
     /// For each `host:port`, the addresses whose TLS handshakes have failed or not finished since the last success,
-    /// oldest failure first. They are tried last, instead of `previous`.
+    /// oldest failure first. They are tried last, and `previous` then gets no special treatment.
     #[cfg(feature = "tls")]
     pub(crate) unfinished_handshakes: Arc<std::sync::Mutex<std::collections::BTreeMap<String, Vec<SocketAddr>>>>,
     pub(crate) resolver: Arc<HostResolver>,

@@ -267,7 +267,8 @@ struct PendingControlRequests {
     deferred_event_bytes: usize,
     /// Index into `ClientSessionStateMachine::auths` of each auth request.
     auths: VecDeque<usize>,
-    /// Whether the session was resumed, and nothing whose reply would extend `valid_until` has been sent yet.
+    /// Whether to send a ping, whose reply confirms that the server has renewed the session. Set after a reconnect, or
+    /// a resume with credentials. Any request other than `auth` confirms the session too, and clears this flag.
     needs_confirmation: bool,
 }
 
@@ -360,7 +361,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
 
     /// Appends the next batch to `out`: control bytes first, then queued requests in order.
     pub(super) fn transmit(&mut self, now: TimeSinceSessionStart, out: &mut BytesMut) {
-        // An auth request does not replace a ping, because ZooKeeper does not renew the session for it.
+        // A queued auth request does not set this flag, because ZooKeeper does not renew the session for it.
         let mut is_heartbeat = !self.control.is_empty();
         out.extend_from_slice(&self.control);
         self.control.clear();

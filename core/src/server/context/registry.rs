@@ -245,7 +245,8 @@ impl ConnectionHandle {
     ///
     /// While reads are paused this is the current time, because the server causes the silence. The pause ends when
     /// pending requests are answered or a write blocks or fails, and a dead client then times out normally. A rate
-    /// limit can pause reads for much longer, so the connection then sets a TCP timeout to make its writes fail.
+    /// limit can pause reads for much longer. The connection then sets a TCP timeout, so that socket writes fail if the
+    /// client's host stops acknowledging data.
     pub(crate) fn last_activity_ms(&self) -> u64 {
         let read_paused = self.read_paused.load(Ordering::Relaxed);
         if read_paused { self.clock.monotonic_ms() } else { self.activity_ms.load(Ordering::Relaxed) }

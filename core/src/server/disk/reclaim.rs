@@ -378,8 +378,9 @@ impl DiskSpaceReclaimJob {
 
 /// Returns the disk space in bytes that a purge of all but one snapshot in `directory` would free.
 ///
-/// A purge ignores files with other names, such as an operator's copies. It keeps all formats of a retained snapshot,
-/// and any damaged snapshot after the zxid `applied`.
+/// A purge ignores files with other names, such as an operator's copies. Files with the same zxid and different
+/// compression count as one snapshot. A snapshot beyond the zxid `applied` is probably damaged, and no purge deletes
+/// it.
 fn old_snapshot_bytes(directory: &Path, applied: Zxid) -> u64 {
     let mut files = storage::snapshot_files(disk().as_ref(), directory).unwrap_or_default();
     files.retain(|file| file.zxid <= applied);
@@ -459,7 +460,8 @@ mod tests {
     }
 
     /// Regression test: a damaged newest snapshot made every early purge fail, so a full disk stayed full. If the
-    /// newest snapshot was intact but older than its name, the purge deleted the only one that recovery accepts.
+    /// newest snapshot held an earlier state than the zxid in its name, the purge deleted the only one that recovery
+    /// accepts.
     #[test]
     fn purge_keeps_the_newest_snapshot_that_recovery_accepts() {
         for damage in ["older than its name", "truncated", "flipped bit"] {

@@ -289,9 +289,11 @@ impl DiskWriter {
         }
     }
 
-    /// Executes the first `tasks` if they fit and nothing can be purged, and returns whether it did.
+    /// Executes a prefix of `tasks` that fits in the free space, and returns whether it executed any. Does nothing if a
+    /// purge could free space first.
     ///
-    /// The disk may never have room for all tasks at once. A later snapshot and purge can remove the logged part.
+    /// All tasks together may never fit. Once a prefix is logged, a snapshot can cover it, and a purge makes room for
+    /// more.
     fn execute_part(&mut self, tasks: &mut Vec<DiskTask>) -> Result<bool, DiskThreadExit> {
         let allowance = self.timed(|writer| {
             if writer.reclaimer.has_space_to_free(&writer.snapshotter) {

@@ -18,8 +18,8 @@ pub fn verify(disk: &dyn Disk, file: &SnapshotFile, max_entry_bytes: usize) -> R
 
 /// Fails if the zxid of a snapshot's digest shows that the file was renamed, or overwritten with an older snapshot.
 pub(crate) fn check_name(file: &SnapshotFile, digest_zxid: Option<Zxid>) -> Result<(), Error> {
-    // The digest is taken after the zxid in the name. ZooKeeper's digest can be one transaction behind, which at the
-    // start of an epoch is any earlier zxid.
+    // The digest is computed after the file is named, so its zxid is normally at least the one in the name. ZooKeeper's
+    // can be one transaction older. If the counter is 0 or 1, that transaction may be in any earlier epoch.
     if file.zxid.counter() > 1 && digest_zxid.is_some_and(|zxid| zxid.0 < file.zxid.0 - 1) {
         return Err(Error::corrupt(&file.path, 0, "it holds an older state than its name says"));
     }

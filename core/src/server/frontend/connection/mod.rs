@@ -222,7 +222,8 @@ impl ClientConnection {
         }
     }
 
-    /// Returns true if a rate limit or the fairness throttle delays requests that would keep the session alive.
+    /// Returns true if a rate limit or the fairness throttle has built up a backlog of requests. Processing the backlog
+    /// counts as client activity, even if the client has died.
     fn has_delayed_backlog(&self) -> bool {
         (self.gate.is_holding() && !self.can_read_ahead()) || self.host.scheduler.is_delaying()
     }
