@@ -32,6 +32,9 @@
 //! The decision is one write that is conditional on the transaction still being open. Any process can therefore make it
 //! safely: the coordinator, a replacement coordinator, or a participant whose timeout has elapsed.
 //!
+//! # At the watch limit
+//! If the server refuses a watch because of its limit on watches, the calls that wait poll with backoff instead.
+//!
 //! # Failure handling
 //!
 //! - If the coordinator dies, its transaction is unchanged. [`TwoPhaseCommit::unfinished`] lists it, and

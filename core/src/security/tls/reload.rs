@@ -16,7 +16,8 @@ use super::settings::TlsConfig;
 
 /// Minimum interval between checks for changed files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a new connection waits for a check before it uses the existing configuration. Shorter than `cnxTimeout`.
+/// How long a new connection waits for a check before it uses the existing configuration. Shorter than the default
+/// `cnxTimeout`.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A function from [`build`] that creates a rustls configuration from the settings.

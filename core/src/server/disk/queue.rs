@@ -194,8 +194,8 @@ fn entry_bytes(entry: &Bytes) -> u64 {
     entry.len() as u64 + ENTRY_OVERHEAD_BYTES
 }
 
-/// Removes and returns the first tasks, which add less than `allowance` bytes to the log. Splits a batch if necessary.
-/// Takes no further entry once it has `target_bytes`.
+/// Removes and returns a prefix of `tasks` that adds less than `allowance` bytes to the log, splitting a batch if
+/// necessary. The prefix ends with the entry that brings its size to `target_bytes`, at the latest.
 pub(super) fn take_prefix(tasks: &mut Vec<DiskTask>, allowance: u64, target_bytes: u64) -> Vec<DiskTask> {
     if allowance == 0 {
         return Vec::new();

@@ -4,7 +4,6 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, ClientCloseDelayGuard, OneshotWatch, WatchedEventKind};
-use menagerie_core::wire::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
 
 use super::collector::{TaskDeleteRequest, TaskOutcomeReadRequest, delete_tasks, read_statuses};
@@ -12,7 +11,7 @@ use super::creator::{TaskCreateRequest, TaskZnodeCreator};
 use super::receipt::ObsoleteTaskSubmitReceipts;
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_channel::request_channel;
-use crate::common::retry::{Backoff, until_answered};
+use crate::common::retry::{Backoff, is_watch_limit, until_answered};
 use crate::common::weak_value_map::WeakValueMap;
 use crate::master_worker::batch::optional;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS};
@@ -128,7 +127,7 @@ impl TaskBatcherHandle {
                 }
                 Err(error) if error.is_no_node() => return Err(Error::TaskNotFound { task: task.to_owned() }),
                 // The server's limit on watches is reached, so poll.
-                Err(error) if error.code() == Some(ErrorCode::BadArguments) => {
+                Err(error) if is_watch_limit(&error) => {
                     let children = optional(until_answered(|| self.client.get_children(&path)).await)?;
                     if children.is_none_or(|children| has_status(&children)) {
                         return Ok(None);

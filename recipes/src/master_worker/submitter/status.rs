@@ -14,7 +14,7 @@ use tracing::warn;
 use super::driver::TaskBatcherHandle;
 use crate::common::error::Error;
 use crate::common::pipeline::pipelined;
-use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
+use crate::common::retry::{await_or_retry, children_or_empty, is_watch_limit, until_answered};
 use crate::master_worker::batch::{ZnodeBatchReader, optional};
 use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths};
 use crate::master_worker::record::{TaskAttemptHistory, TaskOutcomeRecord, TaskRecord, WorkerRecord, decode_progress};
@@ -271,7 +271,7 @@ impl TaskStatusWatcher {
                 // between, the status would combine the old worker with the next attempt's number, so read again.
                 Ok(Some(TaskStatus::Assigned { .. })) if self.history.as_ref().map(|(mzxid, _)| *mzxid) != known => {}
                 // The server's limit on watches is reached, but a final status needs no watch.
-                Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
+                Err(Error::Client(error)) if is_watch_limit(&error) => {
                     return read_final_status(&self.driver, &self.task).await?.map(Some).ok_or(Error::Client(error));
                 }
                 read => return read,
