@@ -80,6 +80,11 @@ impl MemberReport {
     pub fn from_json(json: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(json)
     }
+
+    /// Returns whether the member is the leader or is in sync with it. Otherwise its tree may be outdated.
+    pub(super) fn has_leader(&self) -> bool {
+        !matches!(self.role.as_str(), "looking" | "read-only")
+    }
 }
 
 /// A member of the ensemble and its client addresses.

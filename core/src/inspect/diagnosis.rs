@@ -185,7 +185,7 @@ pub fn diagnose(members: &[MemberDiagnosisInput<'_>]) -> Vec<DiagnosticFinding> 
 /// The most recently stuck lock is first, because a lock that has been held for long is often just a leader election.
 pub fn merge_locks(reports: &[&MemberReport]) -> Vec<ContendedLockReport> {
     let mut locks: Vec<ContendedLockReport> = Vec::new();
-    for lock in reports.iter().flat_map(|report| &report.locks) {
+    for lock in reports.iter().filter(|report| report.has_leader()).flat_map(|report| &report.locks) {
         let Some(same) = locks.iter_mut().find(|same| same.path == lock.path) else {
             locks.push(lock.clone());
             continue;
@@ -203,7 +203,7 @@ pub fn merge_locks(reports: &[&MemberReport]) -> Vec<ContendedLockReport> {
 
 fn availability(members: &[MemberDiagnosisInput<'_>], reports: &[&MemberReport]) -> Vec<DiagnosticFinding> {
     let is_serving = |member: &MemberDiagnosisInput<'_>| match member.state {
-        MemberQueryOutcome::Reported(report) => !matches!(report.role.as_str(), "looking" | "read-only"),
+        MemberQueryOutcome::Reported(report) => report.has_leader(),
         MemberQueryOutcome::Serving => true,
         MemberQueryOutcome::NotServing | MemberQueryOutcome::Unreachable(_) | MemberQueryOutcome::Rejected(_) => false,
     };
@@ -678,6 +678,16 @@ mod tests {
             let members = states.into_iter().zip(1..).map(|(state, id)| observation(Some(id), state));
             let found = diagnose(&members.collect::<Vec<_>>());
             assert_eq!(found.iter().map(|finding| (finding.kind, finding.member)).collect::<Vec<_>>(), expected);
+        }
+    }
+
+    /// Regression test: a member without a leader reported locks that were released long ago.
+    #[test]
+    fn locks_of_a_member_without_a_leader_are_ignored() {
+        let lock = ContendedLockReport { path: "/l".to_owned(), holder: client(7), held_ms: 60_000, waiters: 1 };
+        for (role, count) in [("follower", 1), ("looking", 0), ("read-only", 0)] {
+            let report = MemberReport { role: role.to_owned(), locks: vec![lock.clone()], ..MemberReport::default() };
+            assert_eq!(merge_locks(&[&report]).len(), count, "{role}");
         }
     }
 }

@@ -115,18 +115,28 @@ fn queue_front(tree: &DataTree, key: u32, budget: &mut usize) -> Option<LockHold
     let mut queue = tree.wait_queue(key);
     let (name, first) = queue.next()?;
     *budget = budget.saturating_sub(1);
-    let mut holders = 1;
+    let (stat, mut holders) = (first.stat(), 1);
     if LockMode::of_contender(name)? == LockMode::Shared {
         while LockMode::of_contender(queue.next()?.0)? == LockMode::Shared {
             *budget = budget.checked_sub(1)?;
             holders += 1;
         }
+    } else {
+        // A Curator writer that also holds the read lock has two znodes with the same sequence number.
+        let (next_name, next) = queue.next()?;
+        let sequence = |name: &str| name.as_bytes().last_chunk::<10>().copied();
+        if next.stat().ephemeral_owner == stat.ephemeral_owner
+            && sequence(next_name) == sequence(name)
+            && LockMode::of_contender(next_name) == Some(LockMode::Shared)
+        {
+            holders += 1;
+            queue.next()?;
+        }
     }
-    let stat = first.stat();
     Some(LockHolderSummary { czxid: stat.czxid, session: stat.ephemeral_owner, holders })
 }
 
-/// Returns whether `lock` may be reported: its path is short enough, and its oldest ephemeral child is really the
+/// Returns whether `lock` may be reported: its path is short enough, and its first ephemeral child is really the
 /// holder. In the internal lock of a semaphore, that child only waits for a lease. The holder of a durable lock is a
 /// persistent znode.
 fn has_ephemeral_holder(tree: &DataTree, path: &str, lock: NodeRef<'_>) -> bool {
@@ -199,5 +209,39 @@ mod tests {
         monitor.sample(&tree, 0);
         monitor.sample(&tree, 1000);
         assert_eq!(stuck(&mut monitor, &tree, 7000), [("/9999".to_owned(), 1, 6000, 1)]);
+    }
+
+    /// Returns a tree with the lock `/a`, whose contenders were created in this order. Each has a marker, a sequence
+    /// number and a session.
+    fn read_write_lock(contenders: &[(&str, i64, i64)]) -> DataTree {
+        let mut loader = TreeLoader::new(0);
+        for path in ["", "/a"] {
+            loader.node(path, None, -1, StatPersisted::default()).unwrap();
+        }
+        for (zxid, &(marker, sequence, session)) in (1..).zip(contenders) {
+            let stat = StatPersisted { czxid: Zxid(zxid), ephemeral_owner: session, ..StatPersisted::default() };
+            loader.node(&format!("/a/_c_{zxid:032x}-{marker}{sequence:010}"), None, -1, stat).unwrap();
+        }
+        loader.finish(Zxid(100)).unwrap()
+    }
+
+    /// Regression test: after a downgrade, the report named a waiter as the holder, and advised ending its session.
+    #[test]
+    fn downgraded_writer_is_still_the_holder() {
+        let tree = read_write_lock(&[("__WRIT__", 2, 20), ("__READ__", 1, 10)]);
+        let mut monitor = ContendedLockSampler::default();
+        monitor.sample(&tree, 0);
+        assert_eq!(stuck(&mut monitor, &tree, 6000), [("/a".to_owned(), 10, 6000, 1)]);
+    }
+
+    /// Regression test: a Curator writer that also held the read lock counted as its own waiter.
+    #[test]
+    fn writer_that_also_reads_is_not_its_own_waiter() {
+        let contenders = [("__WRIT__", 1, 10), ("__READ__", 1, 10), ("__WRIT__", 3, 30)];
+        for (count, expected) in [(2, vec![]), (3, vec![("/a".to_owned(), 10, 6000, 1)])] {
+            let (tree, mut monitor) = (read_write_lock(&contenders[..count]), ContendedLockSampler::default());
+            monitor.sample(&tree, 0);
+            assert_eq!(stuck(&mut monitor, &tree, 6000), expected);
+        }
     }
 }

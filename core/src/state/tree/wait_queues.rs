@@ -10,8 +10,8 @@ const SEQUENCE_DIGITS: usize = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct EphemeralSequentialIndex {
-    /// The parent's slot, the creation zxid and the slot of each ephemeral sequential znode.
-    entries: BTreeSet<(u32, i64, u32)>,
+    /// The parent's slot, the [`queue_position`], the creation zxid and the slot of each ephemeral sequential znode.
+    entries: BTreeSet<(u32, i32, i64, u32)>,
     /// The parents that have two entries or more.
     contended: BTreeSet<u32>,
 }
@@ -23,13 +23,13 @@ impl EphemeralSequentialIndex {
             if self.slots(node.parent).next().is_some() {
                 self.contended.insert(node.parent);
             }
-            self.entries.insert((node.parent, node.czxid().0, slot));
+            self.entries.insert((node.parent, queue_position(path), node.czxid().0, slot));
         }
     }
 
     pub(super) fn remove(&mut self, path: &str, node: &StoredNode, slot: u32) {
         if is_entry(path, node) {
-            self.entries.remove(&(node.parent, node.czxid().0, slot));
+            self.entries.remove(&(node.parent, queue_position(path), node.czxid().0, slot));
             if self.slots(node.parent).nth(1).is_none() {
                 self.contended.remove(&node.parent);
             }
@@ -37,13 +37,21 @@ impl EphemeralSequentialIndex {
     }
 
     fn slots(&self, parent: u32) -> impl Iterator<Item = u32> {
-        self.entries.range((parent, i64::MIN, 0)..=(parent, i64::MAX, u32::MAX)).map(|entry| entry.2)
+        self.entries.range((parent, 0, i64::MIN, 0)..=(parent, i32::MAX, i64::MAX, u32::MAX)).map(|entry| entry.3)
     }
 }
 
 fn is_entry(path: &str, node: &StoredNode) -> bool {
     matches!(node.kind(), NodeKind::Ephemeral(_))
         && path.as_bytes().last_chunk::<SEQUENCE_DIGITS>().is_some_and(|end| end.iter().all(u8::is_ascii_digit))
+}
+
+/// Returns the sequence number at the end of `path`, or `i32::MAX` if it has none, as after a counter overflow.
+///
+/// The creation zxid alone does not give the order of a queue: a downgraded lock is a new znode with its old number.
+fn queue_position(path: &str) -> i32 {
+    let digits = &path[path.trim_end_matches(|c: char| c.is_ascii_digit()).len()..];
+    digits.parse().ok().filter(|_| digits.len() == SEQUENCE_DIGITS).unwrap_or(i32::MAX)
 }
 
 impl DataTree {
@@ -54,7 +62,7 @@ impl DataTree {
         slots.filter_map(|slot| Some((*slot, NodeRef::new(self, self.arena.get(*slot)?))))
     }
 
-    /// Returns the ephemeral sequential children of a znode, oldest first, each with its name. `key` identifies the
+    /// Returns the ephemeral sequential children of a znode in queue order, each with its name. `key` identifies the
     /// znode, as returned by `wait_queues`.
     pub fn wait_queue(&self, key: u32) -> impl Iterator<Item = (&str, NodeRef<'_>)> {
         let nodes = self.wait_queues.slots(key).filter_map(|slot| self.arena.get(slot));
