@@ -628,3 +628,14 @@ fn empty_start_and_stop_commands_are_rejected() {
         }
     }
 }
+
+/// Regression test: a member that could not log writes counted towards the quorum, so `--apply` could stop all writes.
+#[test]
+fn member_with_a_full_disk_is_a_blocker() {
+    let home = tempfile::tempdir().unwrap();
+    let file = stub_ensemble(home.path(), "", |id, text| {
+        if id == 2 && text.contains("Mode:") { text + menagerie_core::server::DISK_FULL_NOTICE } else { text }
+    });
+    let (code, output) = run_migrate(&file, &["--back", "--without-digests"]);
+    assert!(code == Some(1) && output.contains("disk is almost full"), "{output}");
+}

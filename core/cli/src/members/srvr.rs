@@ -36,7 +36,10 @@ pub(crate) enum SrvrFailure {
     Invalid(String),
     #[error("running, but not serving: its disk is almost full; it resumes when you free some space")]
     DiskFull,
-    #[error("running, but without a leader; is a majority of the members up and reachable? If so, see its log")]
+    #[error(
+        "running, but without a leader, or far behind it; is a majority of the members up and reachable? If so, see \
+         its log"
+    )]
     NoLeader,
     #[error("running, but not serving: {0}")]
     Damaged(String),

@@ -152,8 +152,8 @@ pub(super) fn digests(text: &str) -> Option<BTreeMap<u64, u64>> {
 pub(super) enum FourLetterQueryResult {
     /// The server is serving requests.
     Serving(Box<ParsedFourLetterResponses>),
-    /// The server accepted the query, but sent no valid `srvr` statistics. Contains the first line of its response, or
-    /// a note that it closed the connection.
+    /// The server accepted the query, but sent no valid `srvr` statistics, or its disk is full. Contains the first line
+    /// of its response, or a description of the problem.
     NotServing(String),
     /// The server did not respond. Contains the error.
     Unreachable(String),
@@ -169,6 +169,10 @@ pub(super) async fn query_server(
         Ok(text) => text,
         Err(error) => return FourLetterQueryResult::Unreachable(error.to_string()),
     };
+    // Such a member stays in an idle ensemble, but cannot acknowledge writes, so it must not count towards a quorum.
+    if srvr.contains(menagerie_core::server::DISK_FULL_NOTICE) {
+        return FourLetterQueryResult::NotServing("its disk is almost full, so it cannot log writes".to_owned());
+    }
     let Some(mut info) = ParsedFourLetterResponses::parse_srvr(&srvr) else {
         return FourLetterQueryResult::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned());
     };

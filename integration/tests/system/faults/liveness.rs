@@ -121,7 +121,11 @@ fn check_bounded_staleness(builder: ProcessEnsembleBuilder, learner: i64, stoppe
 #[test]
 fn lagging_follower_stops_serving() -> TestResult {
     let (builder, ports) = http::three_members()?;
-    check_bounded_staleness(builder, 1, || assert!(ports[0].get("/readyz").is_ok_and(|it| it.status == 503)))
+    check_bounded_staleness(builder, 1, || {
+        assert!(ports[0].get("/readyz").is_ok_and(|it| it.status == 503));
+        let backup = ports[0].send("GET", "/commands/snapshot", Some(http::SUPER_USER), &[]);
+        assert!(backup.is_ok_and(|it| it.status == 503), "the member returned an outdated backup");
+    })
 }
 
 #[test]

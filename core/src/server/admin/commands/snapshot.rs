@@ -66,6 +66,8 @@ fn admit(
     }
     let is_streamed = parameter(request, "streaming", true)?;
     require_leader(context)?;
+    // A member that is too far behind its leader to serve reads would return an outdated backup.
+    context.mode().ok_or_else(|| AdminError::not_serving(StatusCode::SERVICE_UNAVAILABLE))?;
     let guard =
         lock_and_rate_limit(context, transfers).inspect_err(|_| context.metrics.backups.snapshots_limited.add(1))?;
     Ok((guard, is_streamed))
