@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use menagerie_core::server::config::{ConfigError, ConfigWarning};
 
 use super::settings::ZooCfgBuilder;
-use super::variables::{ContainerEnvVars, contradiction, warning};
+use super::variables::{ContainerEnvVars, contradiction, flag_value, warning};
 
 /// Confluent's variables, without the prefix `ZOOKEEPER_`, each with the `zoo.cfg` key that it sets.
 const VALUES: &[(&str, &str)] = &[
@@ -108,9 +108,9 @@ pub(super) fn read(variables: &mut ContainerEnvVars, settings: &mut ZooCfgBuilde
     for (key, value) in [("tickTime", "3000"), ("initLimit", "10"), ("syncLimit", "5")] {
         settings.set_default(key, value);
     }
-    for (key, name) in [("dataDir", "data"), ("dataLogDir", "log")] {
+    for (key, name, default) in [("dataDir", "data", "/data"), ("dataLogDir", "log", "/datalog")] {
         let directory = format!("{VOLUMES}/{name}");
-        if is_on_a_volume(&directory) || is_on_a_volume(VOLUMES) {
+        if should_use(&directory, default, is_on_a_volume(&directory) || is_on_a_volume(VOLUMES)) {
             settings.set_default(key, &directory);
         }
     }
@@ -128,7 +128,7 @@ pub(super) fn require_login(
     flags: &str,
 ) -> Result<Option<ConfigWarning>, ConfigError> {
     let variable = variables.take(&["ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME"])?;
-    let flag = flags.split_whitespace().rev().find_map(|it| it.strip_prefix("-Dzookeeper.requireClientAuthScheme="));
+    let flag = flag_value(flags, "requireClientAuthScheme");
     let mut schemes = variable.as_deref().into_iter().chain(flag).map(str::trim);
     let Some(scheme) = schemes.find(|scheme| !scheme.eq_ignore_ascii_case("none")) else { return Ok(None) };
     if !scheme.eq_ignore_ascii_case("sasl") {
@@ -143,9 +143,44 @@ pub(super) fn require_login(
     Ok(Some(warning("requireClientAuthScheme", message)))
 }
 
+/// Returns whether to store data in Confluent's `directory` instead of the official image's `default`.
+///
+/// Existing files decide, because a server that ignored them would lose writes. `is_mounted` alone does not: the volume
+/// may serve another purpose, and some storage drivers keep volumes on the container's own file system.
+fn should_use(directory: &str, default: &str, is_mounted: bool) -> bool {
+    let has_files = |dir: &str| fs::read_dir(format!("{dir}/version-2")).is_ok_and(|mut files| files.next().is_some());
+    match (has_files(directory), has_files(default)) {
+        (true, false) => true,
+        (false, true) => false,
+        _ => is_mounted,
+    }
+}
+
 /// Returns whether `directory` exists outside the container's own file system. The image contains Confluent's
 /// directories, so that a new volume gets the right owner; their existence alone therefore means nothing.
 fn is_on_a_volume(directory: &str) -> bool {
     let device = |path: &str| fs::metadata(path).ok().map(|metadata| metadata.dev());
     device(directory).is_some_and(|own| Some(own) != device("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    /// Regression test: only the mount decided, so a server could start without its existing logs or snapshots.
+    #[test]
+    fn directory_with_files_is_used_whatever_is_mounted() {
+        let home = tempfile::tempdir().unwrap();
+        let [used, empty] = ["used", "empty"].map(|name| home.path().join(name).display().to_string());
+        for directory in [&used, &empty] {
+            fs::create_dir_all(format!("{directory}/version-2")).unwrap();
+        }
+        fs::write(format!("{used}/version-2/log.1"), "").unwrap();
+        for is_mounted in [false, true] {
+            assert!(should_use(&used, &empty, is_mounted) && !should_use(&empty, &used, is_mounted));
+            assert_eq!(should_use(&empty, &empty, is_mounted), is_mounted);
+            assert_eq!(should_use(&used, &used, is_mounted), is_mounted);
+        }
+    }
 }

@@ -3,19 +3,22 @@
 use menagerie_core::server::config::ConfigError;
 
 use super::settings::ZooCfgBuilder;
-use super::variables::{ContainerEnvVars, contradiction, split_list};
+use super::variables::{ContainerEnvVars, contradiction, flag_value, split_list};
 
 /// Adds the SASL keys to `settings` and returns the contents of the JAAS file, or `None` if authentication is disabled.
 pub(super) fn jaas(
     variables: &mut ContainerEnvVars,
     settings: &mut ZooCfgBuilder,
+    flags: &str,
 ) -> Result<Option<String>, ConfigError> {
     let mut text = String::new();
     if variables.take_bool(&["ZOO_ENABLE_AUTH"])? == Some(true) {
         settings.set("authProvider.sasl", Some("org.apache.zookeeper.server.auth.SASLAuthenticationProvider"));
         // Require SASL for every session, or `ZOO_ENABLE_AUTH` would still admit unauthenticated clients. Bitnami's
         // image protects the root znode with an ACL instead.
-        settings.set_default("sessionRequireClientSASLAuth", "true");
+        if flag_value(flags, "sessionRequireClientSASLAuth").is_none() {
+            settings.set_default("sessionRequireClientSASLAuth", "true");
+        }
         text += &server_section(variables, "Server", "ZOO_SERVER")?;
         text.extend(client_section(variables, "Client", "ZOO_CLIENT")?);
     }

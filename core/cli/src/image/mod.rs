@@ -16,7 +16,7 @@ use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::{ConfigError, ConfigWarning};
 
 use settings::ZooCfgBuilder;
-use variables::{ContainerEnvVars, contradiction, warning};
+use variables::{ContainerEnvVars, contradiction, flag_value, warning};
 
 const CONF_DIR: &str = "ZOO_CONF_DIR";
 const CONFIG_FILE: &str = "zoo.cfg";
@@ -70,7 +70,8 @@ fn configure_with(mut variables: ContainerEnvVars) -> Result<ServerConfig, Confi
         flags.extend(variables.take(&[name])?);
     }
     let flags = flags.join(" ");
-    if flags.contains("-Djava.security.auth.login.config=") {
+    let has_jaas_flag = flags.contains("-Djava.security.auth.login.config=");
+    if has_jaas_flag {
         // In Confluent's image, `ZOOKEEPER_SASL_ENABLED` only makes the image's own scripts use the JAAS file. Consume
         // the variable, so that it is not rejected as an ignored security setting.
         variables.take(&["ZOOKEEPER_SASL_ENABLED"])?;
@@ -84,15 +85,18 @@ fn configure_with(mut variables: ContainerEnvVars) -> Result<ServerConfig, Confi
 
     let mut settings = ZooCfgBuilder::read(&mut variables)?;
     confluent::read(&mut variables, &mut settings)?;
-    let login_warning = confluent::require_login(&mut variables, &mut settings, &flags)?;
-    settings.finish(&mut variables, &flags)?;
-    if let Some(jaas) = logins::jaas(&mut variables, &mut settings)? {
+    let mut login_warnings = Vec::from_iter(confluent::require_login(&mut variables, &mut settings, &flags)?);
+    if let Some(jaas) = logins::jaas(&mut variables, &mut settings, &flags)? {
         let file = directory.join("jaas.conf");
         write(&file, &jaas)?;
         settings.set_default("java.security.auth.login.config", &file.display().to_string());
+        let message = "the JAAS file in the JVM flags is ignored, because these variables generate one; remove the \
+                       flag or the variables";
+        login_warnings.extend(has_jaas_flag.then(|| warning("ZOO_ENABLE_AUTH and ZOO_ENABLE_QUORUM_AUTH", message)));
     }
+    settings.finish(&mut variables, &flags)?;
     let mut warnings = variables.check_unused()?;
-    warnings.extend(login_warning);
+    warnings.extend(login_warnings);
     let mut created = Vec::new();
     let mut config = load(&directory.join(CONFIG_FILE), &settings, id, &flags, &mut created).inspect_err(|_| {
         // Remove the generated files: on a persistent volume they would override the corrected variables at the next
@@ -137,8 +141,11 @@ fn load(
     let contents = fs::read(file).map_err(|source| ConfigError::Read { file: file.to_owned(), source })?;
     // Parse errors are reported below, when the configuration is loaded.
     let entries = properties::parse(&contents).unwrap_or_default();
-    if let Some(data_dir) = entries.iter().rfind(|it| it.key == "dataDir") {
-        create(&Path::new(&data_dir.value).join("myid"), &format!("{}\n", id.unwrap_or(1)))?;
+    let value = |key: &str| entries.iter().rfind(|it| it.key == key).map(|it| it.value.as_str());
+    let autocreate = value("datadir.autocreate").or_else(|| flag_value(flags, "datadir.autocreate"));
+    let may_create = autocreate.is_none_or(|value| !value.trim().eq_ignore_ascii_case("false"));
+    if let Some(data_dir) = value("dataDir").map(Path::new).filter(|dir| may_create || dir.exists()) {
+        create(&data_dir.join("myid"), &format!("{}\n", id.unwrap_or(1)))?;
     }
     let mut config = ServerConfig::from_args_and_flags(&[file.display().to_string()], flags)?;
     if let Some((id, found)) = id.map(i64::from).zip(config.server_id).filter(|(id, found)| id != found) {

@@ -52,7 +52,7 @@ const FLAG_DEFAULTS: [(&str, &str); 2] = [("admin.serverAddress", "0.0.0.0"), ("
 const BITNAMI_VOLUME: &str = "/bitnami/zookeeper";
 
 /// Prefixes of the keys that configure encryption, authentication or authorization.
-const SECURITY_KEYS: [&str; 16] = [
+const SECURITY_KEYS: [&str; 22] = [
     "ssl",
     "secureClientPort",
     "authProvider.",
@@ -69,6 +69,22 @@ const SECURITY_KEYS: [&str; 16] = [
     "client.portUnification",
     "admin.portUnification",
     "admin.forceHttps",
+    "admin.needClientAuth",
+    "console.anonymous",
+    "console.writable",
+    "allowSaslFailedClients",
+    "letAnySaslUserDoX",
+    "session.bindIdentity",
+];
+
+/// The security keys that are off if they are not set, apart from those that end in `portUnification`.
+const OFF_BY_DEFAULT: [&str; 6] = [
+    "skipACL",
+    "admin.forceHttps",
+    "admin.needClientAuth",
+    "console.anonymous",
+    "console.writable",
+    "allowSaslFailedClients",
 ];
 
 /// The keys and values of the `zoo.cfg` being generated.
@@ -76,6 +92,9 @@ const SECURITY_KEYS: [&str; 16] = [
 pub(super) struct ZooCfgBuilder {
     values: BTreeMap<String, String>,
     is_customised: bool,
+    /// For each member of a `ZOO_SERVERS` in Bitnami's format: its key, its listed address, and the generated value,
+    /// which adds the client port.
+    generated_servers: Vec<(String, String, String)>,
 }
 
 impl ZooCfgBuilder {
@@ -105,6 +124,7 @@ impl ZooCfgBuilder {
         for name in variables.names_with_prefix("ZOO_CFG_") {
             self.set(&name.replace('_', "."), variables.take(&[&format!("ZOO_CFG_{name}")])?);
         }
+        self.update_client_ports();
         self.apply_defaults(flags);
         Ok(())
     }
@@ -121,7 +141,7 @@ impl ZooCfgBuilder {
             let applied = existing.iter().rfind(|it| it.key == *key).map(|it| it.value.as_str());
             let closes_port = key == "clientPort" && value == "0" && applied.is_some();
             let is_security = closes_port || SECURITY_KEYS.iter().any(|start| key.starts_with(start));
-            let is_off_by_default = key == "skipACL" || key.ends_with("portUnification") || key == "admin.forceHttps";
+            let is_off_by_default = OFF_BY_DEFAULT.contains(&key.as_str()) || key.ends_with("portUnification");
             let is_default = is_off_by_default && applied.is_none() && matches!(value.trim(), "no" | "false");
             (is_security && !is_default && applied != Some(value.trim())).then_some(key.as_str())
         })
@@ -152,14 +172,13 @@ impl ZooCfgBuilder {
             self.set_pairs("ZOO_SERVERS", servers)?;
             servers.split_whitespace().count()
         } else {
-            let clients = match self.values.get("clientPort").map_or("2181", String::as_str) {
-                "0" => String::new(),
-                port => format!(";{port}"),
-            };
+            let clients = self.client_port_suffix();
             for (position, server) in (1_u32..).zip(split_list(servers)) {
                 let numbered = server.rsplit_once("::").and_then(|(address, id)| Some((address, id.parse().ok()?)));
                 let (address, id) = numbered.unwrap_or((server, position));
-                self.set(&format!("server.{id}"), Some(format!("{address}{clients}")));
+                let (key, server) = (format!("server.{id}"), format!("{address}{clients}"));
+                self.set(&key, Some(&server));
+                self.generated_servers.push((key, address.to_owned(), server));
             }
             split_list(servers).count()
         };
@@ -167,6 +186,24 @@ impl ZooCfgBuilder {
             return Err(contradiction("ZOO_SERVERS has a duplicate id: give each server a unique id".to_owned()));
         }
         Ok(())
+    }
+
+    /// Returns the end of a `server.N` value that selects the current `clientPort`.
+    fn client_port_suffix(&self) -> String {
+        match self.values.get("clientPort").map_or("2181", String::as_str) {
+            "0" => String::new(),
+            port => format!(";{port}"),
+        }
+    }
+
+    /// Applies an overridden `clientPort` to the generated `server.N` values, unless those were overridden too.
+    fn update_client_ports(&mut self) {
+        let clients = self.client_port_suffix();
+        for (key, address, generated) in &self.generated_servers {
+            if let Some(server) = self.values.get_mut(key).filter(|server| *server == generated) {
+                *server = format!("{address}{clients}");
+            }
+        }
     }
 
     fn set_pairs(&mut self, name: &str, pairs: &str) -> Result<(), ConfigError> {

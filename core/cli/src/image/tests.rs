@@ -285,6 +285,8 @@ fn existing_file_does_not_override_stricter_security_variables() {
     for (before, after) in [
         ("ZOO_TLS_CLIENT_ENABLE=yes", "ZOO_TLS_CLIENT_ENABLE=yes|ZOO_PORT_NUMBER=0"),
         ("ZOO_CFG_skipACL=yes", "ZOO_CFG_skipACL=no"),
+        ("ZOO_CFG_console_anonymous=true", "ZOO_CFG_console_anonymous=false"),
+        ("ZOO_CFG_console_writable=true", "ZOO_CFG_console_writable=false"),
         (digest("old").as_str(), digest("new").as_str()),
     ] {
         let (changed, unchanged) = (tempdir().unwrap(), tempdir().unwrap());
@@ -298,4 +300,35 @@ fn existing_file_does_not_override_stricter_security_variables() {
     for variables in ["ZOO_TICK_TIME=2000", "ZOO_CFG_skipACL=no"] {
         configured(&home, variables).unwrap();
     }
+}
+
+/// Regression test: the plaintext port stayed open although `ZOO_CFG_clientPort=0` closed it.
+#[test]
+fn overridden_client_port_applies_to_bitnamis_server_list() {
+    let address = |more: &str| fresh(&format!("ZOO_SERVERS=a:1:2,b:1:2,c:1:2|{more}")).client_address;
+    assert_eq!(address("ZOO_CFG_clientPort=2182"), "0.0.0.0:2182".parse().ok());
+    assert_eq!(address("ZOO_TLS_CLIENT_ENABLE=yes|ZOO_CFG_clientPort=0"), None);
+}
+
+/// Regression test: writing `myid` created the data directory, so a server whose volume was not mounted started empty.
+#[test]
+fn missing_data_directory_is_not_created_if_autocreate_is_off() {
+    for variables in ["ZOO_CFG_datadir_autocreate=false", "JVMFLAGS=-Dzookeeper.datadir.autocreate=false"] {
+        let home = tempdir().unwrap();
+        let _ = configured(&home, variables);
+        assert!(!home.path().join("data").exists(), "{variables}");
+        fs::create_dir(home.path().join("data")).unwrap();
+        configured(&home, variables).unwrap();
+        assert!(home.path().join("data/myid").exists(), "{variables}");
+    }
+}
+
+/// Regression test: the defaults for Bitnami's login variables silently replaced JVM flags.
+#[test]
+fn login_variables_do_not_silently_replace_flags() {
+    let auth = "ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USERS=a|ZOO_SERVER_PASSWORDS=b";
+    let optional = fresh(&format!("{auth}|JVMFLAGS=-Dzookeeper.sessionRequireClientSASLAuth=false"));
+    assert!(optional.auth.enforced_schemes.is_empty());
+    let config = configured(&tempdir().unwrap(), &format!("{auth}|JVMFLAGS=-Djava.security.auth.login.config=/a"));
+    assert!(format!("{:?}", config.unwrap().warnings).contains("JAAS file in the JVM flags is ignored"));
 }

@@ -160,6 +160,11 @@ fn is_critical(name: &str, value: &str) -> bool {
     !is_off && !is_switched_off && (is_member || CRITICAL_WORDS.iter().any(|word| name.contains(word)))
 }
 
+/// Returns the last value that the JVM `flags` give to the property `zookeeper.KEY`.
+pub(super) fn flag_value<'a>(flags: &'a str, key: &str) -> Option<&'a str> {
+    flags.split_whitespace().rev().find_map(|it| it.strip_prefix("-Dzookeeper.")?.strip_prefix(key)?.strip_prefix('='))
+}
+
 /// Splits a list in Bitnami's format, which is separated by commas, semicolons or whitespace.
 pub(super) fn split_list(value: &str) -> impl Iterator<Item = &str> {
     value.split([',', ';']).flat_map(str::split_whitespace)
