@@ -611,3 +611,34 @@ async fn large_znode_can_be_imported_and_copied() {
         assert_exit_code(&server, home.path(), &format!("--client-configuration p {command}"), code);
     }
 }
+
+/// Creates `/q`, whose only child has the sequence number 1.
+fn create_queue_without_its_head(server: &Server, directory: &Path) {
+    for args in ["create /q", "create -s /q/item-", "create -s /q/item-", "delete /q/item-0000000000"] {
+        assert_exit_code(server, directory, args, 0);
+    }
+}
+
+/// Regression test: the sequence counter of a copy pointed at a copied child, so every sequential create failed.
+#[tokio::test(flavor = "multi_thread")]
+async fn sequential_create_works_after_a_copy_or_a_move() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    create_queue_without_its_head(&server, home.path());
+    for (copy, create) in [("cp /q /copy", "create -s /copy/item-"), ("mv /q /moved", "create -s /moved/item-")] {
+        assert_exit_code(&server, home.path(), copy, 0);
+        let output = checked_output(&server, home.path(), create, 0);
+        assert!(format!("{output:?}").contains("item-0000000002"), "{output:?}");
+    }
+}
+
+/// Regression test: `import` gave no warning although sequential creates failed afterwards.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_warns_until_the_sequence_counter_is_restored() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    create_queue_without_its_head(&server, home.path());
+    assert_exit_code(&server, home.path(), "export /q q.jsonl", 0);
+    let warns = |args| stderr(&checked_output(&server, home.path(), args, 0)).contains("sequential creates in /r");
+    assert!(warns("import q.jsonl /r"));
+    assert!(!warns("import -counters q.jsonl /r") && !warns("import q.jsonl /r"));
+    assert_exit_code(&server, home.path(), "create -s /r/item-", 0);
+}

@@ -90,3 +90,20 @@ async fn delquota_keeps_the_other_limits_of_a_recreated_quota() {
     let output = run_lagging(&seen, &missed, "delquota -n /a", "listquota /a").await;
     assert!(output.contains("999"), "{output}");
 }
+
+/// Regression test: `diff` found no difference between subtrees that differed before the command.
+#[tokio::test(flavor = "multi_thread")]
+async fn diff_sees_a_recent_child() {
+    let output = run_lagging(&["create /a", "create /b"], &["create /a/x"], "diff /a /b", "pwd").await;
+    assert!(output.contains("1 znode differs"), "{output}");
+}
+
+/// Regression test: `import` refused a destination whose parent was created before the command.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_sees_a_recent_parent() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("a.jsonl").display().to_string();
+    let (export, import) = (format!("export /a {file}"), format!("import {file} /parent/a"));
+    let output = run_lagging(&["create /a imported", &export], &["create /parent"], &import, "get /parent/a").await;
+    assert!(output.contains("imported"), "{output}");
+}

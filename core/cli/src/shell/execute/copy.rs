@@ -13,7 +13,9 @@ use super::super::contents::{
     ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest, is_denied, is_system,
 };
 use super::super::quota::quota_path;
+use super::super::record::counter;
 use super::ShellExecutionError;
+use super::counter::{SequenceCollisionFinder, advance};
 use crate::shell::error::{PERMISSION_HINT, ShellError, describe, is_session_gone};
 
 /// Maximum request size of one transaction, in bytes. Well below the default `jute.maxbuffer`. A larger znode is
@@ -33,6 +35,7 @@ pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) ->
     let quotas = if is_move { paths_with_quotas(client, from).await } else { Vec::new() };
     let znodes = job.read().await?;
     job.write(&znodes).await?;
+    job.restore_counters(&znodes).await;
     for path in quotas {
         note!("warning: the quota of {path} was not moved; use `setquota` on the new path, and `delquota {path}`");
     }
@@ -131,6 +134,25 @@ impl SubtreeCopyJob<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Restores the sequence counters that would otherwise repeat the number of a copied child. A failure is only a
+    /// warning, because the znodes have been copied.
+    async fn restore_counters(&self, znodes: &[ZnodeContents]) {
+        let mut collisions = SequenceCollisionFinder::default();
+        for znode in znodes {
+            let Stat { cversion, num_children, .. } = znode.stat;
+            let target = self.target(znode);
+            let parent = path::parent(&target);
+            if let Some(behind) = collisions.visit(&target, num_children as u32..counter(cversion, num_children))
+                && let Err(error) = advance(self.client, parent, behind, false).await
+            {
+                let cause = describe(&error, parent);
+                note!(
+                    "warning: sequential creates in {parent} can fail, because its counter was not restored: {cause}"
+                );
+            }
+        }
     }
 
     /// Commits `batch`. Returns the path of a source that has changed since it was read, if that prevented the commit.

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::super::command::ShellDiffArgs;
 use super::super::connect::{connect_to, report_outages, wait_for_outage};
 use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest};
-use super::{ShellCommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError, sync_unless_read_only};
 use crate::shell::error::ShellError;
 use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
 
@@ -57,6 +57,7 @@ impl ShellCommandRunner<'_> {
         right: &Client,
         out: ShellOutputWriter<'_>,
     ) -> Result<u64, ShellExecutionError> {
+        tokio::try_join!(sync_unless_read_only(self.client, &diff.left), sync_unless_read_only(right, &diff.right))?;
         let mut left = SubtreeDiffCursor::new(self.client, &diff.left);
         let mut right = SubtreeDiffCursor::new(right, &diff.right);
         let mut found = 0;

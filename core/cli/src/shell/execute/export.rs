@@ -12,7 +12,7 @@ use super::super::command::ExportArgs;
 use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest};
 use super::super::progress::{amount, show_totals};
 use super::super::record::{ExportEndMarker, ExportHeader, ExportedZnode};
-use super::{ShellCommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError, sync_unless_read_only};
 use crate::pipe::IgnoreBrokenPipe;
 use crate::shell::error::ShellError;
 use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
@@ -41,12 +41,7 @@ impl ShellCommandRunner<'_> {
         export: &ExportArgs,
         out: ShellOutputWriter<'_>,
     ) -> Result<(), ShellExecutionError> {
-        // A lagging server would omit recent znodes. A read-only server refuses a sync, but its data can be exported.
-        if let Err(error) = self.client.sync(&export.path).await
-            && !error.is_read_only()
-        {
-            return Err(error.into());
-        }
+        sync_unless_read_only(self.client, &export.path).await?;
         let mut contents = ZnodeContentsWalk::new(self.client, &export.path);
         // Fetch the root first, so that no file is created if it does not exist.
         let first = contents.next().await?;
@@ -142,8 +137,11 @@ impl ExportFileWriter {
     /// Flushes the complete export, and replaces the previous file if there is one.
     fn finish(mut self) -> io::Result<()> {
         self.writer.flush()?;
-        if let Some((temporary, target)) = self.replacement {
+        // A network file system may report a full disk only now. Devices and pipes do not support fsync.
+        if self.writer.get_ref().metadata()?.is_file() {
             self.writer.get_ref().sync_all()?;
+        }
+        if let Some((temporary, target)) = self.replacement {
             temporary.persist(target).map_err(|failed| failed.error)?;
         }
         Ok(())

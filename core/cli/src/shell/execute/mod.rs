@@ -2,6 +2,7 @@
 
 mod actions;
 mod copy;
+mod counter;
 mod delete_all;
 mod diff;
 mod ensemble;
@@ -118,6 +119,19 @@ impl ShellCommandRunner<'_> {
             _ => self.query(command, out).await?,
         }
         Ok(())
+    }
+}
+
+/// Waits until the server has applied all earlier writes. Does nothing on a read-only server, which refuses a sync but
+/// can still be read.
+async fn sync_unless_read_only(client: &Client, path: &str) -> Result<(), Error> {
+    loop {
+        match client.sync(path).await {
+            // The retry waits for the next connection.
+            Err(error) if error.is_connection_loss() => {}
+            Err(error) if !error.is_read_only() => return Err(error),
+            _ => return Ok(()),
+        }
     }
 }
 

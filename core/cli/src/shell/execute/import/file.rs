@@ -1,6 +1,7 @@
 //! Validates an export file as a whole, and reads it line by line.
 
-use std::io::{BufRead, BufReader, Read};
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read, Seek};
 
 use menagerie_core::wire::persistence::SNAPSHOT_MAGIC;
 
@@ -17,6 +18,8 @@ const MAX_LINE_BYTES: u64 = 6 * (256 << 20);
 #[derive(Debug)]
 pub(super) struct ValidatedExportFile {
     name: String,
+    /// Kept open, because `name` may be replaced by a newer export during the import.
+    handle: File,
     /// Root path of the exported subtree.
     pub(super) root: String,
     /// Whether any znode has an ACL other than `world:anyone:cdrwa`.
@@ -33,11 +36,13 @@ impl ValidatedExportFile {
     /// # Errors
     /// Fails if the file is unreadable, has an invalid line, or has no end marker. The message names the line.
     pub(super) fn check(name: &str) -> Result<Self, ShellError> {
-        let mut reader = ExportFileReader::open(name, "nothing was imported")?;
+        let handle = open_regular_file(name)?;
+        let mut reader = ExportFileReader::new(name, &handle, "nothing was imported")?;
         let Some(ExportLine::ExportHeader(head)) = reader.next_line()? else {
             return Err(reader.error_at_line("an export begins with a line such as {\"export\":1,\"root\":\"/app\"}"));
         };
-        let mut file = Self { name: name.to_owned(), root: head.root, has_acls: false, ephemerals: 0, unreadable: 0 };
+        let mut file =
+            Self { name: name.to_owned(), handle, root: head.root, has_acls: false, ephemerals: 0, unreadable: 0 };
         let mut znodes = 0;
         loop {
             match reader.next_line()? {
@@ -66,9 +71,9 @@ impl ValidatedExportFile {
         }
     }
 
-    /// Reopens the file for another pass.
+    /// Starts another pass over the file. Earlier readers must no longer be used, because they share its offset.
     pub(super) fn open(&self) -> Result<ExportFileReader, ShellError> {
-        ExportFileReader::open(&self.name, "the file has changed since it was checked")
+        ExportFileReader::new(&self.name, &self.handle, "the file has changed since it was checked")
     }
 
     fn add(&mut self, record: &ExportedZnode, reader: &ExportFileReader) -> Result<(), ShellError> {
@@ -87,24 +92,16 @@ impl ValidatedExportFile {
 #[derive(Debug)]
 pub(super) struct ExportFileReader {
     name: String,
-    input: BufReader<std::fs::File>,
+    input: BufReader<File>,
     line_number: u64,
     /// Text appended to each error about a line, to explain its consequence or cause.
     error_suffix: &'static str,
 }
 
 impl ExportFileReader {
-    #[expect(clippy::disallowed_methods, reason = "reads a user's file, not server storage")]
-    fn open(name: &str, error_suffix: &'static str) -> Result<Self, ShellError> {
-        let failed = |reason: &dyn std::fmt::Display| ShellError::usage(format_args!("cannot read {name}: {reason}"));
-        let not_regular = || failed(&"not a regular file (import reads it three times); save it to a file first");
-        if name == "-" {
-            return Err(not_regular());
-        }
-        let file = std::fs::File::open(name).map_err(|error| failed(&error))?;
-        if !file.metadata().map_err(|error| failed(&error))?.is_file() {
-            return Err(not_regular());
-        }
+    fn new(name: &str, handle: &File, error_suffix: &'static str) -> Result<Self, ShellError> {
+        let mut file = handle.try_clone().map_err(|error| cannot_read(name, &error))?;
+        file.rewind().map_err(|error| cannot_read(name, &error))?;
         Ok(Self { name: name.to_owned(), input: BufReader::new(file), line_number: 0, error_suffix })
     }
 
@@ -141,6 +138,22 @@ impl ExportFileReader {
     fn error_at_line(&self, message: impl std::fmt::Display) -> ShellError {
         ShellError::usage(format_args!("{}, line {}: {message}; {}", self.name, self.line_number, self.error_suffix))
     }
+}
+
+#[expect(clippy::disallowed_methods, reason = "reads a user's file, not server storage")]
+fn open_regular_file(name: &str) -> Result<File, ShellError> {
+    let not_regular =
+        || cannot_read(name, &"not a regular file (import reads it three times); save it to a file first");
+    if name == "-" {
+        return Err(not_regular());
+    }
+    let file = File::open(name).map_err(|error| cannot_read(name, &error))?;
+    let is_regular = file.metadata().map_err(|error| cannot_read(name, &error))?.is_file();
+    if is_regular { Ok(file) } else { Err(not_regular()) }
+}
+
+fn cannot_read(name: &str, reason: &dyn std::fmt::Display) -> ShellError {
+    ShellError::usage(format_args!("cannot read {name}: {reason}"))
 }
 
 #[cfg(test)]
@@ -207,5 +220,22 @@ mod tests {
         let file = check(text).unwrap();
         assert!(file.has_acls);
         assert_eq!(file.ephemerals, 1);
+    }
+
+    /// Regression test: if `export -f` replaced the file during an import, the later passes read the new file.
+    #[test]
+    fn replaced_file_does_not_affect_later_passes() {
+        let directory = tempfile::tempdir().unwrap();
+        let [old, new] = ["old", "new"].map(|name| {
+            let path = directory.path().join(name);
+            let lines = [r#"{"export":1,"root":"/"}"#, r#"{"path":"/NAME"}"#, r#"{"end":true,"znodes":1}"#, ""];
+            std::fs::write(&path, lines.join("\n").replace("NAME", name)).unwrap();
+            path
+        });
+        let file = ValidatedExportFile::check(old.to_str().unwrap()).unwrap();
+        std::fs::rename(new, old).unwrap();
+        for _ in 0..2 {
+            assert_eq!(file.open().unwrap().next_znode().unwrap().unwrap().path, "/old");
+        }
     }
 }

@@ -2,22 +2,19 @@
 
 use std::collections::VecDeque;
 
-use menagerie_core::client::{Call, CreateOptions, Error, Version};
+use menagerie_core::client::{Call, Error};
+use menagerie_core::wire::path::parent;
 use menagerie_core::wire::{Acl, Stat};
 
 use super::super::super::contents::{has_masked_digest, is_denied};
 use super::super::super::record::{ExportedZnode, counter};
+use super::super::counter::advance;
 use super::super::diff::{is_same_acl, may_differ_only_in_masked_digests};
-use super::{ShellExecutionError, SubtreeImport, ZnodeImportOutcome, scratch_child};
+use super::{MAX_REPORTED, ShellExecutionError, SubtreeImport, ZnodeImportOutcome};
 use crate::shell::error::ShellError;
 
 /// Maximum number of requests in flight.
 const MAX_INFLIGHT: usize = 64;
-/// Number of children created and deleted per transaction to advance a sequence counter.
-const COUNTER_BATCH: u32 = 100;
-/// Maximum amount by which a znode's sequence counter is advanced. A counter that is further behind its exported value
-/// is left unchanged, with a warning.
-const MAX_COUNTER_ADVANCE: u32 = 1_000_000;
 
 struct PendingAclRead {
     index: usize,
@@ -58,8 +55,7 @@ impl SubtreeImport<'_> {
             return Ok(());
         }
         let lacks_exported_data = self.outcomes.get(index) == Some(&Some(ZnodeImportOutcome::Failed));
-        let target = if self.options.counters { record.counter } else { 0 };
-        if let Err(error) = self.advance_counter(&path, &stat, target).await {
+        if let Err(error) = self.restore_counter(&path, &stat, record.counter).await {
             self.record_failure(index, &path, error)?;
         }
         let wanted = record.acl().map_err(ShellError::refused)?;
@@ -109,26 +105,20 @@ impl SubtreeImport<'_> {
         Ok(())
     }
 
-    /// Advances the sequence counter of `path` to `target` by creating and deleting children. Changes nothing in a dry
-    /// run, or if the counter is more than `MAX_COUNTER_ADVANCE` behind.
-    async fn advance_counter(&self, path: &str, stat: &Stat, target: u32) -> Result<(), Error> {
-        let mut remaining = target.saturating_sub(counter(stat.cversion, stat.num_children));
-        if remaining > MAX_COUNTER_ADVANCE {
-            note!(
-                "warning: not restoring the sequence counter of {path}: it is {remaining} behind, which exceeds the \
-                 limit"
-            );
-            return Ok(());
+    /// Restores the sequence counter of `path` with `-counters`. Otherwise warns if the counter of its parent would
+    /// repeat its sequence number.
+    async fn restore_counter(&mut self, path: &str, stat: &Stat, exported: u32) -> Result<(), Error> {
+        let current = counter(stat.cversion, stat.num_children);
+        if self.options.counters {
+            return advance(self.client, path, exported.saturating_sub(current), self.options.dry_run).await;
         }
-        let name = scratch_child(path);
-        while remaining > 0 && !self.options.dry_run {
-            let batch = remaining.min(COUNTER_BATCH);
-            let mut multi = self.client.multi();
-            for _ in 0..batch {
-                multi = multi.create(&name, "", CreateOptions::default()).delete(&name, Version::Any);
-            }
-            multi.commit().await?;
-            remaining -= batch;
+        if self.collisions.visit(path, current..exported).is_some() && self.counter_warnings < MAX_REPORTED {
+            self.counter_warnings += 1;
+            note!(
+                "warning: sequential creates in {} can fail, because its counter would repeat imported numbers; \
+                 import again with -counters",
+                parent(path)
+            );
         }
         Ok(())
     }

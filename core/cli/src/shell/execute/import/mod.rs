@@ -19,7 +19,8 @@ use super::super::command::ImportArgs;
 use super::super::contents::is_denied;
 use super::super::progress::amount;
 use super::super::record::{ExportedZnode, ExportedZnodeKind};
-use super::{ShellCommandRunner, ShellExecutionError, create_if_missing};
+use super::counter::{SequenceCollisionFinder, scratch_child};
+use super::{ShellCommandRunner, ShellExecutionError, create_if_missing, sync_unless_read_only};
 use crate::shell::error::{PERMISSION_HINT, describe, is_session_gone};
 use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
 use file::{ExportFileReader, ValidatedExportFile};
@@ -43,6 +44,9 @@ struct SubtreeImport<'a> {
     unverified_acls: u64,
     /// Whether a znode failed because the session lacks a permission.
     was_denied: bool,
+    collisions: SequenceCollisionFinder,
+    /// Number of warnings so far about a sequence counter that was not restored.
+    counter_warnings: u64,
 }
 
 /// The result of importing one znode. If the data and the ACL have different results, the greater one applies.
@@ -103,6 +107,8 @@ impl ShellCommandRunner<'_> {
             uncreatable: BTreeSet::new(),
             unverified_acls: 0,
             was_denied: false,
+            collisions: SequenceCollisionFinder::default(),
+            counter_warnings: 0,
         };
         match job.run().await {
             Ok(()) => self.print_imported(&job, out)?,
@@ -156,6 +162,7 @@ impl ShellCommandRunner<'_> {
 
 impl SubtreeImport<'_> {
     async fn run(&mut self) -> Result<(), ShellExecutionError> {
+        sync_unless_read_only(self.client, &self.target(&self.file.root)).await?;
         if !self.options.parents {
             self.check_parent_exists().await?;
         }
@@ -294,9 +301,4 @@ async fn interim_acl(client: &Client, is_dry_run: bool) -> Result<Option<Vec<Acl
         }
     }
     Ok(Some(acl))
-}
-
-/// Returns the path of the scratch child that is created and deleted to advance the sequence counter of `parent`.
-fn scratch_child(parent: &str) -> String {
-    path::join(parent, ".menagerie-import")
 }

@@ -1,0 +1,84 @@
+//! Restores the sequence counters of copied znodes.
+//!
+//! A copy's counter starts at the number of its children. If a copied child has a higher sequence number, a sequential
+//! create can choose that child's name. It then fails without advancing the counter, so every retry fails too.
+
+use std::ops::Range;
+
+use menagerie_core::client::{Client, CreateOptions, Error, Version};
+use menagerie_core::wire::path;
+
+/// Number of children created and deleted per transaction to advance a sequence counter.
+const BATCH: u32 = 100;
+/// Maximum amount by which a sequence counter is advanced.
+const MAX_ADVANCE: u32 = 1_000_000;
+const SEQUENCE_DIGITS: usize = 10;
+
+/// Advances the sequence counter of `path` by `amount`, by creating and deleting children. Changes nothing in a dry
+/// run. Prints a warning instead if `amount` exceeds `MAX_ADVANCE`.
+pub(super) async fn advance(client: &Client, path: &str, mut amount: u32, is_dry_run: bool) -> Result<(), Error> {
+    if amount > MAX_ADVANCE {
+        note!("warning: not restoring the sequence counter of {path}: it is {amount} behind, which exceeds the limit");
+        return Ok(());
+    }
+    let name = scratch_child(path);
+    while amount > 0 && !is_dry_run {
+        let batch = amount.min(BATCH);
+        let mut multi = client.multi();
+        for _ in 0..batch {
+            multi = multi.create(&name, "", CreateOptions::default()).delete(&name, Version::Any);
+        }
+        multi.commit().await?;
+        amount -= batch;
+    }
+    Ok(())
+}
+
+/// Returns the path of the child that is created and deleted to advance the sequence counter of `parent`.
+pub(super) fn scratch_child(parent: &str) -> String {
+    path::join(parent, ".menagerie-import")
+}
+
+/// Finds the copied znodes whose sequence counter would repeat the number of a copied child.
+#[derive(Debug, Default)]
+pub(super) struct SequenceCollisionFinder {
+    /// The ancestors of the last visited znode, and that znode, each with the numbers that its copy would repeat.
+    ancestors: Vec<(String, Range<u32>)>,
+}
+
+impl SequenceCollisionFinder {
+    /// Visits the next znode in depth-first order. `repeated` runs from its copy's counter to its original counter.
+    ///
+    /// If the parent's copy would repeat this znode's number, returns the amount by which that copy's counter is
+    /// behind. Reports each parent only once.
+    pub(super) fn visit(&mut self, path: &str, repeated: Range<u32>) -> Option<u32> {
+        let parent = self.ancestors.iter().rposition(|(ancestor, _)| ancestor == path::parent(path));
+        self.ancestors.truncate(parent.map_or(0, |index| index + 1));
+        let digits = path.len().checked_sub(SEQUENCE_DIGITS).and_then(|start| path.get(start..));
+        let number = digits.and_then(|digits| digits.parse::<u32>().ok());
+        let collision = self.ancestors.last_mut().filter(|(_, repeated)| number.is_some_and(|n| repeated.contains(&n)));
+        let behind = collision.map(|(_, repeated)| std::mem::take(repeated).len() as u32);
+        self.ancestors.push((path.to_owned(), repeated));
+        behind
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_numbers_that_the_counter_would_repeat_collide() {
+        let mut finder = SequenceCollisionFinder::default();
+        for (path, repeated, behind) in [
+            ("/q", 4..9, None),
+            ("/q/2027010412", 0..0, None),
+            ("/q/item-0000000003", 1..3, None),
+            ("/q/item-0000000003/0000000002", 0..0, Some(2)),
+            ("/q/item-0000000004", 0..0, Some(5)),
+            ("/q/item-0000000008", 0..0, None),
+        ] {
+            assert_eq!(finder.visit(path, repeated), behind, "{path}");
+        }
+    }
+}
