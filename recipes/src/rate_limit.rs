@@ -19,6 +19,10 @@
 //! A permit counts at the time when its write was first sent. If a disconnect delays that write or its reply, the
 //! caller gets the permit later, possibly together with the next burst.
 //!
+//! The client estimates that time from its last sample of the server's clock. The estimate lags by the latency of that
+//! sample, and by any suspend of the client's machine since then. A lag of `d` can allow `count * d / per` extra
+//! permits once, but at most one extra burst.
+//!
 //! The interval between permits, `per / count`, is rounded up to whole microseconds. This does not change the burst,
 //! and lowers a rate of up to 10,000 permits per second by less than 1%.
 //!

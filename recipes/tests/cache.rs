@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, start_with_client, wait_for_fault};
 use menagerie_core::client::{Client, Version};
-use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_core::wire::{AddWatchMode, CreateMode, OpCode};
 use menagerie_recipes::cache::{Cache, CacheBuilder, CacheEvent, CacheEventStream, CacheSnapshot};
 use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::{Error, with_client};
@@ -504,4 +504,48 @@ async fn codec_panic_makes_only_its_znode_unreadable() -> TestResult {
     assert_eq!(snapshot.unreadable().map(|(path, _)| path).collect::<Vec<_>>(), [bad.as_str()]);
     client.set_data(&bad, "good", Version::Any).await?;
     CacheEventReplayer::default().apply_until(&mut cache.events(), "+b=good").await
+}
+
+/// Regression test: the cache removed the grandchildren of an excluded root when that root became readable.
+#[tokio::test]
+async fn excluded_root_that_becomes_readable_keeps_its_descendants() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = service.path("tree");
+    service.create_znode(&root).await?;
+    service.set_permissions(&root, "cdwa").await?;
+    client.sync(&root).await?;
+    let cache = text_cache(&client, &root).without_root().await?;
+    let (mut events, mut replayer) = (cache.events(), CacheEventReplayer::default());
+    replayer.apply_until(&mut events, "Resynced").await?;
+    create(&client, &format!("{root}/a"), "1").await?;
+    create(&client, &format!("{root}/a/b"), "2").await?;
+    replayer.apply_until(&mut events, "+b=2").await?;
+    replayer.take_log();
+    service.set_permissions(&root, "cdrwa").await?;
+    client.set_data(&root, "x", Version::Any).await?;
+    create(&client, &format!("{root}/z"), "").await?;
+    replayer.apply_until(&mut events, "+z=").await?;
+    assert_eq!(replayer.take_log(), ["+z="]);
+    Ok(())
+}
+
+/// Regression test: a cache stopped for good if the watch limit was reached when it moved to a new session.
+#[tokio::test]
+async fn cache_recovers_from_the_watch_limit_in_a_new_session() -> TestResult {
+    let (_directory, server, other) = crate::support::start_with_watch_limit(4).await?;
+    let service = TestService::external(server.address().to_string());
+    let (client, proxy) = service.client_with_proxy().await?;
+    let root = format!("/{}", "x".repeat(2500));
+    let cache = text_cache(&client, &root).await?;
+    cache.ready().await?;
+    proxy.partition().await;
+    service.expire(&client).await?;
+    let is_watched = async || Ok(other.watch(&root, AddWatchMode::Persistent).await.ok());
+    let _watch = eventually("the other client uses up the limit", is_watched, Option::is_some).await?;
+    proxy.heal();
+    eventually("the cache retries", async || Ok(proxy.request_count(OpCode::AddWatch)), |count| *count >= 3).await?;
+    create(&other, &root, "new").await?;
+    other.close().await?;
+    eventually("the cache is updated", async || Ok(cache.get(&root).is_some()), |is_cached| *is_cached).await?;
+    Ok(())
 }

@@ -749,6 +749,7 @@ async fn worker_needs_no_create_permission_for_existing_directories() -> TestRes
     let mut master = cluster.master("m1").await?;
     master.elected().await?;
     cluster.set_permissions("", "rd").await?;
+    cluster.set_permissions("dead", "cdwa").await?;
     let _worker = cluster.worker("w1").await?;
     completed(&cluster.tasks().await?.submit_raw("echo", "").await?).await.map(drop)
 }

@@ -11,7 +11,7 @@ use menagerie_core::server::ServerConfig;
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Perms};
 use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::topic::TopicRetentionPolicy;
-use menagerie_recipes::{Election, Error, Lock, MissingParentPolicy, PersistentNodeStatus, Queue, Topic};
+use menagerie_recipes::{Cache, Election, Error, Lock, MissingParentPolicy, PersistentNodeStatus, Queue, Topic};
 
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
@@ -176,6 +176,17 @@ async fn stopped_watcher_logs_the_reason() -> TestResult {
     wait_for_log_line(&lines, &["WARN", "/leader has children from another recipe"]).await
 }
 
+/// Regression test: the default log showed nothing when a cache stopped.
+#[tokio::test]
+async fn stopped_cache_logs_the_reason() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let (_directory, _server, client) = crate::support::start_with_watch_limit(1).await?;
+    let cache = Cache::<String>::at(format!("/{}", "x".repeat(4000))).on(&client).await?;
+    assert!(cache.ready().await.is_err());
+    wait_for_log_line(&lines, &["WARN", "cache or resolver stopped"]).await
+}
+
 /// Regression test: if a quota refused to recreate the znode of a group member, a service instance or a persistent
 /// node, the znode stayed absent after space was freed, and the default log showed nothing.
 #[tokio::test]
@@ -283,5 +294,30 @@ async fn unreadable_task_or_assignment_is_reported_and_retried() -> TestResult {
         eventually("the task has an outcome", || cluster.children("tasks/task-x"), |names| names == &["status"])
             .await?;
     }
+    Ok(())
+}
+
+/// Regression test: the master got no event for a worker with unreadable znodes. It logged nothing about that worker,
+/// and did not use it after the ACLs were corrected.
+#[tokio::test]
+async fn worker_that_joined_unreadable_receives_tasks_later() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let cluster = MasterWorkerFixture::start().await?;
+    let (tasks, _w1) = (cluster.tasks().await?, cluster.worker("w1").await?);
+    let _master = cluster.master("m1").await?;
+    completed(&tasks.submit_raw("echo", "").await?).await?;
+    let (task, client) = (tasks.submit_raw("other", "").await?, cluster.service.client().await?);
+    let acl = vec![Acl::world(Perms::parse("cdwa").ok_or("no permissions")?)];
+    for path in ["workers/w0", "assign/w0"] {
+        client.create(&cluster.path(path), "", CreateOptions::new(CreateMode::Persistent).acl(acl.clone())).await?;
+    }
+    skip_time(Duration::from_secs(10)).await?;
+    wait_for_log_line(&lines, &["WARN", "cannot read the worker's inbox", "w0"]).await?;
+    for path in ["workers/w0", "assign/w0"] {
+        cluster.set_permissions(path, "cdrwa").await?;
+    }
+    skip_time(Duration::from_secs(10)).await?;
+    assert_eq!(cluster.wait_for_children("assign/w0", 1).await?, [task.name()]);
     Ok(())
 }

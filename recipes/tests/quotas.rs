@@ -263,3 +263,18 @@ async fn task_above_the_quota_fails_only_its_own_submit() -> TestResult {
     let _task = repeated?;
     Ok(())
 }
+
+/// Regression test: at a full quota of znodes, no task could finish, so no znode was ever freed.
+#[tokio::test]
+async fn task_finishes_at_a_full_znode_quota() -> TestResult {
+    let quota = QuotaFixture::start().await?;
+    let (_master, mut worker) = (quota.cluster.master("m").await?, quota.cluster.worker("w").await?);
+    let task = quota.cluster.tasks().await?.submit_raw("square", "5").await?;
+    worker.started().await?;
+    quota.cluster.wait_for_children("receipts", 0).await?;
+    quota.set_limits(quota.client.get_all_children_number("/q").await? as i32 + 1, UNLIMITED).await?;
+    assert!(quota.client.create("/q/more", "", CreateMode::Persistent).await.is_err());
+    quota.cluster.allow_completions(1);
+    assert_eq!(completed(&task).await?.output, "25");
+    Ok(())
+}

@@ -20,8 +20,8 @@ use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{
-    Counter, Election, Error, Group, GuardLossReason, Lock, Partitioner, PersistentNodeStatus, Queue, SharedValue,
-    Topic,
+    Counter, DoubleBarrier, Election, Error, Group, GuardLossReason, Lock, Partitioner, PersistentNodeStatus, Queue,
+    SharedValue, Topic,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -612,4 +612,50 @@ async fn masked_acl_is_not_replaced_by_an_open_one() -> TestResult {
     client.set_acl(&item, public, -1).await?;
     queue.take().await?.reject("no").await?;
     Ok(())
+}
+
+/// Regression test: if the watch limit was reached after a change of its znode, the keeper deleted the znode and
+/// stopped. Group members and service registrations use the same keeper.
+#[tokio::test]
+async fn persistent_node_survives_the_watch_limit() -> TestResult {
+    let (_directory, _server, client) = start_with_watch_limit(1).await?;
+    let node = PersistentNode::start("/kept", PersistentNodeKind::Persistent, "x").on(&client).await?;
+    // A watch costs 256 bytes plus its path, so this one and the keeper's use up the limit.
+    let _full = client.exists_and_watch(&format!("/{}", "f".repeat(506))).await?;
+    // These requests are queued together, so the second takes the budget that the first frees.
+    let (deleted, filler) = (client.delete("/kept", -1), client.exists_and_watch("/fill"));
+    deleted.await?;
+    let _filler = filler.await?;
+    for data in ["y", "z"] {
+        soon("`set` returns", node.set(data)).await??;
+        client.delete("/kept", -1).await?;
+        let read = async || Ok(client.get_data("/kept").await.ok());
+        eventually("the znode is restored", read, |read| read.as_ref().is_some_and(|read| read.0 == data)).await?;
+    }
+    Ok(())
+}
+
+/// Regression test: an existing znode was adopted only by a client that could have created it.
+#[tokio::test]
+async fn persistent_node_is_adopted_without_the_create_permission() -> TestResult {
+    let (service, client, _proxy) = start_with_proxy().await?;
+    let (parent, path) = (service.path("status"), service.path("status/app"));
+    service.create_znode(&parent).await?;
+    service.create_znode(&path).await?;
+    service.set_permissions(&parent, "drwa").await?;
+    client.sync(&parent).await?;
+    let _node = PersistentNode::start(&path, PersistentNodeKind::Persistent, "new").on(&client).await?;
+    assert_eq!(client.get_data(&path).await?.0, "new");
+    Ok(())
+}
+
+/// Regression test: an unreadable child that was not a member kept a double barrier from opening.
+#[tokio::test]
+async fn double_barrier_ignores_an_unreadable_child_that_is_no_member() -> TestResult {
+    let (service, client, _proxy) = start_with_proxy().await?;
+    let (path, options) = (service.path("double"), CreateOptions::new(CreateMode::Persistent).acl(unreadable()?));
+    service.create_znode(&path).await?;
+    client.create(&format!("{path}/private"), "", options).await?;
+    let inside = soon("the member enters", DoubleBarrier::enter(&path, 1).on(&client).into_future()).await??;
+    Ok(soon("the member leaves", inside.leave()).await??)
 }

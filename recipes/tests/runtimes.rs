@@ -127,6 +127,8 @@ fn cache_is_not_current_after_the_clients_runtime_shuts_down() -> TestResult {
     assert!(cache.is_current());
     drop(short_lived);
     assert!(!cache.is_current());
+    let events: Vec<_> = runtime.block_on(futures_util::StreamExt::collect(cache.events()));
+    assert!(matches!(events.last(), Some(Err(error)) if error.is_session_over()), "{events:?}");
     Ok(())
 }
 

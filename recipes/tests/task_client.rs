@@ -498,3 +498,14 @@ async fn requeued_task_inherits_the_acl_unless_the_client_has_its_own() -> TestR
     }
     Ok(())
 }
+
+/// Regression test: the status of a finished task could not be read without permission to list the workers.
+#[tokio::test]
+async fn final_status_needs_no_permission_on_the_assignments() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let task = cluster.tasks().await?.submit_raw("echo", "").await?;
+    assert!(task.cancel().await?);
+    cluster.set_permissions("assign", "cdwa").await?;
+    assert_eq!(task.status().try_next().await?, Some(TaskStatus::Cancelled));
+    Ok(())
+}

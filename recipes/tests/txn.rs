@@ -459,3 +459,36 @@ async fn retry_waits_for_a_retry_that_is_already_running() -> TestResult {
     assert!(started.elapsed() >= Duration::from_secs(1), "the second retry must wait for the first one's time limit");
     Ok(())
 }
+
+/// Regression test: a transaction needed the read permission for the znodes that it only wrote, and for the parent of
+/// a missing znode.
+#[tokio::test]
+async fn transaction_needs_read_permission_only_for_what_it_reads() -> TestResult {
+    let (service, client, a, _) = setup().await?;
+    service.set_permissions(&a, "cdwa").await?;
+    client.sync(&a).await?;
+    let (runner, a, missing) = (transactions(&service, &client), &a, &format!("{a}/missing"));
+    runner.run(|t| async move { t.write(a, "1") }).await?;
+    let create = |t: OptimisticTxnContext| async move {
+        assert!(t.read(missing).await?.is_none());
+        t.write(missing, "1")
+    };
+    runner.run(create).await?;
+    Ok(())
+}
+
+/// Regression test: a commit that the server rejected after a lost request returned `Indeterminate`.
+#[tokio::test]
+async fn rejection_after_a_lost_request_is_not_indeterminate() -> TestResult {
+    let (service, _other, a, _) = setup().await?;
+    let (_unused, proxy) = service.client_with_proxy().await?;
+    // The witness gets this ACL, which forbids writes.
+    let acl = vec![Acl::world(Perms::parse("cdra").ok_or("no permissions")?)];
+    let client =
+        Client::builder().hosts(proxy.hosts()).acl(acl).session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
+    proxy.inject(ProxyFault::BeforeRequest(OpCode::Multi));
+    let (runner, a) = (transactions(&service, &client), &a);
+    let refused = soon("the commit returns", runner.run(|t| async move { t.write(a, "1") })).await?;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    Ok(())
+}

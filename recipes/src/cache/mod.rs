@@ -31,7 +31,8 @@
 //!   every reconnect and then emits [`CacheEvent::Resynced`].
 //! - If the unprocessed watch events outnumber both 4,096 and the cached znodes, the cache also emits `Suspended` and
 //!   reloads the subtree. A smaller backlog is not reported.
-//! - If the session expires, the cache continues in a new session with the same settings.
+//! - If the session expires, the cache continues in a new session with the same settings. If the server's watch limit
+//!   is reached at that moment, the cache stays suspended and retries, up to a second apart.
 //! - If the root does not exist, the cache waits for it to be created.
 //! - A payload that cannot be decoded yields an error in the event stream. Only that znode is left out of the cache.
 //!

@@ -99,6 +99,14 @@ pub(crate) async fn until_answered<T>(mut call: impl FnMut() -> Call<T>) -> Resu
     await_or_retry(call(), call).await
 }
 
+/// Returns whether the znode at `path` exists. Needs no permission, because only an existing znode has an ACL to check.
+pub(crate) async fn is_present(client: &Client, path: &str) -> Result<bool, Error> {
+    match until_answered(|| client.exists(path)).await {
+        Err(error) if error.code() == Some(ErrorCode::NoAuth) => Ok(true),
+        stat => Ok(stat?.is_some()),
+    }
+}
+
 /// Like [`until_answered`], but the first attempt has already been sent. This lets the caller pipeline several requests
 /// in one round trip.
 pub(crate) async fn await_or_retry<T>(mut in_flight: Call<T>, mut resend: impl FnMut() -> Call<T>) -> Result<T, Error> {

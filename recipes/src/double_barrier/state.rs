@@ -1,7 +1,8 @@
 //! The state of a double barrier, and the two multis that open and close it.
 
 use menagerie_core::client::{Client, Version};
-use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
+use menagerie_core::wire::{CreateMode, ErrorCode, Stat, Zxid, path};
+use uuid::Uuid;
 
 use crate::common::error::Error;
 use crate::common::paths::is_system_znode;
@@ -113,7 +114,11 @@ pub(super) async fn member_stats(
         members.iter().map(|name| path::join(directory, name)).map(|member| (client.exists(&member), member)).collect();
     let mut found = Vec::new();
     for ((reads, member), name) in reads.into_iter().zip(members) {
-        let stat: Option<Stat> = await_or_retry(reads, || client.exists(&member)).await?;
+        let stat = match await_or_retry(reads, || client.exists(&member)).await {
+            // Members are named with a UUID, so this unreadable child is not one.
+            Err(error) if error.code() == Some(ErrorCode::NoAuth) && Uuid::try_parse(name).is_err() => None,
+            stat => stat?,
+        };
         if let Some(stat) = stat.filter(|stat| stat.ephemeral_owner != 0) {
             found.push((name.clone(), stat));
         }

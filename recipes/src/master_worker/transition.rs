@@ -165,8 +165,9 @@ impl TaskAssignment {
         };
         let mut ops = vec![
             MasterWorkerMultiOp::Check(paths.task(task), version),
-            MasterWorkerMultiOp::Create(paths.status(task), status.encode()),
+            // Delete first, so that the status fits into a full quota of znodes.
             unassign,
+            MasterWorkerMultiOp::Create(paths.status(task), status.encode()),
         ];
         if matches!(ending, TaskAssignmentEndReason::DeadLetter) {
             // The dead letter gets the client's default ACL, not the task's. The task's ACL might deny deletes to
@@ -444,6 +445,6 @@ mod tests {
         for _ in 0..3 {
             transition.shrink(&paths, "1024 bytes");
         }
-        assert!(matches!(transition.ops(), [_, MasterWorkerMultiOp::Create(_, status), _] if status.len() < 600));
+        assert!(matches!(transition.ops(), [_, _, MasterWorkerMultiOp::Create(_, status)] if status.len() < 600));
     }
 }

@@ -5,21 +5,25 @@
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
+use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{self, Client, OneshotWatch, Version, WatchedEventKind};
-use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
+use menagerie_core::wire::{CreateMode, ErrorCode, Stat, Zxid, path};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::spec::{MaintainedZnodeSpec, NodeConflictPolicy, PersistentNodeStatus, TOUCH};
 use crate::common::error::{Error, is_session_over};
 use crate::common::request_size;
-use crate::common::retry::{ResettingBackoff, until_answered, until_writable};
+use crate::common::retry::{ResettingBackoff, is_present, is_watch_limit, until_answered, until_writable};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::parents;
 use crate::session::outage::ShutdownOutageTimeout;
+
+/// How often the znode is read while the server refuses to watch it.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The known state of a znode that is kept in place. Each step stores its findings here before its next await point,
 /// which makes every step cancel safe.
@@ -48,6 +52,8 @@ pub(crate) struct NodeReconciler {
     create_permit: Option<PathCreationLock>,
     /// The watch set by the last successful read.
     watch: Option<OneshotWatch>,
+    /// Whether the server refused the last watch, because its limit on watches was reached.
+    is_polling: bool,
     backoff: ResettingBackoff,
     /// `true` while this reconciler waits for another owner's znode at its path.
     is_displaced: watch::Sender<bool>,
@@ -68,6 +74,7 @@ impl NodeReconciler {
             cleanup: None,
             create_permit: None,
             watch: None,
+            is_polling: false,
             backoff,
             is_displaced,
         }
@@ -161,6 +168,10 @@ impl NodeReconciler {
     }
 
     async fn changed(&mut self) -> Option<WatchedEventKind> {
+        if self.is_polling {
+            // Return early if the session ends, as a watch would.
+            drop(tokio::time::timeout(POLL_INTERVAL, self.spec.client.states().ended()).await);
+        }
         let watch = self.watch.as_mut()?;
         let event = poll_fn(|context| watch.poll_changed(context)).await;
         debug!(path = self.spec.path, kind = ?event.kind, "maintained znode changed");
@@ -192,8 +203,21 @@ impl NodeReconciler {
     }
 
     async fn read(&mut self) -> Result<(Bytes, Stat), client::Error> {
-        let (data, stat, watch) = until_answered(|| self.spec.client.get_data_and_watch(&self.spec.path)).await?;
-        self.watch = Some(watch);
+        let MaintainedZnodeSpec { client, path, .. } = &self.spec;
+        let (data, stat) = match until_answered(|| client.get_data_and_watch(path)).await {
+            Err(error) if is_watch_limit(&error) => {
+                if !std::mem::replace(&mut self.is_polling, true) {
+                    warn!(path, "watch limit reached; polling the maintained znode instead");
+                }
+                self.watch = None;
+                until_answered(|| client.get_data(path)).await?
+            }
+            read => {
+                let (data, stat, watch) = read?;
+                (self.watch, self.is_polling) = (Some(watch), false);
+                (data, stat)
+            }
+        };
         if self.is_owned(&stat) {
             self.adopt(stat.czxid);
         }
@@ -292,6 +316,13 @@ impl NodeReconciler {
                 }
                 if error.is_retryable() {
                     return self.recover_from(error).await;
+                }
+                // The server checks the CREATE permission before existence, so there may be a znode to adopt.
+                if error.code() == Some(ErrorCode::NoAuth) && !self.is_ephemeral() {
+                    self.sync().await?;
+                    if is_present(&self.spec.client, &self.spec.path).await? {
+                        return Ok(());
+                    }
                 }
                 let directory = path::parent(&self.spec.path);
                 parents::prepare_create_retry(&self.spec.client, directory, self.spec.parents, error).await

@@ -424,7 +424,7 @@ async fn run_cleanup(
                 && !is_adoptable
                 && let Ok(_permit) = denied_permits.try_acquire()
             {
-                warn!(target = ?request.target, %error, "cannot delete znode; retrying until its parent's ACL allows it");
+                warn!(target = ?request.target, %error, "cannot delete znode; retrying until its ACL and its parent's ACL allow it");
                 request.done.send_replace(Some(Err(error.clone())));
                 return retry_denied(request, &listings).await;
             }

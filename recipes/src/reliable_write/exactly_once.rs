@@ -13,7 +13,7 @@ use crate::common::error::Error;
 use crate::common::paths::RECEIPT_PREFIX;
 use crate::common::random;
 use crate::common::request_size;
-use crate::common::retry::{Backoff, until_answered, until_writable};
+use crate::common::retry::{Backoff, is_present, until_answered, until_writable};
 
 /// The index of the caller's first operation in the multi, as reported by [`client::Error::multi_failure`].
 pub(crate) const FIRST_OP_INDEX: usize = 1;
@@ -113,7 +113,7 @@ impl<'a> ExactlyOnceWrite<'a> {
 
     async fn has_receipt(&self) -> Result<bool, client::Error> {
         until_answered(|| self.client.sync(&self.receipt)).await?;
-        Ok(until_answered(|| self.client.exists(&self.receipt)).await?.is_some())
+        Ok(is_present(self.client, &self.receipt).await?)
     }
 
     async fn arm_cleanup(&mut self) {

@@ -112,7 +112,7 @@ async fn create_if_missing(client: &Client, directory: &str, mode: CreateMode) -
     match outcome {
         // The server checks the CREATE permission before existence, so the znode may already exist.
         Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
-            client.exists(directory).await?.map(|_| ()).ok_or(error)
+            retry::is_present(client, directory).await?.then_some(()).ok_or(error)
         }
         Err(error) if !error.is_node_exists() => Err(error),
         _ => Ok(()),

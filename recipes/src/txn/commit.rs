@@ -13,7 +13,7 @@ use crate::common::error::Error;
 use crate::common::pipeline::pipelined;
 use crate::common::random;
 use crate::common::request_size;
-use crate::common::retry::{self, until_answered};
+use crate::common::retry::{self, is_present};
 
 /// Commits transactions through one client. Each commit also writes to an ephemeral znode under `witnesses`, which
 /// shows whether the commit was applied if its reply is lost.
@@ -36,8 +36,8 @@ impl OptimisticTxnCommitter<'_> {
             return self.validate(rw_set).await;
         }
         let paths: Vec<String> = plan::blind_writes(&rw_set).cloned().collect();
-        let stats = pipelined(paths.iter().map(|path| until_answered(|| self.client.exists(path))).collect()).await?;
-        let present: BTreeMap<_, _> = paths.iter().cloned().zip(stats.iter().map(Option::is_some)).collect();
+        let present = pipelined(paths.iter().map(|path| is_present(self.client, path)).collect()).await?;
+        let present: BTreeMap<_, _> = paths.iter().cloned().zip(present).collect();
         // The delete of a missing znode is left out of the multi. Record the znode as read and absent, so that the
         // commit conflicts if another client creates it first.
         let is_skipped = |path: &String| !present[path] && rw_set.writes[path] == OptimisticTxnBufferedWrite::Delete;
@@ -123,19 +123,24 @@ impl OptimisticTxnCommitter<'_> {
             } else if lost_reply.is_none() && !error.may_have_applied() {
                 return Err(error.into());
             }
+            let rejection = (!error.is_retryable() && !error.may_have_applied()).then(|| error.clone());
             let cause = lost_reply.get_or_insert(error);
             debug!(error = %cause, "commit outcome unknown; reading the witness znode");
             match witness.was_applied(self.client, &guid).await {
                 Ok(Some(true)) => return Ok(Some(committed(witness))),
-                // Not applied, so retry. If the earlier attempt still arrives, the retry fails its version check.
-                Ok(Some(false)) if !witness_write_failed => {
-                    if let Err(too_large) = request_size::probe(self.client, cause).await {
-                        // If this write succeeds, no attempt was applied, and a delayed one fails its version check.
-                        let fenced = self.client.set_data(witness.path(), "", Version::Is(witness.version())).await;
-                        return Err(if fenced.is_ok() { too_large.into() } else { indeterminate(plan, &too_large) });
-                    }
+                Ok(Some(false)) => {
+                    let rejection = match rejection {
+                        None => request_size::probe(self.client, cause).await.err(),
+                        rejection => rejection,
+                    };
+                    // Retry unless that is futile. If the earlier attempt still arrives, the retry fails its version
+                    // check.
+                    let Some(rejection) = rejection else { continue };
+                    // If this delete succeeds, no attempt was applied, and a delayed one no longer finds its witness.
+                    let fenced = self.client.delete(witness.path(), Version::Is(witness.version())).await;
+                    return Err(if fenced.is_ok() { rejection.into() } else { indeterminate(plan, cause) });
                 }
-                Ok(_) => return Err(indeterminate(plan, cause)),
+                Ok(None) => return Err(indeterminate(plan, cause)),
                 // Report this error instead of the lost reply, because it shows whether the session has ended.
                 Err(error) => return Err(indeterminate(plan, &error)),
             }

@@ -11,7 +11,7 @@ use menagerie_core::wire::path;
 use crate::common::codec::Codec;
 use crate::common::error::Error;
 use crate::common::paths::check_path;
-use crate::common::retry::until_answered;
+use crate::common::retry::{is_present, until_answered};
 
 /// The handle through which one attempt of a transaction reads and writes znodes.
 ///
@@ -202,7 +202,7 @@ impl ReadSetEntry {
     pub(super) async fn absent(client: &Client, path: &str) -> Result<Self, Error> {
         let mut highest = path;
         // Stop at `/`, which can itself be missing under a chroot.
-        while highest != "/" && until_answered(|| client.exists(path::parent(highest))).await?.is_none() {
+        while highest != "/" && !is_present(client, path::parent(highest)).await? {
             highest = path::parent(highest);
         }
         Ok(ReadSetEntry::Absent { highest: highest.to_owned() })

@@ -54,13 +54,14 @@ pub(crate) async fn start_with_follower() -> TestResult<(TestService, ServerId, 
     Ok((service, follower, on_leader, on_follower))
 }
 
-/// Starts a server that allows each client `limit_kb` KiB of watches, and connects a client. Also returns the server's
-/// data directory.
+/// Starts a server that allows all clients together `limit_kb` KiB of watches, and connects a client. Also returns the
+/// server's data directory.
 pub(crate) async fn start_with_watch_limit(limit_kb: u64) -> TestResult<(tempfile::TempDir, Server, Client)> {
     let (directory, mut config) = (tempfile::tempdir()?, ServerConfig::default().with_tick_time_ms(2000));
     (config.data_dir, config.data_log_dir) = (directory.path().into(), directory.path().into());
     config.client_address = Some("127.0.0.1:0".parse()?);
     (config.pre_alloc_kb, config.client_watch_limit_kb) = (256, Some(limit_kb));
+    config.proxy_addresses.local = false;
     let server = Server::start(config).await?;
     let client = Client::builder()
         .hosts(server.address().to_string())

@@ -23,7 +23,7 @@ use super::ready::{TaskName, WorkerName};
 use super::term::MasterTerm;
 use super::unhandled::TaskKindsWithoutWorker;
 use crate::common::error::is_session_over;
-use crate::common::retry::until_answered;
+use crate::common::retry::{children_or_empty, until_answered};
 use crate::master_worker::batch::{
     MAX_READ_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader,
     ZnodeReadResult, is_conflict, optional,
@@ -130,14 +130,35 @@ impl<'a> MasterTaskScheduler<'a> {
         }
         let MasterSchedulingState { stale_tasks, unverified_tasks, stale_workers, .. } = &self.cluster;
         if stale_tasks.is_empty() && unverified_tasks.is_empty() && stale_workers.is_empty() {
-            let MasterTerm { client, paths, .. } = self.term;
-            self.needs_listing =
-                self.hidden_tasks.finds_unknown(client, &paths.tasks, &self.cluster.tasks, &self.deferred).await;
-            if !self.needs_listing {
+            self.find_hidden_znodes().await?;
+            if !self.needs_listing && self.cluster.stale_workers.is_empty() {
                 self.wait().await;
             }
         }
         Ok(None)
+    }
+
+    /// If the check is due, looks for tasks and workers that caused no event, because they were unreadable.
+    async fn find_hidden_znodes(&mut self) -> Result<(), Error> {
+        let MasterTerm { client, paths, .. } = self.term;
+        if !self.hidden_tasks.is_due() {
+            return Ok(());
+        }
+        self.needs_listing =
+            self.hidden_tasks.finds_unknown(client, &paths.tasks, &self.cluster.tasks, &self.deferred).await;
+        // Ignore errors: the next check repeats the listing, and the watch reports the end of the session.
+        for worker in children_or_empty(client, &paths.workers).await.unwrap_or_default() {
+            if self.cluster.workers.contains_key(worker.as_str()) {
+                continue;
+            }
+            // `read_worker` fails on an unreadable inbox, which would stop this master.
+            match children_or_empty(client, &paths.inbox(&worker)).await {
+                Ok(_) => drop(self.cluster.stale_workers.insert(worker.into())),
+                Err(error) if is_session_over(&error) => return Err(error),
+                Err(error) => warn!(worker, %error, "cannot read the worker's inbox; assigning no tasks to it"),
+            }
+        }
+        Ok(())
     }
 
     fn apply_events(&mut self) {

@@ -30,7 +30,7 @@ use super::kind::{self, TaskKind};
 use super::record::{TaskAttemptHistory, TaskRecord};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
-use crate::common::retry::until_answered;
+use crate::common::retry::{is_present, until_answered};
 use crate::master_worker::transition::{dead_letter_znodes, delete_dead_letter};
 use crate::reliable_write::acl::AclForZnodeCopy;
 use crate::session::ambient::{self, on_client};
@@ -155,7 +155,7 @@ impl TaskClient {
     /// Returns `true` if the cluster has an active master.
     pub async fn has_master(&self) -> Result<bool, Error> {
         let driver = self.driver().await?;
-        Ok(until_answered(|| driver.client.exists(&driver.paths.master)).await?.is_some())
+        Ok(is_present(&driver.client, &driver.paths.master).await?)
     }
 
     /// Returns `true` if a registered worker handles tasks of this `kind`. Reads every worker's registration.

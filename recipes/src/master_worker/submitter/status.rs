@@ -270,8 +270,8 @@ impl TaskStatusWatcher {
                 // The task's attempt history was fetched after its assignment was read. If the attempt ended in
                 // between, the status would combine the old worker with the next attempt's number, so read again.
                 Ok(Some(TaskStatus::Assigned { .. })) if self.history.as_ref().map(|(mzxid, _)| *mzxid) != known => {}
-                // The server's limit on watches is reached, but a final status needs no watch.
-                Err(Error::Client(error)) if is_watch_limit(&error) => {
+                // A final status needs neither a watch nor permission to read the assignments.
+                Err(Error::Client(error)) if is_watch_limit(&error) || error.code() == Some(ErrorCode::NoAuth) => {
                     return read_final_status(&self.driver, &self.task).await?.map(Some).ok_or(Error::Client(error));
                 }
                 read => return read,

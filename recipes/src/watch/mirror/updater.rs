@@ -12,14 +12,14 @@ use futures_util::future::join_all;
 use menagerie_core::client::{self, Client, PersistentWatch, SessionStateWatch, WatchedEvent, WatchedEventKind};
 use menagerie_core::wire::{AddWatchMode, Stat, path};
 use tokio::sync::watch;
-use tracing::{debug, debug_span};
+use tracing::{debug, debug_span, warn};
 
 use super::scope::CacheMirrorScope;
 use super::snapshot::{CacheEntry, CacheSnapshot, descendants};
 use super::{CacheDataDecodeFn, CacheMirrorState};
 use crate::common::codec::catch_codec_panic;
-use crate::common::error::{Error, is_session_over};
-use crate::common::retry::until_answered;
+use crate::common::error::{Error, GuardLossReason, is_session_over};
+use crate::common::retry::{Backoff, is_watch_limit, until_answered};
 use crate::session::binding::next_session;
 
 /// The maximum number of concurrent read requests.
@@ -65,7 +65,12 @@ impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
                 let end = end.unwrap_or_else(|_| {
                     Error::Invalid(format!("the cache of {} stopped: its filter panicked", self.scope.root()))
                 });
-                debug!(root = &**self.scope.root(), error = %end, "tree mirror stopped");
+                let path = &**self.scope.root();
+                if end.is_session_over() {
+                    debug!(path, error = %end, "tree mirror stopped");
+                } else {
+                    warn!(path, error = %end, "cache or resolver stopped; open a new one to get updates");
+                }
                 self.view.send_modify(|view| {
                     view.is_current = false;
                     view.fatal_error = Some(end);
@@ -109,9 +114,8 @@ impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
 
     async fn follow_session(&self, client: &Client) -> Result<Infallible, client::Error> {
         let root = self.scope.root();
-        let mode = if self.scope.is_one_node() { AddWatchMode::Persistent } else { AddWatchMode::PersistentRecursive };
         // Set the watch before the first read, so that no later change is missed.
-        let mut watch = until_answered(|| client.watch(root, mode)).await?;
+        let mut watch = self.watch_root(client).await?;
         let mut pending = PendingCacheWatchEvents { resync: true, ..PendingCacheWatchEvents::default() };
         loop {
             if pending.ended {
@@ -127,6 +131,24 @@ impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
                 watch.set_buffer_limit(self.view.borrow().snapshot.entries.size());
             }
             pending = self.next_changes(&mut watch).await;
+        }
+    }
+
+    /// Sets the persistent watch. At the server's watch limit, a mirror that has been loaded before keeps retrying,
+    /// because its users may never check for an error again. A new mirror fails instead.
+    async fn watch_root(&self, client: &Client) -> Result<PersistentWatch, client::Error> {
+        let mode = if self.scope.is_one_node() { AddWatchMode::Persistent } else { AddWatchMode::PersistentRecursive };
+        let (path, mut backoff) = (&**self.scope.root(), Backoff::new());
+        loop {
+            match until_answered(|| client.watch(path, mode)).await {
+                Err(error) if is_watch_limit(&error) && self.view.borrow().syncs > 0 => {
+                    if backoff.is_initial() {
+                        warn!(path, "watch limit reached; the cache or resolver is outdated until a retry succeeds");
+                    }
+                    backoff.pause().await;
+                }
+                answered => return answered,
+            }
         }
     }
 
@@ -210,7 +232,7 @@ impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
         let paths = paths.into_iter().map(Arc::from).collect();
         let found = self.read(client, paths, Some(&known), &known).await?;
         // `known` keeps the replaced values alive, so their destructors do not run under the channel's lock.
-        self.view.send_if_modified(|view| apply(view, found));
+        self.view.send_if_modified(|view| apply(view, found, &self.scope));
         Ok(())
     }
 
@@ -309,6 +331,9 @@ impl<T> Drop for ZnodeMirrorUpdater<T> {
     fn drop(&mut self) {
         // The task ends without an error if its runtime shuts down.
         self.suspend();
+        self.view.send_modify(|view| {
+            view.fatal_error.get_or_insert_with(|| Error::lost(&**self.scope.root(), GuardLossReason::SessionClosed));
+        });
     }
 }
 
@@ -328,6 +353,7 @@ fn entry_from_error<T>(error: client::Error) -> Result<Option<CacheEntry<T>>, cl
 fn apply<T>(
     CacheMirrorState { snapshot, changes, .. }: &mut CacheMirrorState<T>,
     found: FetchedCacheEntries<T>,
+    scope: &CacheMirrorScope,
 ) -> bool {
     let mut changed = false;
     for (path, entry) in found {
@@ -338,7 +364,10 @@ fn apply<T>(
                 changes.record(path, snapshot.entries.size());
             }
             None if existing.is_some() => {
-                let gone: Vec<_> = descendants(&snapshot.entries, &path).map(|(path, _)| Arc::clone(path)).collect();
+                // For an excluded root, `None` can also mean that it has become readable, so keep its descendants. If
+                // they were deleted, they have their own watch events.
+                let below = descendants(&snapshot.entries, &path).take_while(|_| scope.is_visible(&path));
+                let gone: Vec<_> = below.map(|(path, _)| Arc::clone(path)).collect();
                 for path in gone.into_iter().chain([path]) {
                     snapshot.remove(&path);
                     changes.record(path, snapshot.entries.size());
