@@ -73,6 +73,8 @@ impl Replica {
         // Earlier leaders' proposals may have been applied since the election began, so rebuild the pending tree.
         self.reset_pending();
         self.track_sessions();
+        // Clients could not refresh their TTL znodes without a leader, so the first scan waits a full interval.
+        self.leading.reaper = ContainerAndTtlReaper::new(self.now, &self.config);
         let orphans: Vec<i64> = {
             let (tree, sessions) = (self.shared.tree(), self.shared.sessions());
             tree.sessions_with_ephemerals().filter(|session| !sessions.contains_key(session)).collect()

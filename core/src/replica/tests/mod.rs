@@ -846,3 +846,23 @@ fn close_session_txn_lists_ephemerals_only_when_enabled() {
         assert!(member.shared.tree().node("/e").is_none());
     }
 }
+
+/// Regression test: after a long outage, a new leader deleted TTL znodes before their owners could reconnect.
+#[test]
+fn first_ttl_scan_after_an_outage_waits_a_full_interval() {
+    let (mut member, session) = TestReplica::connected();
+    let ttl = CreateTtlRequest { path: "/t".into(), data: None, acl: Acl::open(), flags: 5, ttl_ms: 30_000 };
+    member.call(session, OpCode::CreateTtl, &ttl);
+    let leading = member.replica.role();
+    member.replica.on_role_changed(ZabRole::Looking);
+    let exists_at = |member: &mut TestReplica, ms: u64| {
+        member.now = MonotonicAndWallTime { monotonic_ms: ms, wall_ms: ms as i64 };
+        member.replica.handle(member.now, ReplicaInput::Tick);
+        member.run_until_idle();
+        member.shared.tree().node("/t").is_some()
+    };
+    assert!(exists_at(&mut member, 120_000));
+    member.replica.on_role_changed(leading);
+    assert!(exists_at(&mut member, 179_000));
+    assert!(!exists_at(&mut member, 181_000));
+}
