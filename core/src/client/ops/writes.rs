@@ -106,6 +106,10 @@ impl Client {
     /// [`SessionState::AuthFailed`](crate::client::SessionState::AuthFailed). Later sessions use them too, even if the
     /// current session expires before this call completes.
     ///
+    /// A client with a chroot checks that znode as soon as it connects. If the server rejects all requests before a
+    /// login, pass the credentials to [`ClientBuilder::auth`](crate::client::ClientBuilder::auth) instead. Otherwise
+    /// that check causes a disconnect.
+    ///
     /// # Cancel safety
     /// Unlike with other calls, dropping the call does not cancel it.
     pub fn add_auth(&self, scheme: &str, credentials: impl Into<Secret>) -> Call<()> {

@@ -23,6 +23,8 @@ pub(crate) struct ClientWatchTable<W> {
 #[derive(Debug)]
 struct ClientPathWatches<W> {
     slots: [ClientPathWatchesOfKind<W>; 4],
+    /// Whether the server may have a one-shot watch on this path that is no longer in `slots`.
+    has_leftover: bool,
 }
 
 const DATA: usize = 0;
@@ -227,8 +229,11 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
         let armed = std::mem::take(&mut slot.armed);
         let alone = node.is_unused();
         let persistent = !node.slots[PERSISTENT].is_unused() || !node.slots[RECURSIVE].is_unused();
+        node.has_leftover |= armed && persistent && matches!(index, DATA | CHILD);
+        let removes_leftover = alone && node.has_leftover;
         self.remove_if_unused(path);
         let kind = match index {
+            _ if removes_leftover => WatcherKind::Any,
             // Servers before 3.9 keep one watch mode per path and would remove the persistent watch instead. Leave the
             // one-shot watch, which causes at most one ignored event.
             DATA | CHILD if persistent => return None,
@@ -239,7 +244,7 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
             PERSISTENT => WatcherKind::Persistent,
             _ => WatcherKind::PersistentRecursive,
         };
-        armed.then(|| UnneededServerWatch { path: Arc::clone(path), kind })
+        (armed || removes_leftover).then(|| UnneededServerWatch { path: Arc::clone(path), kind })
     }
 
     fn remove_if_unused(&mut self, path: &Arc<str>) {
@@ -258,6 +263,7 @@ impl<W> ClientPathWatches<W> {
 impl<W> Default for ClientPathWatches<W> {
     fn default() -> Self {
         ClientPathWatches {
+            has_leftover: false,
             slots: std::array::from_fn(|_| ClientPathWatchesOfKind {
                 watches: Vec::new(),
                 tombstones: 0,
@@ -487,5 +493,17 @@ mod tests {
         table.remove(&missing);
         assert_eq!(table.rearm(), [(SetWatchesListKind::Data, "/a".into())]);
         assert_eq!(triggered(&mut table, WatchedEventKind::NodeDeleted, "/a"), [4]);
+    }
+
+    /// Regression test: a one-shot watch stayed on the server after all watches on its path were dropped.
+    #[test]
+    fn last_removal_also_removes_a_leftover_one_shot_watch() {
+        let mut table = ClientWatchTable::new();
+        set(&mut table, "/a", WatchKind::Persistent, 2);
+        set(&mut table, "/a", WatchKind::Data, 4);
+        set(&mut table, "/a", WatchKind::Child, 6);
+        table.remove(&id("/a", WatchKind::Data, 4));
+        table.remove(&id("/a", WatchKind::Persistent, 2));
+        assert_eq!(table.remove(&id("/a", WatchKind::Child, 6)).map(|it| it.kind), Some(WatcherKind::Any));
     }
 }
