@@ -77,7 +77,7 @@ const SECURITY_KEYS: [&str; 22] = [
     "session.bindIdentity",
 ];
 
-/// The security keys that are off if they are not set, apart from those that end in `portUnification`.
+/// The security keys that are off if they are not set, apart from the keys that end in `portUnification`.
 const OFF_BY_DEFAULT: [&str; 6] = [
     "skipACL",
     "admin.forceHttps",
@@ -142,7 +142,12 @@ impl ZooCfgBuilder {
             let closes_port = key == "clientPort" && value == "0" && applied.is_some();
             let is_security = closes_port || SECURITY_KEYS.iter().any(|start| key.starts_with(start));
             let is_off_by_default = OFF_BY_DEFAULT.contains(&key.as_str()) || key.ends_with("portUnification");
-            let is_default = is_off_by_default && applied.is_none() && matches!(value.trim(), "no" | "false");
+            let has_default_value = match value.trim() {
+                "no" | "false" => is_off_by_default,
+                "true" => key == "session.bindIdentity",
+                _ => false,
+            };
+            let is_default = has_default_value && applied.is_none();
             (is_security && !is_default && applied != Some(value.trim())).then_some(key.as_str())
         })
     }
@@ -196,7 +201,7 @@ impl ZooCfgBuilder {
         }
     }
 
-    /// Applies an overridden `clientPort` to the generated `server.N` values, unless those were overridden too.
+    /// Applies an overridden `clientPort` to each generated `server.N` value that was not overridden itself.
     fn update_client_ports(&mut self) {
         let clients = self.client_port_suffix();
         for (key, address, generated) in &self.generated_servers {

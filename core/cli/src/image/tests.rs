@@ -297,7 +297,7 @@ fn existing_file_does_not_override_stricter_security_variables() {
         }
     }
     let home = tempdir().unwrap();
-    for variables in ["ZOO_TICK_TIME=2000", "ZOO_CFG_skipACL=no"] {
+    for variables in ["ZOO_TICK_TIME=2000", "ZOO_CFG_skipACL=no", "ZOO_CFG_session_bindIdentity=true"] {
         configured(&home, variables).unwrap();
     }
 }

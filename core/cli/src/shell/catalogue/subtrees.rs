@@ -5,8 +5,9 @@ use super::super::command::{ExportArgs, ImportArgs, ShellCommand, ShellDiffArgs}
 use super::super::find::FindFilter;
 use super::{JSON, ShellCommandSpec};
 
-const COPY_NOTES: &str = "  The new path must not exist, and its parent must. Data and ACLs are kept; versions, times \
-    and sequence counters start again.\n  Ephemeral znodes are refused. Container and TTL znodes become persistent.\n  \
+const COPY_NOTES: &str = "  The new path must not exist, and its parent must. Data and ACLs are kept; versions and \
+    times start again.\n  A sequence counter is restored only if it would otherwise repeat the number of a copied \
+    child.\n  Ephemeral znodes are refused. Container and TTL znodes become persistent.\n  \
     Up to 512 KiB, the command is one transaction. It fails if another client changes or deletes a source znode \
     meanwhile.\n  A new child also makes mv fail, but cp may succeed without copying it.";
 

@@ -18,7 +18,10 @@ const SEQUENCE_DIGITS: usize = 10;
 /// run. Prints a warning instead if `amount` exceeds `MAX_ADVANCE`.
 pub(super) async fn advance(client: &Client, path: &str, mut amount: u32, is_dry_run: bool) -> Result<(), Error> {
     if amount > MAX_ADVANCE {
-        note!("warning: not restoring the sequence counter of {path}: it is {amount} behind, which exceeds the limit");
+        note!(
+            "warning: not restoring the sequence counter of {path}: it is {amount} behind, which exceeds the limit; \
+             sequential creates there can repeat numbers or fail"
+        );
         return Ok(());
     }
     let name = scratch_child(path);
@@ -52,11 +55,12 @@ impl SequenceCollisionFinder {
     /// If the parent's copy would repeat this znode's number, returns the amount by which that copy's counter is
     /// behind. Reports each parent only once.
     pub(super) fn visit(&mut self, path: &str, repeated: Range<u32>) -> Option<u32> {
-        let parent = self.ancestors.iter().rposition(|(ancestor, _)| ancestor == path::parent(path));
-        self.ancestors.truncate(parent.map_or(0, |index| index + 1));
+        // The caller skips unreadable znodes, so the parent may be missing.
+        while self.ancestors.pop_if(|(last, _)| path::ancestors(path).all(|ancestor| ancestor != last)).is_some() {}
         let digits = path.len().checked_sub(SEQUENCE_DIGITS).and_then(|start| path.get(start..));
         let number = digits.and_then(|digits| digits.parse::<u32>().ok());
-        let collision = self.ancestors.last_mut().filter(|(_, repeated)| number.is_some_and(|n| repeated.contains(&n)));
+        let parent = self.ancestors.last_mut().filter(|(last, _)| last == path::parent(path));
+        let collision = parent.filter(|(_, repeated)| number.is_some_and(|n| repeated.contains(&n)));
         let behind = collision.map(|(_, repeated)| std::mem::take(repeated).len() as u32);
         self.ancestors.push((path.to_owned(), repeated));
         behind
@@ -75,6 +79,7 @@ mod tests {
             ("/q/2027010412", 0..0, None),
             ("/q/item-0000000003", 1..3, None),
             ("/q/item-0000000003/0000000002", 0..0, Some(2)),
+            ("/q/skipped/item-0000000005", 0..0, None),
             ("/q/item-0000000004", 0..0, Some(5)),
             ("/q/item-0000000008", 0..0, None),
         ] {
