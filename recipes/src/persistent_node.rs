@@ -16,7 +16,7 @@
 //!   another session has taken the path, the znode is recreated once the path is free. A fatal error, such as `NOAUTH`,
 //!   ends the maintenance; a TTL znode may then stay until it expires. A rejected [`PersistentNode::set`] is not fatal:
 //!   the previous data is kept. If a quota refuses to restore the znode, the write is retried until there is space.
-//! - At the server's limit on watches, the znode is read once a second instead of watched.
+//!   At the server's limit on watches, the znode is read once a second instead of watched.
 //! * **Failures.** If the process dies, an ephemeral znode remains until the session expires, a TTL znode remains for
 //!   about its TTL, and a persistent znode remains indefinitely. Lost replies are handled transparently.
 //! * **Fencing.** None: the znode grants no exclusive access.

@@ -321,3 +321,20 @@ async fn worker_that_joined_unreadable_receives_tasks_later() -> TestResult {
     assert_eq!(cluster.wait_for_children("assign/w0", 1).await?, [task.name()]);
     Ok(())
 }
+
+/// Regression test: a leader watcher or group watcher stopped for good at the watch limit.
+#[tokio::test]
+async fn leader_watcher_recovers_from_the_watch_limit() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let (_directory, _server, client) = crate::support::start_with_watch_limit(1).await?;
+    // One more watch fits, but the watcher needs two once there is a leader.
+    let filler = client.exists_and_watch(&format!("/{}", "f".repeat(400))).await?;
+    let watcher = Election::at("/e").on(&client).observe().await?;
+    let candidate = "/e/_c_00000000-0000-4000-8000-000000000000-latch-";
+    let create = client.multi().create("/e", "", CreateMode::Persistent);
+    create.create(candidate, "a", CreateMode::EphemeralSequential).commit().await?;
+    wait_for_log_line(&lines, &["WARN", "BADARGUMENTS"]).await?;
+    drop(filler);
+    eventually("the leader is seen", async || Ok(watcher.now()), Option::is_some).await.map(drop)
+}

@@ -6,9 +6,10 @@ use menagerie_core::client::Client;
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_core::wire::{CreateMode, ErrorCode};
 use menagerie_recipes::codec::TextCodec;
+use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::schedule::{ScheduleTick, Timestamp};
 use menagerie_recipes::shared::SharedValue;
-use menagerie_recipes::{Error, HandlerError, Schedule};
+use menagerie_recipes::{Error, HandlerError, Lock, Queue, RwLock, Schedule};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -276,5 +277,69 @@ async fn task_finishes_at_a_full_znode_quota() -> TestResult {
     assert!(quota.client.create("/q/more", "", CreateMode::Persistent).await.is_err());
     quota.cluster.allow_completions(1);
     assert_eq!(completed(&task).await?.output, "25");
+    Ok(())
+}
+
+/// Regression test: at a full quota of znodes, a durable lock could not be reclaimed, and a downgrade lost the lock.
+#[tokio::test]
+async fn contenders_are_replaced_at_a_full_znode_quota() -> TestResult {
+    let quota = QuotaFixture::start().await?;
+    let lock = Lock::at("/q/lock").on(&quota.client);
+    let old = lock.acquire().durable("a").await?;
+    let writer = RwLock::at("/q/rw").on(&quota.client).write().await?;
+    quota.set_limits(quota.client.get_all_children_number("/q").await? as i32 + 1, UNLIMITED).await?;
+    assert_eq!(lock.reclaim("a").await?.ok_or("not reclaimed")?.token(), old.token());
+    let token = writer.token();
+    assert_eq!(writer.downgrade().await?.token(), token);
+    Ok(())
+}
+
+/// Regression test: an undecodable item blocked the queue if a second copy of it did not fit into the quota.
+#[tokio::test]
+async fn large_item_becomes_a_dead_letter_near_a_byte_quota() -> TestResult {
+    let quota = QuotaFixture::start().await?;
+    Queue::with_codec(TextCodec, "/q").on(&quota.client).layout(QueueLayout::Native).put(&"x".repeat(10_000)).await?;
+    let queue = Queue::<u32>::at("/q").on(&quota.client).layout(QueueLayout::Native);
+    queue.put(&1).await?;
+    quota.set_limits(UNLIMITED, 15_000).await?;
+    assert_eq!(*queue.take().await?.payload(), 1);
+    Ok(())
+}
+
+/// Regression test: deleting a dead letter needed space for a receipt, so it could not free a full quota.
+#[tokio::test]
+async fn dead_letter_is_deleted_at_a_full_quota() -> TestResult {
+    let quota = QuotaFixture::start().await?;
+    let queue = Queue::<u32>::at("/q").on(&quota.client).layout(QueueLayout::Native);
+    queue.put(&1).await?;
+    queue.take().await?.reject("invalid").await?;
+    quota.set_limits(1, UNLIMITED).await?;
+    let letter = queue.dead_letters().await?.pop().ok_or("no dead letter")?;
+    assert!(queue.delete_dead_letter(&letter).await? && !queue.delete_dead_letter(&letter).await?);
+    Ok(())
+}
+
+/// Regression test: a refused claim aborted all running handlers, and used up a delivery of their items.
+#[tokio::test]
+async fn refused_claim_lets_the_running_handlers_finish() -> TestResult {
+    let (lines, quota) = (LogCapture::default(), QuotaFixture::start().await?);
+    let _guard = set_subscriber(lines.clone());
+    let queue = Queue::<u32>::at("/q").on(&quota.client).layout(QueueLayout::Native).consumer("c".repeat(1000));
+    queue.put(&1).await?;
+    quota.set_limits(UNLIMITED, 1500).await?;
+    let (release, released) = watch::channel(false);
+    let (started, mut has_started) = mpsc::unbounded_channel();
+    let handler = move |_, _| {
+        let (mut released, _) = (released.clone(), started.send(()));
+        async move { released.wait_for(|it| *it).await.map(drop).map_err(HandlerError::permanent) }
+    };
+    let run = tokio::spawn(queue.consume(2, handler).grace_period(Duration::from_hours(1)).run());
+    soon("the handler starts", has_started.recv()).await?;
+    // The quota has no room for a second lock.
+    queue.put(&2).await?;
+    wait_for_log_line(&lines, &["WARN", "queue consumer failed", "QUOTAEXCEEDED"]).await?;
+    release.send_replace(true);
+    assert!(soon("the consumer ends", run).await??.is_err());
+    assert_eq!(queue.len().await?, 1);
     Ok(())
 }

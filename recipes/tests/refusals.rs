@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::support::task_cluster::MasterWorkerFixture;
 use crate::support::{
-    LONG_SESSION_TIMEOUT, TestResult, TestService, eventually, lead_until_lost, soon, start_with_proxy,
-    start_with_watch_limit, total_requests, wait_for_children, wait_for_requests,
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, eventually, lead_until_lost, soon, start_with_proxy,
+    start_with_watch_limit, total_requests, wait_for_children, wait_for_partition, wait_for_requests,
 };
 use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{Client, CreateOptions};
@@ -658,4 +658,55 @@ async fn double_barrier_ignores_an_unreadable_child_that_is_no_member() -> TestR
     client.create(&format!("{path}/private"), "", options).await?;
     let inside = soon("the member enters", DoubleBarrier::enter(&path, 1).on(&client).into_future()).await??;
     Ok(soon("the member leaves", inside.leave()).await??)
+}
+
+/// Regression test: after a connection loss, a take failed if another consumer had claimed the item with an unreadable
+/// lock.
+#[tokio::test]
+async fn interrupted_claim_loses_to_an_unreadable_lock() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (other, path) = (service.client().await?, service.path("queue"));
+    Queue::<u32>::at(&path).on(&other).put(&1).await?;
+    service.create_znode(&format!("{path}-locks")).await?;
+    client.sync("/").await?;
+    let queue = Queue::<u32>::at(&path).on(&client);
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+    let claim = async {
+        wait_for_partition(&proxy, &client).await?;
+        let options = CreateOptions::new(CreateMode::Ephemeral).acl(unreadable()?);
+        other.create(&format!("{path}-locks/queue-0000000000"), "", options).await?;
+        proxy.heal();
+        TestResult::Ok(())
+    };
+    let (taken, claimed) = tokio::join!(queue.try_take(), claim);
+    claimed?;
+    assert!(taken?.is_none());
+    Ok(())
+}
+
+/// Regression test: one unreadable waiter kept the owner from reclaiming its lock, and others from revoking it.
+#[tokio::test]
+async fn holder_is_found_despite_an_unreadable_waiter() -> TestResult {
+    let service = TestService::start().await?;
+    let client = service.client().await?;
+    let lock = Lock::at(service.path("lock")).on(&client);
+    let _old = lock.acquire().durable("a").await?;
+    let waiter = lock.enqueue().await?;
+    client.set_acl(waiter.path(), unreadable()?, -1).await?;
+    assert!(lock.request_revoke("please").await?.is_some());
+    assert!(lock.reclaim("a").await?.is_some());
+    Ok(())
+}
+
+/// Regression test: a put that waited for space failed at the watch limit.
+#[tokio::test]
+async fn put_waits_for_space_at_the_watch_limit() -> TestResult {
+    let (_directory, _server, client) = start_with_watch_limit(1).await?;
+    let queue = Queue::<u32>::at("/q").on(&client).bounded(1, false);
+    queue.put(&1).await?;
+    let _full = client.exists_and_watch(&format!("/{}", "f".repeat(700))).await?;
+    let mut put = queue.put(&2).into_future();
+    assert!(timeout(WINDOW, &mut put).await.is_err());
+    client.delete("/q/queue-0000000000", -1).await?;
+    Ok(soon("the put ends", put).await??)
 }

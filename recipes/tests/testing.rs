@@ -310,3 +310,11 @@ async fn partition_interrupts_a_pending_connect() -> TestResult {
     tokio::time::pause();
     soon("the partition starts", proxy.partition()).await
 }
+
+/// Regression test: the watch checks and the proxy did not parse a connect string as the client does.
+#[tokio::test]
+async fn external_service_accepts_any_valid_connect_string() -> TestResult {
+    let server = TestService::server().await?;
+    assert_eq!(TestService::external(format!("{},", server.hosts())).watches().await?, 0);
+    Ok(())
+}

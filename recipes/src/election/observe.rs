@@ -64,6 +64,7 @@ pub struct LeaderInfo {
 /// While disconnected, the watcher keeps its last value. After session expiry, it continues in a new session. The
 /// stream ends when the client is closed, the server rejects a read, or a listing finds znodes of another recipe or
 /// profile. The last two causes are logged as a warning. The children are not listed while the leader stays the same.
+/// At the server's limit on watches, the watcher logs a warning, keeps its last value and retries.
 ///
 /// The watches are removed once the watcher and all its receivers are dropped.
 ///

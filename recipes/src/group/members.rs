@@ -166,7 +166,8 @@ impl<T> fmt::Debug for GroupMemberList<T> {
 ///
 /// While disconnected, it keeps the last list. After session expiry, it continues in a new session. The stream ends
 /// when the client is closed or the server rejects a read. A rejected read is logged as a warning. Servers send no
-/// events for an unreadable znode, so the list can be wrong about such a member until the next reconnect.
+/// events for an unreadable znode, so the list can be wrong about such a member until the next reconnect. At the
+/// server's limit on watches, the watcher logs a warning, keeps its last list and retries.
 ///
 /// The watches are removed once this value and all its receivers are dropped.
 ///

@@ -13,7 +13,7 @@ use crate::guard::revocation_request::{RevocationRequestEncoding, check_payload}
 use crate::reliable_write::protected::ContenderNamingScheme;
 use crate::session::ambient;
 use crate::wait_queue::builder::AcquireOptions;
-use crate::wait_queue::contenders::list;
+use crate::wait_queue::contenders::{ContenderInfo, list_until};
 use crate::wait_queue::queue::WaitQueueEntry;
 use crate::wait_queue::replacement::ReplacementContender;
 
@@ -87,8 +87,9 @@ impl LockBuilder {
         // Sync first: the new session's server may not have seen the old session's writes yet.
         until_answered(|| client.sync(&directory)).await?;
         loop {
-            let queue = list(&client, &directory, &self.naming).await?;
-            let Some(old) = queue.into_iter().find(|one| one.owner.as_deref() == Some(owner)) else { return Ok(None) };
+            let is_own = |contender: &ContenderInfo| contender.owner.as_deref() == Some(owner);
+            let queue = list_until(&client, &directory, &self.naming, &is_own).await?;
+            let Some(old) = queue.into_iter().find(is_own) else { return Ok(None) };
             let Some(digits) = self.naming.digits(path::name(&old.path)) else {
                 return Err(Error::Malformed { path: old.path, detail: "a name with a sequence number" });
             };
@@ -101,8 +102,8 @@ impl LockBuilder {
                 None => payload.to_vec(),
             };
             let data = DurableLockOwnerHeader::encode(Some(&header), &body);
-            let swap = || replacement.create(client.multi(), &data).delete(&old.path, Version::Is(old.version));
-            match replacement.apply(0, swap).await {
+            let swap = || replacement.create(client.multi().delete(&old.path, Version::Is(old.version)), &data);
+            match replacement.apply(swap).await {
                 // Another process with the same owner reclaimed or released the lock first.
                 Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. }) => continue,
                 // A revocation request was written after the listing, and must be copied to the replacement.

@@ -29,10 +29,6 @@ impl HiddenChildrenCheck {
         }
     }
 
-    pub(super) fn is_due(&self) -> bool {
-        self.due <= Instant::now()
-    }
-
     /// Returns `true` if the check is due and `directory` has more children than there are distinct names in `known`
     /// and `deferred`. The caller should then list them, so that its reads report which znode is unreadable. Cancel
     /// safe.
@@ -43,7 +39,7 @@ impl HiddenChildrenCheck {
         known: &BTreeMap<K, V>,
         deferred: &BTreeSet<K>,
     ) -> bool {
-        if !self.is_due() {
+        if self.due > Instant::now() {
             return false;
         }
         *self = Self::new();

@@ -348,8 +348,14 @@ async fn reconcile_forever(
     desired: &mut DesiredZnodeDataState,
     status: &watch::Sender<PersistentNodeStatus>,
 ) -> Error {
+    // Notify only of real changes, because a reconciler that polls reports its status every second.
     let set_status = |new: PersistentNodeStatus| {
-        status.send_replace(new);
+        use PersistentNodeStatus::{Absent, Present};
+        status.send_if_modified(|current| match (std::mem::replace(current, new), &*current) {
+            (Present { session: old }, Present { session }) => old != *session,
+            (Absent, Absent) => false,
+            _ => true,
+        });
     };
     let (mut was_written, mut quota_backoff) = (false, Backoff::new());
     loop {

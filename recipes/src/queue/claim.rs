@@ -141,7 +141,8 @@ impl QueueItemClaimAttempt<'_> {
             Ok((found, stat)) => {
                 Ok((found == *owner && is_owner(&self.client.downgrade(), &stat)).then_some(stat.czxid))
             }
-            Err(error) if error.is_no_node() => Ok(None),
+            // A consumer must be able to read its own locks, so an unreadable one belongs to another consumer.
+            Err(error) if error.is_no_node() || error.code() == Some(ErrorCode::NoAuth) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }

@@ -142,8 +142,10 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
     /// # Errors
     /// Fails if the client has ended, if the server rejects a request, or if the queue has items of another layout.
     /// Returns [`Error::Invalid`] if a failed item cannot be delayed or rejected because its ACL
-    /// [cannot be copied](super#access-control). If the server refuses to watch an item's lock, drains the consumer
-    /// as [`run_until`](Self::run_until) does, and returns [`Error::Lost`]. The errors of handlers are not returned.
+    /// [cannot be copied](super#access-control), and [`Error::Lost`] if the server refuses to watch an item's lock.
+    /// The errors of handlers are not returned.
+    ///
+    /// Unless the client has ended, the consumer first drains as [`run_until`](Self::run_until) does.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the running handlers and returns their items to the queue. Their deliveries count;
@@ -162,12 +164,11 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
     /// after the grace period.
     pub async fn run_until(self, shutdown: impl Future + Send + 'static) -> Result<(), Error> {
         let QueueConsumerBuilder { consumer, handler, concurrency, timeout, retry, grace_period } = self;
-        // A refused watch starts a shutdown too. Failing at once would use up a delivery of every other claimed item.
-        let (refusal, mut refused) = watch::channel(None);
+        let (failure, mut failed) = watch::channel(None);
         let shutdown = ShutdownSignal::from_future(async move {
             tokio::select! {
                 _ = shutdown => {}
-                Ok(()) = refused.changed() => {}
+                Ok(()) = failed.changed() => {}
             }
         });
         let (cancel, cancelled) = oneshot::channel::<Infallible>();
@@ -179,12 +180,12 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
             concurrency,
             shutdown: shutdown.clone(),
             cancelled: ShutdownSignal::from_future(cancelled.map(drop)),
-            refusal: refusal.clone(),
+            failure: failure.clone(),
         });
         let work = Arc::clone(&runner).consume(QueueItemPrefetcher::new(consumer)).boxed();
         run_and_drain(&mut RunningQueueConsumer { work, runner, cancel: Some(cancel) }, &shutdown, grace_period)
             .await?;
-        refusal.send_replace(None).map_or(Ok(()), Err)
+        failure.send_replace(None).map_or(Ok(()), Err)
     }
 }
 
@@ -231,8 +232,8 @@ struct QueueConsumerContext<T> {
     shutdown: ShutdownSignal,
     /// Triggered at the end of the grace period.
     cancelled: ShutdownSignal,
-    /// The error for a lock that the server refused to watch. Setting it triggers `shutdown`.
-    refusal: watch::Sender<Option<Error>>,
+    /// The error that the consumer ends with. Setting it triggers `shutdown`.
+    failure: watch::Sender<Option<Error>>,
 }
 
 impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
@@ -246,8 +247,8 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
                 tokio::select! {
                     biased;
                     // A task is aborted only when its runtime shuts down.
-                    Some(settled) = tasks.join_next() => settled.unwrap_or(Ok(()))?,
-                    taken = &mut next, if has_room => break taken?,
+                    Some(settled) = tasks.join_next() => settled.unwrap_or(Ok(())).or_else(|error| self.drain(error))?,
+                    taken = &mut next, if has_room => break taken.or_else(|error| self.drain(error).map(|()| None))?,
                 }
             };
             let Some((delivery, slot)) = taken else { break };
@@ -256,7 +257,22 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
         }
         drop(prefetcher);
         while let Some(settled) = tasks.join_next().await {
-            settled.unwrap_or(Ok(()))?;
+            settled.unwrap_or(Ok(())).or_else(|error| self.drain(error))?;
+        }
+        Ok(())
+    }
+
+    /// Starts a shutdown that ends with `error`, or with an earlier one. Failing at once would abort the running
+    /// handlers, and use up a delivery of each of their items.
+    ///
+    /// Returns `error` instead if the client has ended, because no item can be settled then.
+    fn drain(&self, error: Error) -> Result<(), Error> {
+        if error.is_session_over() {
+            return Err(error);
+        }
+        if self.failure.borrow().is_none() {
+            warn!(%error, "queue consumer failed; waiting for its running handlers");
+            self.failure.send_replace(Some(error));
         }
         Ok(())
     }
@@ -338,7 +354,7 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
         let error = match outcome {
             None | Some(Ok(false)) => {
                 if let Err(error) = delivery.check_watch() {
-                    self.refusal.send_replace(Some(error));
+                    self.drain(error)?;
                 }
                 return delivery.hand_back().await;
             }

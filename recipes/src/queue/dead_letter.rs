@@ -188,18 +188,18 @@ pub(super) async fn move_to_dead_letters(
     let mut backoff = Backoff::new();
     loop {
         let locked = client.multi().create(&lock, "", CreateMode::Ephemeral);
-        let moved = locked.create(&pending.dead_path, pending.data.clone(), acl.options(CreateMode::Persistent));
-        let moved = moved.delete(&item, Version::Is(version)).delete(&lock, Version::Any);
+        // Delete first, so that a quota needs no room for a second copy of the item.
+        let deleted = locked.delete(&item, Version::Is(version)).delete(&lock, Version::Any);
+        let moved = deleted.create(&pending.dead_path, pending.data.clone(), acl.options(CreateMode::Persistent));
         let Err(error) = moved.commit().await else {
             warn!(item, dead_letter = pending.dead_path, %reason, "queue item moved to dead letters");
             return Ok(());
         };
         match error.multi_failure() {
             Some((0, ErrorCode::NoNode)) => config.create_missing_dir(client, &config.locks(), error).await?,
-            // The dead letters directory is missing, or the name is taken. If an attempt with a lost reply took it, the
-            // item is gone, so the retry fails and creates no duplicate.
-            Some((1, ErrorCode::NoNode | ErrorCode::NodeExists)) => pending.prepare_retry(client, error).await?,
-            Some((1, ErrorCode::InvalidAcl)) => return Err(invalid_acl_error(&item)),
+            // The dead letters directory is missing, or an older dead letter has the name.
+            Some((3, ErrorCode::NoNode | ErrorCode::NodeExists)) => pending.prepare_retry(client, error).await?,
+            Some((3, ErrorCode::InvalidAcl)) => return Err(invalid_acl_error(&item)),
             Some((_, ErrorCode::NodeExists | ErrorCode::NoNode | ErrorCode::BadVersion)) => return Ok(()),
             _ if error.is_retryable() => {
                 request_size::probe(client, &error).await?;
@@ -294,11 +294,29 @@ pub(super) async fn delete(client: &Client, config: &QueueConfig, dead_path: &st
         return Ok(false);
     }
     let description = format!("deleting {dead_path}");
-    // Use an exactly-once write. After a lost reply, a missing dead letter does not show whether this call deleted it
-    // or another client moved it back into the queue.
+    match delete_exactly_once(client, config, dead_path, &description).await {
+        // There is no room for a receipt, but deleting dead letters must still be able to free space.
+        Err(error) if error.is_quota_exceeded() => match client.delete(dead_path, Version::Any).await {
+            Ok(()) => Ok(true),
+            Err(error) if error.is_no_node() => Ok(false),
+            Err(source) if source.may_have_applied() => Err(Error::Indeterminate { detail: description, source }),
+            Err(error) => Err(error.into()),
+        },
+        outcome => outcome,
+    }
+}
+
+/// Deletes a dead letter with a receipt. After a lost reply, a missing dead letter alone does not show whether this
+/// call deleted it or another client moved it back into the queue.
+async fn delete_exactly_once(
+    client: &Client,
+    config: &QueueConfig,
+    dead_path: &str,
+    description: &str,
+) -> Result<bool, Error> {
     let mut once = ExactlyOnceWrite::new(client, &config.receipts());
     loop {
-        let error = match once.commit(&description, |multi| multi.delete(dead_path, Version::Any)).await {
+        let error = match once.commit(description, |multi| multi.delete(dead_path, Version::Any)).await {
             Err(Error::Client(error)) => error,
             outcome => return outcome.map(|_| true),
         };

@@ -405,9 +405,12 @@ impl<T> QueueDelivery<T> {
     }
 
     /// Returns the current version of this delivery's lock, which a revocation request may have changed. Returns `None`
-    /// if the lock is gone or belongs to another delivery.
+    /// if the lock is gone, is unreadable or belongs to another delivery.
     async fn lock_version(&self, client: &Client) -> Result<Option<i32>, client::Error> {
-        let lock = until_answered(|| client.exists(self.held.path())).await?;
+        let lock = match until_answered(|| client.exists(self.held.path())).await {
+            Err(error) if error.code() == Some(ErrorCode::NoAuth) => None,
+            lock => lock?,
+        };
         Ok(lock.filter(|stat| self.held.token() == stat.czxid.into()).map(|stat| stat.version))
     }
 

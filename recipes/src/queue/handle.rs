@@ -336,6 +336,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// # Errors
     /// - [`Error::Invalid`] if `id` is empty or the layout does not support IDs.
     /// - [`Error::Indeterminate`] if the session ended before a reply arrived.
+    /// - [`Error::Client`] with `QUOTAEXCEEDED` if a quota has no room for two temporary znodes.
     pub async fn remove(&self, id: &str) -> Result<usize, Error> {
         if !matches!(self.config().layout, QueueLayout::CuratorId | QueueLayout::Native) {
             return Err(Error::Invalid(format!("queue layout {:?} does not support ids", self.config().layout)));
@@ -437,7 +438,8 @@ impl<T: Send + Sync + 'static> Queue<T> {
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the dead letter belongs to another queue.
-    /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
+    /// - [`Error::Indeterminate`] if the session ended before the reply arrived. At a full quota, any lost reply has
+    ///   this effect.
     pub async fn delete_dead_letter(&self, letter: &DeadLetter<T>) -> Result<bool, Error> {
         let delete =
             |session| async move { dead_letter::delete(&session, self.config(), &letter.path, letter.czxid).await };

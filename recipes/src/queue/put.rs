@@ -14,7 +14,7 @@ use tracing::{Instrument, debug, debug_span};
 use super::config::{QueueConfig, unix_ms};
 use super::item_name::QueueItemAttributes;
 use crate::common::error::Error;
-use crate::common::retry::until_answered;
+use crate::common::retry::{is_watch_limit, until_answered};
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::sequential::OverflowedSequenceParent;
 use crate::session::binding::across_sessions;
@@ -205,7 +205,10 @@ async fn wait_for_space(
         match until_answered(|| client.get_data(&directory)).await {
             Ok((data, stat)) if stat.num_children as usize + additional <= limit => return Ok((data, stat.version)),
             Ok(_) if config.fail_when_full => return Err(Error::Full { path: config.root.clone(), limit }),
-            Ok(_) => tokio::time::timeout(RECHECK_INTERVAL, names.changed(client)).await.unwrap_or(Ok(()))?,
+            Ok(_) => match tokio::time::timeout(RECHECK_INTERVAL, names.changed(client)).await {
+                Ok(Err(error)) if is_watch_limit(&error) => tokio::time::sleep(RECHECK_INTERVAL).await,
+                changed => changed.unwrap_or(Ok(()))?,
+            },
             Err(error) if error.is_no_node() => config.create_missing_dir(client, &directory, error).await?,
             Err(error) => return Err(error.into()),
         }

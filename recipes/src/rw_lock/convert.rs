@@ -41,8 +41,8 @@ impl WriteGuard {
         let (client, old_cleanup) = held.into_parts();
         let cleanup = replacement.arm();
         let payload = params.payload.clone();
-        let swap = || replacement.create(client.multi(), &payload).delete(&writer, Version::Any);
-        replacement.apply(0, swap).await?;
+        let swap = || replacement.create(client.multi().delete(&writer, Version::Any), &payload);
+        replacement.apply(swap).await?;
         old_cleanup.disarm();
         let (node, node_loss) = replacement.watch().await?;
         // The lease keeps running during the requests above, which take long if the client is disconnected.
@@ -96,7 +96,7 @@ impl ReadGuard {
             let multi = self.client().multi().check(self.path(), Version::Any);
             replacement.create(multi, &self.params.payload)
         };
-        replacement.apply(1, claim).await?;
+        replacement.apply(claim).await?;
         // New contenders now wait for the write znode. Check again for any that joined before it was created.
         if !self.is_alone(&[self.path(), replacement.path()]).await? {
             cleanup.finish().await?;

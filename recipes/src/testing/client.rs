@@ -10,7 +10,8 @@ pub(super) fn builder(hosts: &str) -> ClientBuilder {
 }
 
 /// Splits a connect string into its server addresses and its chroot, which is empty if there is none.
-pub(super) fn split_connect_string(hosts: &str) -> (Vec<&str>, &str) {
-    let (servers, chroot) = hosts.split_at(hosts.find('/').unwrap_or(hosts.len()));
-    (servers.split(',').map(str::trim).collect(), chroot.trim_end().trim_end_matches('/'))
+pub(super) fn split_connect_string(hosts: &str) -> super::Result<(Vec<String>, &str)> {
+    let servers = builder(hosts).targets()?.0.iter().map(ToString::to_string).collect();
+    let chroot = &hosts[hosts.find('/').unwrap_or(hosts.len())..];
+    Ok((servers, chroot.trim_end().trim_end_matches('/')))
 }

@@ -86,10 +86,10 @@ impl TestService {
 
     /// Returns `path (session)` for each data watch that belongs to this test.
     async fn watched(&self) -> Result<BTreeSet<String>> {
-        let (servers, chroot) = split_connect_string(self.hosts());
+        let (servers, chroot) = split_connect_string(self.hosts())?;
         let root = format!("{chroot}{}", self.shared_service_root().unwrap_or("/"));
         let mut found = BTreeSet::new();
-        for server in servers {
+        for server in &servers {
             let text = four_letter_word(server, "wchp").await?;
             if text.starts_with("wchp is not executed") {
                 return Err(format!("cannot list the watches of {server}; add wchp to 4lw.commands.whitelist").into());

@@ -63,10 +63,21 @@ pub(crate) async fn list(
     directory: &str,
     naming: &dyn ContenderNamingScheme,
 ) -> Result<Vec<ContenderInfo>, Error> {
+    list_until(client, directory, naming, &|_| false).await
+}
+
+/// Like [`list`], but ends with the first contender for which `is_last` returns `true`. Later contenders need not be
+/// readable.
+pub(crate) async fn list_until(
+    client: &Client,
+    directory: &str,
+    naming: &dyn ContenderNamingScheme,
+    is_last: &(dyn Fn(&ContenderInfo) -> bool + Sync),
+) -> Result<Vec<ContenderInfo>, Error> {
     let mut names = children_or_empty(client, directory).await?;
     loop {
         let queue = sorted_contenders(client, naming, directory, names).await?;
-        let (found, missing) = read_contenders(client, directory, &queue).await?;
+        let (found, missing) = read_contenders(client, directory, &queue, is_last).await?;
         if missing.is_empty() {
             return Ok(found);
         }
@@ -215,6 +226,7 @@ async fn read_contenders(
     client: &Client,
     directory: &str,
     queue: &[String],
+    is_last: &(dyn Fn(&ContenderInfo) -> bool + Sync),
 ) -> Result<(Vec<ContenderInfo>, Vec<String>), Error> {
     // Send all reads before awaiting any, so that they share one round trip.
     let reads: Vec<_> =
@@ -225,6 +237,9 @@ async fn read_contenders(
             Ok((data, stat)) => found.push(decode(path, &data, &stat)),
             Err(error) if error.is_no_node() => missing.push(path::name(&path).to_owned()),
             Err(error) => return Err(error.into()),
+        }
+        if found.last().is_some_and(is_last) {
+            break;
         }
     }
     Ok((found, missing))

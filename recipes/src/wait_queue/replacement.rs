@@ -2,7 +2,7 @@
 //! moved to another session.
 //!
 //! The replacement reuses the original's sequence number, so it is not created as a sequential znode. Its name contains
-//! a new GUID, so `NODEEXISTS` means that an earlier attempt succeeded and its reply was lost.
+//! a new GUID, so if it exists, an earlier attempt succeeded and its reply was lost.
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, MultiBuilder};
@@ -10,7 +10,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, path};
 
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_size;
-use crate::common::retry;
+use crate::common::retry::{self, is_present};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, read_and_watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 
@@ -44,16 +44,22 @@ impl ReplacementContender {
         &self.path
     }
 
-    /// Retries `transaction` until it is known to be applied. `create` is the index of the operation that creates the
-    /// replacement.
+    /// Retries `transaction` until it is known to be applied. It must create the replacement last, so that a delete of
+    /// the original makes room for it in a full quota.
     ///
     /// # Errors
     /// [`Error::Lost`] if a znode that the transaction depends on is missing.
-    pub(crate) async fn apply(&self, create: usize, transaction: impl Fn() -> MultiBuilder) -> Result<(), Error> {
+    pub(crate) async fn apply(&self, transaction: impl Fn() -> MultiBuilder) -> Result<(), Error> {
+        let mut may_have_applied = false;
         loop {
             let Err(error) = transaction().commit().await else { return Ok(()) };
+            may_have_applied |= error.may_have_applied();
             match error.multi_failure() {
-                Some((index, ErrorCode::NodeExists)) if index == create => return Ok(()),
+                Some((_, ErrorCode::NodeExists)) => return Ok(()),
+                // The failed multi was ordered after the earlier attempts, so this read sees their effects.
+                Some((_, ErrorCode::NoNode)) if may_have_applied && is_present(&self.client, &self.path).await? => {
+                    return Ok(());
+                }
                 Some((_, ErrorCode::NoNode)) => {
                     return Err(Error::lost(error.path().unwrap_or_default(), GuardLossReason::NodeDeleted));
                 }

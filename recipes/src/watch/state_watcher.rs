@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use crate::common::error::Error;
+use crate::common::retry::{Backoff, is_watch_limit};
 
 /// Reads a value from znodes, and signals when it must be reread.
 ///
@@ -32,7 +33,7 @@ pub(crate) trait WatchedStateSource: Send + 'static {
 }
 
 /// A value that is kept up to date while this watcher or any of its receivers exists. It keeps its last value while
-/// disconnected. The updates stop permanently if a read fails.
+/// disconnected. The updates stop permanently if a read fails, except at the server's watch limit.
 pub(crate) struct DerivedStateWatcher<S> {
     state: watch::Receiver<S>,
     changes: Pin<Box<dyn Stream<Item = S> + Send + Sync>>,
@@ -71,7 +72,7 @@ async fn run_watcher<S: WatchedStateSource>(path: String, mut source: S, sender:
     tokio::select! {
         biased;
         () = sender.closed() => {}
-        error = update_until_error(&mut source, &sender) => {
+        error = update_until_error(&path, &mut source, &sender) => {
             // Readers see only the end of the stream, so the log is the only place that shows the error.
             if !error.is_session_over() {
                 warn!(path, %error, "cannot read the watched group or election; open a new watcher to get updates");
@@ -80,10 +81,14 @@ async fn run_watcher<S: WatchedStateSource>(path: String, mut source: S, sender:
     }
 }
 
-async fn update_until_error<S: WatchedStateSource>(source: &mut S, sender: &watch::Sender<S::State>) -> Error {
+async fn update_until_error<S: WatchedStateSource>(
+    path: &str,
+    source: &mut S,
+    sender: &watch::Sender<S::State>,
+) -> Error {
     loop {
         source.changed().await;
-        let now = match source.read().await {
+        let now = match read_despite_watch_limit(path, source).await {
             Ok(now) => now,
             Err(error) => return error,
         };
@@ -92,5 +97,21 @@ async fn update_until_error<S: WatchedStateSource>(source: &mut S, sender: &watc
             *state = now;
             has_changed
         });
+    }
+}
+
+/// Reads the state, and retries for as long as the server's limit on watches is reached.
+async fn read_despite_watch_limit<S: WatchedStateSource>(path: &str, source: &mut S) -> Result<S::State, Error> {
+    let mut backoff = Backoff::new();
+    loop {
+        match source.read().await {
+            Err(Error::Client(error)) if is_watch_limit(&error) => {
+                if backoff.is_initial() {
+                    warn!(path, %error, "watch limit reached; the group or election watcher is outdated until a retry succeeds");
+                }
+                backoff.pause().await;
+            }
+            read => return read,
+        }
     }
 }

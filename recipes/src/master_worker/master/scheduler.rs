@@ -36,6 +36,8 @@ use crate::master_worker::transition::{is_finished, is_obsolete, repair_id};
 /// The interval between metric reports, and between retries of requests that an ACL or a quota has rejected. The
 /// retries need a timer, because no watch fires when an ACL or a quota changes.
 const TICK: Duration = Duration::from_secs(1);
+/// How often the master lists the workers, to find any that no watch event has reported.
+const WORKER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The index of the task's version check among the operations of an assignment.
 const CHECK_TASK_OP: usize = 1;
@@ -65,6 +67,7 @@ pub(super) struct MasterTaskScheduler<'a> {
     was_repair_denied: bool,
     unhandled: TaskKindsWithoutWorker,
     next_tick: Instant,
+    next_worker_check: Instant,
     turn: u64,
 }
 
@@ -98,6 +101,7 @@ impl<'a> MasterTaskScheduler<'a> {
             was_repair_denied: false,
             unhandled: TaskKindsWithoutWorker::default(),
             next_tick: Instant::now() + TICK,
+            next_worker_check: Instant::now() + WORKER_CHECK_INTERVAL,
             turn: 0,
         };
         loop {
@@ -113,6 +117,7 @@ impl<'a> MasterTaskScheduler<'a> {
             self.list().await?;
         }
         self.fire_timers();
+        self.find_hidden_workers().await?;
         while let Some(worker) = self.cluster.stale_workers.pop_first() {
             self.read_worker(&worker).await?;
         }
@@ -130,22 +135,23 @@ impl<'a> MasterTaskScheduler<'a> {
         }
         let MasterSchedulingState { stale_tasks, unverified_tasks, stale_workers, .. } = &self.cluster;
         if stale_tasks.is_empty() && unverified_tasks.is_empty() && stale_workers.is_empty() {
-            self.find_hidden_znodes().await?;
-            if !self.needs_listing && self.cluster.stale_workers.is_empty() {
+            let MasterTerm { client, paths, .. } = self.term;
+            self.needs_listing =
+                self.hidden_tasks.finds_unknown(client, &paths.tasks, &self.cluster.tasks, &self.deferred).await;
+            if !self.needs_listing {
                 self.wait().await;
             }
         }
         Ok(None)
     }
 
-    /// If the check is due, looks for tasks and workers that caused no event, because they were unreadable.
-    async fn find_hidden_znodes(&mut self) -> Result<(), Error> {
+    /// If the check is due, looks for workers whose registration caused no event, because their znodes were unreadable.
+    async fn find_hidden_workers(&mut self) -> Result<(), Error> {
         let MasterTerm { client, paths, .. } = self.term;
-        if !self.hidden_tasks.is_due() {
+        if self.next_worker_check > Instant::now() {
             return Ok(());
         }
-        self.needs_listing =
-            self.hidden_tasks.finds_unknown(client, &paths.tasks, &self.cluster.tasks, &self.deferred).await;
+        self.next_worker_check = Instant::now() + WORKER_CHECK_INTERVAL;
         // Ignore errors: the next check repeats the listing, and the watch reports the end of the session.
         for worker in children_or_empty(client, &paths.workers).await.unwrap_or_default() {
             if self.cluster.workers.contains_key(worker.as_str()) {
@@ -211,7 +217,8 @@ impl<'a> MasterTaskScheduler<'a> {
         let has_retries = !self.deferred.is_empty() || !self.unreadable_workers.is_empty();
         let needs_tick = is_backing_off || has_retries || !self.cluster.ready.is_idle();
         let timers = needs_tick.then_some(self.next_tick).into_iter().chain(self.cluster.next_timer());
-        timeout_at(timers.fold(self.hidden_tasks.due, Instant::min), self.feed.changed()).await.unwrap_or(());
+        let next_check = self.hidden_tasks.due.min(self.next_worker_check);
+        timeout_at(timers.fold(next_check, Instant::min), self.feed.changed()).await.unwrap_or(());
     }
 
     /// Lists the tasks, workers and inboxes. Runs after the election, and whenever the cached state may be incomplete.

@@ -105,9 +105,9 @@ impl FaultProxy {
         // then receive connections from this test's dropped clients, which keep trying to close their sessions.
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port::free()?)).await?;
         let address = listener.local_addr()?;
-        let (servers, chroot) = split_connect_string(upstream);
+        let (servers, chroot) = split_connect_string(upstream)?;
         let state = Arc::new(FaultProxyState {
-            upstream: servers.into_iter().map(str::to_owned).collect(),
+            upstream: servers,
             faults: Mutex::default(),
             request_counts: Mutex::default(),
             reply_bytes: AtomicUsize::new(0),
