@@ -288,7 +288,9 @@ async fn contenders_are_replaced_at_a_full_znode_quota() -> TestResult {
     let old = lock.acquire().durable("a").await?;
     let writer = RwLock::at("/q/rw").on(&quota.client).write().await?;
     quota.set_limits(quota.client.get_all_children_number("/q").await? as i32 + 1, UNLIMITED).await?;
-    assert_eq!(lock.reclaim("a").await?.ok_or("not reclaimed")?.token(), old.token());
+    // Keep this guard, because dropping it would free a znode.
+    let reclaimed = lock.reclaim("a").await?.ok_or("not reclaimed")?;
+    assert_eq!(reclaimed.token(), old.token());
     let token = writer.token();
     assert_eq!(writer.downgrade().await?.token(), token);
     Ok(())
@@ -333,13 +335,14 @@ async fn refused_claim_lets_the_running_handlers_finish() -> TestResult {
         let (mut released, _) = (released.clone(), started.send(()));
         async move { released.wait_for(|it| *it).await.map(drop).map_err(HandlerError::permanent) }
     };
-    let run = tokio::spawn(queue.consume(2, handler).grace_period(Duration::from_hours(1)).run());
+    let mut consumer = JoinSet::new();
+    consumer.spawn(queue.consume(2, handler).grace_period(Duration::from_hours(1)).run());
     soon("the handler starts", has_started.recv()).await?;
     // The quota has no room for a second lock.
     queue.put(&2).await?;
     wait_for_log_line(&lines, &["WARN", "queue consumer failed", "QUOTAEXCEEDED"]).await?;
     release.send_replace(true);
-    assert!(soon("the consumer ends", run).await??.is_err());
+    assert!(soon("the consumer ends", consumer.join_next()).await?.ok_or("no consumer")??.is_err());
     assert_eq!(queue.len().await?, 1);
     Ok(())
 }

@@ -10,7 +10,7 @@ use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::request_size;
-use crate::common::retry::{Backoff, await_or_retry, children_or_empty, until_answered};
+use crate::common::retry::{Backoff, await_or_retry, children_or_empty, pause_after, until_answered};
 use crate::reliable_write::acl::AclForZnodeCopy;
 use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
 
@@ -296,11 +296,16 @@ pub(super) async fn delete(client: &Client, config: &QueueConfig, dead_path: &st
     let description = format!("deleting {dead_path}");
     match delete_exactly_once(client, config, dead_path, &description).await {
         // There is no room for a receipt, but deleting dead letters must still be able to free space.
-        Err(error) if error.is_quota_exceeded() => match client.delete(dead_path, Version::Any).await {
-            Ok(()) => Ok(true),
-            Err(error) if error.is_no_node() => Ok(false),
-            Err(source) if source.may_have_applied() => Err(Error::Indeterminate { detail: description, source }),
-            Err(error) => Err(error.into()),
+        Err(error) if error.is_quota_exceeded() => loop {
+            match client.delete(dead_path, Version::Any).await {
+                Ok(()) => return Ok(true),
+                Err(error) if error.is_no_node() => return Ok(false),
+                Err(source) if source.may_have_applied() => {
+                    return Err(Error::Indeterminate { detail: description, source });
+                }
+                Err(error) if error.is_retryable() => pause_after(&error).await,
+                Err(error) => return Err(error.into()),
+            }
         },
         outcome => outcome,
     }

@@ -113,7 +113,7 @@ impl<'a> ExactlyOnceWrite<'a> {
 
     async fn has_receipt(&self) -> Result<bool, client::Error> {
         until_answered(|| self.client.sync(&self.receipt)).await?;
-        Ok(is_present(self.client, &self.receipt).await?)
+        is_present(self.client, &self.receipt).await
     }
 
     async fn arm_cleanup(&mut self) {
