@@ -284,7 +284,7 @@ impl EnsembleBuilder {
         self
     }
 
-    /// Sets whether rejoining members always sync by snapshot, even if only slightly behind. Off by default.
+    /// Sets whether rejoining members sync by snapshot where possible, even if only slightly behind. Off by default.
     pub fn force_snapshots(mut self, force: bool) -> Self {
         self.server_builder = self.server_builder.force_snapshots(force);
         self

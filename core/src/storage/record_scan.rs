@@ -15,7 +15,7 @@ const PROBE_BYTES: usize = 64 << 10;
 pub(super) enum NextValidRecordSearchResult {
     /// The rest of the file is empty or all zeros.
     Zeros,
-    /// The rest of the file contains data, but no valid record.
+    /// The rest of the file contains data, but no valid record with a later zxid.
     Garbage,
     /// A valid record starts at this byte offset.
     RecordAt(u64),

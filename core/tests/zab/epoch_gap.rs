@@ -8,7 +8,7 @@ use menagerie_core::zab::{
     Epochs, InMemoryTxnLogTail, RecoveredZabState, ServerId, ZabConfig, ZabInput, ZabPeer, ZabRole,
 };
 
-use super::network::{InMemoryZabNetwork, TestMember};
+use super::network::{InMemoryZabMember, InMemoryZabNetwork};
 
 const SEEDS: u64 = 20;
 const MAX_TIMERS: usize = 1_000;
@@ -79,7 +79,7 @@ fn ensemble_joined_by(id: ServerId, epochs: Epochs, last: Zxid, seed: u64) -> In
     let mut net = InMemoryZabNetwork::from_peers(peers, seed);
     run_until(&mut net, |net| net.leader() == Some(2));
     let peer = start(id, epochs, last, net.now_ms);
-    net.members.insert(id, TestMember { peer, role: ZabRole::Looking, committed: Vec::new() });
+    net.members.insert(id, InMemoryZabMember { peer, role: ZabRole::Looking, committed: Vec::new() });
     net.deliver(id, ZabInput::Tick);
     net
 }

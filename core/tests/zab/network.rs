@@ -34,7 +34,7 @@ enum InMemoryZabNetworkEvent {
     Dialled,
 }
 
-pub(crate) struct TestMember {
+pub(crate) struct InMemoryZabMember {
     pub(crate) peer: ZabPeer,
     pub(crate) role: ZabRole,
     pub(crate) committed: Vec<Zxid>,
@@ -42,7 +42,7 @@ pub(crate) struct TestMember {
 
 pub(crate) struct InMemoryZabNetwork {
     pub(crate) now_ms: u64,
-    pub(crate) members: BTreeMap<ServerId, TestMember>,
+    pub(crate) members: BTreeMap<ServerId, InMemoryZabMember>,
     channels: BTreeMap<InMemoryZabChannelId, VecDeque<InMemoryZabNetworkEvent>>,
     /// The endpoints of each link: the connecting member, then the accepting member.
     links: BTreeMap<QuorumLinkId, [ServerId; 2]>,
@@ -67,9 +67,10 @@ impl InMemoryZabNetwork {
 
     /// Creates a network of the given newly started members.
     pub(crate) fn from_peers(peers: impl Iterator<Item = ZabPeer>, seed: u64) -> InMemoryZabNetwork {
-        let member =
-            |peer: ZabPeer| (peer.server_id(), TestMember { peer, role: ZabRole::Looking, committed: Vec::new() });
-        let members: BTreeMap<ServerId, TestMember> = peers.map(member).collect();
+        let member = |peer: ZabPeer| {
+            (peer.server_id(), InMemoryZabMember { peer, role: ZabRole::Looking, committed: Vec::new() })
+        };
+        let members: BTreeMap<ServerId, InMemoryZabMember> = peers.map(member).collect();
         let rng = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
         let mut net = InMemoryZabNetwork {
             now_ms: 0,
@@ -89,10 +90,10 @@ impl InMemoryZabNetwork {
 
     /// Returns the leader, if all other members follow it.
     pub(crate) fn leader(&self) -> Option<ServerId> {
-        let leads = |member: &TestMember| matches!(member.role, ZabRole::Leading { .. });
+        let leads = |member: &InMemoryZabMember| matches!(member.role, ZabRole::Leading { .. });
         let (leader, _) = self.members.iter().find(|(_, member)| leads(member))?;
         let follows =
-            |member: &TestMember| matches!(member.role, ZabRole::Following { leader: id, .. } if id == *leader);
+            |member: &InMemoryZabMember| matches!(member.role, ZabRole::Following { leader: id, .. } if id == *leader);
         self.members.iter().all(|(id, member)| id == leader || follows(member)).then_some(*leader)
     }
 

@@ -12,7 +12,7 @@ use menagerie_core::zab::{
     Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ServerId, ZabConfig, ZabPeer, ZabRole,
 };
 
-use super::network::{InMemoryZabNetwork, TestMember};
+use super::network::{InMemoryZabMember, InMemoryZabNetwork};
 
 const SEEDS: u64 = 2_000;
 const SERVERS: i64 = 7;
@@ -56,7 +56,7 @@ fn initial_version_of_a_failed_leader_is_discarded() {
     let mut net = InMemoryZabNetwork::from_peers(peers.into_iter(), 1);
     assert_eq!(await_leader(&mut net), Some(3));
     let peer = empty_peer(dynamic(2, Some(2)), 2, 2);
-    net.members.insert(2, TestMember { peer, role: ZabRole::Looking, committed: Vec::new() });
+    net.members.insert(2, InMemoryZabMember { peer, role: ZabRole::Looking, committed: Vec::new() });
     assert_eq!(await_leader(&mut net), Some(3));
     assert_eq!(net.members[&2].peer.members(), net.members[&3].peer.members());
 }

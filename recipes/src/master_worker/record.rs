@@ -14,7 +14,7 @@ use crate::common::random;
 use crate::execution::retry_policy::HandlerRetryPolicy;
 use crate::reliable_write::mark;
 
-/// The number of bytes kept from an error message.
+/// The maximum length in bytes of a stored error message.
 const MAX_MESSAGE_BYTES: usize = 2048;
 
 /// The longest duration in a record: about a century. Adding it to an `Instant` cannot overflow.

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::config::QueueConfig;
-use super::hidden_locks::UnwatchableQueueItemLocks;
+use super::hidden_locks::UnreadableQueueItemLocks;
 use super::item_index::QueueItemIndex;
 use super::item_name::QueueItemSortKey;
 use crate::common::error::Error;
@@ -116,7 +116,7 @@ struct CachedQueueView {
     items: ChildZnodeTracker,
     locks: ChildZnodeTracker,
     index: QueueItemIndex,
-    hidden: UnwatchableQueueItemLocks,
+    hidden: UnreadableQueueItemLocks,
 }
 
 /// The result of searching the backlog for a free item.
@@ -328,7 +328,7 @@ impl CachedQueueView {
             items,
             locks,
             index: QueueItemIndex::new(config.layout),
-            hidden: UnwatchableQueueItemLocks::default(),
+            hidden: UnreadableQueueItemLocks::default(),
         }
     }
 

@@ -99,7 +99,8 @@ impl<T> QueueDelivery<T> {
             };
             let error = request_size::probe(&client, &error).await.err().unwrap_or(error);
             match error.multi_failure() {
-                // An earlier attempt wrote the lock. `regain` checks that it is still this consumer's.
+                // An earlier attempt was applied and changed the lock znode's version. `regain` checks that this
+                // consumer still holds the lock.
                 Some((0, ErrorCode::BadVersion)) if may_have_applied => break,
                 Some((_, ErrorCode::BadVersion | ErrorCode::NoNode)) => return Ok(false),
                 _ if error.code() == Some(ErrorCode::BadArguments) => {

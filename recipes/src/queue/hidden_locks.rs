@@ -14,7 +14,7 @@ const MAX_RECHECK_DELAY: Duration = Duration::from_secs(4);
 
 /// The locks for which no event has arrived, and the time at which to list the locks again.
 #[derive(Debug, Default)]
-pub(super) struct UnwatchableQueueItemLocks {
+pub(super) struct UnreadableQueueItemLocks {
     names: BTreeSet<String>,
     /// The time of the next listing, or `None` if it has not been scheduled.
     recheck_at: Option<Instant>,
@@ -22,7 +22,7 @@ pub(super) struct UnwatchableQueueItemLocks {
     delay: Duration,
 }
 
-impl UnwatchableQueueItemLocks {
+impl UnreadableQueueItemLocks {
     /// Records a lock that only a failed claim has revealed.
     pub(super) fn add(&mut self, name: String) {
         self.names.insert(name);

@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use super::checks;
 use super::collect::{MigrationSurveyTargets, collect_survey};
 use super::finding::{FindingSeverity, MigrationFinding};
-use super::interrupt::{InterruptListener, MigrationSignalOrError};
+use super::interrupt::{InterruptListener, MigrateCommandStepError};
 use super::options::MigrateOptions;
 use super::outcome::{EnsembleMigrationError, MemberStatusAfterMigration};
 use super::plan::{self, MemberMigrationPlan, RollingMigrationPlan};
@@ -41,10 +41,10 @@ pub(super) async fn apply(
     let mut last_checked_member = None;
     let mut interrupts = InterruptListener::listen();
     let to_idle_error = |ended| match ended {
-        MigrationSignalOrError::Signal(signal) => {
+        MigrateCommandStepError::Signal(signal) => {
             EnsembleMigrationError::Interrupted { signal, description: "no step was in progress".to_owned() }
         }
-        MigrationSignalOrError::Failed(never) => match never {},
+        MigrateCommandStepError::Failed(never) => match never {},
     };
     loop {
         let surveyed = async { Ok::<_, Infallible>(collect_survey(targets).await) };
@@ -192,13 +192,13 @@ impl MemberMigrationRunner<'_> {
         Ok(())
     }
 
-    fn to_error(&self, ended: MigrationSignalOrError<String>, started: bool) -> EnsembleMigrationError {
+    fn to_error(&self, ended: MigrateCommandStepError<String>, started: bool) -> EnsembleMigrationError {
         let (id, rollback) = (self.step.id, text::rollback_instructions(&self.step, self.goal, started));
         match ended {
-            MigrationSignalOrError::Failed(description) => {
+            MigrateCommandStepError::Failed(description) => {
                 EnsembleMigrationError::StepFailed { description: format!("server.{id}: {description}"), rollback }
             }
-            MigrationSignalOrError::Signal(signal) => {
+            MigrateCommandStepError::Signal(signal) => {
                 let done = if started {
                     "was being started, and is not confirmed healthy"
                 } else {

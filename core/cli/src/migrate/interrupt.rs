@@ -31,7 +31,7 @@ impl MigrationInterruptSignal {
 }
 
 /// The reason why an interruptible operation did not succeed.
-pub(super) enum MigrationSignalOrError<E> {
+pub(super) enum MigrateCommandStepError<E> {
     Signal(MigrationInterruptSignal),
     Failed(E),
 }
@@ -50,17 +50,17 @@ impl InterruptListener {
     pub(super) async fn run_until_interrupted<T, E>(
         &mut self,
         work: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, MigrationSignalOrError<E>> {
+    ) -> Result<T, MigrateCommandStepError<E>> {
         let failed = tokio::select! {
             biased;
-            signal = self.next() => return Err(MigrationSignalOrError::Signal(signal)),
+            signal = self.next() => return Err(MigrateCommandStepError::Signal(signal)),
             done = work => match done {
                 Ok(done) => return Ok(done),
                 Err(failed) => failed,
             },
         };
         let late = tokio::time::timeout(SIGNAL_GRACE_PERIOD, self.next()).await;
-        Err(late.map_or(MigrationSignalOrError::Failed(failed), MigrationSignalOrError::Signal))
+        Err(late.map_or(MigrateCommandStepError::Failed(failed), MigrateCommandStepError::Signal))
     }
 
     async fn next(&mut self) -> MigrationInterruptSignal {

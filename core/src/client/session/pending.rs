@@ -144,9 +144,9 @@ mod tests {
     use crate::wire::OpCode;
 
     #[derive(Debug, Default, Clone)]
-    struct CancellableFakeCallResponder(Rc<Cell<bool>>);
+    struct FakeCallResponder(Rc<Cell<bool>>);
 
-    impl CallResponder for CancellableFakeCallResponder {
+    impl CallResponder for FakeCallResponder {
         fn is_abandoned(&self) -> bool {
             self.0.get()
         }
@@ -156,14 +156,14 @@ mod tests {
 
     fn request(
         special: Option<SessionControlRequestKind>,
-    ) -> (UnsentRequest<CancellableFakeCallResponder, ()>, CancellableFakeCallResponder) {
-        let flag = CancellableFakeCallResponder::default();
+    ) -> (UnsentRequest<FakeCallResponder, ()>, FakeCallResponder) {
+        let flag = FakeCallResponder::default();
         let mut request = UnsentRequest::new(OpCode::Sync, false, special, &EmptyRecord);
         request.responder = Some(flag.clone());
         (request, flag)
     }
 
-    fn write_all(pending: &mut ClientRequestQueue<CancellableFakeCallResponder, ()>) -> Vec<i32> {
+    fn write_all(pending: &mut ClientRequestQueue<FakeCallResponder, ()>) -> Vec<i32> {
         let mut out = BytesMut::new();
         while let Some(request) = pending.next(&mut Vec::new()) {
             pending.write(request, TimeSinceSessionStart::ZERO, &mut out);

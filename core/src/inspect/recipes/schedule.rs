@@ -17,11 +17,11 @@ pub(super) struct StoredScheduleStatus {
     next: String,
     started: u64,
     missed: u64,
-    history: Vec<StoredScheduleTick>,
+    history: Vec<StoredScheduleHistoryEntry>,
 }
 
 #[derive(Deserialize)]
-struct StoredScheduleTick {
+struct StoredScheduleHistoryEntry {
     scheduled: String,
     ticks: usize,
     outcome: String,
@@ -69,11 +69,13 @@ impl StoredScheduleStatus {
         };
         let details = format!("{}{zone}{due}; {} started, {} missed", self.schedule, self.started, self.missed);
         let next = ScheduleDisplayRow { role, scheduled: self.next.into(), recorded_ms: None, details, count: 1 };
-        std::iter::once(next).chain(self.history.into_iter().rev().map(StoredScheduleTick::into_summary)).collect()
+        std::iter::once(next)
+            .chain(self.history.into_iter().rev().map(StoredScheduleHistoryEntry::into_summary))
+            .collect()
     }
 }
 
-impl StoredScheduleTick {
+impl StoredScheduleHistoryEntry {
     fn into_summary(self) -> ScheduleDisplayRow {
         let role = match self.outcome.as_str() {
             "running" => RecipeZnodeRole::Running,

@@ -134,8 +134,8 @@ impl ZabNetworkDriver {
                 if let Err(error) = missing.set_marker(marker, &self.received.snapshot_dir, is_copy) {
                     tracing::error!(
                         %error,
-                        "cannot record whether this member's tree is a verified copy of the leader's; stopping the \
-                         server; check that dataDir is writable"
+                        "cannot record whether a quorum has confirmed the tree that this member copied from a \
+                         leader; stopping the server; check that dataDir is writable"
                     );
                     return Err(EventLoopStoppedError);
                 }

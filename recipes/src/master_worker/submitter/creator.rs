@@ -271,7 +271,8 @@ impl<'a> TaskZnodeCreator<'a> {
         }
     }
 
-    /// Answers the requests of a multi whose reply was lost, unless it turns out not to have been applied.
+    /// Checks whether a multi whose reply was lost was applied. If so, answers its requests. If not, leaves them
+    /// pending. If the outcome cannot be determined, fails them with `Error::Indeterminate`.
     async fn resolve(
         &mut self,
         receipt: String,

@@ -24,7 +24,7 @@ const RECORD_OFFSET: usize = LENGTH_BYTES + REQUEST_HEADER_BYTES;
 
 /// Holds back a connection's next request while it exceeds a rate limit, or while it runs as an operator action.
 #[derive(Debug, Default)]
-pub(super) struct RateLimitAndOperatorActionGate {
+pub(super) struct NextRequestGate {
     limits: ClientRequestRateLimits,
     /// Set while the first request in the input is held back. Gives the time until the gate must be checked again.
     recheck_after: Option<Duration>,
@@ -45,7 +45,7 @@ struct RunningOperatorAction {
     lists_limits: bool,
 }
 
-impl RateLimitAndOperatorActionGate {
+impl NextRequestGate {
     /// Picks up changed limits. Call this before the iteration locks the tree.
     pub(super) fn begin_iteration(&mut self, host: &ConnectionPipelineHost) {
         self.recheck_after = None;

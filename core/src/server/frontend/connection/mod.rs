@@ -27,7 +27,7 @@ use crate::server::context::throttle::ClientBufferReservation;
 use crate::server::mailbox::EventLoopInput;
 use crate::wire::frame::FrameError;
 use crate::wire::{ErrorCode, Zxid, frame};
-use gate::RateLimitAndOperatorActionGate;
+use gate::NextRequestGate;
 use host::{ConnectionPipelineHost, PendingRequestContext};
 use login::ServerSaslLoginState;
 pub(super) use resume::{
@@ -45,7 +45,7 @@ pub(super) struct ClientConnection {
     pipeline: RequestPipeline<PendingRequestContext>,
     host: ConnectionPipelineHost,
     login: ServerSaslLoginState,
-    gate: RateLimitAndOperatorActionGate,
+    gate: NextRequestGate,
     /// True once the client has stopped sending. Its earlier requests are still served.
     is_eof: bool,
     /// Whether [`ClientConnection::set_dead_host_detection`] has set the socket's timeout.
@@ -97,7 +97,7 @@ impl ClientConnection {
             memory: context.registry.received.reservation(),
             host: ConnectionPipelineHost::new(context, conn, session, handle, input),
             login: ServerSaslLoginState::default(),
-            gate: RateLimitAndOperatorActionGate::default(),
+            gate: NextRequestGate::default(),
             is_eof: false,
             has_tcp_timeout: false,
         }
