@@ -14,7 +14,7 @@ use menagerie_core::server::config::{AuditConfig, AuditFormat};
 use rustix::fs::Mode;
 use rustix::process::umask;
 use tracing_appender::rolling::{InitError, RollingFileAppender, Rotation};
-use tracing_subscriber::filter::{EnvFilter, FilterExt, LevelFilter, Targets, filter_fn};
+use tracing_subscriber::filter::{FilterExt, LevelFilter, Targets, filter_fn};
 use tracing_subscriber::fmt::{self, MakeWriter};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -69,14 +69,28 @@ pub fn set_up(format: LogFormat, default_filter: &str, audit: Option<&AuditConfi
         Ok(audit) => (audit, Ok(())),
         Err(error) => (None, Err(error)),
     };
-    let layers: Vec<BoxedTracingLayer> =
-        [Some(stderr_layer(format, default_filter)), audit].into_iter().flatten().collect();
+    let configured = std::env::var("MENAGERIE_LOG").ok().filter(|text| !text.trim().is_empty());
+    let parsed = configured.as_deref().and_then(parse_filter);
+    let invalid = configured.filter(|_| parsed.is_none());
+    let filter = parsed.or_else(|| parse_filter(default_filter)).unwrap_or_default();
+    let layers: Vec<BoxedTracingLayer> = [Some(stderr_layer(format, filter)), audit].into_iter().flatten().collect();
     tracing_subscriber::registry().with(layers).init();
+    if let Some(value) = invalid {
+        tracing::warn!(value, "ignoring the invalid MENAGERIE_LOG; use a list such as info,menagerie_core::zab=debug");
+    }
     failed
 }
 
-fn stderr_layer(format: LogFormat, default_filter: &str) -> BoxedTracingLayer {
-    let filter = EnvFilter::try_from_env("MENAGERIE_LOG").unwrap_or_else(|_| EnvFilter::new(default_filter));
+/// Parses a comma-separated list of levels and `target=level` pairs. Returns `None` if it is invalid.
+///
+/// Filters on spans and fields are not supported, because `EnvFilter` would add a regex engine to the program.
+fn parse_filter(text: &str) -> Option<Targets> {
+    // `Targets` reads an empty item as the level `error`, and a span filter as the name of a target.
+    let items: Vec<_> = text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
+    items.join(",").parse().ok().filter(|_| !text.contains('['))
+}
+
+fn stderr_layer(format: LogFormat, filter: Targets) -> BoxedTracingLayer {
     let filter = filter.and(filter_fn(|metadata| metadata.target() != AuditConfig::TARGET));
     let layer = fmt::layer().with_writer(|| StderrWriter);
     match format {
@@ -139,6 +153,14 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn filter_is_a_list_of_levels_and_targets() {
+        let filter = parse_filter("WARN, menagerie_core::zab=debug,").unwrap();
+        assert!(filter.would_enable("menagerie_core::zab::peer", &tracing::Level::DEBUG));
+        assert_eq!(filter.default_level(), Some(LevelFilter::WARN));
+        assert!(parse_filter("menagerie=loud").is_none() && parse_filter("[request]=debug").is_none());
+    }
 
     fn can_open(file: &Path, max_files: usize) -> bool {
         let audit = AuditConfig { enabled: true, file: Some(file.to_owned()), max_files, ..AuditConfig::default() };
