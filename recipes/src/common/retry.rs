@@ -99,7 +99,8 @@ pub(crate) async fn until_answered<T>(mut call: impl FnMut() -> Call<T>) -> Resu
     await_or_retry(call(), call).await
 }
 
-/// Returns whether the znode at `path` exists. Needs no permission, because only an existing znode has an ACL to check.
+/// Returns whether the znode at `path` exists, even without the read permission. `NOAUTH` counts as present, because
+/// the server returns it only for an existing znode.
 pub(crate) async fn is_present(client: &Client, path: &str) -> Result<bool, Error> {
     match until_answered(|| client.exists(path)).await {
         Err(error) if error.code() == Some(ErrorCode::NoAuth) => Ok(true),

@@ -44,8 +44,8 @@ impl ReplacementContender {
         &self.path
     }
 
-    /// Retries `transaction` until it is known to be applied. It must create the replacement last, so that a delete of
-    /// the original makes room for it in a full quota.
+    /// Retries `transaction` until it is known to be applied. If `transaction` deletes the original, it must do so
+    /// before it creates the replacement, so that it succeeds even at a full quota of znodes.
     ///
     /// # Errors
     /// [`Error::Lost`] if a znode that the transaction depends on is missing.

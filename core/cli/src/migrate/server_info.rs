@@ -169,7 +169,8 @@ pub(super) async fn query_server(
         Ok(text) => text,
         Err(error) => return FourLetterQueryResult::Unreachable(error.to_string()),
     };
-    // Such a member stays in an idle ensemble, but cannot acknowledge writes, so it must not count towards a quorum.
+    // A member with a full disk still reports its role while there are no writes. It cannot acknowledge a write, so it
+    // must not count towards a quorum.
     if srvr.contains(menagerie_core::server::DISK_FULL_NOTICE) {
         return FourLetterQueryResult::NotServing("its disk is almost full, so it cannot log writes".to_owned());
     }

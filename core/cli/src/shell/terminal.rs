@@ -94,7 +94,8 @@ fn run_line(shell: &mut Shell, line: &str, style: TerminalStyle, runtime: &Handl
     let outcome = runtime.block_on(async {
         tokio::select! {
             biased;
-            // This branch is first, so that it listens for the signal before a command blocks, as `import` does.
+            // Poll this branch first, so that the signal handler is installed before the command runs. Some commands,
+            // such as `import`, block the thread.
             Ok(()) = tokio::signal::ctrl_c() => None,
             outcome = shell.run_line(line, &mut out) => Some(outcome),
             failure = report_outages(&client, |message| note!("{}", style.dim(message))) => Some(Err(failure)),

@@ -46,7 +46,7 @@ fn is_entry(path: &str, node: &StoredNode) -> bool {
         && path.as_bytes().last_chunk::<SEQUENCE_DIGITS>().is_some_and(|end| end.iter().all(u8::is_ascii_digit))
 }
 
-/// Returns the sequence number at the end of `path`, or `i32::MAX` if it has none, as after a counter overflow.
+/// Returns the number at the end of `path`, or `i32::MAX` unless that is exactly ten digits that fit an `i32`.
 ///
 /// The creation zxid alone does not give the order of a queue: a downgraded lock is a new znode with its old number.
 fn queue_position(path: &str) -> i32 {

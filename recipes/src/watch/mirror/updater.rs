@@ -364,8 +364,8 @@ fn apply<T>(
                 changes.record(path, snapshot.entries.size());
             }
             None if existing.is_some() => {
-                // For an excluded root, `None` can also mean that it has become readable, so keep its descendants. If
-                // they were deleted, they have their own watch events.
+                // An excluded root has an entry only while reading it fails, so `None` means deleted or readable
+                // again. Keep its descendants: each deleted one gets its own watch event.
                 let below = descendants(&snapshot.entries, &path).take_while(|_| scope.is_visible(&path));
                 let gone: Vec<_> = below.map(|(path, _)| Arc::clone(path)).collect();
                 for path in gone.into_iter().chain([path]) {

@@ -50,10 +50,11 @@ pub(super) struct SequenceCollisionFinder {
 }
 
 impl SequenceCollisionFinder {
-    /// Visits the next znode in depth-first order. `repeated` runs from its copy's counter to its original counter.
+    /// Visits the next copied znode, in depth-first order. `repeated` holds the sequence numbers that the source znode
+    /// has already assigned and that the copy would assign again.
     ///
-    /// If the parent's copy would repeat this znode's number, returns the amount by which that copy's counter is
-    /// behind. Reports each parent only once.
+    /// If the number at the end of `path` is in the parent's range, returns the length of that range, which is how far
+    /// the parent's counter must advance. Reports each parent only once.
     pub(super) fn visit(&mut self, path: &str, repeated: Range<u32>) -> Option<u32> {
         // The caller skips unreadable znodes, so the parent may be missing.
         while self.ancestors.pop_if(|(last, _)| path::ancestors(path).all(|ancestor| ancestor != last)).is_some() {}
