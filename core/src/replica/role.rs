@@ -302,7 +302,7 @@ impl Replica {
     /// Handles a connect request while there is no leader, as ZooKeeper's `ReadOnlyZooKeeperServer` does.
     ///
     /// Opens or resumes a read-only session. A known global session is refused without a response, because it may still
-    /// be alive.
+    /// be alive. So is a session whose close may not have been committed.
     ///
     /// An unknown session is reported as expired, although it may be a global session that was created after this
     /// member's last transaction. In that case its client has seen no result of its own writes, or it would have been
@@ -321,6 +321,8 @@ impl Replica {
             }
         } else if self.clients.sessions.check(session).is_ok() && self.shared.accepts_password(request) {
             self.close_previous_connection(session, conn);
+        } else if self.may_have_uncommitted_close(session) {
+            return self.outputs.push_back(ReplicaOutput::Close { conn });
         } else {
             return self.reject_resume(conn, session, request.read_only);
         }
@@ -330,6 +332,16 @@ impl Replica {
         let mut response = accept_response(password, session, timeout_ms, request.read_only);
         response.read_only = Some(true);
         self.outputs.push_back(ReplicaOutput::Connected { conn, response });
+    }
+
+    /// Returns `true` if `session` may be unknown only because of a transaction that the next leader can discard. A
+    /// restarted member has applied its whole log, including such transactions.
+    fn may_have_uncommitted_close(&self, session: i64) -> bool {
+        let log = self.peer.log();
+        let has_unconfirmed_only_on_disk = log.committed() < log.base();
+        // An encoded transaction starts with its session id.
+        has_unconfirmed_only_on_disk
+            || log.after(log.committed()).any(|entry| entry.payload.starts_with(&session.to_be_bytes()))
     }
 
     /// Handles a request in read-only mode. Anything other than a read or `closeSession` fails with `NOTREADONLY`.

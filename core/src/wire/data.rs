@@ -241,6 +241,8 @@ impl EphemeralOwnerCodec {
     /// Returns the time to live in milliseconds encoded in a persisted `ephemeralOwner`, or `None` if it is not a TTL
     /// marker.
     pub const fn decode_ttl(owner: i64) -> Option<i64> {
-        if (owner as u64) >> 56 == 0xff { Some(owner & Self::MAX_TTL_MS) } else { None }
+        // The top byte is not enough, because session ids from a ZooKeeper member with the id 255 also start with it.
+        // In a TTL marker, the next 16 bits are zero (ZooKeeper's `EphemeralType`).
+        if owner & !Self::MAX_TTL_MS == Self::TTL_MARKER { Some(owner & Self::MAX_TTL_MS) } else { None }
     }
 }

@@ -90,3 +90,24 @@ fn member_with_digests_disabled_does_not_stay_suspect() {
     replica.end_fuzzy_replay();
     assert_eq!(replica.shared.tree_status(), TreeIntegrityStatus::Exact);
 }
+
+/// Regression test: a restarted read-only member reported a session as expired because of a `closeSession` that it had
+/// logged, although the next leader may discard that transaction.
+#[test]
+fn uncommitted_close_is_not_reported_as_an_expiry_in_read_only_mode() {
+    let txn = Txn::CloseSession { paths: Some(Vec::new()) };
+    let header = TxnHeader { client_id: 9, zxid: Zxid::new(1, 2), kind: txn.kind().code(), ..TxnHeader::default() };
+    let log = vec![claim(Zxid::new(1, 1), 0), TxnRecord { header, txn, digest: None }.to_bytes()];
+    let mut replica = recover(ReplicaConfig { read_only_mode_enabled: true, ..config(1) }, log);
+    let now = MonotonicAndWallTime { monotonic_ms: 10_000, wall_ms: 0 };
+    replica.handle(now, ReplicaInput::Tick);
+    assert!(replica.serves_read_only());
+    for (conn, session_id, is_expired) in [(1, 9, false), (2, 10, true)] {
+        let request = ConnectRequest { session_id, read_only: Some(true), ..ConnectRequest::default() };
+        replica.handle(now, ReplicaInput::Connect { conn, request });
+        let outputs: Vec<_> = std::iter::from_fn(|| replica.poll_output()).collect();
+        let is_answered = outputs.iter().any(|output| matches!(output, ReplicaOutput::Connected { .. }));
+        assert_eq!(is_answered, is_expired, "session {session_id}");
+        assert_eq!(outputs.contains(&ReplicaOutput::Close { conn }), !is_expired, "session {session_id}");
+    }
+}

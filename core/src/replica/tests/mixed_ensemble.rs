@@ -109,3 +109,17 @@ fn client_that_has_seen_only_the_start_of_an_epoch_can_resume() {
         assert_eq!(ensemble.member(id).replica.local_owner(opened.session_id), Some(2));
     }
 }
+
+/// Regression test: if a ZooKeeper member had the id 255, the ephemeral znodes of its sessions were taken for TTL
+/// znodes, and outlived their session.
+#[test]
+fn ephemeral_znode_of_member_255_ends_with_its_session() {
+    let mut ensemble = mixed_ensemble();
+    let follower = ensemble.follower();
+    ensemble.member(follower).replica.session_ids = SessionIdGenerator::new(255, 1_795_476_076_939);
+    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    ensemble.call(follower, CONN, session, OpCode::Create, &create("/lock", 1));
+    ensemble.call(follower, CONN, session, OpCode::CloseSession, &PathOnlyMessage::default());
+    assert_eq!(ensemble.reply_codes(follower), [0, 0]);
+    assert!(ensemble.members.values().all(|member| member.shared.tree().node("/lock").is_none()));
+}

@@ -127,6 +127,31 @@ async fn http_restore_is_durable_when_it_returns() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a backup that started between the two phases of a restore made its member refuse the commit, so
+/// only the other members were restored.
+#[tokio::test(flavor = "multi_thread")]
+async fn running_backup_does_not_block_the_commit_of_a_restore() -> TestResult {
+    let (server, http) = http::server(&[])?;
+    let file = snapshot(http, "")?.body;
+    // The download must exceed the socket buffers, so that it stalls while nothing reads it.
+    let client = connect(&server.connect_string()).await?;
+    for _ in 0..32 {
+        client.create("/large-", vec![7; 1_000_000], CreateMode::PersistentSequential).await?;
+    }
+    drop(client);
+    let zxid = upload(http, "?step=stage", &file)?.json()["new_zxid"].clone();
+    let mut download = http.connect()?;
+    write!(
+        download,
+        "GET /commands/snapshot HTTP/1.0\r\nHost: localhost\r\nAuthorization: digest {SUPER_USER}\r\n\r\n"
+    )?;
+    download.read_exact(&mut [0; 1])?;
+    assert_eq!(upload(http, &format!("?step=commit&zxid={zxid}"), &[])?.status, 200);
+    http.wait("/readyz", |reply| reply.status == 200)?;
+    assert_eq!(znodes(&server.connect_string()).await?, ["zookeeper"]);
+    Ok(())
+}
+
 /// Regression test: a server that still ran with its previous certificate accepted a restore, and then exited because
 /// its restart could not load the key store.
 #[test]

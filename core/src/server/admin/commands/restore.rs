@@ -18,7 +18,7 @@ use serde_json::json;
 use super::access;
 use super::output::{AdminError, block_on, blocking, success};
 use super::transfers::{
-    BackupRestoreTempDir, BackupTransferGuard, BackupTransferLock, failed_at, parameter, require_space,
+    BackupRestoreTempDir, BackupTransferLock, RestoreStepGuard, failed_at, parameter, require_space,
 };
 use crate::server::admin::request::{HttpConnectionInfo, HttpRequest};
 use crate::server::admin::response::HttpResponse;
@@ -53,21 +53,21 @@ pub(super) async fn handle(
     .await
 }
 
-/// Checks that the requested step may run now, and returns it with the transfer lock. Returns `None` for `status`,
+/// Checks that the requested step may run now, and returns it with its locks. Returns `None` for `status`,
 /// which changes nothing and needs no lock.
 fn admit(
     context: &ServerContext,
     transfers: &BackupTransferLock,
     request: &HttpRequest,
-) -> Result<Option<(RestoreHttpHandlerFn, BackupTransferGuard)>, AdminError> {
+) -> Result<Option<(RestoreHttpHandlerFn, RestoreStepGuard)>, AdminError> {
     if !context.config.admin.restore_enabled {
         return Err(AdminError::new(StatusCode::SERVICE_UNAVAILABLE, "disabled by admin.restore.enabled=false"));
     }
-    let step: RestoreHttpHandlerFn = match request.query("step").as_deref() {
+    let (step, has_upload): (RestoreHttpHandlerFn, _) = match request.query("step").as_deref() {
         Some("status") => return Ok(None),
-        Some("stage") => stage,
-        Some("commit") => commit,
-        Some("abort") => abort,
+        Some("stage") => (stage, true),
+        Some("commit") => (commit, false),
+        Some("abort") => (abort, false),
         Some(_) => return Err(AdminError::new(StatusCode::BAD_REQUEST, "step: use status, stage, commit or abort")),
         // A member without a leader is refused too, because the rest of its ensemble may still be running.
         None if context.config.is_distributed() => {
@@ -75,13 +75,15 @@ fn admit(
                     `menagerie restore FILE --server URL,URL,...`";
             return Err(AdminError::new(StatusCode::CONFLICT, message));
         }
-        None => restore,
+        None => (restore, true),
     };
     // ZooKeeper's `restore` has no parameters. Ignoring a misspelled `step` would replace the data at once.
     request
         .check_query(&["step", "zxid", "without_ephemerals", "epochs_ahead", "allow_fuzzy"])
         .map_err(|message| AdminError::new(StatusCode::BAD_REQUEST, message))?;
-    let guard = transfers.try_lock(context).inspect_err(|_| context.metrics.backups.restores_limited.add(1))?;
+    let guard = transfers
+        .try_lock_restore(context, has_upload)
+        .inspect_err(|_| context.metrics.backups.restores_limited.add(1))?;
     Ok(Some((step, guard)))
 }
 

@@ -14,7 +14,12 @@ use crate::server::config::directories::disk;
 use crate::server::disk::space::backup_fits;
 
 #[derive(Default)]
-pub(super) struct BackupTransferLock(Arc<Mutex<AdminSnapshotRateLimitState>>);
+pub(super) struct BackupTransferLock {
+    /// Held while a snapshot or an upload uses the temporary directory or the memory for a second tree.
+    transfer: Arc<Mutex<AdminSnapshotRateLimitState>>,
+    /// Held during each step of a restore, because all steps use the staging directory.
+    restore: Arc<Mutex<()>>,
+}
 
 /// State kept from one snapshot or restore to the next.
 #[derive(Default)]
@@ -25,11 +30,32 @@ pub(super) struct AdminSnapshotRateLimitState {
 
 pub(super) type BackupTransferGuard = OwnedMutexGuard<AdminSnapshotRateLimitState>;
 
+/// The locks of one step of a restore.
+pub(super) struct RestoreStepGuard {
+    _restore: OwnedMutexGuard<()>,
+    _transfer: Option<BackupTransferGuard>,
+}
+
 impl BackupTransferLock {
     pub(super) fn try_lock(&self, context: &ServerContext) -> Result<BackupTransferGuard, AdminError> {
-        let guard = Arc::clone(&self.0).try_lock_owned().ok().filter(|_| !context.is_restored());
-        guard.ok_or_else(|| AdminError::new(StatusCode::TOO_MANY_REQUESTS, "another snapshot or restore is under way"))
+        try_lock(&self.transfer, context)
     }
+
+    /// Takes the locks for a step of a restore. A step without an upload may run during a snapshot, because a member
+    /// that refused its commit would keep the old data while the other members are restored.
+    pub(super) fn try_lock_restore(
+        &self,
+        context: &ServerContext,
+        has_upload: bool,
+    ) -> Result<RestoreStepGuard, AdminError> {
+        let transfer = has_upload.then(|| self.try_lock(context)).transpose()?;
+        Ok(RestoreStepGuard { _restore: try_lock(&self.restore, context)?, _transfer: transfer })
+    }
+}
+
+fn try_lock<T>(lock: &Arc<Mutex<T>>, context: &ServerContext) -> Result<OwnedMutexGuard<T>, AdminError> {
+    let guard = Arc::clone(lock).try_lock_owned().ok().filter(|_| !context.is_restored());
+    guard.ok_or_else(|| AdminError::new(StatusCode::TOO_MANY_REQUESTS, "another snapshot or restore is under way"))
 }
 
 /// Temporary directory for one transfer, removed on drop. The next transfer removes any files left by a crash.
