@@ -76,7 +76,8 @@ pub fn set_up(format: LogFormat, default_filter: &str, audit: Option<&AuditConfi
     let layers: Vec<BoxedTracingLayer> = [Some(stderr_layer(format, filter)), audit].into_iter().flatten().collect();
     tracing_subscriber::registry().with(layers).init();
     if let Some(value) = invalid {
-        tracing::warn!(value, "ignoring the invalid MENAGERIE_LOG; use a list such as info,menagerie_core::zab=debug");
+        // The default filter of most subcommands hides warnings.
+        tracing::error!(value, "ignoring the invalid MENAGERIE_LOG; use a list such as info,menagerie_core::zab=debug");
     }
     failed
 }
@@ -85,9 +86,10 @@ pub fn set_up(format: LogFormat, default_filter: &str, audit: Option<&AuditConfi
 ///
 /// Filters on spans and fields are not supported, because `EnvFilter` would add a regex engine to the program.
 fn parse_filter(text: &str) -> Option<Targets> {
-    // `Targets` reads an empty item as the level `error`, and a span filter as the name of a target.
+    // `Targets` reads an empty item as the level `error`, and a span filter or a misspelled level as a target's name.
     let items: Vec<_> = text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
-    items.join(",").parse().ok().filter(|_| !text.contains('['))
+    let is_valid = |item: &&str| !item.contains('[') && (item.contains('=') || item.parse::<LevelFilter>().is_ok());
+    items.join(",").parse().ok().filter(|_| items.iter().all(is_valid))
 }
 
 fn stderr_layer(format: LogFormat, filter: Targets) -> BoxedTracingLayer {
@@ -160,6 +162,12 @@ mod tests {
         assert!(filter.would_enable("menagerie_core::zab::peer", &tracing::Level::DEBUG));
         assert_eq!(filter.default_level(), Some(LevelFilter::WARN));
         assert!(parse_filter("menagerie=loud").is_none() && parse_filter("[request]=debug").is_none());
+    }
+
+    /// Regression test: a misspelled level was taken for the name of a target, which turned the whole log off.
+    #[test]
+    fn misspelled_level_is_invalid() {
+        assert!(parse_filter("warning").is_none() && parse_filter("verbose,menagerie=debug").is_none());
     }
 
     fn can_open(file: &Path, max_files: usize) -> bool {

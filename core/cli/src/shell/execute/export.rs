@@ -2,9 +2,11 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{AtFlags, CWD, linkat};
 use serde_json::json;
 use tempfile::{NamedTempFile, TempPath};
 
@@ -31,8 +33,9 @@ struct ExportTotals {
 /// The file that an export is written to.
 struct ExportFileWriter {
     writer: BufWriter<File>,
-    /// If a regular file is being replaced: the temporary file behind `writer`, and the path to rename it to.
-    replacement: Option<(TempPath, PathBuf)>,
+    /// If a regular file is being replaced: the name of the temporary file behind `writer`, if it has one, and the path
+    /// to rename it to.
+    replacement: Option<(Option<TempPath>, PathBuf)>,
 }
 
 impl ShellCommandRunner<'_> {
@@ -127,7 +130,12 @@ impl ExportFileWriter {
     /// Creates a temporary file, with mode 0600, next to the file that `name` resolves to.
     fn replacing(name: &str) -> io::Result<Self> {
         let target = Path::new(name).canonicalize()?;
-        let (file, temporary) = NamedTempFile::new_in(target.parent().unwrap_or(Path::new("/")))?.into_parts();
+        let (file, temporary) = if let Some(file) = create_unnamed(parent(&target)) {
+            (file, None)
+        } else {
+            let (file, temporary) = NamedTempFile::new_in(parent(&target))?.into_parts();
+            (file, Some(temporary))
+        };
         // Keep the owner, because no other user can read the new file. This succeeds only for root or for the owner.
         let previous = target.metadata()?;
         let _ = fchown(&file, Some(previous.uid()), Some(previous.gid()));
@@ -142,10 +150,39 @@ impl ExportFileWriter {
             self.writer.get_ref().sync_all()?;
         }
         if let Some((temporary, target)) = self.replacement {
+            let temporary = temporary.map_or_else(|| link_unnamed(self.writer.get_ref(), parent(&target)), Ok)?;
             temporary.persist(target).map_err(|failed| failed.error)?;
         }
         Ok(())
     }
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().unwrap_or(Path::new("/"))
+}
+
+/// Creates a file without a name in `directory`, so that nothing remains if a signal ends the process. Returns `None`
+/// if the file system does not support that, or if the file cannot be given a name later.
+#[cfg(target_os = "linux")]
+fn create_unnamed(directory: &Path) -> Option<File> {
+    use rustix::fs::{Mode, OFlags};
+    let open =
+        || rustix::fs::open(directory, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR);
+    // Try the link on a separate file, because a file cannot be linked again once its name has been removed.
+    link_unnamed(&open().ok()?.into(), directory).ok()?;
+    open().ok().map(File::from)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn create_unnamed(_: &Path) -> Option<File> {
+    None
+}
+
+/// Gives a file from [`create_unnamed`] a temporary name in `directory`.
+fn link_unnamed(file: &File, directory: &Path) -> io::Result<TempPath> {
+    let source = format!("/proc/self/fd/{}", file.as_raw_fd());
+    let link = |name: &Path| Ok(linkat(CWD, &source, CWD, name, AtFlags::SYMLINK_FOLLOW)?);
+    Ok(tempfile::Builder::new().make_in(directory, link)?.into_temp_path())
 }
 
 async fn write_all(
@@ -227,5 +264,15 @@ mod tests {
         create(old.path().to_str().unwrap(), true).unwrap().finish().unwrap();
         let metadata = old.path().metadata().unwrap();
         assert_eq!((metadata.permissions().mode() & 0o777, metadata.len()), (0o600, 0));
+    }
+
+    /// Regression test: a signal that ended `export -f` left its temporary file behind.
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn unfinished_replacement_has_no_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let old = NamedTempFile::new_in(&directory).unwrap();
+        let _unfinished = create(old.path().to_str().unwrap(), true).unwrap();
+        assert_eq!(directory.path().read_dir().unwrap().count(), 1);
     }
 }
