@@ -741,6 +741,24 @@ async fn worker_receives_tasks_once_its_znode_is_readable() -> TestResult {
     Ok(())
 }
 
+/// Regression test: one worker with an unreadable inbox stopped every master that was elected.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn master_skips_a_worker_until_its_inbox_is_readable() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (operator, tasks) = (cluster.service.client().await?, cluster.tasks().await?);
+    let waiting = tasks.submit_raw("other", "").await?;
+    for path in ["workers/w0", "assign/w0"] {
+        operator.create(&cluster.path(path), "", CreateMode::Persistent).await?;
+    }
+    cluster.set_permissions("assign/w0", "cdwa").await?;
+    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    assert_eq!(completed(&tasks.submit_raw("echo", "5").await?).await?.worker, "w1");
+    assert_eq!(operator.get_acl(&cluster.path("assign/w0")).await?.1.num_children, 0);
+    cluster.set_permissions("assign/w0", "cdrwa").await?;
+    assert_eq!(cluster.wait_for_children("assign/w0", 1).await?, [waiting.name()]);
+    Ok(())
+}
+
 /// Regression test: a worker without create permission stopped even though its directories existed, because the server
 /// checks the ACL before it checks for an existing znode.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

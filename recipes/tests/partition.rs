@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
-    lock_ignoring_poison, poll_times, soon, start_with_client, start_with_proxy,
+    LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    eventually, expire_and_wait, lock_ignoring_poison, poll_times, skip_time, soon, start_with_client,
+    start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
@@ -532,5 +533,23 @@ async fn persistent_znode_is_not_a_partition_member() -> TestResult {
     let mut assignment = shares.assignment();
     let assigned = assignment.wait_for(|assignment| !assignment.items.is_empty());
     assert_eq!(soon("the items are assigned", assigned).await??.items.len(), 2);
+    Ok(())
+}
+
+/// Regression test: after a session expiry, a member waited for the rebalance delay twice.
+#[tokio::test]
+async fn expired_member_waits_for_one_rebalance_delay() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (path, delay) = (service.path("shards"), LONG_SESSION_TIMEOUT / 3);
+    let members = format!("{path}/members");
+    let mut shares = join_immediately(&client, &path, "a", 1).rebalance_delay(delay).await?;
+    wait_for_children(&service, &members, 1).await?;
+    skip_time(delay).await?;
+    let first = next(&mut shares).await?;
+    expire_and_wait(&service, &client).await?;
+    drop(first);
+    wait_for_children(&service, &members, 1).await?;
+    skip_time(delay).await?;
+    let _second = tokio::time::timeout(delay / 2, next(&mut shares)).await.map_err(|_| "a second delay began")??;
     Ok(())
 }

@@ -18,10 +18,11 @@ use menagerie_recipes::election::{CandidateRole, ElectionWinnerContext};
 use menagerie_recipes::master_worker::{Master, TaskClient};
 use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::queue::QueueLayout;
+use menagerie_recipes::testing::FaultProxy;
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{
     Counter, DoubleBarrier, Election, Error, Group, GuardLossReason, Lock, Partitioner, PersistentNodeStatus, Queue,
-    SharedValue, Topic,
+    RwLock, SharedValue, Topic,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -709,4 +710,39 @@ async fn put_waits_for_space_at_the_watch_limit() -> TestResult {
     assert!(timeout(WINDOW, &mut put).await.is_err());
     client.delete("/q/queue-0000000000", -1).await?;
     Ok(soon("the put ends", put).await??)
+}
+
+/// Regression test: one unreadable waiter kept others from revoking a read-write lock.
+#[tokio::test]
+async fn rw_lock_is_revoked_despite_an_unreadable_waiter() -> TestResult {
+    let service = TestService::start().await?;
+    let client = service.client().await?;
+    let [written, read] = ["written", "read"].map(|name| RwLock::at(service.path(name)).on(&client));
+    let _guards = (written.write().await?, read.read().await?, read.read().await?);
+    for (lock, holders) in [(written, 1), (read, 2)] {
+        let waiter = lock.write().enqueue().await?;
+        client.set_acl(waiter.path(), unreadable()?, -1).await?;
+        assert_eq!(lock.request_revoke("please").await?.len(), holders);
+    }
+    Ok(())
+}
+
+/// Regression test: after a lost reply, a consumer took its own unreadable lock for another consumer's. The item stayed
+/// locked until the session ended, even after the ACL was corrected.
+#[tokio::test]
+async fn unreadable_lock_of_an_interrupted_claim_is_released_once_it_is_readable() -> TestResult {
+    let service = TestService::start().await?;
+    let (other, path) = (service.client().await?, service.path("queue"));
+    let proxy = FaultProxy::start(service.hosts()).await?;
+    let queue = Queue::<u32>::at(&path).on(&other);
+    queue.put(&1).await?;
+    service.create_znode(&format!("{path}-locks")).await?;
+    let builder = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
+    let client = builder.acl(unreadable()?).connect().await?;
+    client.sync("/").await?;
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
+    assert!(Queue::<u32>::at(&path).on(&client).try_take().await?.is_none());
+    other.set_acl(&format!("{path}-locks/queue-0000000000"), vec![Acl::world(Perms::ALL)], -1).await?;
+    assert_eq!(*soon("the item is free", queue.take()).await??.payload(), 1);
+    Ok(())
 }

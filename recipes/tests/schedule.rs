@@ -675,3 +675,18 @@ async fn run_fails_if_the_server_refuses_the_watch() -> TestResult {
     assert!(matches!(ended, Err(Error::Lost { loss: GuardLossReason::WatchRefused, .. })), "{ended:?}");
     Ok(())
 }
+
+/// Regression test: a run that ended after the clock had gone back was removed before its outcome was written.
+#[tokio::test]
+async fn outcome_is_recorded_after_the_clock_went_back() -> TestResult {
+    use ScheduleTickOutcome::{Failed, Succeeded};
+    let (service, client) = start_with_client().await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule.history(1)).await?;
+    drop(hourly.run_at(HOUR).await?);
+    hourly.outcomes(&[Succeeded]).await?;
+    let (_, finish) = hourly.run_at(2 * HOUR).await?;
+    hourly.clock.send_replace(at(0));
+    drop(finish.send(Err("disk full".into())));
+    hourly.outcomes(&[Failed]).await?;
+    Ok(())
+}

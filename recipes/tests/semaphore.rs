@@ -485,3 +485,13 @@ async fn try_acquire_does_not_watch_a_shared_limit() -> TestResult {
     assert!(pool.try_acquire().await?.is_none());
     Ok(())
 }
+
+/// Regression test: the payload was copied for each permit before the size of the request was checked.
+#[tokio::test]
+async fn many_permits_with_a_large_payload_are_rejected() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(1_000)).on(&client);
+    let refused = pool.acquire_many(1_000).payload(vec![b'x'; 500_000]).enqueue().await;
+    assert!(matches!(refused, Err(Error::Invalid(_))), "the request must be rejected before it is encoded");
+    Ok(())
+}

@@ -194,3 +194,16 @@ async fn subscription_honours_the_parents_option_and_leaves_no_watch() -> TestRe
     service.assert_no_watches().await?;
     Ok(())
 }
+
+/// Regression test: a token in a tagged enum could be serialized, but not deserialized.
+#[test]
+fn token_round_trips_inside_a_tagged_enum() -> TestResult {
+    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    #[serde(tag = "kind")]
+    enum TopicCheckpoint {
+        After { token: TopicResumeToken },
+    }
+    let saved = TopicCheckpoint::After { token: "1f:42".parse()? };
+    assert_eq!(serde_json::from_str::<TopicCheckpoint>(&serde_json::to_string(&saved)?)?, saved);
+    Ok(())
+}

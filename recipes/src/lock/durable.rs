@@ -88,7 +88,7 @@ impl LockBuilder {
         until_answered(|| client.sync(&directory)).await?;
         loop {
             let is_own = |contender: &ContenderInfo| contender.owner.as_deref() == Some(owner);
-            let queue = list_until(&client, &directory, &self.naming, &is_own).await?;
+            let queue = list_until(&client, &directory, &self.naming, &|contender, _| is_own(contender)).await?;
             let Some(old) = queue.into_iter().find(is_own) else { return Ok(None) };
             let Some(digits) = self.naming.digits(path::name(&old.path)) else {
                 return Err(Error::Malformed { path: old.path, detail: "a name with a sequence number" });

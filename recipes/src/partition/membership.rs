@@ -46,13 +46,11 @@ impl PartitionMembershipWatcher {
             // Resolves immediately if the directory has not been read in this session yet.
             self.children.changed().await;
             tokio::time::sleep(self.rebalance_delay).await;
-            match self.children.refresh().await {
-                Err(Error::SessionExpired) => {
-                    self.children.switch_session(next_session(&self.client)?);
-                    self.last_yielded = None;
-                    continue;
-                }
-                refreshed => refreshed?,
+            // After an expiry, read again without a second delay. This member's items have no holder meanwhile.
+            while let Err(error) = self.children.refresh().await {
+                let Error::SessionExpired = error else { return Err(error) };
+                self.children.switch_session(next_session(&self.client)?);
+                self.last_yielded = None;
             }
             // A non-ephemeral znode represents no process, so its items would never have a holder.
             let found = self.children.children().filter(|(_, _, stat)| stat.ephemeral_owner != 0);

@@ -66,8 +66,12 @@ impl QueueItemClaimAttempt<'_> {
         let owner = mark::append(self.config.consumer.as_bytes(), &mark);
         until_writable(self.client).await;
         let mut cleanup = ZnodeCleanupGuard::arm(self.client, ZnodeCleanupTarget::Marked { path: lock.clone(), mark });
-        let Some(czxid) = self.try_until_known(&lock, &item, &owner).await? else {
-            cleanup.disarm();
+        let mut may_own_lock = false;
+        let Some(czxid) = self.try_until_known(&lock, &item, &owner, &mut may_own_lock).await? else {
+            // An armed cleanup waits until the lock is readable, and deletes it only if this claim created it.
+            if !may_own_lock {
+                cleanup.disarm();
+            }
             return Ok(None);
         };
         let node = CreatedZnodeId { path: lock, czxid };
@@ -85,7 +89,15 @@ impl QueueItemClaimAttempt<'_> {
     }
 
     /// Retries the claim until its outcome is known. Returns the lock's czxid if the claim succeeded.
-    async fn try_until_known(&self, lock: &str, item: &str, owner: &Bytes) -> Result<Option<Zxid>, Error> {
+    ///
+    /// Sets `may_own_lock` if an attempt may have been applied, but the lock's ACL hides its owner.
+    async fn try_until_known(
+        &self,
+        lock: &str,
+        item: &str,
+        owner: &Bytes,
+        may_own_lock: &mut bool,
+    ) -> Result<Option<Zxid>, Error> {
         let mut backoff = Backoff::new();
         loop {
             let multi = self.client.multi();
@@ -108,8 +120,12 @@ impl QueueItemClaimAttempt<'_> {
                 ItemClaimOutcome::Lost => return Ok(None),
                 ItemClaimOutcome::Unknown => {}
             }
-            if let Some(czxid) = self.find_own_lock(lock, owner).await? {
-                return Ok(Some(czxid));
+            match self.find_own_lock(lock, owner).await {
+                Ok(Some(czxid)) => return Ok(Some(czxid)),
+                Ok(None) => {}
+                // The lock most likely belongs to another consumer, so the take must not fail.
+                Err(error) if error.code() == Some(ErrorCode::NoAuth) => *may_own_lock = true,
+                Err(error) => return Err(error.into()),
             }
             backoff.pause().await;
         }
@@ -135,15 +151,14 @@ impl QueueItemClaimAttempt<'_> {
     }
 
     /// Returns the lock's czxid if an earlier attempt created it. Calls `sync` first, so the read is not stale.
-    async fn find_own_lock(&self, lock: &str, owner: &Bytes) -> Result<Option<Zxid>, Error> {
+    async fn find_own_lock(&self, lock: &str, owner: &Bytes) -> Result<Option<Zxid>, client::Error> {
         until_answered(|| self.client.sync(lock)).await?;
         match until_answered(|| self.client.get_data(lock)).await {
             Ok((found, stat)) => {
                 Ok((found == *owner && is_owner(&self.client.downgrade(), &stat)).then_some(stat.czxid))
             }
-            // A consumer must be able to read its own locks, so an unreadable one belongs to another consumer.
-            Err(error) if error.is_no_node() || error.code() == Some(ErrorCode::NoAuth) => Ok(None),
-            Err(error) => Err(error.into()),
+            Err(error) if error.is_no_node() => Ok(None),
+            Err(error) => Err(error),
         }
     }
 }

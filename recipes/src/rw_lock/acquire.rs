@@ -10,12 +10,12 @@ use tracing::{Instrument, debug_span};
 
 use super::guard::RwLockConversionOptions;
 use super::naming::RwLockContenderNamingScheme;
-use super::{RwLockContender, RwLockGuard, RwLockModeMarker, RwLockNaming};
+use super::{RwLockContender, RwLockGuard, RwLockMode, RwLockModeMarker, RwLockNaming};
 use crate::common::error::Error;
 use crate::guard::held::{HeldResource, with};
 use crate::session::ambient;
 use crate::wait_queue::builder::{AcquireOptions, options};
-use crate::wait_queue::contenders::list;
+use crate::wait_queue::contenders::{ContenderInfo, list_until};
 use crate::wait_queue::ticket::WaitQueueTicket;
 
 /// A builder for acquiring a read-write lock for [reading](super::RwLockReadMarker) or
@@ -85,8 +85,18 @@ impl<A: RwLockModeMarker> RwLockBuilder<A> {
     ///
     /// If the first contender is a writer, it holds the lock. Otherwise all readers before the first writer hold it.
     pub async fn contenders(self) -> Result<Vec<RwLockContender>, Error> {
+        self.list_contenders(false).await
+    }
+
+    /// Lists the contenders in queue order. With `only_holders`, the waiters are omitted and need not be readable.
+    pub(super) async fn list_contenders(self, only_holders: bool) -> Result<Vec<RwLockContender>, Error> {
         let client = ambient::select(self.options.client.clone(), &self.options.path).await?;
-        let queue = list(&client, &self.options.path, &self.naming_scheme()).await?;
+        let naming = self.naming;
+        let is_writer = |name: &str| matches!(naming.parse(name), Some((RwLockMode::Write, _)));
+        let is_last = |contender: &ContenderInfo, next: Option<&str>| {
+            only_holders && (is_writer(path::name(&contender.path)) || next.is_some_and(is_writer))
+        };
+        let queue = list_until(&client, &self.options.path, &self.naming_scheme(), &is_last).await?;
         let with_mode = queue.into_iter().filter_map(|contender| {
             let (mode, _) = self.naming.parse(path::name(&contender.path))?;
             Some(RwLockContender { mode, contender })

@@ -2,7 +2,7 @@
 
 use menagerie_core::client::Client;
 
-use super::{RwLockBuilder, RwLockContender, RwLockMode, RwLockNaming, RwLockReadMarker, RwLockWriteMarker};
+use super::{RwLockBuilder, RwLockContender, RwLockNaming, RwLockReadMarker, RwLockWriteMarker};
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::guard::revocation_request::RevocationRequestEncoding;
@@ -123,9 +123,7 @@ impl RwLockHandle {
         // Sync first: a lagging server may not have seen the holder acquire through another server.
         until_answered(|| client.sync(&self.path)).await?;
         loop {
-            let mut holders = self.contenders().await?;
-            let readers = holders.iter().take_while(|one| one.mode == RwLockMode::Read).count();
-            holders.truncate(readers.max(1));
+            let holders = self.read().list_contenders(true).await?;
             if holders.is_empty() {
                 return Ok(holders);
             }

@@ -189,7 +189,9 @@ impl ScheduleStatus {
     pub(super) fn trim(&mut self, limit: usize) {
         let end_order = |record: &ScheduleTickHistoryEntry| {
             let is_final = record.outcome != ScheduleTickOutcome::Running;
-            is_final.then(|| (record.ended.unwrap_or(record.recorded), record.scheduled))
+            // If the clock went back during a run, its end is earlier than its start, and maybe than all other ends.
+            let ended = record.ended.map_or(record.recorded, |ended| ended.max(record.recorded));
+            is_final.then_some((ended, record.scheduled))
         };
         let mut ends: Vec<_> = self.history.iter().filter_map(end_order).collect();
         ends.sort_unstable();

@@ -21,6 +21,8 @@ use crate::wait_queue::ticket::WaitQueueTicket;
 /// The maximum number of permits in one request. Each needs memory before the client can check the size of the multi.
 /// This is about ten times as many as the default `jute.maxbuffer` allows.
 const MAX_PERMITS_PER_REQUEST: u32 = 100_000;
+/// The maximum size of the extra copies of the payload in one request, which has one copy per permit.
+const MAX_COPIED_PAYLOAD_BYTES: u64 = 64 << 20;
 
 /// A builder for acquiring semaphore permits. Await it to wait for the permits and get a guard.
 ///
@@ -153,6 +155,11 @@ impl SemaphoreAcquireBuilder {
         }
         if self.count > MAX_PERMITS_PER_REQUEST {
             return Err(Error::Invalid(format!("{path}: {} permits do not fit in one request", self.count)));
+        }
+        let (count, bytes) = (self.count, self.options.payload.len() as u64);
+        if u64::from(count - 1).saturating_mul(bytes) > MAX_COPIED_PAYLOAD_BYTES {
+            let reason = format!("{count} permits with a payload of {bytes} bytes each do not fit in one request");
+            return Err(Error::Invalid(format!("{path}: {reason}; use a smaller payload")));
         }
         match &self.permits {
             SemaphoreLimit::Fixed(permits) if self.count > *permits => {

@@ -31,7 +31,7 @@ pub enum TopicStartPosition {
 /// A position in a topic, immediately after one message.
 ///
 /// Store the token together with the effects of processing the message, and use it to resume after a restart. It
-/// converts to and from a string.
+/// converts to and from a string. With the `json` feature, serde also represents it as that string.
 ///
 /// ```
 /// use menagerie_recipes::topic::TopicResumeToken;
@@ -40,7 +40,6 @@ pub enum TopicStartPosition {
 /// # Ok::<(), menagerie_recipes::Error>(())
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "json", derive(serde::Serialize, serde::Deserialize))]
 pub struct TopicResumeToken {
     /// The czxid of the messages directory. Sequence numbers restart when the directory is recreated.
     pub(super) epoch: i64,
@@ -68,6 +67,21 @@ impl FromStr for TopicResumeToken {
             Some(TopicResumeToken { epoch, sequence: number::parse(sequence)? })
         };
         parse().ok_or_else(|| Error::Invalid(format!("invalid topic token {text:?}")))
+    }
+}
+
+// A derived implementation would contain a `u128`, which serde cannot read inside a tagged enum or a flattened struct.
+#[cfg(feature = "json")]
+impl serde::Serialize for TopicResumeToken {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+#[cfg(feature = "json")]
+impl<'de> serde::Deserialize<'de> for TopicResumeToken {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
     }
 }
 

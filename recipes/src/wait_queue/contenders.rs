@@ -63,16 +63,16 @@ pub(crate) async fn list(
     directory: &str,
     naming: &dyn ContenderNamingScheme,
 ) -> Result<Vec<ContenderInfo>, Error> {
-    list_until(client, directory, naming, &|_| false).await
+    list_until(client, directory, naming, &|_, _| false).await
 }
 
-/// Like [`list`], but ends with the first contender for which `is_last` returns `true`. Later contenders need not be
-/// readable.
+/// Like [`list`], but ends with the first contender for which `is_last` returns `true`. Its second argument is the name
+/// of the next contender's znode. Later contenders need not be readable.
 pub(crate) async fn list_until(
     client: &Client,
     directory: &str,
     naming: &dyn ContenderNamingScheme,
-    is_last: &(dyn Fn(&ContenderInfo) -> bool + Sync),
+    is_last: &(dyn Fn(&ContenderInfo, Option<&str>) -> bool + Sync),
 ) -> Result<Vec<ContenderInfo>, Error> {
     let mut names = children_or_empty(client, directory).await?;
     loop {
@@ -226,19 +226,19 @@ async fn read_contenders(
     client: &Client,
     directory: &str,
     queue: &[String],
-    is_last: &(dyn Fn(&ContenderInfo) -> bool + Sync),
+    is_last: &(dyn Fn(&ContenderInfo, Option<&str>) -> bool + Sync),
 ) -> Result<(Vec<ContenderInfo>, Vec<String>), Error> {
     // Send all reads before awaiting any, so that they share one round trip.
     let reads: Vec<_> =
         queue.iter().map(|name| path::join(directory, name)).map(|path| (client.get_data(&path), path)).collect();
     let (mut found, mut missing) = (Vec::with_capacity(reads.len()), Vec::new());
-    for (read, path) in reads {
+    for (index, (read, path)) in reads.into_iter().enumerate() {
         match await_or_retry(read, || client.get_data(&path)).await {
             Ok((data, stat)) => found.push(decode(path, &data, &stat)),
             Err(error) if error.is_no_node() => missing.push(path::name(&path).to_owned()),
             Err(error) => return Err(error.into()),
         }
-        if found.last().is_some_and(is_last) {
+        if found.last().is_some_and(|last| is_last(last, queue.get(index + 1).map(String::as_str))) {
             break;
         }
     }

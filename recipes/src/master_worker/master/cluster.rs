@@ -61,6 +61,7 @@ pub(super) struct TaskSchedulingState {
 #[derive(Debug, Default)]
 pub(super) struct WorkerSchedulingState {
     pub(super) registration: Option<(WorkerRecord, Stat)>,
+    /// Whether the inbox exists and the master can read it.
     pub(super) has_inbox: bool,
     pub(super) assigned: BTreeMap<TaskName, TaskAssignmentLiveness>,
     /// The time until which the master does not write to the inbox, after an ACL or a quota has rejected a write.

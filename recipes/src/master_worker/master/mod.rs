@@ -119,9 +119,9 @@ impl Master {
     /// they are deleted. If a quota refuses the master's own znode, it logs a warning and waits for space.
     ///
     /// # Errors
-    /// Fails if the name or the root is invalid, if the client has ended, or if the master cannot determine the current
-    /// assignments, for example because an ACL prevents it from reading a worker's inbox. Also fails if the server
-    /// rejects the deletion of the master's znode at the end of a term.
+    /// Fails if the name or the root is invalid, if the client has ended, or if an ACL prevents the master from
+    /// listing the tasks, the workers or the inboxes. Also fails if the server rejects the deletion of the master's
+    /// znode at the end of a term.
     ///
     /// # Cancel safety
     /// Dropping the future resigns, and removes the master's znode and watches.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use menagerie_core::client::{Error, Version, WatchedEventKind};
-use menagerie_core::wire::{Stat, Zxid};
+use menagerie_core::wire::{ErrorCode, Stat, Zxid};
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
@@ -60,7 +60,7 @@ pub(super) struct MasterTaskScheduler<'a> {
     deferred: BTreeSet<TaskName>,
     /// The deferred tasks that were retried last. Their errors have already been logged.
     retried: BTreeSet<TaskName>,
-    /// The workers to read again at every tick, because the last read of their registration was denied.
+    /// The workers to read again at every tick, because a read of their registration or inbox was denied.
     unreadable_workers: BTreeSet<WorkerName>,
     /// Whether the last multi failed because an ACL or a quota denied a repair, which is a write that ends an
     /// assignment or deletes an expired task. If so, the next multi prefers other work.
@@ -117,7 +117,7 @@ impl<'a> MasterTaskScheduler<'a> {
             self.list().await?;
         }
         self.fire_timers();
-        self.find_hidden_workers().await?;
+        self.find_hidden_workers().await;
         while let Some(worker) = self.cluster.stale_workers.pop_first() {
             self.read_worker(&worker).await?;
         }
@@ -146,25 +146,16 @@ impl<'a> MasterTaskScheduler<'a> {
     }
 
     /// If the check is due, looks for workers whose registration caused no event, because their znodes were unreadable.
-    async fn find_hidden_workers(&mut self) -> Result<(), Error> {
+    async fn find_hidden_workers(&mut self) {
         let MasterTerm { client, paths, .. } = self.term;
         if self.next_worker_check > Instant::now() {
-            return Ok(());
+            return;
         }
         self.next_worker_check = Instant::now() + WORKER_CHECK_INTERVAL;
         // Ignore errors: the next check repeats the listing, and the watch reports the end of the session.
-        for worker in children_or_empty(client, &paths.workers).await.unwrap_or_default() {
-            if self.cluster.workers.contains_key(worker.as_str()) {
-                continue;
-            }
-            // `read_worker` fails on an unreadable inbox, which would stop this master.
-            match children_or_empty(client, &paths.inbox(&worker)).await {
-                Ok(_) => drop(self.cluster.stale_workers.insert(worker.into())),
-                Err(error) if is_session_over(&error) => return Err(error),
-                Err(error) => warn!(worker, %error, "cannot read the worker's inbox; assigning no tasks to it"),
-            }
-        }
-        Ok(())
+        let mut workers = children_or_empty(client, &paths.workers).await.unwrap_or_default();
+        workers.retain(|worker| !self.cluster.workers.contains_key(worker.as_str()));
+        self.cluster.stale_workers.extend(workers.into_iter().map(WorkerName::from));
     }
 
     fn apply_events(&mut self) {
@@ -260,7 +251,16 @@ impl<'a> MasterTaskScheduler<'a> {
             }
         };
         let registered = registration.as_ref().map(|(_, stat)| stat.czxid);
-        let inbox = self.read_inbox(worker, registered).await?;
+        let inbox = match self.read_inbox(worker, registered).await {
+            Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
+                if !was_unreadable {
+                    warn!(%worker, %error, "cannot read the worker's inbox; assigning no tasks to it");
+                }
+                self.suspend_worker(worker);
+                return Ok(());
+            }
+            inbox => inbox?,
+        };
         let known = self.cluster.workers.get(worker).and_then(|entry| entry.registration.as_ref());
         // The czxid of an unreadable registration is unknown, so it cannot show that the worker was replaced.
         let has_changed = if was_unreadable || self.unreadable_workers.contains(worker) {
@@ -284,6 +284,17 @@ impl<'a> MasterTaskScheduler<'a> {
         }
         self.cluster.on_worker_read(worker, registration, inbox);
         Ok(())
+    }
+
+    /// Gives a worker no tasks and keeps its inbox, until a read of the inbox succeeds.
+    ///
+    /// The worker keeps the assignments that this master knows. Any others are invisible, so their tasks are assigned
+    /// again. That is better than stopping, because every standby master would stop for the same reason.
+    fn suspend_worker(&mut self, worker: &WorkerName) {
+        self.unreadable_workers.insert(Arc::clone(worker));
+        if let Some(entry) = self.cluster.workers.get_mut(worker) {
+            entry.has_inbox = false;
+        }
     }
 
     /// Reads a worker's assignments. `registered` is the czxid of its registration, if it has one.
