@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::file_names::log_files;
-use super::log_reader::{LogFileEndState, LogFileTxn, LogReader};
+use super::log_reader::{LogFileEndState, LogFileTxn, LogReader, may_reuse_zxid};
 use super::{Disk, Error};
 use crate::wire::Zxid;
 
@@ -27,6 +27,8 @@ pub struct LogIterator {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     files: VecDeque<PathBuf>,
+    /// The file before the first of `files`, until the first transaction has been read.
+    preceding: Option<PathBuf>,
     current: Option<LogReader>,
     /// Whether a transaction has been read from the current file.
     has_entry_from_file: bool,
@@ -56,6 +58,7 @@ impl LogIterator {
         Ok(LogIterator {
             disk: disk.clone(),
             dir: dir.to_owned(),
+            preceding: first.checked_sub(1).map(|index| files[index].1.clone()),
             files: files.into_iter().skip(first).map(|(_, path)| path).collect(),
             current: None,
             has_entry_from_file: false,
@@ -117,6 +120,9 @@ impl LogIterator {
                 Err(error) => self.skip_or_fail(error)?,
                 Ok(None) => self.finish_file(),
                 Ok(Some(entry)) => {
+                    if self.restart_at_preceding_file(&entry) || self.is_repeat(&entry)? {
+                        continue;
+                    }
                     self.check_order(&entry)?;
                     self.is_after_corruption = false;
                     self.last = entry.zxid;
@@ -166,6 +172,24 @@ impl LogIterator {
         self.current.as_mut().map_or(Ok(()), |reader| reader.skip_corruption().map(drop))
     }
 
+    /// Goes back by one file if the very first transaction read may only reuse the zxid `from`. The real transaction is
+    /// then at the end of the preceding file.
+    fn restart_at_preceding_file(&mut self, entry: &LogFileTxn) -> bool {
+        let Some(preceding) = self.preceding.take() else { return false };
+        if entry.zxid != self.from || !may_reuse_zxid(&entry.bytes) {
+            return false;
+        }
+        self.files.push_front(entry.path.to_path_buf());
+        self.files.push_front(preceding);
+        self.current = None;
+        true
+    }
+
+    fn is_repeat(&self, entry: &LogFileTxn) -> Result<bool, Error> {
+        let Some((previous, _)) = self.ends.last() else { return Ok(false) };
+        entry.is_repeat(&self.disk, previous, self.last, self.max_entry)
+    }
+
     fn finish_file(&mut self) {
         if let Some(reader) = self.current.take()
             && let Some(end) = reader.end()
@@ -209,6 +233,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::storage::{MemDisk, TxnLog, TxnLogOptions};
+    use crate::wire::ErrorCode;
     use crate::wire::jute::Encode;
     use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 
@@ -231,5 +256,40 @@ mod tests {
                 gap.map(|(after, before)| LogGap { after: Zxid(after), before: Zxid(before) }).into_iter().collect();
             assert_eq!(log.gaps(), expected, "{from}");
         }
+    }
+
+    /// Writes one file per slice of `logs`, and returns the zxids that an iterator yields from `from` on. A negative
+    /// number stands for an error transaction that may reuse its zxid.
+    fn replay(logs: &[&[i64]], from: i64) -> Result<Vec<i64>, Error> {
+        let (disk, dir) = (Arc::new(MemDisk::new()) as Arc<dyn Disk>, Path::new("/log"));
+        disk.create_dir_all(dir).unwrap();
+        for numbers in logs {
+            let mut log = TxnLog::open(Arc::clone(&disk), dir, TxnLogOptions::default());
+            for &number in *numbers {
+                let code = if number < 0 { ErrorCode::MarshallingError } else { ErrorCode::NoNode };
+                let (zxid, txn) = (Zxid(number.abs()), Txn::Error { err: code.code() });
+                let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
+                log.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+            }
+            log.sync().unwrap();
+        }
+        let mut log = LogIterator::from_zxid(&disk, dir, Zxid(from), 1000)?;
+        let number = |entry: LogFileTxn| if may_reuse_zxid(&entry.bytes) { -entry.zxid.0 } else { entry.zxid.0 };
+        std::iter::from_fn(|| log.next_entry().transpose()).map(|entry| entry.map(number)).collect()
+    }
+
+    #[test]
+    fn error_at_the_start_of_a_file_is_skipped_only_if_it_reuses_a_zxid() {
+        for from in 1..=4 {
+            assert_eq!(replay(&[&[1, 2, 3], &[-3, 4]], from).unwrap(), [1, 2, 3, 4][from as usize - 1..]);
+            assert_eq!(replay(&[&[1, 2], &[-3, 4]], from).unwrap(), [1, 2, -3, 4][from as usize - 1..]);
+        }
+    }
+
+    /// Regression test: recovery failed if ZooKeeper 3.8.0 had logged transactions again after a log roll.
+    #[test]
+    fn transactions_that_are_in_two_logs_are_replayed_once() {
+        assert_eq!(replay(&[&[1, 2, 3, 4, 5, 6], &[5, 6, 7]], 4).unwrap(), [4, 5, 6, 7]);
+        assert!(replay(&[&[1, 2, 3, 4, -5, 6], &[5, 6, 7]], 4).unwrap_err().is_corruption());
     }
 }

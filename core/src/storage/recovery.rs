@@ -614,6 +614,7 @@ impl LogReplay {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
+    use crate::state::tree::SnapshotCursor;
     use crate::wire::Acl;
     use crate::wire::txn::{CreateTxn, TxnHeader};
 
@@ -767,5 +768,53 @@ mod tests {
         // on.
         let image = LoadedSnapshotImage { digest: None, ..image(0, "ahead") };
         assert_eq!(replay(image), [(128, digests[127]), (256, digests[255])]);
+    }
+
+    /// Regression test: after a start on a fuzzy snapshot of ZooKeeper without its log, new snapshots omitted the
+    /// znodes that were newer than that file's zxid, although the server still served them.
+    #[test]
+    fn znodes_beyond_the_last_zxid_stay_in_later_snapshots() {
+        let (disk, dir) = (Arc::new(crate::storage::MemDisk::new()) as Arc<dyn Disk>, Path::new("/data"));
+        disk.create_dir_all(dir).unwrap();
+        let write = |tree: &DataTree| {
+            let (cursor, options) = (SnapshotCursor::new(tree), snapshot::SnapshotWriteOptions::default());
+            snapshot::write(disk.as_ref(), dir, cursor, &BTreeMap::new(), &options, |visit| visit(tree)).unwrap()
+        };
+        let recovered = || recover(&disk, dir, dir, &StorageRecoveryOptions::default()).unwrap().tree;
+        let mut tree = DataTree::new();
+        for (zxid, txn) in [(5, create("/early")), (9, create("/late"))] {
+            tree.apply(&header(zxid, &txn), &txn, &mut Vec::new());
+        }
+        disk.rename(&write(&tree).path, &dir.join("snapshot.5")).unwrap();
+        let (mut tree, txn) = (recovered(), create("/late/child"));
+        tree.apply(&header(6, &txn), &txn, &mut Vec::new());
+        write(&tree);
+        assert!(recovered().node("/late/child").is_some());
+    }
+
+    /// Regression test: after its `restore` command, ZooKeeper 3.9 assigns zxids below that of the restored tree. The
+    /// digest in its next snapshot has such a zxid, and the file was rejected as older than its name.
+    #[test]
+    fn snapshot_after_zookeepers_restore_is_loaded() {
+        let (memory, dir) = (Arc::new(crate::storage::MemDisk::new()), Path::new("/data"));
+        let disk = Arc::clone(&memory) as Arc<dyn Disk>;
+        disk.create_dir_all(dir).unwrap();
+        let (mut tree, txn) = (DataTree::new(), create("/restored"));
+        tree.apply(&header(0x5000, &txn), &txn, &mut Vec::new());
+        let path = Backup { tree, sessions: BTreeMap::new() }.write(disk.as_ref(), dir, true).unwrap().path;
+        let mut bytes = memory.contents(&path).unwrap();
+        // The trailer: a digest of 20 bytes, a seal of 13, the last zxid and another seal.
+        let digest = bytes.len() - 54;
+        bytes[digest..digest + 8].copy_from_slice(&2_i64.to_be_bytes());
+        for seal in [digest + 20, digest + 41] {
+            let sum = crate::storage::checksum::compute(&bytes[..seal]);
+            bytes[seal..seal + 8].copy_from_slice(&sum.to_be_bytes());
+        }
+        memory.insert_file(&path, &bytes);
+        let recovered = recover(&disk, dir, dir, &StorageRecoveryOptions::default()).unwrap();
+        assert!(recovered.last_zxid == Zxid(0x5000) && recovered.tree.node("/restored").is_some());
+        assert_eq!(Backup::read(disk.as_ref(), &path, 1000, 0, false).unwrap().tree.last_zxid(), Zxid(0x5000));
+        disk.rename(&path, &dir.join("snapshot.6000")).unwrap();
+        assert!(recover(&disk, dir, dir, &StorageRecoveryOptions::default()).is_err(), "the file was renamed");
     }
 }

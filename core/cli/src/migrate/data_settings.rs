@@ -30,11 +30,21 @@ pub(super) fn find(id: i64, config: &ServerConfig, tree: &DataTree) -> Vec<Migra
         let description = format!("{path} has a hard quota, but this zoo.cfg does not enforce quotas");
         warn(description, "zookeeper.enforceQuota=true", "enforceQuota=true");
     }
-    let (bytes, path) = largest_znode(tree);
-    if bytes > config.jute_maxbuffer {
+    if let Some((bytes, path)) = znodes(tree).max()
+        && bytes > config.jute_maxbuffer
+    {
         let description =
             format!("{path} holds {bytes} bytes, but this zoo.cfg limits requests to {} bytes", config.jute_maxbuffer);
         warn(description, "jute.maxbuffer", "jute.maxbuffer to the same value");
+    }
+    // ZooKeeper's `DigestCalculator` hashes paths in the JVM's default charset, and Menagerie always uses UTF-8.
+    if let Some((_, path)) = znodes(tree).find(|(_, path)| !path.is_ascii()) {
+        found.push(MigrationFinding {
+            severity: FindingSeverity::Warning,
+            member: Some(id),
+            description: format!("the path {path} is not ASCII, so the digests match only if ZooKeeper uses UTF-8"),
+            remedy: "on Java 17 or older, first restart all ZooKeeper members with -Dfile.encoding=UTF-8".to_owned(),
+        });
     }
     found
 }
@@ -56,17 +66,35 @@ fn has_hard_limit(tree: &DataTree, path: &str) -> bool {
     limits.is_some_and(|limits| limits.count_hard_limit() >= 0 || limits.bytes_hard_limit() >= 0)
 }
 
-/// Returns the data size in bytes and the path of the largest znode.
-fn largest_znode(tree: &DataTree) -> (usize, String) {
-    let mut largest = (0, String::new());
+/// Returns the data size in bytes and the path of each znode.
+fn znodes(tree: &DataTree) -> impl Iterator<Item = (usize, String)> {
     let mut paths = vec!["/".to_owned()];
-    while let Some(path) = paths.pop() {
-        let Some(node) = tree.node(&path) else { continue };
+    std::iter::from_fn(move || {
+        let path = paths.pop()?;
+        let node = tree.node(&path)?;
         paths.extend(node.children().map(|name| path::join(&path, name)));
-        let bytes = node.data().map_or(0, <[u8]>::len);
-        if bytes > largest.0 {
-            largest = (bytes, path);
-        }
+        Some((node.data().map_or(0, <[u8]>::len), path))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
+    use menagerie_core::wire::{Acl, Zxid};
+
+    use super::*;
+
+    /// Regression test: ZooKeeper hashes paths in the JVM's default charset, so a replaced member seemed to have
+    /// diverged, and no message named the cause.
+    #[test]
+    fn path_that_is_not_ascii_is_reported() {
+        let (path, acl) = ("/caf\u{e9}".to_owned(), Acl::open());
+        let txn = Txn::Create(false, CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: 1 });
+        let mut tree = DataTree::new();
+        assert!(find(1, &ServerConfig::default(), &tree).is_empty());
+        let header = TxnHeader { zxid: Zxid(1), kind: txn.kind().code(), ..TxnHeader::default() };
+        tree.apply(&header, &txn, &mut Vec::new());
+        let found = find(1, &ServerConfig::default(), &tree);
+        assert!(found.iter().any(|finding| finding.remedy.contains("file.encoding")));
     }
-    largest
 }

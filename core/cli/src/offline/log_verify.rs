@@ -132,8 +132,9 @@ fn verify_directory(
     let mut is_intact = true;
     for (index, path) in files.iter().enumerate() {
         let is_last = index + 1 == files.len();
+        let previous = index.checked_sub(1).map(|index| files[index].as_path());
         tool.start_progress(path);
-        let mut findings = verify_file(tool, path, options.limits.max_buffer, &mut history)?;
+        let mut findings = verify_file(tool, path, previous, options.limits.max_buffer, &mut history)?;
         if findings.is_empty && !is_last {
             findings.add_problem(0, "the file is empty, but is not the last log file", history.last);
         }
@@ -209,6 +210,7 @@ pub(super) fn is_intact_snapshot(
 fn verify_file(
     tool: &OfflineToolContext<'_>,
     path: &Path,
+    previous: Option<&Path>,
     max_entry: usize,
     history: &mut TxnLogVerifyState,
 ) -> Result<TxnLogFileVerifyReport, OfflineToolError> {
@@ -227,7 +229,10 @@ fn verify_file(
         findings.exceeds_limit |= next.as_ref().is_err_and(Error::exceeds_limit);
         match next {
             Ok(None) => break,
-            Ok(Some(entry)) => findings.check_entry(&entry, history),
+            Ok(Some(entry)) => match previous.zip(history.last) {
+                Some((previous, last)) if entry.is_repeat(&tool.disk, previous, last, max_entry)? => {}
+                _ => findings.check_entry(&entry, history),
+            },
             Err(Error::Corrupt { offset, reason: description, .. }) => {
                 history.is_at_start = false;
                 findings.add_problem(offset, description, history.last.take());
@@ -389,6 +394,19 @@ mod tests {
             let (is_intact, output) = verify(disk, DIR);
             assert!(!is_intact && output.matches("DAMAGED").count() == 1, "without {file:?}:\n{output}");
         }
+    }
+
+    /// Regression test: transactions that ZooKeeper 3.8.0 had logged again after a log roll were reported as damage.
+    #[test]
+    fn transaction_that_is_repeated_in_the_next_file_is_no_damage() {
+        let disk = data_directory();
+        let (older, newer) = (disk.contents(&log_path((1, 1))).unwrap(), disk.contents(&log_path((1, 3))).unwrap());
+        // Each file has a header of 16 bytes and two records of equal length.
+        let second_record = &older[16 + (older.len() - 16) / 2..];
+        disk.remove(&log_path((1, 3))).unwrap();
+        disk.insert_file(&log_path((1, 2)), &[&newer[..16], second_record, &newer[16..]].concat());
+        let (is_intact, output) = verify(disk, DIR);
+        assert!(is_intact, "{output}");
     }
 
     /// Regression test: a snapshot that no server can load excused a missing log before it.

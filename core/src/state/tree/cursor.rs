@@ -7,7 +7,8 @@
 //! - A znode deleted since then may be in the snapshot, and replay deletes it.
 //! - Data set since then may be in the snapshot, and replay sets it again.
 //!
-//! A slot that was reused for a new node is recognised by that node's `czxid`.
+//! A slot that was reused for a new node is recognised by that node's `czxid`. A node that was loaded from a snapshot
+//! is never skipped: ZooKeeper's snapshots can contain znodes whose creation is in no log of this server.
 
 use std::sync::Arc;
 
@@ -125,7 +126,7 @@ impl SnapshotCursor {
             let Some(slot) = self.next_slot() else {
                 return SnapshotTraversalStatus::Done;
             };
-            let Some(node) = tree.arena.get(slot).filter(|node| node.czxid() <= self.start) else {
+            let Some(node) = tree.arena.get(slot).filter(|node| node.is_loaded || node.czxid() <= self.start) else {
                 continue;
             };
             if slot != ROOT {

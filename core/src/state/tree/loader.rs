@@ -79,7 +79,10 @@ impl TreeLoader {
         let Some(parent) = parent.and_then(|(parent, _)| self.find_parent(parent)) else {
             return Err(TreeLoadError::NoParent { path: path.to_owned() });
         };
-        self.tree.insert(NewZnodeContents { path, parent, data, acl: &acl, stat });
+        let slot = self.tree.insert(NewZnodeContents { path, parent, data, acl: &acl, stat });
+        if let Some(node) = self.tree.arena.get_mut(slot) {
+            node.is_loaded = true;
+        }
         Ok(())
     }
 

@@ -24,6 +24,8 @@ pub(super) struct StoredNode {
     has_data: bool,
     /// Whether the node is under `/zookeeper/` and therefore excluded from the digest.
     pub(super) is_system: bool,
+    /// Whether the node was loaded from a snapshot. Its `czxid` can then exceed the tree's last zxid.
+    pub(super) is_loaded: bool,
 }
 
 /// The full stat and child list of a node that differs from a newly created persistent znode.
@@ -57,6 +59,7 @@ impl StoredNode {
             body_cell: 0,
             has_data: false,
             is_system,
+            is_loaded: false,
         };
         node.set_stat(stat);
         node

@@ -21,9 +21,9 @@ use super::file_names::log_files;
 use super::log_format::{FILE_HEADER_BYTES, RECORD_END, RECORD_HEADER_BYTES, header, parse_record_header, zxid_of};
 use super::record_scan::{self, NextValidRecordSearchResult};
 use super::{Disk, Error, checksum};
-use crate::wire::Zxid;
 use crate::wire::jute::{Decode, Encode};
-use crate::wire::txn::TxnRecord;
+use crate::wire::txn::{Txn, TxnRecord};
+use crate::wire::{ErrorCode, Zxid};
 
 const READ_BUFFER_BYTES: usize = 256 << 10;
 
@@ -93,6 +93,44 @@ impl LogFileTxn {
             Error::corrupt(&self.path, self.offset, reason)
         })
     }
+
+    /// Returns whether this transaction is out of order only because it repeats part of the log file `previous`, which
+    /// ends at `last`. Readers skip such a transaction, as they do within one file.
+    ///
+    /// # Errors
+    /// Returns [`Error::Io`] if `previous` cannot be read.
+    pub fn is_repeat(
+        &self,
+        disk: &Arc<dyn Disk>,
+        previous: &Path,
+        last: Zxid,
+        max_entry: usize,
+    ) -> Result<bool, Error> {
+        if self.zxid > last {
+            return Ok(false);
+        }
+        if self.zxid == last && may_reuse_zxid(&self.bytes) {
+            return Ok(true);
+        }
+        let find_original = || {
+            let mut reader = LogReader::open(disk, previous, max_entry)?;
+            reader.skip_before(self.zxid)?;
+            while let Some(original) = reader.next_entry()? {
+                if original.zxid >= self.zxid {
+                    return Ok(original.bytes == self.bytes);
+                }
+            }
+            Ok(false)
+        };
+        find_original().or_else(|error: Error| if error.is_corruption() { Ok(false) } else { Err(error) })
+    }
+}
+
+/// Returns whether `entry` is an error transaction of the kind that ZooKeeper 3.9 logs with the zxid of the previous
+/// transaction. It changes no state.
+pub(super) fn may_reuse_zxid(entry: &Bytes) -> bool {
+    let error = Txn::Error { err: ErrorCode::MarshallingError.code() };
+    TxnRecord::from_bytes(entry).is_ok_and(|record| record.txn == error)
 }
 
 /// How a log file ends.
@@ -295,7 +333,8 @@ impl LogReader {
                 let Some(reason) = reject(&record) else { return Ok(Some(self.accept(record))) };
                 break InvalidLogRecordReason::MaybeTorn(reason);
             }
-            if !self.is_duplicate(&record)? {
+            let reuses_zxid = record.zxid == self.last && may_reuse_zxid(&record.bytes);
+            if !reuses_zxid && !self.is_duplicate(&record)? {
                 break InvalidLogRecordReason::Corrupt(
                     format!("the transaction {} follows {}", record.zxid, self.last).into(),
                 );

@@ -7,7 +7,7 @@ use super::*;
 use crate::storage::MemDisk;
 use crate::storage::log_format::{MIN_ENTRY_BYTES, ZXID_OFFSET};
 use crate::wire::jute::JuteWrite;
-use crate::wire::txn::{Txn, TxnHeader};
+use crate::wire::txn::TxnHeader;
 
 const LIMIT: usize = 4096;
 
@@ -284,4 +284,16 @@ fn concurrent_append_is_not_reported_as_corruption() {
     mem.insert_file(path, &whole);
     let rest = std::iter::from_fn(|| reader.next_entry().unwrap()).map(|entry| entry.zxid.0);
     assert_eq!(rest.collect::<Vec<_>>(), [2, 3]);
+}
+
+/// Regression test: a log of ZooKeeper 3.9 was reported as damaged if an error transaction repeated the previous zxid.
+#[test]
+fn error_that_repeats_the_previous_zxid_is_skipped() {
+    let log = |zxid| {
+        let txn = Txn::Error { err: ErrorCode::MarshallingError.code() };
+        let header = TxnHeader { zxid: Zxid(zxid), kind: txn.kind().code(), ..TxnHeader::default() };
+        [file().0, record(&TxnRecord { header, txn, digest: None }.to_bytes()), record(&entry(4, 100))].concat()
+    };
+    assert_eq!(read(&log(3)).unwrap(), (vec![1, 2, 3, 4], LogFileEndState::Clean));
+    assert!(read(&log(2)).unwrap_err().is_corruption());
 }

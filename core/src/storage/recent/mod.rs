@@ -13,6 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::file_names::{log_files, snapshot_files};
+use super::log_reader::may_reuse_zxid;
 use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, LogIterator, LogReader};
 use crate::wire::Zxid;
@@ -126,7 +127,11 @@ impl LogFileTail {
             if last.is_some_and(|last| !collector.known_zxids.is_contiguous(last, entry.zxid)) {
                 *self = LogFileTail::default();
             }
-            last = Some(entry.zxid);
+            // The real transaction with this zxid may be at the end of the previous file.
+            if last.replace(entry.zxid).is_none() && may_reuse_zxid(&entry.bytes) {
+                (self.before, self.covers_whole_file) = (Some(entry.zxid), false);
+                continue;
+            }
             self.bytes += entry.bytes.len();
             self.entries.push_back((entry.zxid, entry.bytes));
             while self.entries.len() > collector.max_entries || self.bytes > collector.max_bytes {

@@ -301,3 +301,16 @@ fn damage_before_a_range_never_changes_its_entries() {
     }
     assert!(read_with(FILE_HEADER_BYTES + record_bytes - 2, 0), "the first record's content is not read");
 }
+
+/// A learner that received the error instead of the real transaction 3 would diverge.
+#[test]
+fn error_that_reuses_a_zxid_at_the_start_of_a_file_is_not_returned() {
+    let (_, disk) = disk_with(&[&zxids_in_epoch(0, 1..=3)], &[]);
+    let txn = Txn::Error { err: crate::wire::ErrorCode::MarshallingError.code() };
+    let header = TxnHeader { zxid: Zxid(3), kind: txn.kind().code(), ..TxnHeader::default() };
+    let mut log = TxnLog::open(disk.clone(), LOG, TxnLogOptions::default());
+    log.append(Zxid(3), &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+    log.append(Zxid(4), &entry(Zxid(4))).unwrap();
+    log.sync().unwrap();
+    assert_eq!(all(&disk, Zxid(4)), (Zxid(3), vec![Zxid(4)]));
+}

@@ -36,6 +36,8 @@ pub struct SnapshotReader {
     body: SnapshotBodyDecoder,
     path: PathBuf,
     digest: Option<SnapshotDigest>,
+    /// The highest zxid in the file's name or in a `czxid` so far.
+    newest_zxid: Zxid,
     at_end: bool,
 }
 
@@ -58,7 +60,14 @@ impl SnapshotReader {
             }
             _ => to_storage_error(failure, &path),
         })?;
-        Ok(SnapshotReader { input, body: SnapshotBodyDecoder::new(), path, digest: None, at_end: false })
+        Ok(SnapshotReader {
+            input,
+            body: SnapshotBodyDecoder::new(),
+            path,
+            digest: None,
+            newest_zxid: file.zxid,
+            at_end: false,
+        })
     }
 
     /// Returns the next item, or `None` at the end of the file once the checksums have been verified.
@@ -70,9 +79,14 @@ impl SnapshotReader {
             return Ok(None);
         }
         let item = self.body.next(&mut self.input).map_err(|failure| to_storage_error(failure, &self.path))?;
-        if item.is_none() {
-            self.digest = read_end(&mut self.input).map_err(|failure| to_storage_error(failure, &self.path))?;
-            self.at_end = true;
+        match &item {
+            Some(SnapshotItem::Node { stat, .. }) => self.newest_zxid = self.newest_zxid.max(stat.czxid),
+            Some(_) => {}
+            None => {
+                let digest = read_end(&mut self.input, self.newest_zxid);
+                self.digest = digest.map_err(|failure| to_storage_error(failure, &self.path))?;
+                self.at_end = true;
+            }
         }
         Ok(item)
     }
@@ -115,6 +129,7 @@ fn read_header<S: ChecksumRead>(input: &mut JuteStreamDecoder<S>) -> Result<(), 
 
 fn read_end<S: ChecksumRead>(
     input: &mut JuteStreamDecoder<S>,
+    newest_zxid: Zxid,
 ) -> Result<Option<SnapshotDigest>, JuteStreamDecodeError> {
     let expected = input.checksum();
     if input.long()? != expected {
@@ -123,13 +138,17 @@ fn read_end<S: ChecksumRead>(
     if input.string(&mut Vec::new())? != END_MARKER {
         return Err(input.format_error("the end marker after the checksum is invalid"));
     }
-    read_trailer(input)
+    read_trailer(input, newest_zxid)
 }
 
 /// Reads the optional trailer after the first checksum: a digest, the last zxid, or both, each followed by its own
 /// seal. Only the trailer's length indicates which parts are present.
+///
+/// After its `restore` command, ZooKeeper 3.9 labels the digest with a zxid from before the restored data. If the label
+/// is too old for `newest_zxid`, which the file is known to include, the trailer's last zxid replaces it.
 fn read_trailer<S: ChecksumRead>(
     input: &mut JuteStreamDecoder<S>,
+    newest_zxid: Zxid,
 ) -> Result<Option<SnapshotDigest>, JuteStreamDecodeError> {
     const ZXID: usize = 8 + SEAL_BYTES;
     const DIGEST: usize = 20 + SEAL_BYTES;
@@ -141,11 +160,14 @@ fn read_trailer<S: ChecksumRead>(
     let mut digest = None;
     let read = match bytes.len() {
         0 => Ok(()),
-        ZXID => tail.zxid(),
+        ZXID => tail.zxid().map(drop),
         DIGEST => tail.digest().map(|found| digest = found),
         length if length == DIGEST + ZXID => tail.digest().and_then(|found| {
-            digest = found;
-            tail.zxid()
+            let last_zxid = tail.zxid()?;
+            let is_too_old = |found: &SnapshotDigest| found.zxid.0 < newest_zxid.0.saturating_sub(1);
+            digest =
+                found.map(|found| if is_too_old(&found) { SnapshotDigest { zxid: last_zxid, ..found } } else { found });
+            Ok(())
         }),
         _ => tail.skip_v1_digest(),
     };
@@ -178,12 +200,12 @@ impl SnapshotTrailerReader<'_> {
         self.int()?;
         self.string()?;
         self.verify_seal()?;
-        if self.reader.remaining() == 0 { Ok(()) } else { self.zxid() }
+        if self.reader.remaining() == 0 { Ok(()) } else { self.zxid().map(drop) }
     }
 
-    fn zxid(&mut self) -> Result<(), String> {
-        self.long()?;
-        self.verify_seal()
+    fn zxid(&mut self) -> Result<Zxid, String> {
+        let zxid = Zxid(self.long()?);
+        self.verify_seal().map(|()| zxid)
     }
 
     fn long(&mut self) -> Result<i64, String> {
