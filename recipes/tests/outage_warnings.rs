@@ -338,3 +338,22 @@ async fn leader_watcher_recovers_from_the_watch_limit() -> TestResult {
     drop(filler);
     eventually("the leader is seen", async || Ok(watcher.now()), Option::is_some).await.map(drop)
 }
+
+/// Regression test: the watch channel of a shared value stopped for good at the watch limit.
+#[tokio::test]
+async fn shared_value_watch_recovers_from_the_watch_limit() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let (_directory, _server, client) = crate::support::start_with_watch_limit(1).await?;
+    let value = menagerie_recipes::SharedValue::open("/a-shared-value", 1).on(&client).await?;
+    let mut fillers = Vec::new();
+    while let Ok(filler) = client.exists_and_watch(&format!("/f{}", fillers.len())).await {
+        fillers.push(filler);
+    }
+    let mut updates = value.watch().await?;
+    wait_for_log_line(&lines, &["WARN", "BADARGUMENTS"]).await?;
+    drop(fillers);
+    value.set(&2).await?;
+    soon("the update arrives", updates.wait_for(|now| now.value == 2)).await??;
+    Ok(())
+}

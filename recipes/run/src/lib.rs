@@ -6,12 +6,12 @@
 compile_error!("menagerie-run needs Unix signals and process groups; on Windows, build it in WSL");
 
 /// Prints a line to standard error, after the program's name. Unlike `eprintln!`, it does not panic if the stream is
-/// closed.
+/// closed, or hang if the stream is blocked.
 macro_rules! note {
     ($($text:tt)*) => {{
         use std::io::Write as _;
         let line = format!($($text)*).replace('\n', " ");
-        let _ = std::io::stderr().write_all(format!("menagerie-run: {line}\n").as_bytes());
+        let _ = $crate::stderr::QueuedStderrWriter.write_all(format!("menagerie-run: {line}\n").as_bytes());
     }};
 }
 
@@ -24,6 +24,7 @@ mod program;
 mod register;
 mod session;
 mod signals;
+mod stderr;
 mod tasks;
 mod values;
 mod watch;

@@ -6,11 +6,13 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
 use futures_util::FutureExt;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::prelude::*;
 
 use crate::error::{MenagerieRunCliError, SubcommandResult};
 use crate::session::{ConnectCliOptions, MenagerieRunCliSession};
 use crate::signals::ForwardedSignals;
+use crate::stderr::{self, QueuedStderrWriter};
 use crate::{cron, lock, register, tasks, watch, watchdog, worker};
 
 const LOG_VARIABLE: &str = "MENAGERIE_LOG";
@@ -143,6 +145,7 @@ pub fn run() -> ExitCode {
         }
         error.exit_code()
     });
+    stderr::flush();
     code.into()
 }
 
@@ -162,8 +165,8 @@ fn try_run() -> SubcommandResult {
         .kerberos_environment()
         .ensure_set()
         .map_err(MenagerieRunCliError::io("restart with the Kerberos environment"))?;
-    if std::env::var_os(LOG_VARIABLE).is_some() {
-        start_logging(EnvFilter::from_env(LOG_VARIABLE));
+    if let Some(filter) = filter_from_environment() {
+        start_logging(filter);
     }
     let outcome = match command {
         CliCommand::Service(command) => runtime.block_on(Box::pin(run_service(&command, &connect))),
@@ -206,7 +209,7 @@ async fn connect_and_serve(
     let session: &MenagerieRunCliSession = &signals.unless_interrupted(connect.connect()).await??;
     // `lock` logs nothing by default: it shares standard error with a short command, and reports each failure itself.
     if !matches!(command, LongRunningSubcommand::Lock(_)) {
-        start_logging(EnvFilter::new("warn"));
+        start_logging(Targets::new().with_default(LevelFilter::WARN));
     }
     let outcome = match command {
         LongRunningSubcommand::Lock(options) => lock::lock(options, session, signals).boxed_local(),
@@ -224,7 +227,7 @@ async fn connect_and_serve(
 
 async fn run_task_command(command: &TaskSubcommand, connect: &ConnectCliOptions) -> SubcommandResult {
     let session = connect.connect().await?;
-    start_logging(EnvFilter::new("warn"));
+    start_logging(Targets::new().with_default(LevelFilter::WARN));
     let client = &session.client;
     let outcome = match command {
         TaskSubcommand::Submit(options) => tasks::submit(options, client).boxed_local(),
@@ -239,10 +242,22 @@ async fn run_task_command(command: &TaskSubcommand, connect: &ConnectCliOptions)
 }
 
 /// Logs to standard error. Only the first call has an effect.
-fn start_logging(filter: EnvFilter) {
-    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false);
-    // By default, a failed write is reported with `eprintln!`, which panics because standard error fails again.
-    let _ = subscriber.log_internal_errors(false).try_init();
+fn start_logging(filter: Targets) {
+    let layer = tracing_subscriber::fmt::layer().with_writer(|| QueuedStderrWriter).with_ansi(false);
+    let _ = tracing_subscriber::registry().with(layer).with(filter).try_init();
+}
+
+/// Parses `MENAGERIE_LOG` as a list of levels and `target=level` pairs. Reports an invalid value, and ignores it.
+fn filter_from_environment() -> Option<Targets> {
+    let text = std::env::var(LOG_VARIABLE).ok().filter(|text| !text.trim().is_empty())?;
+    // `Targets` reads an empty item as the level `error`, and a span filter or a misspelled level as a target's name.
+    let items: Vec<_> = text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
+    let is_valid = |item: &&str| !item.contains('[') && (item.contains('=') || item.parse::<LevelFilter>().is_ok());
+    let filter = items.join(",").parse().ok().filter(|_| items.iter().all(is_valid));
+    if filter.is_none() {
+        note!("ignoring the invalid {LOG_VARIABLE}={text}; use a list such as warn,menagerie_recipes=debug");
+    }
+    filter
 }
 
 /// Shortens clap's message to its first paragraph and one hint, on one line.

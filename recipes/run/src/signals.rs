@@ -73,6 +73,7 @@ impl ForwardedSignals {
     /// script after Ctrl-C only if the current program dies of the signal.
     pub(crate) fn reraise_sigint(&self, code: u8) {
         if self.has_received_sigint && code == 130 {
+            crate::stderr::flush();
             // Safe code can restore a signal's default action only with `exec`. If `/bin/sh` cannot be run, this
             // function returns and the process exits normally.
             let _ = Command::new("/bin/sh").args(["-c", "kill -INT $$; exit 130"]).exec();

@@ -140,6 +140,23 @@ impl<T> SharedValueWatchLoop<T> {
         None
     }
 
+    /// Like [`next`](Self::next), but retries for as long as the server's limit on watches is reached.
+    async fn next_despite_watch_limit(&mut self) -> Option<Result<ValueChange<T>, Error>> {
+        let mut backoff = retry::Backoff::new();
+        loop {
+            match self.next().await {
+                Some(Err(Error::Client(error))) if retry::is_watch_limit(&error) => {
+                    if backoff.is_initial() {
+                        warn!(path = self.path, %error, "watch limit reached; the shared value is outdated until a retry succeeds");
+                    }
+                    self.is_finished = false;
+                    backoff.pause().await;
+                }
+                change => return change,
+            }
+        }
+    }
+
     /// Reads the znode and sets a watch. Returns `None` if it is unchanged, or if it must be read again.
     async fn read_and_watch(&mut self) -> Result<Option<Result<ValueChange<T>, Error>>, client::Error> {
         match self.client.get_data_and_watch(&self.path).await {
@@ -174,7 +191,7 @@ pub(super) async fn forward_to_channel<T>(
         let change = tokio::select! {
             biased;
             () = sender.closed() => return,
-            change = watcher.next() => change,
+            change = watcher.next_despite_watch_limit() => change,
         };
         match change {
             Some(Ok(ValueChange::Set(value))) => {

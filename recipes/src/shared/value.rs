@@ -154,7 +154,8 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     ///
     /// A background task updates the channel for as long as any clone of the receiver exists, across session expiries.
     /// Undecodable payloads and deletions are logged and leave the channel unchanged. [`watch::Receiver::changed`]
-    /// fails once the updates have stopped, because the client was closed or the server rejected a read.
+    /// fails once the updates have stopped, because the client was closed or the server rejected a read. At
+    /// the server's limit on watches, the updates only pause, and a warning is logged.
     ///
     /// A panic during decoding counts as an undecodable payload.
     ///

@@ -907,3 +907,47 @@ fn acl_protects_locks_tasks_dead_letters_and_requeued_tasks() -> TestResult {
     let expected = "'sasl,'bob\n: cdrwa\n'world,'anyone\n: r\n".repeat(4);
     check_script(&server.connect_string(), &format!("JAAS='{}'{script}", jaas.path()), &expected)
 }
+
+/// Regression test: a write to a full standard error blocked the runner, so it did not kill its other commands.
+#[test]
+fn worker_kills_its_commands_if_standard_error_is_blocked() -> TestResult {
+    let script = r#"
+        mkfifo err; exec 3<> err
+        dd if=/dev/zero of=err bs=4096 oflag=nonblock 2> /dev/null
+        echo 'read m; [ $m = stubborn ] && trap "" TERM; echo $$ > $m.new; mv $m.new $m; exec sleep 600' > job
+        menagerie-run master --root /j &
+        menagerie-run worker k --root /j -j 2 --session-timeout 4s -- sh job 2> err &
+        printf 'polite\nstubborn\n' | menagerie-run submit k --root /j --lines > /dev/null
+        await polite; await stubborn; kill -STOP $SERVER
+        alive() { grep -qs '^State:.[^Z]' /proc/$(cat stubborn)/status; }
+        for _ in $(seq 200); do alive || break; sleep 0.1; done
+        alive && echo survived || echo killed
+        kill -CONT $SERVER; kill -9 $(jobs -p)"#;
+    check(script, "killed\n")
+}
+
+/// Regression test: a warning to a full standard error stopped the schedule, and the runner kept the leadership.
+#[test]
+fn cron_continues_if_standard_error_is_blocked() -> TestResult {
+    let script = r"
+        mkfifo err; exec 3<> err; touch runs
+        dd if=/dev/zero of=err bs=4096 oflag=nonblock 2> /dev/null
+        menagerie-run cron /s '* * * * * *' -- sh -c 'echo >> runs; exit 1' 2> err &
+        for _ in $(seq 300); do [ $(wc -l < runs) -ge 3 ] && echo continued && break; sleep 0.1; done
+        kill -9 $!";
+    check(script, "continued\n")
+}
+
+/// Regression test: a misspelled or empty `MENAGERIE_LOG` turned the warnings off without a message.
+#[test]
+fn invalid_log_filter_keeps_the_default_warnings() -> TestResult {
+    let script = r"
+        for value in warning ''; do
+            : > runs
+            MENAGERIE_LOG=$value menagerie-run cron /s$value '* * * * * *' -- sh -c 'echo >> runs; exit 1' 2> log &
+            until [ $(wc -l < runs) -ge 3 ]; do sleep 0.05; done
+            kill $!; wait
+            echo $(grep -c -m1 'scheduled run failed' log) $(grep -c MENAGERIE_LOG log)
+        done";
+    check(script, "1 1\n1 0\n")
+}
