@@ -759,6 +759,24 @@ async fn master_skips_a_worker_until_its_inbox_is_readable() -> TestResult {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unreadable_assignment_does_not_delay_a_dead_workers_other_tasks() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (operator, tasks) = (cluster.service.client().await?, cluster.tasks().await?);
+    let (hidden, visible) = (tasks.submit_raw("echo", "1").await?, tasks.submit_raw("echo", "2").await?);
+    let assignments = [&hidden, &visible].map(|task| format!("assign/w0/{}", task.name()));
+    for path in ["assign/w0", &assignments[0], &assignments[1]] {
+        operator.create(&cluster.path(path), "", CreateMode::Persistent).await?;
+    }
+    cluster.set_permissions(&assignments[0], "cdwa").await?;
+    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    assert_eq!(completed(&visible).await?.worker, "w1");
+    assert_eq!(operator.get_children(&cluster.path("assign/w0")).await?, [hidden.name()]);
+    cluster.set_permissions(&assignments[0], "cdrwa").await?;
+    assert_eq!(completed(&hidden).await?.worker, "w1");
+    Ok(())
+}
+
 /// Regression test: a worker without create permission stopped even though its directories existed, because the server
 /// checks the ACL before it checks for an existing znode.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

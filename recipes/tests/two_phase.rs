@@ -197,8 +197,8 @@ async fn duplicate_vote_after_acknowledgement_returns_the_decision() -> TestResu
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
     let slow = TwoPhaseCommit::at(service.path("tx")).on(&client).participant(tx.id(), "a").await?;
     vote(&participants, TwoPhaseVote::Yes).await?;
-    // The server rejects the duplicate vote. Partition the client before it can read the reason, until the vote has
-    // been acknowledged.
+    // The duplicate vote fails with BADVERSION, and `slow` then reads the stored vote. Block that read until the other
+    // handle of participant "a" has acknowledged the decision, which deletes the stored vote.
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
     let voting = tokio::spawn(async move { slow.vote(TwoPhaseVote::Yes, "").await });
     wait_for_fault(&proxy).await?;

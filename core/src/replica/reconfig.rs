@@ -245,11 +245,14 @@ fn is_voter(config: &EnsembleConfig, id: i64) -> bool {
     config.members.get(&id).is_some_and(|member| member.role == MemberVotingRole::Participant)
 }
 
-/// Parses one `server.N=…` entry. On failure, returns a description of the expected syntax.
+/// Parses one `server.N=…` entry, or its short form `N=…`. On failure, returns a description of the expected syntax.
 fn parse_server(server: &str) -> Result<(i64, ConfiguredMember), String> {
-    let numbered = server.split_once('=').and_then(|(key, value)| Some((key.trim().strip_prefix("server.")?, value)));
-    let (id, value) = numbered.ok_or("server.N=host:quorumPort:electionPort;clientPort")?;
-    let id = id.parse().map_err(|_| "a number after `server.`")?;
+    const SYNTAX: &str = "server.N=host:quorumPort:electionPort;clientPort";
+    let (key, value) = server.split_once('=').ok_or(SYNTAX)?;
+    let id = match key.trim().strip_prefix("server.") {
+        Some(id) => id.parse().map_err(|_| "a number after `server.`")?,
+        None => key.trim().parse().map_err(|_| SYNTAX)?,
+    };
     // Accept a line without a client port, which a TLS-only member does not have. ZooKeeper 3.9 rejects such a line in
     // an incremental reconfig, but accepts it in a full member list, so its members can read the result.
     Ok((id, value.trim().parse()?))

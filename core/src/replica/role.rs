@@ -338,9 +338,11 @@ impl Replica {
     /// restarted member has applied its whole log, including such transactions.
     fn may_have_uncommitted_close(&self, session: i64) -> bool {
         let log = self.peer.log();
-        let has_unconfirmed_only_on_disk = log.committed() < log.base();
+        // If uncommitted transactions may precede the in-memory log, this process has never served under a leader. The
+        // sessions that it opened are then all read-only, and no transaction closes them.
+        let may_be_closed_on_disk = log.committed() < log.base() && !self.session_ids.has_issued(session);
         // An encoded transaction starts with its session id.
-        has_unconfirmed_only_on_disk
+        may_be_closed_on_disk
             || log.after(log.committed()).any(|entry| entry.payload.starts_with(&session.to_be_bytes()))
     }
 

@@ -172,8 +172,8 @@ impl LogIterator {
         self.current.as_mut().map_or(Ok(()), |reader| reader.skip_corruption().map(drop))
     }
 
-    /// Goes back by one file if the very first transaction read may only reuse the zxid `from`. The real transaction is
-    /// then at the end of the preceding file.
+    /// Goes back by one file if the very first transaction read may be an error that repeats the zxid `from`. The
+    /// original transaction with that zxid would then be at the end of the preceding file.
     fn restart_at_preceding_file(&mut self, entry: &LogFileTxn) -> bool {
         let Some(preceding) = self.preceding.take() else { return false };
         if entry.zxid != self.from || !may_reuse_zxid(&entry.bytes) {

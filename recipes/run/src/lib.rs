@@ -6,7 +6,7 @@
 compile_error!("menagerie-run needs Unix signals and process groups; on Windows, build it in WSL");
 
 /// Prints a line to standard error, after the program's name. Unlike `eprintln!`, it does not panic if the stream is
-/// closed, or hang if the stream is blocked.
+/// closed. After `stderr::start_queueing`, it does not hang if the stream is blocked either.
 macro_rules! note {
     ($($text:tt)*) => {{
         use std::io::Write as _;

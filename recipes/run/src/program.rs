@@ -187,6 +187,7 @@ fn try_run() -> SubcommandResult {
 }
 
 async fn run_service(command: &LongRunningSubcommand, connect: &ConnectCliOptions) -> SubcommandResult {
+    stderr::start_queueing();
     let mut signals = ForwardedSignals::install()?;
     let outcome = Box::pin(connect_and_serve(command, connect, &mut signals)).await;
     signals.reraise_sigint(outcome.as_ref().map_or_else(MenagerieRunCliError::exit_code, |code| *code));

@@ -1,11 +1,11 @@
 //! Writes to standard error on a dedicated thread.
 //!
 //! The runner's only runtime thread also kills commands whose session is in doubt, so it must keep running if nothing
-//! reads the stream.
+//! reads the stream. Subcommands that run no command write directly, and lose no lines.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::sync::{Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{mem, thread};
 
@@ -19,9 +19,8 @@ static QUEUE: Mutex<StderrLineQueue> =
     Mutex::new(StderrLineQueue { lines: VecDeque::new(), dropped: 0, is_busy: false });
 /// Notified whenever `is_busy` changes.
 static CHANGED: Condvar = Condvar::new();
-/// Whether the writing thread is running. The first use starts it.
-static HAS_THREAD: LazyLock<bool> =
-    LazyLock::new(|| thread::Builder::new().name("stderr".to_owned()).spawn(write_queued_lines).is_ok());
+/// Whether the writing thread is running. Set by [`start_queueing`].
+static HAS_THREAD: OnceLock<bool> = OnceLock::new();
 
 struct StderrLineQueue {
     lines: VecDeque<Vec<u8>>,
@@ -31,12 +30,13 @@ struct StderrLineQueue {
     is_busy: bool,
 }
 
-/// A writer for standard error that blocks for at most `WRITE_TIMEOUT`. Each write must consist of whole lines.
+/// A writer for standard error. After [`start_queueing`], it blocks for at most `WRITE_TIMEOUT`. Each write must
+/// consist of whole lines.
 pub(crate) struct QueuedStderrWriter;
 
 impl Write for QueuedStderrWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if !*HAS_THREAD {
+        if HAS_THREAD.get() != Some(&true) {
             return io::stderr().write(line);
         }
         let mut queue = lock();
@@ -56,6 +56,11 @@ impl Write for QueuedStderrWriter {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Starts the writing thread. From then on, lines are dropped if the stream stays blocked.
+pub(crate) fn start_queueing() {
+    HAS_THREAD.get_or_init(|| thread::Builder::new().name("stderr".to_owned()).spawn(write_queued_lines).is_ok());
 }
 
 /// Waits until the queued lines are written, for at most `FLUSH_TIMEOUT`. Call this before the process ends.

@@ -50,8 +50,13 @@ fn under_a_leader_that_cannot_compare_trees_only_lasting_mismatches_are_counted(
 
 /// Starts a member with an empty tree, and with a log whose zxids start at the first one of epoch 1.
 fn recover(config: ReplicaConfig, payloads: Vec<Bytes>) -> Replica {
+    recover_with_window(config, payloads, 9)
+}
+
+/// Like [`recover`], but keeps only the last `max_entries` transactions in memory.
+fn recover_with_window(config: ReplicaConfig, payloads: Vec<Bytes>, max_entries: usize) -> Replica {
     let entries = (1..).zip(payloads).map(|(counter, payload)| LogEntry { zxid: Zxid::new(1, counter), payload });
-    let log = InMemoryTxnLogTail::new(Zxid::ZERO, entries.collect::<Vec<_>>(), 9, 999);
+    let log = InMemoryTxnLogTail::new(Zxid::ZERO, entries.collect::<Vec<_>>(), max_entries, 999);
     let recovered = RecoveredZabState { epochs: Epochs::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO };
     let ensemble = zab::ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2".parse().unwrap());
     let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 0 };
@@ -110,4 +115,25 @@ fn uncommitted_close_is_not_reported_as_an_expiry_in_read_only_mode() {
         assert_eq!(is_answered, is_expired, "session {session_id}");
         assert_eq!(outputs.contains(&ReplicaOutput::Close { conn }), !is_expired, "session {session_id}");
     }
+}
+
+/// A member that cannot rule out an uncommitted close still knows that its own read-only sessions have ended.
+#[test]
+fn expiry_of_own_read_only_session_is_reported_after_a_restart_with_a_long_log() {
+    let log = (1..=3).map(|counter| claim(Zxid::new(1, counter), DataTree::new().digest().cast_signed())).collect();
+    let mut replica = recover_with_window(ReplicaConfig { read_only_mode_enabled: true, ..config(1) }, log, 1);
+    let mut connect = |monotonic_ms, conn, session_id| {
+        let now = MonotonicAndWallTime { monotonic_ms, wall_ms: 0 };
+        replica.handle(now, ReplicaInput::Tick);
+        let request = ConnectRequest { session_id, read_only: Some(true), ..ConnectRequest::default() };
+        replica.handle(now, ReplicaInput::Connect { conn, request });
+        let responses = std::iter::from_fn(|| replica.poll_output()).filter_map(|output| match output {
+            ReplicaOutput::Connected { response, .. } => Some(response.session_id),
+            _ => None,
+        });
+        responses.last()
+    };
+    let own = connect(10_000, 1, 0).unwrap();
+    assert_eq!(connect(100_000, 2, own), Some(0));
+    assert_eq!(connect(100_000, 3, own + 1), None);
 }

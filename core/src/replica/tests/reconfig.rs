@@ -107,6 +107,16 @@ fn members_on_one_host_may_both_have_client_port_zero() {
     assert_eq!(err(&reconfig(&mut ensemble, leader, &both)), ErrorCode::Ok);
 }
 
+/// Regression test: the short form `N=…`, which ZooKeeper's manual uses for `reconfig -add`, was rejected.
+#[test]
+fn joining_server_needs_no_key_prefix() {
+    let mut ensemble = reconfigurable_ensemble();
+    let leader = ensemble.leader();
+    let both = joining("server.4=d:1:2:observer;2181,5=e:1:2:observer;2181");
+    assert_eq!(err(&reconfig(&mut ensemble, leader, &both)), ErrorCode::Ok);
+    assert!(config_znode(&ensemble, leader).0.contains("server.5=e:1:2:observer"));
+}
+
 #[test]
 fn the_leader_itself_leaves_and_another_takes_over() {
     let mut ensemble = reconfigurable_ensemble();

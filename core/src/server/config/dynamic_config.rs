@@ -225,6 +225,23 @@ mod tests {
         assert!(std::fs::read_to_string(directory.path().join("zoo.cfg.bak")).unwrap().starts_with(CFG));
     }
 
+    /// Regression test: a ZooKeeper leader committed a list with the weight of a removed server, and the member could
+    /// not restart.
+    #[test]
+    fn committed_weight_of_an_unknown_server_is_only_a_warning() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = directory.path().join("zoo.cfg");
+        std::fs::write(directory.path().join("myid"), "1").unwrap();
+        let hierarchy = "group.1=1:2:3\nweight.4=1";
+        std::fs::write(&config, format!("{CFG}{hierarchy}\ndataDir={}\n", directory.path().display())).unwrap();
+        assert!(zoo_cfg::load(&config, "").is_err(), "a list written by hand must still be rejected");
+        let list = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n{hierarchy}");
+        let members = EnsembleConfig { version: 0x1_0000_0005, ..list.parse().unwrap() };
+        DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
+        let read = zoo_cfg::load(&config, "").unwrap();
+        assert!(read.warnings.iter().any(|warning| warning.message.contains("not a member")), "{:?}", read.warnings);
+    }
+
     /// Regression test: the client port was lost on restart if it appeared only in the `server.N` line and the new
     /// configuration omitted it.
     #[test]

@@ -5,6 +5,7 @@ use crate::wire::EphemeralOwnerCodec;
 /// A generator of session ids. An id holds the server id in its top byte, then the server's start time, then a counter.
 #[derive(Debug, Clone)]
 pub struct SessionIdGenerator {
+    first: i64,
     next: i64,
 }
 
@@ -16,7 +17,7 @@ impl SessionIdGenerator {
         let base = (time & 0x00ff_ffff_ffff_ffff) as i64 | (i64::from(server_id) << 56);
         // Skip the `ephemeralOwner` value that is reserved for container znodes.
         let next = if base == EphemeralOwnerCodec::CONTAINER_OWNER { base + 1 } else { base };
-        SessionIdGenerator { next }
+        SessionIdGenerator { first: next, next }
     }
 
     /// Returns a new, unique session id.
@@ -24,6 +25,11 @@ impl SessionIdGenerator {
         let id = self.next;
         self.next = self.next.wrapping_add(1);
         id
+    }
+
+    /// Returns whether this generator has returned `id`.
+    pub(crate) fn has_issued(&self, id: i64) -> bool {
+        (self.first..self.next).contains(&id)
     }
 }
 

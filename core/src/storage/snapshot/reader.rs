@@ -144,8 +144,9 @@ fn read_end<S: ChecksumRead>(
 /// Reads the optional trailer after the first checksum: a digest, the last zxid, or both, each followed by its own
 /// seal. Only the trailer's length indicates which parts are present.
 ///
-/// After its `restore` command, ZooKeeper 3.9 labels the digest with a zxid from before the restored data. If the label
-/// is too old for `newest_zxid`, which the file is known to include, the trailer's last zxid replaces it.
+/// `newest_zxid` is the highest zxid in the file's name or in any `czxid`. The digest's zxid is normally at most one
+/// transaction behind it. After its `restore` command, however, ZooKeeper 3.9 labels the digest with a zxid from before
+/// the restored data. The trailer's last zxid then replaces that label.
 fn read_trailer<S: ChecksumRead>(
     input: &mut JuteStreamDecoder<S>,
     newest_zxid: Zxid,
@@ -163,7 +164,7 @@ fn read_trailer<S: ChecksumRead>(
         ZXID => tail.zxid().map(drop),
         DIGEST => tail.digest().map(|found| digest = found),
         length if length == DIGEST + ZXID => tail.digest().and_then(|found| {
-            let last_zxid = tail.zxid()?;
+            let last_zxid = tail.zxid()?.max(found.map_or(Zxid::ZERO, |found| found.zxid));
             let is_too_old = |found: &SnapshotDigest| found.zxid.0 < newest_zxid.0.saturating_sub(1);
             digest =
                 found.map(|found| if is_too_old(&found) { SnapshotDigest { zxid: last_zxid, ..found } } else { found });

@@ -94,8 +94,8 @@ impl BenchServerProcesses {
     /// Kills all members with SIGKILL and restarts them on the same data. Returns the time from the restart until every
     /// member has accepted a session.
     pub(super) async fn restart(&mut self) -> Result<Duration, BenchError> {
-        // Apply the workaround for ZOOKEEPER-2332, unless `srvr` identifies the server as Menagerie, which must recover
-        // without that help.
+        // Apply the workaround for ZOOKEEPER-2332 only if `srvr` answers and the server is not Menagerie, which must
+        // recover without that help.
         let needs_cleanup = self.members[0].srvr(START_TIMEOUT).await.is_some_and(|text| !text.contains("-menagerie-"));
         for member in &mut self.members {
             member.process.kill();

@@ -52,7 +52,7 @@ async fn writes_resume_if_the_queue_is_larger_than_the_disk() -> TestResult {
     std::fs::write(&filler, vec![1; (DISK_MIB as usize - 1) << 20])?;
     assert!(wait::until(3 * WRITE_TIMEOUT, || server.log().contains("the disk is almost full")));
 
-    // 29 MB, which is also more than the backlog at which a leader pauses its commits.
+    // Queue 29 MB of writes. This exceeds both the disk size and the backlog at which a leader pauses its commits.
     let set = |client: &Client| client.set_data("/node", vec![1; 900_000], Version::Any);
     let calls: Vec<_> = clients.iter().map(set).collect();
     let outstanding =

@@ -938,6 +938,14 @@ fn cron_continues_if_standard_error_is_blocked() -> TestResult {
     check(script, "continued\n")
 }
 
+/// The task subcommands report each failed item on standard error, so they must wait for a slow reader.
+#[test]
+fn task_subcommand_loses_no_message_if_standard_error_is_slow() -> TestResult {
+    let script = r"
+        menagerie-run cancel --root /j $(seq -f task-%010g 2500) 2>&1 | { sleep 5; grep -c 'was not cancelled'; }";
+    check(script, "2500\n")
+}
+
 /// Regression test: a misspelled or empty `MENAGERIE_LOG` turned the warnings off without a message.
 #[test]
 fn invalid_log_filter_keeps_the_default_warnings() -> TestResult {

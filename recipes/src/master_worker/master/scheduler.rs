@@ -56,11 +56,12 @@ pub(super) struct MasterTaskScheduler<'a> {
     hidden_tasks: HiddenChildrenCheck,
     /// The czxid of `/tasks`. If it changes, the directory was recreated, and a known name may belong to a new task.
     tasks_czxid: Option<Zxid>,
-    /// The tasks to read again at the next tick that finds no pending repairs, because a request for them was denied.
+    /// The tasks whose last read or write was rejected by an ACL or a quota. The master reads them again at the next
+    /// tick at which it has no repairs (writes that end an assignment or delete an expired task) left to send.
     deferred: BTreeSet<TaskName>,
     /// The deferred tasks that were retried last. Their errors have already been logged.
     retried: BTreeSet<TaskName>,
-    /// The workers to read again at every tick, because a read of their registration or inbox was denied.
+    /// The workers to read again at every tick, because their registration, inbox or an assignment was unreadable.
     unreadable_workers: BTreeSet<WorkerName>,
     /// Whether the last multi failed because an ACL or a quota denied a repair, which is a write that ends an
     /// assignment or deletes an expired task. If so, the next multi prefers other work.
@@ -251,7 +252,7 @@ impl<'a> MasterTaskScheduler<'a> {
             }
         };
         let registered = registration.as_ref().map(|(_, stat)| stat.czxid);
-        let inbox = match self.read_inbox(worker, registered).await {
+        let inbox = match self.read_inbox(worker, registered, was_unreadable).await {
             Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
                 if !was_unreadable {
                     warn!(%worker, %error, "cannot read the worker's inbox; assigning no tasks to it");
@@ -298,31 +299,45 @@ impl<'a> MasterTaskScheduler<'a> {
     }
 
     /// Reads a worker's assignments. `registered` is the czxid of its registration, if it has one.
+    ///
+    /// An unreadable assignment counts as live, so its task stays with the worker until a later read succeeds. It is
+    /// logged unless the previous read of this worker was denied too (`was_unreadable`).
     async fn read_inbox(
         &mut self,
-        worker: &str,
+        worker: &WorkerName,
         registered: Option<Zxid>,
+        was_unreadable: bool,
     ) -> Result<Option<BTreeMap<TaskName, TaskAssignmentLiveness>>, Error> {
         let MasterTerm { client, paths, .. } = self.term;
         let listing = optional(until_answered(|| client.get_children_with_stat(&paths.inbox(worker))).await)?;
         let Some((tasks, inbox)) = listing else { return Ok(None) };
         let assignments: Vec<_> = tasks.iter().map(|task| paths.assignment(worker, task)).collect();
-        let mut created = Vec::new();
+        let (mut created, mut unreadable) = (Vec::new(), Vec::new());
         for (task, read) in tasks.into_iter().zip(self.reader.read_all(client, &assignments).await?) {
-            created.extend(read?.map(|(_, stat)| (TaskName::from(task), stat.czxid)));
+            match read {
+                Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
+                    if !was_unreadable {
+                        warn!(%worker, task, %error, "cannot read assignment znode; leaving the task with its worker");
+                    }
+                    self.unreadable_workers.insert(Arc::clone(worker));
+                    unreadable.push((TaskName::from(task), TaskAssignmentLiveness::Live));
+                }
+                read => created.extend(read?.map(|(_, stat)| (TaskName::from(task), stat.czxid))),
+            }
         }
         // An assignment that is older than the registration was made for an earlier worker of the same name.
         let is_orphaned = |czxid: Zxid| registered.is_none_or(|registered| czxid < registered);
         let orphans = created.iter().filter(|(_, czxid)| is_orphaned(*czxid)).count();
         let holding = |czxid: Zxid| {
-            let was_alone = orphans == 1 && inbox.mzxid <= czxid;
+            let was_alone = orphans == 1 && unreadable.is_empty() && inbox.mzxid <= czxid;
             if is_orphaned(czxid) {
                 TaskAssignmentLiveness::Orphaned { was_alone, czxid }
             } else {
                 TaskAssignmentLiveness::Live
             }
         };
-        Ok(Some(created.into_iter().map(|(task, czxid)| (task, holding(czxid))).collect()))
+        let readable = created.into_iter().map(|(task, czxid)| (task, holding(czxid)));
+        Ok(Some(readable.chain(unreadable.iter().cloned()).collect()))
     }
 
     /// Reads all stale tasks, so that the next assignments respect their priorities.

@@ -41,7 +41,8 @@ use crate::master_worker::transition::{EndAssignmentOps, TaskAssignment, is_fini
 /// The minimum time between two writes of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) struct WorkerTaskInbox<'a> {
+/// The state of a worker's main loop, which watches `/assign/<worker>` and runs the tasks assigned there.
+pub(super) struct WorkerInboxLoop<'a> {
     worker: &'a Worker,
     registration: Arc<SharedWorkerState>,
     /// The loss of the registration, which stops the handlers. A regained registration has a new signal.
@@ -116,7 +117,7 @@ impl AssignmentInboxEntry {
     }
 }
 
-impl DrainableJobConsumer for WorkerTaskInbox<'_> {
+impl DrainableJobConsumer for WorkerInboxLoop<'_> {
     async fn run(&mut self) -> Result<(), Error> {
         loop {
             while let Some(event) = self.watch.as_mut().and_then(|watch| watch.next().now_or_never()?) {
@@ -166,7 +167,7 @@ impl DrainableJobConsumer for WorkerTaskInbox<'_> {
     }
 }
 
-impl<'a> WorkerTaskInbox<'a> {
+impl<'a> WorkerInboxLoop<'a> {
     /// Creates the loop for a worker that has registered with `record`.
     pub(super) fn new(
         worker: &'a Worker,
@@ -175,7 +176,7 @@ impl<'a> WorkerTaskInbox<'a> {
         record: &WorkerRecord,
         slots: &'a TaskHandlerLimiter,
     ) -> Self {
-        WorkerTaskInbox {
+        WorkerInboxLoop {
             worker,
             path: registration.paths.inbox(&worker.name),
             registration: Arc::new(registration),

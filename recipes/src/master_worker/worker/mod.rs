@@ -19,7 +19,7 @@ use tracing::{info, warn};
 use self::context::SharedWorkerState;
 pub use self::context::TaskContext;
 use self::handler::{ErasedTaskHandler, TaskHandlerCodecs};
-use self::inbox::WorkerTaskInbox;
+use self::inbox::WorkerInboxLoop;
 use super::event::{MasterWorkerEventCallback, WorkerEvent};
 #[cfg(feature = "json")]
 use super::kind::{self, TaskKind};
@@ -267,7 +267,7 @@ impl Worker {
             czxid: Zxid(held.token().number()),
             attempt_changed: tokio::sync::Notify::new(),
         };
-        let mut inbox = WorkerTaskInbox::new(self, registration, held.lost(), &record, slots);
+        let mut inbox = WorkerInboxLoop::new(self, registration, held.lost(), &record, slots);
         let end = loop {
             inbox.lost = held.lost();
             let loss = tokio::select! {

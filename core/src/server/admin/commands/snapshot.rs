@@ -147,6 +147,9 @@ fn exact_state(context: &ServerContext) -> Result<Backup, AdminError> {
     let backup = storage::state_at(&disk(), &context.snapshot_dir, &context.log_dir, &options, target_zxid)
         .map_err(AdminError::failed)?;
     require_leader(context)?;
+    if context.is_restored() {
+        return Err(AdminError::new(StatusCode::CONFLICT, "a restore has replaced the data: retry after the restart"));
+    }
     if live_state != Some((backup.tree.last_zxid(), backup.tree.digest())) {
         return Err(AdminError::failed(if is_logged {
             "this member's data files do not match its in-memory tree: retry or use another member; if the error \

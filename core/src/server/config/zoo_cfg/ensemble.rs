@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::{ServerConfigDraft, members};
 use crate::server::config::ConfigError;
-use crate::wire::ensemble::{EnsembleConfig, MAX_SERVER_ID};
+use crate::wire::ensemble::{EnsembleConfig, InvalidEnsemble, MAX_SERVER_ID};
 use crate::wire::is_wildcard_host;
 use crate::zab::QuorumVerifier;
 
@@ -49,8 +49,11 @@ impl ServerConfigDraft {
                  observers; set standaloneEnabled=false or list more participants"
             )));
         }
-        if let Some(error) = ensemble.validation_error(self.config.quorum.multi_address) {
-            return Err(self.contradiction(error.to_string()));
+        match ensemble.validation_error(self.config.quorum.multi_address) {
+            // A ZooKeeper leader may have committed this list, and an unknown server has no effect on any quorum.
+            Some(InvalidEnsemble::UnknownServer(_)) if ensemble.version != 0 => {}
+            Some(error) => return Err(self.contradiction(error.to_string())),
+            None => {}
         }
         if self.config.is_distributed() { self.check_member(ensemble) } else { Ok(()) }
     }
@@ -147,6 +150,9 @@ impl ServerConfigDraft {
                 "an even number of participants tolerates no more failures than one fewer: an odd \
                 number is better",
             ));
+        }
+        if let Some(InvalidEnsemble::UnknownServer(_)) = ensemble.validation_error(true) {
+            messages.push(("server", "a group or weight refers to a server that is not a member: it is ignored"));
         }
         let has_wildcard =
             ensemble.members.values().flat_map(|member| &member.addresses).any(|at| is_wildcard_host(&at.host));
