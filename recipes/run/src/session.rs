@@ -181,6 +181,9 @@ impl MenagerieRunCliSession {
                 return;
             }
         }
+        // The confirmation comes from another thread, so it can wake this task before the runtime has dispatched an
+        // earlier signal. Yield, so that the caller sees that signal before it starts a command.
+        tokio::task::yield_now().await;
     }
 
     /// Resolves when the session may be about to expire.
