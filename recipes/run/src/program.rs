@@ -165,6 +165,9 @@ fn try_run() -> SubcommandResult {
         .kerberos_environment()
         .ensure_set()
         .map_err(MenagerieRunCliError::io("restart with the Kerberos environment"))?;
+    if matches!(command, CliCommand::Service(_)) {
+        stderr::start_queueing();
+    }
     if let Some(filter) = filter_from_environment() {
         start_logging(filter);
     }
@@ -187,7 +190,6 @@ fn try_run() -> SubcommandResult {
 }
 
 async fn run_service(command: &LongRunningSubcommand, connect: &ConnectCliOptions) -> SubcommandResult {
-    stderr::start_queueing();
     let mut signals = ForwardedSignals::install()?;
     let outcome = Box::pin(connect_and_serve(command, connect, &mut signals)).await;
     signals.reraise_sigint(outcome.as_ref().map_or_else(MenagerieRunCliError::exit_code, |code| *code));

@@ -176,14 +176,14 @@ impl MenagerieRunCliSession {
     /// has ended.
     pub(crate) async fn confirm(&self) {
         let mut changes = self.confirmed.clone();
-        while self.deadline(START_PERCENT) <= Instant::now() {
-            if changes.changed().await.is_err() {
+        loop {
+            // A confirmation comes from another thread, so it can wake this task before the runtime has dispatched an
+            // earlier signal. Yield, so that the caller sees that signal before it starts a command.
+            tokio::task::yield_now().await;
+            if self.deadline(START_PERCENT) > Instant::now() || changes.changed().await.is_err() {
                 return;
             }
         }
-        // The confirmation comes from another thread, so it can wake this task before the runtime has dispatched an
-        // earlier signal. Yield, so that the caller sees that signal before it starts a command.
-        tokio::task::yield_now().await;
     }
 
     /// Resolves when the session may be about to expire.

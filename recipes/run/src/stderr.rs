@@ -1,7 +1,7 @@
 //! Writes to standard error on a dedicated thread.
 //!
 //! The runner's only runtime thread also kills commands whose session is in doubt, so it must keep running if nothing
-//! reads the stream. Subcommands that run no command write directly, and lose no lines.
+//! reads the stream. The task subcommands write directly, and lose no lines.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};

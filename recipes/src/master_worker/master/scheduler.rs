@@ -263,11 +263,12 @@ impl<'a> MasterTaskScheduler<'a> {
             inbox => inbox?,
         };
         let known = self.cluster.workers.get(worker).and_then(|entry| entry.registration.as_ref());
-        // The czxid of an unreadable registration is unknown, so it cannot show that the worker was replaced.
-        let has_changed = if was_unreadable || self.unreadable_workers.contains(worker) {
+        let known_czxid = known.map(|(_, stat)| stat.czxid);
+        // An unreadable registration has the czxid zero, which cannot show that the worker was replaced.
+        let has_changed = if [known_czxid, registered].contains(&Some(Zxid::ZERO)) {
             known.is_some() != registered.is_some()
         } else {
-            known.map(|(_, stat)| stat.czxid) != registered
+            known_czxid != registered
         };
         if has_changed {
             if known.is_some() {
