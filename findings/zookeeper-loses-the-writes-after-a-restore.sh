@@ -4,6 +4,9 @@
 # command has made the restored data durable, the writes that follow are acknowledged and logged, but lost at the next
 # restart. Recovery replays only the transactions above the snapshot's zxid.
 #
+# zookeeper-restore-is-gone-after-a-restart.sh shows the loss of the restored data, which a `snapshot` command prevents.
+# This script shows the loss of later writes, which that command does not prevent.
+#
 # A new znode also gets a lower czxid than the restored ones, so zxids are no longer valid fencing tokens. Restarting the
 # server before the first write avoids both problems. The backup holds 200 znodes. Observed on 2027-01-04:
 #

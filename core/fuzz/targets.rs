@@ -344,7 +344,7 @@ pub(crate) fn snapshot_file(bytes: &[u8]) {
     let written = snapshot::write(&mem, Path::new(DIR), cursor, &image.sessions, &options, |visit| visit(&image.tree));
     assert!(written.is_ok());
     match snapshot::read(&mem, &file, MAX_BYTES, 2) {
-        Ok(again) => assert!(again.tree.len() <= image.tree.len() && again.sessions == image.sessions),
+        Ok(again) => assert!(again.tree.len() == image.tree.len() && again.sessions == image.sessions),
         Err(error) => panic!("cannot read the written snapshot: {error}"),
     }
 }

@@ -338,8 +338,8 @@ impl Replica {
     /// restarted member has applied its whole log, including such transactions.
     fn may_have_uncommitted_close(&self, session: i64) -> bool {
         let log = self.peer.log();
-        // If uncommitted transactions may precede the in-memory log, this process has never served under a leader. The
-        // sessions that it opened are then all read-only, and no transaction closes them.
+        // Transactions up to `base` are only on disk. If some of them may be uncommitted, any session may have been
+        // closed there, except one that this process opened: it has had no leader yet, so that session is read-only.
         let may_be_closed_on_disk = log.committed() < log.base() && !self.session_ids.has_issued(session);
         // An encoded transaction starts with its session id.
         may_be_closed_on_disk

@@ -30,7 +30,7 @@ Examples:
 
 The command to run follows `--`, and is not passed to a shell.
 Under lock, leader, cron and watch, it gets the PATH argument in MENAGERIE_PATH.
-A DURATION is a number of seconds, or a number and ms, s, m, h or d. MENAGERIE_LOG sets the log filter.
+A DURATION is a number of seconds, or a number and ms, s, m, h or d. MENAGERIE_LOG sets the log level, such as debug.
 
 Exit codes: that of the command, or 128 plus the signal that ended it. Otherwise:
   1    a task failed, was cancelled or was not found

@@ -54,7 +54,7 @@ impl Semaphore {
     /// Acquires `count` permits atomically. Returns a builder: set any options, then await it to get the guard.
     ///
     /// Each permit is a znode, and one request creates them all. The default `jute.maxbuffer` therefore limits `count`
-    /// to several thousand.
+    /// to several thousand. Each znode also holds a copy of the payload, so a large payload lowers that limit.
     pub fn acquire_many(&self, count: u32) -> SemaphoreAcquireBuilder {
         SemaphoreAcquireBuilder::new(self.client.clone(), self.path.clone(), self.permits.clone(), count)
     }

@@ -66,8 +66,8 @@ pub(crate) async fn list(
     list_until(client, directory, naming, &|_, _| false).await
 }
 
-/// Like [`list`], but ends with the first contender for which `is_last` returns `true`. Its second argument is the name
-/// of the next contender's znode. Later contenders need not be readable.
+/// Like [`list`], but ends with the first contender for which `is_last` returns `true`. `is_last` also receives the
+/// znode name of the next contender, if any. Later contenders need not be readable.
 pub(crate) async fn list_until(
     client: &Client,
     directory: &str,
