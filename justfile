@@ -2,7 +2,10 @@
 
 set positional-arguments
 
-system_tests := "cargo test --workspace --features menagerie-integration/system --test system --"
+# Cargo.toml turns incremental compilation off for tests, which favours a first build. These commands run repeatedly.
+incremental := "CARGO_INCREMENTAL=" + env("CARGO_INCREMENTAL", "1")
+
+system_tests := incremental + " cargo test --workspace --features menagerie-integration/system --test system --"
 harness := "cargo run -p menagerie-integration --features system --bin harness --"
 release_harness := "cargo run --release -p menagerie-integration --features system --bin harness --"
 
@@ -24,7 +27,7 @@ check *packages="menagerie-recipes":
         nice cargo clippy --target-dir "${CARGO_TARGET_DIR:-target}/lint" "${selected[@]}" --all-targets -- -D warnings
     } 2>&1 | {
         trap cat EXIT
-        cargo test "${selected[@]}" </dev/null
+        {{incremental}} cargo test "${selected[@]}" </dev/null
     }
 
 # Apply clippy's fixes and format the code (needs the Kerberos headers; see CONTRIBUTING.md)
@@ -51,7 +54,7 @@ semver since:
 # Run the fast tests
 [group('test')]
 test *filter:
-    cargo test --workspace -- "$@"
+    {{incremental}} cargo test --workspace -- "$@"
 
 # Run the system tests: `just system`, `just system security::`, `just system kill9:: --nocapture`
 [group('test')]
@@ -178,12 +181,12 @@ fuzz-replay rounds="2000":
 # Compare instruction counts with the recorded ones, or update them with --write (needs valgrind)
 [group('bench')]
 instructions *args:
-    cargo bench -p menagerie-core --features replica --bench instructions -- "$@"
+    cargo bench -p menagerie-benches --bench instructions -- "$@"
 
 # Run the criterion microbenchmarks: `just times tree`; `just times growth` needs 3 GB of memory
 [group('bench')]
 times *args:
-    cargo bench -p menagerie-core --features replica --bench times -- "$@"
+    cargo bench -p menagerie-benches --features criterion --bench times -- "$@"
 
 # Compare two builds and ZooKeeper for the book's "Performance" page; takes half an hour
 [group('bench')]

@@ -19,7 +19,7 @@ use std::process::{Command, ExitCode};
 
 use operations::{ALL, BenchFn, Microbenchmark};
 
-const BASELINE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/instructions.txt");
+const BASELINE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/instructions.txt");
 
 /// The allowed growth of a count, as a fraction. Different allocation addresses or a CPU-specific `memcpy` change
 /// counts by less than this.

@@ -1,6 +1,5 @@
-//! Times the operations with criterion: `cargo bench -p menagerie-core --bench times`. Timings are unreliable on a busy
-//! machine; use the `instructions` benchmark there. With `-- growth`, it measures how the cost scales with the number
-//! of znodes, sessions and watches.
+//! Times the operations with criterion: `just times`. Timings are unreliable on a busy machine; use the `instructions`
+//! benchmark there. `just times growth` measures how the cost scales with the number of znodes, sessions and watches.
 
 mod operations;
 #[path = "../tests/zab/network.rs"]

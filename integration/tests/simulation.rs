@@ -7,7 +7,7 @@ use menagerie_integration::sim::partitions::{GRAPHS_OF_THREE, NetworkPartitionSi
 use menagerie_integration::sim::{self, ConsensusSimBug, ConsensusSimOptions};
 
 /// Number of seeds to run. For a longer search, use `cargo run -p menagerie-integration --bin simulate`.
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 30 * crate::SEED_FACTOR;
 /// Number of seeds within which a planted bug must be found.
 const SEEDS_PER_BUG: u64 = 200;
 /// The planted bugs that take many seeds to find, each with the seed at which its search starts. If a change

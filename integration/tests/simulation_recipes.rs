@@ -7,7 +7,7 @@ use menagerie_integration::sim::command::reproduce_hint;
 use menagerie_integration::sim::recipes::{RecipeSimBug, RecipeSimOptions, run};
 
 /// The number of seeds per recipe. For a longer search, use `simulate --recipes`.
-const SEEDS: u64 = 3;
+const SEEDS: u64 = 2 * crate::SEED_FACTOR;
 /// The number of seeds within which a planted bug must be found.
 const SEEDS_PER_BUG: u64 = 40;
 
@@ -17,7 +17,16 @@ fn names() -> impl Iterator<Item = &'static str> {
 
 #[test]
 fn every_recipe_keeps_its_invariants() -> TestResult {
-    for name in names() {
+    // This is the longest test of its binary, and would otherwise finish on one core.
+    std::thread::scope(|threads| {
+        let odd = threads.spawn(|| check_invariants(names().skip(1).step_by(2)));
+        check_invariants(names().step_by(2))?;
+        odd.join().map_err(|_| "a simulation panicked")?
+    })
+}
+
+fn check_invariants(names: impl Iterator<Item = &'static str>) -> TestResult {
+    for name in names {
         let (mut done, mut cuts) = (0, 0);
         for seed in 1..=SEEDS {
             let report = run(name, &RecipeSimOptions::for_seed(seed)).map_err(|violation| {

@@ -8,7 +8,7 @@ use menagerie_integration::sim::command::reproduce_hint;
 use menagerie_integration::sim::service::{self, ServerSimBug, ServerSimOptions};
 
 /// Number of seeds to run. For a longer search, use `cargo run -p menagerie-integration --bin simulate -- --service`.
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 10 * crate::SEED_FACTOR;
 /// Number of seeds within which a planted bug must be found.
 const SEEDS_PER_BUG: u64 = 60;
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon, spawn,
     start_with_client, start_with_proxy, wait_for_children, wait_for_fault, wait_for_partition, wait_for_requests,
 };
 use menagerie_core::client::{Client, Version};
@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 
 /// Spawns a task that enters the double barrier for `n` participants.
 fn enter(client: &Client, path: &str, n: usize) -> JoinHandle<Result<DoubleBarrierGuard, Error>> {
-    tokio::spawn(DoubleBarrier::enter(path, n).on(client).into_future())
+    spawn(DoubleBarrier::enter(path, n).on(client).into_future())
 }
 
 #[tokio::test]
@@ -30,7 +30,7 @@ async fn waiter_is_released_only_when_the_barrier_is_removed() -> TestResult {
     for held in [true, false] {
         let guard = if held { Some(Barrier::hold(&path).on(&client).await?) } else { None };
         Barrier::at(&path).on(&client).raise().await?;
-        let waiting = tokio::spawn(barrier.wait().into_future());
+        let waiting = spawn(barrier.wait().into_future());
         eventually("the waiter has set its watch", || service.watches(), |count| *count > usize::from(held)).await?;
         // A data change on the barrier znode wakes the waiter but must not release it.
         client.set_data(&path, "still closed", Version::Any).await?;
@@ -50,8 +50,8 @@ async fn waiter_is_released_only_when_the_barrier_is_removed() -> TestResult {
         assert!(!barrier.lift().await?, "the barrier must already be gone");
     }
     let guard = Barrier::hold(&path).on(&client).await?;
-    let waiting = tokio::spawn(barrier.wait().into_future());
-    let next = tokio::spawn(barrier.hold().into_future());
+    let waiting = spawn(barrier.wait().into_future());
+    let next = spawn(barrier.hold().into_future());
     guard.lift().await?;
     let next = soon("the next holder raises its barrier", next).await???;
     drop(next);
@@ -67,7 +67,7 @@ async fn scenario_07_held_barrier_ends_with_its_session_and_raised_barrier_persi
     let (client, other) = (service.client().await?, service.client().await?);
     let guard = Barrier::hold(&held).on(&client).await?;
     Barrier::at(&raised).on(&client).raise().await?;
-    let waiting = tokio::spawn(Barrier::wait(&held).on(&other).into_future());
+    let waiting = spawn(Barrier::wait(&held).on(&other).into_future());
     service.expire(&client).await?;
     soon("the waiter is released", waiting).await???;
     // The holder's server may deliver the delete event before the client learns that its session expired.
@@ -76,7 +76,7 @@ async fn scenario_07_held_barrier_ends_with_its_session_and_raised_barrier_persi
     other.sync("/").await?;
     assert!(other.exists(&raised).await?.is_some());
     // A waiter that is bound to a session fails when that session expires.
-    let waiting = tokio::spawn(Barrier::wait(&raised).on(&other.bind_session()).into_future());
+    let waiting = spawn(Barrier::wait(&raised).on(&other.bind_session()).into_future());
     eventually("the waiter has set its watch", || service.watches(), |count| *count >= 1).await?;
     service.expire(&other).await?;
     assert!(matches!(soon("the waiter fails", waiting).await??, Err(Error::SessionExpired)));
@@ -91,7 +91,7 @@ async fn scenario_21_waiter_survives_a_reconnect() -> TestResult {
     let barrier = Barrier::at(&path).on(&other);
     for _ in 0..3 {
         barrier.raise().await?;
-        let waiting = tokio::spawn(Barrier::wait(&path).on(&client).into_future());
+        let waiting = spawn(Barrier::wait(&path).on(&client).into_future());
         eventually("the waiter has set its watch", || service.watches(), |count| *count >= 1).await?;
         proxy.partition().await;
         barrier.lift().await?;
@@ -134,7 +134,7 @@ async fn retried_lift_does_not_remove_a_newer_barrier() -> TestResult {
         for is_raised_again in [false, true] {
             barrier.raise().await?;
             proxy.inject_partition(fault);
-            let lifting = tokio::spawn({
+            let lifting = spawn({
                 let barrier = barrier.clone();
                 async move { barrier.lift().await }
             });
@@ -164,7 +164,7 @@ async fn double_barrier_waits_for_all_participants_on_enter_and_leave() -> TestR
     for _ in 0..MEMBERS {
         let client = service.client().await?;
         let (path, arrived, left) = (path.clone(), Arc::clone(&arrived), Arc::clone(&left));
-        members.push(tokio::spawn(async move {
+        members.push(spawn(async move {
             let barrier = DoubleBarrier::at(path).on(&client);
             // A fast participant re-enters while others are still inside. It must wait for the next round.
             for round in 1..=ROUNDS {
@@ -361,11 +361,11 @@ async fn scenario_16_enter_and_leave_survive_a_reconnect() -> TestResult {
     let second = soon("the second participant enters", enter(&other, &path, 2)).await???;
     let first = soon("the first participant enters", first).await???;
     let before = proxy.request_count(OpCode::GetData);
-    let leaving = tokio::spawn(first.leave());
+    let leaving = spawn(first.leave());
     wait_for_requests(&proxy, OpCode::GetData, before + 1).await?;
     assert!(!leaving.is_finished());
     proxy.partition().await;
-    let other_leaves = tokio::spawn(second.leave());
+    let other_leaves = spawn(second.leave());
     proxy.heal();
     soon("the first participant leaves", leaving).await???;
     soon("the second participant leaves", other_leaves).await???;
@@ -381,7 +381,7 @@ async fn expired_participant_counts_as_having_left() -> TestResult {
     let (first, second) = (enter(&client, &path, 2), enter(&dying, &path, 2));
     let (first, second) =
         (soon("the participant enters", first).await???, soon("the participant enters", second).await???);
-    let leaving = tokio::spawn(first.leave());
+    let leaving = spawn(first.leave());
     assert!(second.is_valid());
     service.expire(&dying).await?;
     // The participant's server may deliver the delete event before the client learns that its session expired.

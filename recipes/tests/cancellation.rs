@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
-    expire_and_wait, poll_times, soon, start_with_client,
+    expire_and_wait, poll_times, soon, spawn, start_with_client,
 };
 use futures_util::poll;
 use menagerie_core::client::Client;
@@ -173,7 +173,7 @@ async fn sweep(
 ) -> TestResult {
     // Use one task per sweep. In a joined future, waking one sweep would also poll the others.
     let sweeps: Vec<_> =
-        failures.concat().into_iter().map(|failure| tokio::spawn(sweep_one(acquire, expected, failure))).collect();
+        failures.concat().into_iter().map(|failure| spawn(sweep_one(acquire, expected, failure))).collect();
     for sweep in sweeps {
         sweep.await??;
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::support::{
     FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
-    start_with_client, start_with_proxy, wait_for_fault, wait_for_partition,
+    spawn, start_with_client, start_with_proxy, wait_for_fault, wait_for_partition,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -81,7 +81,7 @@ async fn concurrent_additions_are_not_lost() -> TestResult {
         let client = service.client().await?;
         let counter = Counter::at(&path).on(&client);
         let counter = if number % 2 == 0 { counter.without_receipts() } else { counter };
-        tasks.push(tokio::spawn(async move {
+        tasks.push(spawn(async move {
             let mut posts = Vec::new();
             for _ in 0..EACH {
                 posts.push(counter.add(1).await?.post);
@@ -109,7 +109,7 @@ async fn scenario_19_addition_applies_once_despite_a_lost_reply_and_other_writer
         // While the first client is disconnected, a second client adds the same amount. It writes either the same value
         // or the next one.
         proxy.inject_partition(fault);
-        let adding = tokio::spawn({
+        let adding = spawn({
             let counter = counter.clone();
             async move { counter.add(1).await }
         });
@@ -140,7 +140,7 @@ async fn scenario_19_add_without_receipts_is_indeterminate_if_another_client_wri
     // Another client writes the same value at the version that the lost request would have produced, so the outcome is
     // unknown.
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
-    let adding = tokio::spawn({
+    let adding = spawn({
         let counter = counter.clone();
         async move { counter.add(1).await }
     });
@@ -153,7 +153,7 @@ async fn scenario_19_add_without_receipts_is_indeterminate_if_another_client_wri
     assert_eq!(counter.get().await?, 3);
     // A different value at that version proves that the lost request was not applied.
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
-    let adding = tokio::spawn(async move { counter.add(1).await });
+    let adding = spawn(async move { counter.add(1).await });
     wait_for_fault(&proxy).await?;
     rival.add(10).await?;
     proxy.heal();
@@ -167,7 +167,7 @@ async fn session_expiry_before_the_reply_is_indeterminate() -> TestResult {
     let counter = Counter::at(service.path("count")).on(&client);
     counter.add(1).await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
-    let adding = tokio::spawn({
+    let adding = spawn({
         let counter = counter.clone();
         async move { counter.add(1).await }
     });
@@ -242,7 +242,7 @@ async fn ids_are_unique_across_processes_and_cost_a_write_per_chunk() -> TestRes
         let ids = Arc::new(IdAllocator::of(Counter::at(&path).on(&client), 10));
         for _ in 0..2 {
             let ids = Arc::clone(&ids);
-            tasks.push(tokio::spawn(async move {
+            tasks.push(spawn(async move {
                 let mut got = Vec::new();
                 for _ in 0..EACH {
                     got.push(ids.next().await?);

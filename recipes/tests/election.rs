@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
-    expire_while_partitioned, lead_until_lost, lock_ignoring_poison, poll_times, soon, start_with_client,
+    expire_while_partitioned, lead_until_lost, lock_ignoring_poison, poll_times, soon, spawn, start_with_client,
     start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
@@ -49,9 +49,9 @@ async fn candidates_lead_in_fifo_order_with_increasing_epochs() -> TestResult {
     assert!(leaders.now().is_none(), "an election without a znode must have no leader");
     let first = election.campaign("a").await?;
     wait_for_leader(&leaders, Some("a")).await?;
-    let second = tokio::spawn(election.campaign("b").into_future());
+    let second = spawn(election.campaign("b").into_future());
     wait_for_children(&service, &path, 2).await?;
-    let third = tokio::spawn(election.campaign("c").into_future());
+    let third = spawn(election.campaign("c").into_future());
     wait_for_children(&service, &path, 3).await?;
     let names = service.children(&path).await?;
     assert!(
@@ -93,7 +93,7 @@ async fn only_the_current_leader_can_proclaim() -> TestResult {
     first.proclaim("two").await?;
     proclaimed(Some("two")).await?;
     let lead = first.context();
-    let second = tokio::spawn(election.campaign("b").into_future());
+    let second = spawn(election.campaign("b").into_future());
     wait_for_children(&service, &path, 2).await?;
     first.resign().await?;
     assert!(matches!(lead.proclaim("too late").await, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })));
@@ -136,7 +136,7 @@ async fn finished_work_yields_leadership_and_requeues() -> TestResult {
             }
         })
         .on(&client);
-        runs.push(tokio::spawn(run.into_future()));
+        runs.push(spawn(run.into_future()));
     }
     let mut terms: Vec<(String, FencingToken)> = Vec::new();
     for _ in 0..2 * TERMS {
@@ -161,7 +161,7 @@ async fn role_channel_tracks_the_candidate() -> TestResult {
     let run = election.run("b", lead_until_lost);
     let mut role = run.role();
     assert_eq!(*role.borrow(), CandidateRole::Absent);
-    let run = tokio::spawn(run.into_future());
+    let run = spawn(run.into_future());
     wait_for_role(&mut role, "b follows", |role| *role == CandidateRole::Follower { position: 1 }).await?;
     let epoch = first.epoch();
     first.resign().await?;
@@ -196,7 +196,7 @@ async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -
     .on(&client)
     .loss_policy(GuardLossPolicy::Expired);
     let mut role = run.role();
-    let run = tokio::spawn(run.into_future());
+    let run = spawn(run.into_future());
     assert_eq!(soon("the work begins", events_rx.recv()).await?, Some("begun"));
     let CandidateRole::Leader { epoch } = *role.borrow_and_update() else {
         return Err("the work started without the leader role".into());
@@ -229,10 +229,10 @@ async fn scenario_08_session_expiry_fails_a_campaign_and_requeues_a_run() -> Tes
     let (holder, client) = (service.client().await?, service.client().await?);
     let leadership = Election::campaign(&path, "leader").on(&holder).await?;
     let election = Election::at(&path).on(&client);
-    let waiting = tokio::spawn(election.campaign("a").on(&client.bind_session()).into_future());
+    let waiting = spawn(election.campaign("a").on(&client.bind_session()).into_future());
     let run = election.run("b", lead_until_lost);
     let mut role = run.role();
-    let run = tokio::spawn(run.into_future());
+    let run = spawn(run.into_future());
     wait_for_children(&service, &path, 3).await?;
     wait_for_role(&mut role, "b follows", |role| matches!(role, CandidateRole::Follower { .. })).await?;
     service.expire(&client).await?;
@@ -253,7 +253,7 @@ async fn scenario_09_new_session_does_not_adopt_the_old_sessions_znode() -> Test
     let before = Election::campaign(&path, "host-7").on(&old).await?;
     // Campaign with the same id in a new session, as after a restart. Even with `resume`, the candidate must not adopt
     // the old session's znode.
-    let after = tokio::spawn(Election::campaign(&path, "host-7").on(&new).resume().into_future());
+    let after = spawn(Election::campaign(&path, "host-7").on(&new).resume().into_future());
     wait_for_children(&service, &path, 2).await?;
     assert!(!after.is_finished() && before.is_valid());
     service.expire(&old).await?;
@@ -294,7 +294,7 @@ async fn scenario_10_leader_loses_leadership_when_its_znode_is_deleted() -> Test
     drop(leadership);
     let run = election.run("b", lead_until_lost);
     let mut role = run.role();
-    let run = tokio::spawn(run.into_future());
+    let run = spawn(run.into_future());
     let mut epochs = Vec::new();
     for _ in 0..3 {
         let CandidateRole::Leader { epoch } = wait_for_role(&mut role, "b leads", is_leader).await? else {
@@ -334,7 +334,7 @@ async fn scenario_15_candidate_requeues_when_the_directory_is_deleted() -> TestR
     let path = service.path("leader");
     let election = Election::at(&path).on(&client);
     let first = election.campaign("first").await?;
-    let waiting = tokio::spawn(election.campaign("second").into_future());
+    let waiting = spawn(election.campaign("second").into_future());
     let candidates = wait_for_children(&service, &path, 2).await?;
     let clear =
         candidates.iter().fold(client.multi(), |multi, name| multi.delete(&format!("{path}/{name}"), Version::Any));
@@ -354,7 +354,7 @@ async fn scenario_21_candidates_and_observers_survive_a_reconnect() -> TestResul
     let leaders = Election::at(&path).on(&client).observe().await?;
     let first = Election::campaign(&path, "first").on(&other).await?;
     wait_for_leader(&leaders, Some("first")).await?;
-    let second = tokio::spawn(Election::campaign(&path, "second").on(&client).into_future());
+    let second = spawn(Election::campaign(&path, "second").on(&client).into_future());
     wait_for_children(&service, &path, 2).await?;
     proxy.partition().await;
     first.resign().await?;
@@ -389,13 +389,13 @@ async fn scenario_23_brief_disconnects_keep_one_leader_and_the_same_znode() -> T
         };
         let first = Election::run(&path, "shaky", work(true)).on(&flaky).loss_policy(policy);
         let mut role = first.role();
-        let first = tokio::spawn(first.into_future());
+        let first = spawn(first.into_future());
         let CandidateRole::Leader { epoch } = wait_for_role(&mut role, "the candidate leads", is_leader).await? else {
             return Ok(());
         };
         let second = Election::run(&path, "steady", work(false)).on(&steady).loss_policy(policy);
         let mut follower = second.role();
-        let second = tokio::spawn(second.into_future());
+        let second = spawn(second.into_future());
         wait_for_children(&service, &path, 2).await?;
         let names = service.children(&path).await?;
         let started = async || Ok(terms_started.load(Ordering::SeqCst));
@@ -452,7 +452,7 @@ async fn work_that_continues_after_a_loss_suspends_the_leader() -> TestResult {
     })
     .on(&client);
     let mut role = run.role();
-    let run = tokio::spawn(run.into_future());
+    let run = spawn(run.into_future());
     let epoch = soon("the work begins", epochs_rx.recv()).await?.ok_or("the run ended")?;
     proxy.partition().await;
     wait_for_role(&mut role, "the leader is suspended", |role| *role == CandidateRole::Suspended).await?;
@@ -509,7 +509,7 @@ async fn restarted_leader_keeps_leadership_by_resuming_its_session() -> TestResu
     let path = service.path("leader");
     let leadership = Election::campaign(&path, "host-7").on(&client).await?;
     let (epoch, names) = (leadership.epoch(), service.children(&path).await?);
-    let other = tokio::spawn(Election::campaign(&path, "other").on(&service.client().await?).into_future());
+    let other = spawn(Election::campaign(&path, "other").on(&service.client().await?).into_future());
     wait_for_children(&service, &path, 2).await?;
     // Simulate a process that exits without resigning or closing its session.
     let session = client.detach().await?;
@@ -536,7 +536,7 @@ async fn selector_shares_a_queue_with_a_lock_and_rejects_a_latch() -> TestResult
     let guard = Lock::acquire(&path).on(&client).payload("a").await?;
     let leaders = election.observe_as(ElectionNamingScheme::Selector).await?;
     wait_for_leader(&leaders, Some("a")).await?;
-    let waiting = tokio::spawn(election.campaign("b").profile(ElectionNamingScheme::Selector).into_future());
+    let waiting = spawn(election.campaign("b").profile(ElectionNamingScheme::Selector).into_future());
     wait_for_children(&service, &path, 2).await?;
     assert!(!waiting.is_finished());
     let latch = election.campaign("c").await;
@@ -559,7 +559,7 @@ async fn observers_wake_only_on_leader_changes() -> TestResult {
     let listings_before = proxy.request_count(OpCode::GetChildren);
     let mut waiting = Vec::new();
     for number in 0..CANDIDATES {
-        waiting.push(tokio::spawn(Election::campaign(&path, format!("c{number}")).on(&other).into_future()));
+        waiting.push(spawn(Election::campaign(&path, format!("c{number}")).on(&other).into_future()));
         wait_for_children(&service, &path, number + 2).await?;
     }
     for candidate in waiting.drain(1..) {
@@ -636,7 +636,7 @@ async fn role_shows_the_end_of_a_cancelled_run() -> TestResult {
     let election = Election::at(service.path("leader")).on(&client);
     let run = election.run("a", lead_until_lost);
     let mut role = run.role();
-    let run = tokio::spawn(run.into_future());
+    let run = spawn(run.into_future());
     wait_for_role(&mut role, "a leads", is_leader).await?;
     run.abort();
     assert!(run.await.is_err_and(|error| error.is_cancelled()));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::support::{
     PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_once, poll_times, soon,
-    start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
+    spawn, start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
 };
 use futures_util::StreamExt;
 use futures_util::future::select_all;
@@ -128,7 +128,7 @@ async fn scenario_09_new_session_waits_for_the_old_sessions_znode() -> TestResul
     }
     assert_eq!(new.get_data(before.path()).await?.0, "before");
     service.expire(&old).await?;
-    let after = tokio::spawn(joining);
+    let after = spawn(joining);
     // The first member would rejoin in a new session and race with the second, so drop it.
     drop(before);
     let after = soon("the second member joins", after).await???;
@@ -184,7 +184,7 @@ async fn lost_reply_does_not_make_two_members_of_one_session_share_a_name() -> T
     let before = client.get_data(first.path()).await?.1.czxid;
     let reads = proxy.request_count(OpCode::GetData);
     proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
-    let mut second = tokio::spawn(group.join("a").into_future());
+    let mut second = spawn(group.join("a").into_future());
     wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
     assert!(!proxy.is_armed());
     let polled = poll_times(&mut second, 20, Duration::from_millis(500)).await;

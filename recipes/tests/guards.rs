@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, eventually, lead_until_lost, soon, start_with_client,
-    start_with_proxy, wait_for_children, wait_for_fault,
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, eventually, lead_until_lost, soon, spawn,
+    start_with_client, start_with_proxy, wait_for_children, wait_for_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
@@ -94,7 +94,7 @@ async fn semaphore_holder_can_be_revoked_through_any_of_its_permits() -> TestRes
     );
     let one = pool.acquire().payload("host-1").await?;
     let three = pool.acquire_many(3).payload("host-2").revoke_after(SHORT_GRACE).await?;
-    let next = tokio::spawn(pool.acquire_many(3).into_future());
+    let next = spawn(pool.acquire_many(3).into_future());
     eventually("the waiter is queued", async || Ok(pool.waiters().await?.len()), |count| *count == 1).await?;
     other.sync("/").await?;
     let holders = revoker.holders().await?;
@@ -167,9 +167,9 @@ async fn revoked_leader_requeues_behind_waiting_candidates() -> TestResult {
     let election = Election::at(&path).on(&client);
     let run = election.run("a", lead_until_lost).revoke_after(SHORT_GRACE);
     let mut role = run.role();
-    let run = tokio::spawn(run.into_future());
+    let run = spawn(run.into_future());
     soon("a leads", role.wait_for(|role| matches!(role, CandidateRole::Leader { .. }))).await??;
-    let next = tokio::spawn(election.campaign("b").revoke_after(LONG_SESSION_TIMEOUT).into_future());
+    let next = spawn(election.campaign("b").revoke_after(LONG_SESSION_TIMEOUT).into_future());
     wait_for_children(&service, &path, 2).await?;
     election.request_revoke("give way").await?.ok_or("no leader")?;
     let next = soon("b leads", next).await???;
@@ -348,7 +348,7 @@ async fn candidates_are_listed_and_watched_in_queue_order() -> TestResult {
         assert_eq!(next(&mut contenders).await?, Vec::<String>::new());
         let first = election.campaign("a").profile(profile).await?;
         assert_eq!(next(&mut contenders).await?, ["a"]);
-        let second = tokio::spawn(election.campaign("b").profile(profile).into_future());
+        let second = spawn(election.campaign("b").profile(profile).into_future());
         assert_eq!(next(&mut contenders).await?, ["a", "b"]);
         let queue = Election::at(&path).on(&other).candidates_as(profile).await?;
         assert!(queue.iter().all(|one| one.session == client.session_id() && one.revocation.is_none()));

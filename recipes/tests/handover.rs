@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{FaultProxy, TestResult, TestService, eventually, soon};
+use crate::support::{FaultProxy, TestResult, TestService, eventually, soon, spawn};
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::lock::{ExclusiveLock, Lock};
@@ -69,7 +69,7 @@ async fn lock_handover_wakes_one_waiter_and_costs_two_requests() -> TestResult {
         // Put adjacent contenders in different sessions, because a client shares one server-side watch per path.
         let ticket = Lock::at(&path).on(&clients[number % SESSIONS]).enqueue().await?;
         let woken = woken.clone();
-        tokio::spawn(async move { woken.send((number, ticket.wait().await)) });
+        spawn(async move { woken.send((number, ticket.wait().await)) });
     }
 
     // Each contender watches its own znode, and all but the first also watch their predecessor.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, poll_times, soon, start_with_client,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, poll_times, soon, spawn, start_with_client,
     start_with_follower, start_with_proxy, start_with_watch_limit, wait_for_requests,
 };
 use menagerie_core::client::Version;
@@ -20,12 +20,12 @@ async fn waiters_are_released_only_when_the_count_reaches_zero() -> TestResult {
     let mut waiting = Vec::new();
     for _ in 0..3 {
         let latch = Latch::at(&path, COUNT).on(&service.client().await?);
-        waiting.push(tokio::spawn(latch.wait().into_future()));
+        waiting.push(spawn(latch.wait().into_future()));
     }
     let mut counting = Vec::new();
     for _ in 1..COUNT {
         let latch = Latch::at(&path, COUNT).on(&service.client().await?);
-        counting.push(tokio::spawn(async move { latch.count_down().await }));
+        counting.push(spawn(async move { latch.count_down().await }));
     }
     let mut left = Vec::new();
     for count in counting {
@@ -61,7 +61,7 @@ async fn scenario_18_count_down_applies_once_despite_a_lost_reply() -> TestResul
 async fn scenario_21_waiter_survives_a_reconnect_and_leaves_no_watch() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let (path, other) = (service.path("latch"), service.client().await?);
-    let waiting = tokio::spawn(Latch::at(&path, 1).on(&client).wait().into_future());
+    let waiting = spawn(Latch::at(&path, 1).on(&client).wait().into_future());
     eventually("the waiter creates the latch znode", async || Ok(other.exists(&path).await?), Option::is_some).await?;
     proxy.partition().await;
     Latch::at(&path, 1).on(&other).count_down().await?;
@@ -119,7 +119,7 @@ async fn reset_waits_for_the_receipt_of_a_decrement() -> TestResult {
     let receipt = other.create(&format!("{path}/_r_slow"), "", CreateMode::Ephemeral).await?.path;
     let latch = Latch::at(&path, 1).on(&client);
     let resetting = latch.clone();
-    let reset = tokio::spawn(async move { resetting.reset().await });
+    let reset = spawn(async move { resetting.reset().await });
     wait_for_requests(&proxy, OpCode::Delete, 2).await?;
     other.delete(&receipt, Version::Any).await?;
     soon("`reset` returns", reset).await???;

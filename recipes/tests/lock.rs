@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon, start_with_client,
+    FaultProxy, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon, spawn, start_with_client,
     start_with_proxy, wait_for_children, wait_for_fault,
 };
 use menagerie_core::client::{Client, MultiOpOutcome, Version};
@@ -29,7 +29,7 @@ async fn contenders_hold_the_lock_one_at_a_time_in_fifo_order() -> TestResult {
         let ticket = lock.enqueue().await?;
         assert_eq!(ticket.position().await?, number + 1);
         let (inside, order) = (Arc::clone(&inside), order.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             let guard = ticket.wait().await?;
             assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two holders");
             tokio::task::yield_now().await;
@@ -58,7 +58,7 @@ async fn release_wakes_only_the_next_waiter() -> TestResult {
     let mut guard = lock.acquire().await?;
     let mut waiters = Vec::new();
     for _ in 0..WAITERS {
-        waiters.push(tokio::spawn(lock.enqueue().await?.wait()));
+        waiters.push(spawn(lock.enqueue().await?.wait()));
     }
     // Each contender watches its own znode and its predecessor. The client shares watches on the same path.
     let watches = || service.watches();
@@ -98,7 +98,7 @@ async fn scenario_06_spurious_wakeups_do_not_extend_the_timeout() -> TestResult 
     let lock = Lock::at(&path).on(&client);
     let guard = lock.acquire().await?;
     let timeout = Duration::from_millis(700);
-    let waiter = tokio::spawn(lock.acquire().timeout(timeout).into_future());
+    let waiter = spawn(lock.acquire().timeout(timeout).into_future());
     let start = tokio::time::Instant::now();
     // Wake the waiter repeatedly. If each wakeup restarted the timeout, it would never expire.
     let wakes = async {
@@ -260,7 +260,7 @@ async fn scenario_07_partitioned_holder_is_invalid_before_another_client_acquire
     let deadline = guard.valid_until().ok_or("the guard has no deadline")?;
     let guard = Arc::new(guard);
     let (next, old) = (Lock::acquire(&path).on(&other).into_future(), Arc::clone(&guard));
-    let next = tokio::spawn(async move { next.await.map(|next| (next, old.is_valid())) });
+    let next = spawn(async move { next.await.map(|next| (next, old.is_valid())) });
 
     assert_eq!(soon("the holder learns of the loss", guard.lost()).await?, GuardLossReason::DeadlinePassed);
     assert!(tokio::time::Instant::now() >= deadline && !guard.is_valid());
@@ -287,7 +287,7 @@ async fn scenario_08_waiter_fails_when_its_session_expires() -> TestResult {
     let path = service.path("lock");
     let _guard = Lock::acquire(&path).on(&holder).await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let waiter = tokio::spawn(Lock::at(&path).on(&client).enqueue().await?.wait());
+    let waiter = spawn(Lock::at(&path).on(&client).enqueue().await?.wait());
     proxy.partition().await;
     service.expire(&client).await?;
     assert_eq!(service.children(&path).await?.len(), 1);
@@ -321,7 +321,7 @@ async fn scenario_10_holder_is_notified_when_its_znode_is_deleted() -> TestResul
     let lock = Lock::at(&path).on(&client);
     let guard = lock.acquire().await?;
     let ticket = lock.enqueue().await?;
-    let waiter = tokio::spawn(lock.acquire().into_future());
+    let waiter = spawn(lock.acquire().into_future());
     let work = guard.run(async { std::future::pending::<Result<(), Error>>().await });
     let removal = async {
         other.delete(ticket.path(), Version::Any).await?;

@@ -4,8 +4,8 @@
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, eventually, soon, start_with_client, start_with_proxy,
-    wait_for_children,
+    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, eventually, soon, spawn, start_with_client,
+    start_with_proxy, wait_for_children,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Ensemble;
@@ -41,7 +41,7 @@ async fn scenario_03_failover_to_a_lagging_follower_creates_no_duplicate_znode()
         to_ahead.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));
         ensemble.mute(leader, behind);
         let lock = Lock::acquire("/lock").on(&client).loss_policy(GuardLossPolicy::Expired);
-        let acquisition = tokio::spawn(lock.into_future());
+        let acquisition = spawn(lock.into_future());
         let nodes = async || TestResult::Ok(observer.get_children("/lock").await?);
         eventually("the create is committed", nodes, |names| names.len() == 1).await?;
         assert!(!to_ahead.is_armed());
@@ -77,10 +77,10 @@ async fn scenario_11_retried_release_does_not_affect_a_new_acquisition() -> Test
     let lock = Lock::acquire(&path).on(&client).loss_policy(GuardLossPolicy::Expired);
     let old = lock.clone().await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Delete));
-    let release = tokio::spawn(old.release());
+    let release = spawn(old.release());
     eventually("the release is applied", || service.children(&path), Vec::is_empty).await?;
     let deletes = proxy.request_count(OpCode::Delete);
-    let new = tokio::spawn(lock.into_future());
+    let new = spawn(lock.into_future());
     proxy.heal();
     let new = soon("the lock is acquired again", new).await???;
     soon("the old release returns", release).await???;
@@ -97,7 +97,7 @@ async fn scenario_15_waiter_recreates_a_deleted_directory() -> TestResult {
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
     let guard = lock.acquire().await?;
-    let waiter = tokio::spawn(lock.acquire().into_future());
+    let waiter = spawn(lock.acquire().into_future());
     eventually("the waiter is queued", async || Ok(lock.contenders().await?), |queue| queue.len() == 2).await?;
     let queued = lock.contenders().await?.pop().ok_or("no waiter")?;
     let clear = client.multi().delete(&queued.path, Version::Any).delete(guard.path(), Version::Any);
@@ -123,7 +123,7 @@ async fn self_deadlock_logs_one_warning() -> TestResult {
     let guard = lock.acquire().await?;
     let warnings =
         || lines.take().into_iter().filter(|line| line.contains("waits for a lock that it holds")).collect::<Vec<_>>();
-    let other = tokio::spawn(lock.acquire().into_future());
+    let other = spawn(lock.acquire().into_future());
     wait_for_children(&service, &path, 2).await?;
     let ticket = lock.enqueue().await?;
     assert_eq!(warnings(), [""; 0]);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::support::{
     AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    eventually, expire_while_partitioned, poll_times, soon, start_with_client, start_with_proxy, wait_for_children,
-    wait_for_fault,
+    eventually, expire_while_partitioned, poll_times, soon, spawn, start_with_client, start_with_proxy,
+    wait_for_children, wait_for_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
@@ -53,7 +53,7 @@ async fn revocation_request_with_a_lost_reply_reaches_only_one_holder() -> TestR
     let next = lock.enqueue().await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::SetData));
     let requesting = Lock::at(service.path("lock")).on(&client);
-    let requesting = tokio::spawn(async move { requesting.request_revoke("maintenance").await });
+    let requesting = spawn(async move { requesting.request_revoke("maintenance").await });
     soon("the holder receives the request", guard.revocation()).await??;
     let path = guard.path().to_owned();
     guard.release().await?;
@@ -85,7 +85,7 @@ async fn revoke_after_notifies_the_holder_and_releases_the_lock() -> TestResult 
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
     let guard = lock.acquire().revoke_after(Duration::from_millis(50)).await?;
-    let next = tokio::spawn(lock.enqueue().await?.wait());
+    let next = spawn(lock.enqueue().await?.wait());
     lock.request_revoke("").await?.ok_or("no holder")?;
     assert_eq!(soon("the holder is revoked", guard.lost()).await?, GuardLossReason::Revoked);
     let next = soon("the next waiter acquires the lock", next).await???;
@@ -109,7 +109,7 @@ async fn lease_expiry_notifies_the_holder_and_releases_the_lock() -> TestResult 
     let (service, client) = start_with_client().await?;
     let lock = Lock::at(service.path("lock")).on(&client);
     let guard = lock.acquire().lease(Duration::from_millis(50)).await?;
-    let next = tokio::spawn(lock.enqueue().await?.wait());
+    let next = spawn(lock.enqueue().await?.wait());
     assert_eq!(soon("the lease ends", guard.lost()).await?, GuardLossReason::LeaseEnded);
     let next = soon("the next waiter acquires the lock", next).await???;
     assert!(!guard.is_valid() && next.token() > guard.token());
@@ -188,7 +188,7 @@ async fn acquire_all_restarts_when_an_earlier_lock_is_lost() -> TestResult {
     let (client, other) = (service.client().await?, service.client().await?);
     let [a, b] = ["a", "b"].map(|name| service.path(name));
     let last = Lock::acquire(&b).on(&other).await?;
-    let all = tokio::spawn(Lock::acquire_all([&a, &b]).on(&client).into_future());
+    let all = spawn(Lock::acquire_all([&a, &b]).on(&client).into_future());
     wait_for_children(&service, &b, 2).await?;
     let first = Lock::at(&a).on(&other).enqueue().await?;
     let lost = Lock::at(&a).on(&other).contenders().await?.swap_remove(0);
@@ -213,7 +213,7 @@ async fn acquire_all_does_not_restart_after_the_client_is_closed() -> TestResult
     let last = Lock::acquire(&b).on(&other).await?;
     let _ambient_guard = AMBIENT_CLIENT_LOCK.lock().await;
     menagerie_recipes::init(client.clone());
-    let all = tokio::spawn(Lock::acquire_all([&a, &b]).into_future());
+    let all = spawn(Lock::acquire_all([&a, &b]).into_future());
     wait_for_children(&service, &b, 2).await?;
     client.close().await?;
     let outcome = soon("`acquire_all` returns", all).await??;
@@ -229,7 +229,7 @@ async fn acquire_all_does_not_deadlock_on_different_path_orders() -> TestResult 
     for names in [["a", "b", "c"], ["c", "b", "a"], ["b", "c", "a"]] {
         let client = service.client().await?;
         let paths = names.map(|name| service.path(name));
-        tasks.push(tokio::spawn(async move {
+        tasks.push(spawn(async move {
             for _ in 0..10 {
                 Lock::acquire_all(paths.clone()).on(&client).await?.release().await?;
             }
@@ -283,7 +283,7 @@ async fn durable_lock_outlives_its_session_and_can_be_reclaimed() -> TestResult 
     let holder = &lock.contenders().await?[0];
     assert_eq!((holder.owner.as_deref(), holder.token), (Some("host-7"), token));
 
-    let next = tokio::spawn(async move { lock.reclaim("host-8").await });
+    let next = spawn(async move { lock.reclaim("host-8").await });
     guard.release().await?;
     let next = soon("the queued znode is reclaimed", next).await???.ok_or("nothing to reclaim")?;
     assert!(next.token() > token);
@@ -378,9 +378,9 @@ async fn durable_waiter_does_not_rejoin_after_its_position_is_reclaimed() -> Tes
     let (new, path) = (service.client().await?, service.path("lock"));
     let lock = Lock::at(&path).on(&new);
     let holder = lock.acquire().await?;
-    let waiting = tokio::spawn(Lock::acquire(&path).on(&old).durable("host-7").into_future());
+    let waiting = spawn(Lock::acquire(&path).on(&old).durable("host-7").into_future());
     wait_for_children(&service, &path, 2).await?;
-    let reclaiming = tokio::spawn(lock.acquire().durable("host-7").reclaim());
+    let reclaiming = spawn(lock.acquire().durable("host-7").reclaim());
     let replaced = soon("the old process stops waiting", waiting).await??;
     assert!(matches!(replaced, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{replaced:?}");
     holder.release().await?;
@@ -416,7 +416,7 @@ async fn reclaim_keeps_a_revocation_request_that_arrives_during_the_call() -> Te
     let lock = Lock::at(&path).on(&other);
     let _old = lock.acquire().durable("host-7").await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
-    let reclaiming = tokio::spawn(Lock::acquire(&path).on(&client).durable("host-7").reclaim());
+    let reclaiming = spawn(Lock::acquire(&path).on(&client).durable("host-7").reclaim());
     wait_for_fault(&proxy).await?;
     lock.request_revoke("maintenance").await?.ok_or("no holder")?;
     proxy.heal();
@@ -436,7 +436,7 @@ async fn retried_revocation_request_reaches_a_reclaimed_lock() -> TestResult {
     let _old = lock.acquire().durable("host-7").await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
     let requester = Lock::at(&path).on(&client);
-    let requesting = tokio::spawn(async move { requester.request_revoke("maintenance").await });
+    let requesting = spawn(async move { requester.request_revoke("maintenance").await });
     wait_for_fault(&proxy).await?;
     let guard = lock.reclaim("host-7").await?.ok_or("nothing to reclaim")?;
     proxy.heal();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::support::{
     LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
-    soon, start_with_client, start_with_proxy, total_requests, wait_for_children, wait_for_fault,
+    soon, spawn, start_with_client, start_with_proxy, total_requests, wait_for_children, wait_for_fault,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
@@ -137,7 +137,7 @@ async fn concurrent_migrations_apply_each_step_once() -> TestResult {
             })
         };
         let all = [&client, &second, &client, &second].map(migration);
-        let applying = all.map(|migration| tokio::spawn(async move { migration.apply().await }));
+        let applying = all.map(|migration| spawn(async move { migration.apply().await }));
         let mut applied = Vec::new();
         for applying in applying {
             applied.extend(soon("`apply` returns", applying).await???);
@@ -178,7 +178,7 @@ async fn no_step_is_applied_after_the_lock_is_lost() -> TestResult {
     service.create_znode(&service.path("migrations")).await?;
     service.create_znode(&service.path("migrations/shop")).await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
-    let applying = tokio::spawn(async move { migration.apply().await });
+    let applying = spawn(async move { migration.apply().await });
     wait_for_fault(&proxy).await?;
     let locks = service.path("migrations/shop-lock");
     let holders = service.children(&locks).await?;
@@ -291,7 +291,7 @@ async fn step_is_reported_after_its_reply_and_the_lock_are_lost() -> TestResult 
         service.create_znode(&service.path("migrations")).await?;
         service.create_znode(&service.path("migrations/shop")).await?;
         proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
-        let applying = tokio::spawn(async move { migration.apply().await });
+        let applying = spawn(async move { migration.apply().await });
         wait_for_fault(&proxy).await?;
         let records = service.path("migrations/shop");
         wait_for_children(&service, &records, 1).await?;
@@ -320,7 +320,7 @@ async fn timeout_during_the_release_keeps_the_result() -> TestResult {
     // The session must outlast the timeout.
     let timeout = LONG_SESSION_TIMEOUT / 2;
     let migration = two_step_migration(&service, &client).timeout(timeout);
-    let applying = tokio::spawn(async move { migration.apply().await });
+    let applying = spawn(async move { migration.apply().await });
     wait_for_fault(&proxy).await?;
     tokio::time::pause();
     tokio::time::advance(timeout).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::support::{
     LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    eventually, expire_and_wait, lock_ignoring_poison, poll_times, skip_time, soon, start_with_client,
+    eventually, expire_and_wait, lock_ignoring_poison, poll_times, skip_time, soon, spawn, start_with_client,
     start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
@@ -56,7 +56,7 @@ impl PartitionerTestMember {
         let (holding, history) = (Arc::<Mutex<PartitionItemFencingTokens>>::default(), Arc::<Mutex<Vec<_>>>::default());
         let (assignment, (stop, stopped)) = (shares.assignment(), oneshot::channel());
         let (now, ever) = (Arc::clone(&holding), Arc::clone(&history));
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             let work = |share: PartitionShareGuard| {
                 let (item, token) = (share.item().to_owned(), share.token());
                 // Record the history first, because tests read it as soon as they see the item in `holding`.
@@ -413,7 +413,7 @@ async fn leave_waits_for_shares_and_drop_releases_them() -> TestResult {
     let path = service.path("shards");
     let mut shares = join_immediately(&client, &path, "a", 1).await?;
     let share = next(&mut shares).await?;
-    let leaving = tokio::spawn(shares.leave());
+    let leaving = spawn(shares.leave());
     soon("the share is recalled", share.recalled()).await?;
     let members = format!("{path}/members");
     eventually("the member znode is removed", || service.children(&members), Vec::is_empty).await?;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::support::{FaultProxy, TestResult, TestService, eventually, lock_ignoring_poison, soon};
+use crate::support::{FaultProxy, TestResult, TestService, eventually, lock_ignoring_poison, soon, spawn};
 use menagerie_core::client::{Client, SessionState, Version};
 use menagerie_core::wire::{CreateMode, path};
 use menagerie_recipes::Partitioner;
@@ -106,7 +106,7 @@ impl PartitionChurnTestMember {
         let mut shares = soon("the member joins", joining.into_future()).await??;
         let (assignment, (stop, stopped)) = (shares.assignment(), oneshot::channel());
         let (oracle, records) = (Arc::clone(oracle), service.path("records"));
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             let working = |share: PartitionShareGuard| {
                 let record = format!("{records}/{}", share.item());
                 work(share, name, record, Arc::clone(&oracle))

@@ -12,8 +12,8 @@ use menagerie_recipes::persistent_node::PersistentNodeKind;
 use menagerie_recipes::{Error, MissingParentPolicy, NodeConflictPolicy, PersistentNode, PersistentNodeStatus};
 
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, eventually, expire_and_wait, skip_time, soon, start_with_client,
-    start_with_follower, start_with_proxy,
+    FaultProxy, ProxyFault, TestResult, TestService, eventually, expire_and_wait, skip_time, soon, spawn,
+    start_with_client, start_with_follower, start_with_proxy,
 };
 
 /// Returns the data of `path`, or `None` if the znode does not exist.
@@ -73,7 +73,7 @@ async fn persistent_znode_waits_for_or_replaces_a_foreign_ephemeral() -> TestRes
         let path = format!("{path}/name");
         other.create(&path, "theirs", CreateMode::Ephemeral).await?;
         let keeping =
-            tokio::spawn(PersistentNode::start(&path, kind, "ours").on(&client).on_conflict(on_conflict).into_future());
+            spawn(PersistentNode::start(&path, kind, "ours").on(&client).on_conflict(on_conflict).into_future());
         if on_conflict == NodeConflictPolicy::Wait {
             eventually("the waiter has set its watch", || service.watches(), |count| *count == 1).await?;
             assert_eq!(data(&other, &path).await?.as_deref(), Some("theirs"));
@@ -419,7 +419,7 @@ async fn ttl_start_fails_if_the_znode_cannot_be_recreated() -> TestResult {
     service.create_znode(&directory).await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
     let start = PersistentNode::start(&path, PersistentNodeKind::Ttl(Duration::from_hours(1)), "here");
-    let starting = tokio::spawn(start.on(&client).parents(MissingParentPolicy::Require).into_future());
+    let starting = spawn(start.on(&client).parents(MissingParentPolicy::Require).into_future());
     eventually("the client is partitioned", async || Ok(proxy.is_armed()), |is_armed| !is_armed).await?;
     other.multi().delete(&path, -1).delete(&directory, -1).commit().await?;
     proxy.heal();

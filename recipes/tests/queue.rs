@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use crate::support::{
     FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, expire_and_wait, poll_times, soon,
-    start_with_client, start_with_follower, start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
+    spawn, start_with_client, start_with_follower, start_with_proxy, wait_for_children, wait_for_fault,
+    wait_for_requests,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -374,7 +375,7 @@ async fn bounded_queue_rejects_or_blocks_concurrent_producers() -> TestResult {
     let mut puts = Vec::new();
     for number in 0..8 {
         let queue = queue(&service.client().await?, &path, QueueLayout::Native).bounded(LIMIT, true);
-        puts.push(tokio::spawn(queue.put(&number.to_string()).into_future()));
+        puts.push(spawn(queue.put(&number.to_string()).into_future()));
     }
     let mut put = 0;
     for outcome in puts {
@@ -394,7 +395,7 @@ async fn bounded_queue_rejects_or_blocks_concurrent_producers() -> TestResult {
     let late = waiting.put(&"late".to_owned()).timeout(Duration::from_millis(100)).await;
     assert!(matches!(late, Err(Error::Timeout { .. })), "{late:?}");
     let before = proxy.request_count(OpCode::AddWatch);
-    let put = tokio::spawn(waiting.put(&"waited".to_owned()).into_future());
+    let put = spawn(waiting.put(&"waited".to_owned()).into_future());
     wait_for_requests(&proxy, OpCode::AddWatch, before + 1).await?;
     take(&refusing).await?.ack().await?;
     soon("the blocked put completes", put).await???;
@@ -456,7 +457,7 @@ async fn item_is_not_dead_lettered_during_its_last_delivery() -> TestResult {
         client.sync("/").await?;
         // Partition the slower consumer after it selects the item and before it reads it.
         proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
-        let slower = tokio::spawn(async move { other_queue.try_take().await });
+        let slower = spawn(async move { other_queue.try_take().await });
         wait_for_fault(&proxy).await?;
         let last = take(&own_queue).await?;
         proxy.heal();
@@ -769,7 +770,7 @@ async fn partial_batch_is_never_visible() -> TestResult {
     let path = service.path("queue");
     let reader = queue(&service.client().await?, &path, QueueLayout::Curator);
     let producer = queue(&client, &path, QueueLayout::Curator);
-    let reading = tokio::spawn(async move {
+    let reading = spawn(async move {
         let mut seen = 0;
         while seen < BATCH * BATCHES {
             let now = reader.len().await?;

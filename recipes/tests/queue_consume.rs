@@ -12,7 +12,9 @@ use menagerie_recipes::{GuardLossPolicy, HandlerError};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::queue::{PanickingCodec, put, queue};
-use crate::support::{ProxyFault, TestResult, eventually, expire_and_wait, soon, start_with_client, start_with_proxy};
+use crate::support::{
+    ProxyFault, TestResult, eventually, expire_and_wait, soon, spawn, start_with_client, start_with_proxy,
+};
 
 const BACKOFF: Duration = Duration::from_millis(2);
 
@@ -33,7 +35,7 @@ async fn failures_are_retried_and_then_become_dead_letters_with_the_last_error()
             "permanent" => Err(HandlerError::permanent("invalid")),
             _ => Err(format!("attempt {}", context.attempt()).into()),
         });
-        let running = tokio::spawn(consumer.timeout(Duration::from_millis(20)).backoff(BACKOFF, BACKOFF).run());
+        let running = spawn(consumer.timeout(Duration::from_millis(20)).backoff(BACKOFF, BACKOFF).run());
         wait_until_empty(&queue).await?;
         running.abort();
         let letters = queue.dead_letters().await?.into_iter();
@@ -65,7 +67,7 @@ async fn item_in_backoff_occupies_no_slot() -> TestResult {
             Err("busy".into())
         });
         let hour = Duration::from_hours(1);
-        let running = tokio::spawn(consumer.backoff(hour, hour).run_until(stopped));
+        let running = spawn(consumer.backoff(hour, hour).run_until(stopped));
         for job in ["a", "b"] {
             assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some(job));
         }
@@ -89,7 +91,7 @@ async fn draining_finishes_running_items_and_counts_no_other_delivery() -> TestR
             started.send(job)?;
             Ok(handler_gate.acquire().await.map(drop)?)
         });
-        let running = tokio::spawn(consumer.grace_period(grace_period).run_until(stopped));
+        let running = spawn(consumer.grace_period(grace_period).run_until(stopped));
         for _ in 0..2 {
             soon("a handler starts", starts.recv()).await?;
         }
@@ -121,7 +123,7 @@ async fn last_delivery_runs_alone() -> TestResult {
         started.send(job)?;
         pending().await
     });
-    let running = tokio::spawn(consumer.run());
+    let running = spawn(consumer.run());
     let first = soon("a handler starts", starts.recv()).await?;
     let other = queue.try_take().await?.ok_or("the consumer took both items")?;
     assert_ne!(first.as_ref(), Some(other.payload()));
@@ -143,7 +145,7 @@ async fn last_delivery_is_not_used_up_while_other_handlers_run() -> TestResult {
         started.send(job)?;
         pending().await
     });
-    let running = tokio::spawn(consumer.run());
+    let running = spawn(consumer.run());
     assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
     suspect.nack().await?;
     let stat = async || Ok(client.exists(&item).await?.map(|stat| (stat.czxid, stat.version)));
@@ -196,7 +198,7 @@ async fn assert_busy_consumer_runs(queue: &Queue<String>, suspect: QueueDelivery
         started.send(job)?;
         Ok(handler_gate.acquire().await.map(drop)?)
     });
-    let running = tokio::spawn(consumer.run());
+    let running = spawn(consumer.run());
     assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
     suspect.nack().await?;
     let version = async || Ok(client.exists(&item).await?.map(|stat| stat.version.unsigned_abs()));
@@ -218,7 +220,7 @@ async fn session_expiry_cancels_the_handler_and_the_consumer_continues() -> Test
         started.send(context.attempt())?;
         if context.attempt() == 1 { pending().await } else { Ok(()) }
     });
-    let running = tokio::spawn(consumer.run());
+    let running = spawn(consumer.run());
     assert_eq!(soon("the handler starts", starts.recv()).await?, Some(1));
     expire_and_wait(&service, &client).await?;
     assert_eq!(soon("the item is delivered again", starts.recv()).await?, Some(2));
@@ -250,7 +252,7 @@ async fn last_delivery_is_not_starved_by_prefetched_items() -> TestResult {
         started.send(job)?;
         Ok(handler_gate.acquire().await.map(drop)?)
     });
-    let running = tokio::spawn(consumer.run());
+    let running = spawn(consumer.run());
     assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
     eventually("the item is handed back", czxid, |czxid: &Option<Zxid>| *czxid != created).await?;
     gate.add_permits(1);
@@ -274,7 +276,7 @@ async fn handler_does_not_resume_after_its_item_is_lost() -> TestResult {
         report.send("resumed")?;
         Ok(())
     });
-    let running = tokio::spawn(consumer.run());
+    let running = spawn(consumer.run());
     assert_eq!(soon("the handler starts", steps.recv()).await?, Some("started"));
     expire_and_wait(&service, &client).await?;
     assert_eq!(soon("the item is delivered again", steps.recv()).await?, Some("started"));
@@ -314,7 +316,7 @@ async fn cancelled_delivery_does_not_count_after_a_disconnect() -> TestResult {
             started.send(context.attempt())?;
             pending().await
         });
-        let running = tokio::spawn(consumer.run());
+        let running = spawn(consumer.run());
         soon("the handler starts", starts.recv()).await?;
         // The cut cancels the handler, and the fault then hits the request that hands the item back.
         proxy.inject(fault);
@@ -364,7 +366,7 @@ async fn backoff_ends_with_the_session() -> TestResult {
         Err("on purpose".into())
     });
     let delay = Duration::from_hours(10_000);
-    let running = tokio::spawn(consumer.backoff(delay, delay).run());
+    let running = spawn(consumer.backoff(delay, delay).run());
     for _ in jobs {
         soon("a handler starts", starts.recv()).await?;
     }
@@ -380,7 +382,7 @@ async fn item_that_panics_the_codec_becomes_a_dead_letter() -> TestResult {
     let (service, client) = start_with_client().await?;
     let queue = Queue::<String>::with_codec(PanickingCodec, service.path("queue")).on(&client);
     put(&queue, &["bad", "good"]).await?;
-    let running = tokio::spawn(queue.consume(1, async |_: String, _| Ok(())).run());
+    let running = spawn(queue.consume(1, async |_: String, _| Ok(())).run());
     wait_until_empty(&queue).await?;
     running.abort();
     let reasons: Vec<_> = queue.dead_letters().await?.into_iter().map(|dead| dead.reason).collect();
@@ -403,7 +405,7 @@ async fn kept_last_delivery_runs_after_a_disconnect() -> TestResult {
         started.send(job)?;
         pending().await
     });
-    let running = tokio::spawn(consumer.run());
+    let running = spawn(consumer.run());
     assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
     let before = proxy.request_count(OpCode::GetAcl);
     suspect.nack().await?;
@@ -431,7 +433,7 @@ async fn next_payload_does_not_start_after_its_item_is_lost() -> TestResult {
         let _dropped = tokio::task::block_in_place(|| resumed.blocking_recv());
         Ok(())
     });
-    let running = tokio::spawn(consumer.run());
+    let running = spawn(consumer.run());
     let blocked = soon("the handler starts", starts.recv()).await?;
     expire_and_wait(&service, &client).await?;
     drop(blocked);

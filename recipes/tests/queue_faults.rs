@@ -11,7 +11,7 @@ use menagerie_recipes::{Error, GuardLossPolicy, GuardLossReason, MissingParentPo
 use crate::queue::{drain, drain_synced, put, queue, take, wait_for_child_watches};
 use crate::support::{
     FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
-    expire_while_partitioned, poll_times, soon, start_with_client, start_with_follower, start_with_proxy,
+    expire_while_partitioned, poll_times, soon, spawn, start_with_client, start_with_follower, start_with_proxy,
     wait_for_fault, wait_for_requests,
 };
 
@@ -26,7 +26,7 @@ async fn ack_is_indeterminate_if_the_session_expires_after_a_lost_reply() -> Tes
     let failed_syncs = std::iter::repeat_n(ProxyFault::BeforeRequest(OpCode::Sync), 10_000);
     proxy.inject_all(std::iter::once(ProxyFault::BeforeReply(OpCode::Multi)).chain(failed_syncs));
     let before = proxy.request_count(OpCode::Sync);
-    let acknowledging = tokio::spawn(delivery.ack());
+    let acknowledging = spawn(delivery.ack());
     wait_for_requests(&proxy, OpCode::Sync, before + 1).await?;
     service.expire(&client).await?;
     proxy.inject_all([]);
@@ -49,7 +49,7 @@ async fn scenario_17_late_ack_after_session_expiry_is_rejected() -> TestResult {
         let late = take(&slow_queue).await?;
         proxy.partition().await;
         assert_eq!(soon("the consumer sees the loss", late.lost()).await?, GuardLossReason::Suspended);
-        let waiter = tokio::spawn(async move { fast_queue.take().await.map(|delivery| (fast_queue, delivery)) });
+        let waiter = spawn(async move { fast_queue.take().await.map(|delivery| (fast_queue, delivery)) });
         service.expire(&slow).await?;
         let (fast_queue, current) = soon("the other consumer claims the item", waiter).await???;
         assert_eq!(current.attempt(), 2);
@@ -114,7 +114,7 @@ async fn scenario_18_put_take_ack_and_remove_apply_once_despite_lost_replies() -
         // Another consumer processes the item before the producer learns the outcome of its put. The producer must not
         // put it again.
         proxy.inject_partition(fault);
-        let putting = tokio::spawn(own_queue.put(&"once".to_owned()).id("x").into_future());
+        let putting = spawn(own_queue.put(&"once".to_owned()).id("x").into_future());
         wait_for_fault(&proxy).await?;
         // Sync before draining, because the two clients may be connected to different members.
         let early = drain_synced(&other, &other_queue).await?;
@@ -167,7 +167,7 @@ async fn scenario_15_and_21_consumer_survives_reconnects_and_reaped_directories(
         put(&producer, &["before"]).await?;
         drain(&producer).await?;
         let before = proxy.request_count(OpCode::GetChildren2);
-        let waiter = tokio::spawn({
+        let waiter = spawn({
             let consumer = consumer.clone();
             async move { consumer.take().await }
         });
@@ -189,7 +189,7 @@ async fn scenario_15_and_21_consumer_survives_reconnects_and_reaped_directories(
         drop(consumer);
         let consumer = queue(&client, &path, layout);
         let before = proxy.request_count(OpCode::GetChildren2);
-        let waiter = tokio::spawn({
+        let waiter = spawn({
             let consumer = consumer.clone();
             async move { consumer.take().await }
         });
@@ -212,7 +212,7 @@ async fn waiter_wakes_on_a_released_item_and_fails_on_session_expiry() -> TestRe
     put(&holder, &["work"]).await?;
     let held = take(&holder).await?;
     let before = proxy.request_count(OpCode::GetChildren2);
-    let waiter = tokio::spawn({
+    let waiter = spawn({
         let consumer = consumer.clone();
         async move { consumer.take().await }
     });
@@ -224,7 +224,7 @@ async fn waiter_wakes_on_a_released_item_and_fails_on_session_expiry() -> TestRe
     drop(consumer);
     let before = proxy.request_count(OpCode::GetChildren2);
     let consumer = queue(&client.bind_session(), &path, QueueLayout::Curator);
-    let waiter = tokio::spawn(async move { consumer.take().await });
+    let waiter = spawn(async move { consumer.take().await });
     wait_for_child_watches(&proxy, &client, before, 1).await?;
     expire_while_partitioned(&service, &client, &proxy).await?;
     let outcome = soon("the waiter stops", waiter).await??;

@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use crate::support::{
-    PausedClockGuard, ProxyFault, TestResult, TestService, poll_once, soon, start_with_client, start_with_follower,
-    start_with_proxy, wait_for_children, wait_for_requests,
+    PausedClockGuard, ProxyFault, TestResult, TestService, poll_once, soon, spawn, start_with_client,
+    start_with_follower, start_with_proxy, wait_for_children, wait_for_requests,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -21,7 +21,7 @@ async fn limit_is_shared_across_clients() -> TestResult {
     let mut tries = Vec::new();
     for _ in 0..4 {
         let limit = RateLimit::at(&path, COUNT, HOUR).on(&service.client().await?);
-        tries.push(tokio::spawn(async move {
+        tries.push(spawn(async move {
             let mut got = 0;
             while limit.try_acquire().await? {
                 got += 1;
@@ -158,7 +158,7 @@ async fn waiter_notices_a_reset_after_the_clock_went_back() -> TestResult {
     client.set_data(&path, "9000000000000000", -1).await?;
     wait_for_children(&service, &path, 0).await?;
     let reads = proxy.request_count(OpCode::GetData);
-    let waiter = tokio::spawn(async move { limit.acquire().await });
+    let waiter = spawn(async move { limit.acquire().await });
     wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
     client.delete(&path, -1).await?;
     soon("the waiter gets a permit", waiter).await???;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::support::{ProxyFault, TestResult, TestService, soon, start_with_proxy, wait_for_children};
+use crate::support::{ProxyFault, TestResult, TestService, soon, spawn, start_with_proxy, wait_for_children};
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::embedded::Server;
@@ -33,9 +33,9 @@ pub(crate) async fn flaky_client(service: &TestService) -> TestResult<(Client, A
     let upstream = service.hosts().split(',').next().ok_or("no server")?.to_owned();
     let faults = Arc::new(Semaphore::new(0));
     let remaining = Arc::clone(&faults);
-    tokio::spawn(async move {
+    spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
-            tokio::spawn(relay(socket, upstream.clone(), Arc::clone(&remaining)));
+            spawn(relay(socket, upstream.clone(), Arc::clone(&remaining)));
         }
     });
     Ok((proxied.client().await?, faults))
@@ -44,7 +44,7 @@ pub(crate) async fn flaky_client(service: &TestService) -> TestResult<(Client, A
 async fn relay(socket: TcpStream, upstream: String, faults: Arc<Semaphore>) -> std::io::Result<()> {
     let (mut requests, mut to_client) = socket.into_split();
     let (mut replies, mut to_server) = TcpStream::connect(upstream).await?.into_split();
-    tokio::spawn(async move { tokio::io::copy(&mut replies, &mut to_client).await });
+    spawn(async move { tokio::io::copy(&mut replies, &mut to_client).await });
     loop {
         let length = requests.read_u32().await?;
         // A four-letter word reads as a length above 1 MiB.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, eventually, poll_once, soon, start_with_client,
+    FaultProxy, ProxyFault, TestResult, TestService, eventually, poll_once, soon, spawn, start_with_client,
     start_with_follower, start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
 };
 use menagerie_core::client::Version;
@@ -81,11 +81,11 @@ async fn scenario_12_waiter_is_woken_only_by_its_nearest_blocker() -> TestResult
         clients.push(proxy.client().await?);
     }
     let first = RwLock::write(&path).on(&clients[0]).await?;
-    let second = tokio::spawn(RwLock::write(&path).on(&clients[1]).enqueue().await?.wait());
-    let third = tokio::spawn(RwLock::write(&path).on(&clients[2]).enqueue().await?.wait());
+    let second = spawn(RwLock::write(&path).on(&clients[1]).enqueue().await?.wait());
+    let third = spawn(RwLock::write(&path).on(&clients[2]).enqueue().await?.wait());
     let mut readers = Vec::new();
     for client in &clients[3..] {
-        readers.push(tokio::spawn(RwLock::read(&path).on(client).enqueue().await?.wait()));
+        readers.push(spawn(RwLock::read(&path).on(client).enqueue().await?.wait()));
     }
     // Each contender watches its own znode, and each waiter also watches the contender that blocks it.
     let wanted = (3 + READERS) + (2 + READERS);
@@ -125,7 +125,7 @@ async fn scenario_13_downgrade_does_not_admit_a_queued_writer() -> TestResult {
         assert_eq!((right_behind.position().await?, ticket.position().await?), (1, 2));
         let is_held = Arc::new(AtomicBool::new(true));
         let seen = Arc::clone(&is_held);
-        let queued = tokio::spawn(async move {
+        let queued = spawn(async move {
             let guard = ticket.wait().await?;
             assert!(!seen.load(Ordering::SeqCst), "a writer acquired the lock while a reader held it");
             Ok::<_, Error>(guard)
@@ -249,7 +249,7 @@ async fn upgrade_yields_to_a_concurrent_contender() -> TestResult {
     let path = service.path("lock");
     let reader = RwLock::read(&path).on(&client).loss_policy(GuardLossPolicy::Expired).await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
-    let upgrade = tokio::spawn(reader.try_upgrade());
+    let upgrade = spawn(reader.try_upgrade());
     wait_for_children(&service, &path, 2).await?;
     let ticket = RwLock::read(&path).on(&other).enqueue().await?;
     // The upgrader's two znodes have the same sequence number, so their order depends on the server's listing.
@@ -272,8 +272,8 @@ async fn session_expiry_releases_holders_and_fails_waiters() -> TestResult {
     let (client, proxy) = service.client_with_proxy().await?;
     let client = client.bind_session();
     let holder = RwLock::read(&path).on(&client).loss_policy(GuardLossPolicy::Expired).await?;
-    let writer = tokio::spawn(RwLock::write(&path).on(&other).enqueue().await?.wait());
-    let waiter = tokio::spawn(RwLock::read(&path).on(&client).enqueue().await?.wait());
+    let writer = spawn(RwLock::write(&path).on(&other).enqueue().await?.wait());
+    let waiter = spawn(RwLock::read(&path).on(&client).enqueue().await?.wait());
     proxy.partition().await;
     service.expire(&client).await?;
     let writer = soon("the writer acquires the lock", writer).await???;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy, wait_for_fault,
+    ProxyFault, TestResult, TestService, eventually, soon, spawn, start_with_client, start_with_proxy, wait_for_fault,
     wait_for_requests,
 };
 use menagerie_core::client::Version;
@@ -25,9 +25,9 @@ async fn permits_are_granted_in_fifo_order() -> TestResult {
     assert!(service.children(&format!("{path}/locks")).await?.is_empty(), "a failed attempt must leave no znode");
     let names = service.children(&format!("{path}/leases")).await?;
     assert!(names.len() == 2 && names.iter().all(|name| name.starts_with("_c_") && name.contains("-lease-000000000")));
-    let both = tokio::spawn(pool.acquire_many(2).payload("host-2").into_future());
+    let both = spawn(pool.acquire_many(2).payload("host-2").into_future());
     eventually("the waiter is queued", || waiters(&pool), |count| *count == 1).await?;
-    let late = tokio::spawn(pool.acquire().into_future());
+    let late = spawn(pool.acquire().into_future());
     eventually("the second waiter is queued", || waiters(&pool), |count| *count == 2).await?;
     assert_eq!(pool.waiters().await?[0].payload, "host-2");
     one.release().await?;
@@ -61,7 +61,7 @@ async fn held_permits_never_exceed_the_limit() -> TestResult {
         let client = service.client().await?;
         let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(PERMITS as u32)).on(&client);
         let held_permits = Arc::clone(&held_permits);
-        tasks.push(tokio::spawn(async move {
+        tasks.push(spawn(async move {
             for round in 0..5 {
                 let count = 1 + (number + round) % PERMITS;
                 let permit = pool.acquire_many(count as u32).await?;
@@ -92,7 +92,7 @@ async fn release_wakes_only_the_first_waiter() -> TestResult {
     let observer = pool.clone().on(&service.client().await?);
     let mut tasks = Vec::new();
     for number in 0..WAITERS {
-        tasks.push(tokio::spawn(pool.acquire().into_future()));
+        tasks.push(spawn(pool.acquire().into_future()));
         eventually("the waiter is queued", || waiters(&observer), |count| *count == number + 1).await?;
     }
     // Each waiter lists the queue once, some time after its znode appears.
@@ -130,9 +130,9 @@ async fn waiters_follow_changes_of_a_shared_permit_count() -> TestResult {
     pool.resize(1).await?;
     assert_eq!(client.get_data(&count).await?.0, &1i32.to_be_bytes()[..]);
     let one = pool.acquire().await?;
-    let three = tokio::spawn(pool.acquire_many(3).into_future());
+    let three = spawn(pool.acquire_many(3).into_future());
     eventually("the waiter is queued", || waiters(&pool), |count| *count == 1).await?;
-    let late = tokio::spawn(pool.acquire().into_future());
+    let late = spawn(pool.acquire().into_future());
     eventually("the second waiter is queued", || waiters(&pool), |count| *count == 2).await?;
     // Write the count in the format of Curator's `SharedCount`.
     client.set_data(&count, 5i32.to_be_bytes().to_vec(), Version::Any).await?;
@@ -182,7 +182,7 @@ async fn limit_that_is_lowered_during_a_disconnect_is_respected() -> TestResult 
     let held = pool.acquire().await?;
     let listings = proxy.request_count(OpCode::GetChildren2);
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetChildren2));
-    let mut waiter = tokio::spawn(pool.acquire().on(&client).into_future());
+    let mut waiter = spawn(pool.acquire().on(&client).into_future());
     wait_for_fault(&proxy).await?;
     pool.resize(0).await?;
     held.release().await?;
@@ -209,8 +209,7 @@ async fn delayed_grant_respects_the_current_limit() -> TestResult {
     for (waits, limit) in [(false, 3), (true, 2), (false, 1)] {
         proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
         let request = pool.acquire().on(&client);
-        let contender =
-            tokio::spawn(async move { if waits { request.await.map(Some) } else { request.try_acquire().await } });
+        let contender = spawn(async move { if waits { request.await.map(Some) } else { request.try_acquire().await } });
         wait_for_fault(&proxy).await?;
         pool.resize(limit).await?;
         proxy.heal();
@@ -293,10 +292,10 @@ async fn session_expiry_releases_permits_and_fails_waiters() -> TestResult {
     let path = service.path("pool");
     let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client.bind_session());
     let both = pool.acquire_many(2).loss_policy(GuardLossPolicy::Expired).await?;
-    let head = tokio::spawn(pool.acquire().into_future());
+    let head = spawn(pool.acquire().into_future());
     eventually("the waiter is queued", || waiters(&pool), |count| *count == 1).await?;
     let others = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&service.client().await?);
-    let next = tokio::spawn(others.acquire_many(2).into_future());
+    let next = spawn(others.acquire_many(2).into_future());
     eventually("the second waiter is queued", || waiters(&others), |count| *count == 2).await?;
     proxy.partition().await;
     service.expire(&client).await?;
@@ -337,7 +336,7 @@ async fn scenario_15_waiter_recreates_deleted_directories() -> TestResult {
     let path = service.path("pool");
     let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(1)).on(&client);
     let one = pool.acquire().await?;
-    let waiter = tokio::spawn(pool.acquire().into_future());
+    let waiter = spawn(pool.acquire().into_future());
     eventually("the waiter has set its watch", || service.watches(), |count| *count >= 2).await?;
     let queued = pool.waiters().await?.pop().ok_or("no waiter")?;
     let (locks, leases) = (format!("{path}/locks"), format!("{path}/leases"));

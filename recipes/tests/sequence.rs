@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon, spawn,
     start_with_client, start_with_proxy,
 };
 use menagerie_core::client::Version;
@@ -19,7 +19,7 @@ async fn concurrent_callers_get_unique_numbers_without_gaps() -> TestResult {
     let mut tasks = Vec::new();
     for _ in 0..3 {
         let sequence = Sequence::at(&path).on(&service.client().await?);
-        tasks.push(tokio::spawn(async move {
+        tasks.push(spawn(async move {
             let mut got = Vec::new();
             for _ in 0..EACH {
                 got.push(sequence.next().await?.number);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::queue::PanickingCodec;
 use crate::support::{
-    ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon, start_with_client, start_with_follower,
+    ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon, spawn, start_with_client, start_with_follower,
     start_with_proxy, wait_for_fault,
 };
 use bytes::Bytes;
@@ -105,7 +105,7 @@ async fn set_if_reports_the_winner_after_a_lost_reply() -> TestResult {
     for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
         let seen = own_handle.get().await?.revision;
         proxy.inject_partition(fault);
-        let writing = tokio::spawn({
+        let writing = spawn({
             let own_handle = own_handle.clone();
             async move { own_handle.set_if(seen, &1).await }
         });
@@ -130,7 +130,7 @@ async fn write_without_receipts_is_indeterminate_if_another_client_writes_the_sa
     let other_handle = SharedValue::open(&path, 0).on(&other).await?;
     let seen = own_handle.get().await?.revision;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
-    let writing = tokio::spawn(async move { own_handle.set_if(seen, &1).await });
+    let writing = spawn(async move { own_handle.set_if(seen, &1).await });
     wait_for_fault(&proxy).await?;
     other_handle.set_if(seen, &1).await?.ok_or("the other client's write must succeed")?;
     proxy.heal();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::support::task_cluster::{MasterWorkerFixture, completed};
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, expire_and_wait, soon,
+    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, expire_and_wait, soon, spawn,
     start_with_watch_limit, wait_for_fault, wait_for_partition,
 };
 use futures_util::future::try_join_all;
@@ -142,8 +142,8 @@ async fn leader_crash_during_pending_submits_costs_few_requests() -> TestResult 
     let ((client, proxy), (cluster_client, cluster_proxy)) =
         (service.client_with_proxy().await?, service.client_with_proxy().await?);
     let tasks = TaskClient::new().on(&client);
-    let master = tokio::spawn(Master::new().on(&cluster_client).run());
-    let worker = tokio::spawn(Worker::new().on(&cluster_client).handle_raw("echo", async |input, _| Ok(input)).run());
+    let master = spawn(Master::new().on(&cluster_client).run());
+    let worker = spawn(Worker::new().on(&cluster_client).handle_raw("echo", async |input, _| Ok(input)).run());
     fill_backlog(&tasks, 10_000).await?;
     // The master has caught up once it has assigned a new task.
     soon("a task completes", tasks.submit_raw("echo", "").await?.result()).await??;

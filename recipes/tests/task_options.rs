@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::support::task_cluster::{MasterWorkerFixture, completed, failure, number};
 use crate::support::{
     LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, block_past_session_timeout, eventually,
-    lock_ignoring_poison, skip_time, soon, wait_for_fault,
+    lock_ignoring_poison, skip_time, soon, spawn, wait_for_fault,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
@@ -289,7 +289,7 @@ async fn delayed_requeue_keeps_a_newer_dead_letter_with_the_same_key() -> TestRe
     client.sync("/").await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
     let delayed = cluster.tasks_on(&client);
-    let requeue = tokio::spawn(async move { delayed.requeue_raw(TASK).await.map(drop) });
+    let requeue = spawn(async move { delayed.requeue_raw(TASK).await.map(drop) });
     wait_for_fault(&proxy).await?;
     drop(tasks.submit_raw("long", "-2").key("again").result_ttl(SHORT).await?);
     cluster.wait_for_children("tasks", 0).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::support::{
     FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
-    start_with_client, start_with_follower, start_with_proxy, start_with_watch_limit, wait_for_fault,
+    spawn, start_with_client, start_with_follower, start_with_proxy, start_with_watch_limit, wait_for_fault,
     wait_for_requests,
 };
 use futures_util::future::try_join_all;
@@ -80,7 +80,7 @@ async fn commits_only_after_all_participants_vote_yes() -> TestResult {
     vote(&participants[..2], TwoPhaseVote::Yes).await?;
     let votes = tx.votes().await?;
     assert_eq!((votes["b"].clone(), votes["c"].clone()), (Some((TwoPhaseVote::Yes, "test reason".to_owned())), None));
-    let deciding = tokio::spawn(async move { (tx.decision().await, tx) });
+    let deciding = spawn(async move { (tx.decision().await, tx) });
     // A participant cannot acknowledge an undecided transaction.
     assert!(matches!(participants[0].done().await, Err(Error::Invalid(_))));
     let last = async {
@@ -200,7 +200,7 @@ async fn duplicate_vote_after_acknowledgement_returns_the_decision() -> TestResu
     // The duplicate vote fails with BADVERSION, and `slow` then reads the stored vote. Block that read until the other
     // handle of participant "a" has acknowledged the decision, which deletes the stored vote.
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
-    let voting = tokio::spawn(async move { slow.vote(TwoPhaseVote::Yes, "").await });
+    let voting = spawn(async move { slow.vote(TwoPhaseVote::Yes, "").await });
     wait_for_fault(&proxy).await?;
     assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
     participants[0].done().await?;
@@ -370,7 +370,7 @@ async fn cancelled_begin_is_kept_once_a_participant_has_voted() -> TestResult {
     service.create_znode(&service.path("tx")).await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let begin = TwoPhaseCommit::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
-    let beginning = tokio::spawn(begin);
+    let beginning = spawn(begin);
     let begun = async || Ok(transactions.unfinished().await?);
     let found = eventually("the transaction is created", begun, |found| found.len() == 1).await?;
     let participants = [transactions.participant(&found[0].id, "a").await?];
@@ -503,7 +503,7 @@ async fn retried_begin_does_not_recreate_a_finished_transaction() -> TestResult 
     let (client, proxy) = service.client_with_proxy().await?;
     let ours = TwoPhaseCommit::at(service.path("tx")).on(&client);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
-    let beginning = tokio::spawn(async move { ours.coordinate(["a"]).begin().await });
+    let beginning = spawn(async move { ours.coordinate(["a"]).begin().await });
     let found =
         eventually("the transaction is created", async || Ok(transactions.unfinished().await?), |all| all.len() == 1)
             .await?;
@@ -535,7 +535,7 @@ async fn forget_removes_an_unacknowledged_transaction() -> TestResult {
             let decision = if expected.is_committed() { tx.decision().await? } else { tx.abort("by hand").await? };
             assert_eq!(decision, expected);
             participants[0].done().await?;
-            let waiting = tokio::spawn(tx.finished());
+            let waiting = spawn(tx.finished());
             proxy.inject_all(fault);
             soon("`forget` returns", successor.forget()).await??;
             assert!(!proxy.is_armed());
@@ -559,7 +559,7 @@ async fn decide_and_partition(
 ) -> TestResult<(JoinHandle<Result<TwoPhaseDecision, Error>>, String)> {
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
     let id = tx.id().to_owned();
-    let deciding = tokio::spawn(async move { tx.decision().await });
+    let deciding = spawn(async move { tx.decision().await });
     wait_for_fault(proxy).await?;
     Ok((deciding, id))
 }

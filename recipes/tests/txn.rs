@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::support::{
     LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
-    soon, start_with_client, start_with_proxy, wait_for_fault, wait_for_partition,
+    soon, spawn, start_with_client, start_with_proxy, wait_for_fault, wait_for_partition,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
@@ -48,7 +48,7 @@ async fn concurrent_transactions_lose_no_updates() -> TestResult {
     let tasks: Vec<_> = (0..TASKS)
         .map(|_| {
             let (transactions, a, b) = (transactions(&service, &client).attempts(10_000), a.clone(), b.clone());
-            tokio::spawn(async move {
+            spawn(async move {
                 for _ in 0..ROUNDS {
                     let moved = transactions.run(|t| {
                         let (a, b) = (a.clone(), b.clone());
@@ -119,7 +119,7 @@ async fn session_expiry_after_a_lost_reply_is_indeterminate() -> TestResult {
     let transactions = transactions(&service, &client);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let (path, session) = (a.clone(), client.session());
-    let adding = tokio::spawn(async move {
+    let adding = spawn(async move {
         let work = |t: OptimisticTxnContext| {
             let path = path.clone();
             async move { add(&t, &path, 1).await }

@@ -1,6 +1,7 @@
 //! The `Client` handle, which is cheap to clone and queues requests for the session task.
 
 use std::borrow::Cow;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -380,6 +381,11 @@ impl Client {
     /// `work` is dropped if it is still running one second after the client has ended, or when the runtime that created
     /// the client shuts down.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(work));
+    }
+
+    /// The body of [`Client::spawn`]. It is not generic, so tokio's task code is compiled once, not for each caller.
+    fn spawn_boxed(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) {
         let ended = Arc::clone(&self.inner.chain.ended);
         let grace_period = async move {
             let _closed = ended.acquire().await;

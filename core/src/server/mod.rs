@@ -30,6 +30,7 @@ mod telemetry;
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -94,8 +95,7 @@ impl Server {
     /// # Panics
     /// Panics if called outside a tokio runtime.
     pub async fn start(config: ServerConfig) -> Result<Self, ServerError> {
-        // Box the large startup future so that it does not inflate the caller's future.
-        Box::pin(start::start(config, ServerSelfRestartState::default())).await
+        start_boxed(config, ServerSelfRestartState::default()).await
     }
 
     /// Returns the client address, which a reconfiguration may change. A TLS-only server returns
@@ -224,6 +224,15 @@ impl std::fmt::Debug for Server {
     }
 }
 
+/// Returns the startup future as a trait object. The future is large, and every crate that awaited it directly would
+/// compile it again, together with the tasks that it spawns.
+fn start_boxed(
+    config: ServerConfig,
+    kept: ServerSelfRestartState,
+) -> Pin<Box<dyn Future<Output = Result<Server, ServerError>> + Send>> {
+    Box::pin(start::start(config, kept))
+}
+
 /// Runs a server until `shutdown` completes or the server fails. Starts the server again after a restore over HTTP,
 /// after a running member has found damaged files or cannot purge its full disk, and after the operator has
 /// accepted a loss.
@@ -248,7 +257,7 @@ pub async fn run(
     let mut kept = ServerSelfRestartState::default();
     loop {
         let server = tokio::select! {
-            started = Box::pin(start::start(config.clone(), kept.clone())) => started?,
+            started = start_boxed(config.clone(), kept.clone()) => started?,
             () = &mut shutdown => {
                 tracing::info!("stopped during startup");
                 return Ok(());

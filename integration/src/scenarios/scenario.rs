@@ -1,6 +1,6 @@
 //! The interface between a recipe's workload and the runners.
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use super::actor::RecipeScenarioActor;
 use super::check::commits::SimCommittedLogAndTree;
@@ -12,24 +12,31 @@ use super::history::RecipeHistoryEvent;
 ///
 /// In the multi-process storm test, each process has its own instance and can be killed at any time. State that several
 /// actors need therefore belongs in the history, and state of a single actor in [`RecipeScenarioActor::stash`].
-#[async_trait]
 pub trait RecipeScenario: Send + Sync {
     /// Returns the name that selects this scenario on the command line.
     fn name(&self) -> &'static str;
 
     /// Uses the recipe once while faults are injected. Only a violation fails the run.
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult;
+    fn act(&self, actor: &RecipeScenarioActor) -> impl Future<Output = ScenarioResult> + Send
+    where
+        Self: Sized;
 
     /// Checks liveness after the faults have stopped. All actors run this concurrently, and it must succeed.
     ///
     /// In the simulation a session can still expire from an earlier fault, and the runner then calls this again.
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
-        self.act(actor).await
+    fn settle(&self, actor: &RecipeScenarioActor) -> impl Future<Output = ScenarioResult> + Send
+    where
+        Self: Sized,
+    {
+        self.act(actor)
     }
 
     /// Completes leftover work and records the final state. One actor runs this after all have settled.
-    async fn finish(&self, _actor: &RecipeScenarioActor) -> ScenarioResult {
-        Ok(())
+    fn finish(&self, _actor: &RecipeScenarioActor) -> impl Future<Output = ScenarioResult> + Send
+    where
+        Self: Sized,
+    {
+        std::future::ready(Ok(()))
     }
 
     /// Checks the history, and returns the number of successful operations.
@@ -56,5 +63,34 @@ pub trait RecipeScenario: Send + Sync {
     /// Returns whether the recipe compares wall-clock times, so that the members' clocks must not jump.
     fn needs_accurate_clocks(&self) -> bool {
         false
+    }
+}
+
+/// A [`RecipeScenario`] whose async methods can be called on a trait object.
+///
+/// `async-trait` would do the same, but it adds `where` clauses to each method. The compiler then cannot reuse its
+/// proofs that the recipes' futures are `Send`, which doubles the time to compile this crate.
+pub trait DynRecipeScenario: RecipeScenario {
+    /// Calls [`RecipeScenario::act`].
+    fn act_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioResult>;
+
+    /// Calls [`RecipeScenario::settle`].
+    fn settle_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioResult>;
+
+    /// Calls [`RecipeScenario::finish`].
+    fn finish_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioResult>;
+}
+
+impl<S: RecipeScenario> DynRecipeScenario for S {
+    fn act_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioResult> {
+        Box::pin(self.act(actor))
+    }
+
+    fn settle_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioResult> {
+        Box::pin(self.settle(actor))
+    }
+
+    fn finish_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioResult> {
+        Box::pin(self.finish(actor))
     }
 }

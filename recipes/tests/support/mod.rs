@@ -30,6 +30,12 @@ pub(crate) static AMBIENT_CLIENT_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mut
 /// The result type of a test. Any error fails the test with its message.
 pub(crate) type TestResult<T = ()> = menagerie_recipes::testing::Result<T>;
 
+/// Like [`tokio::spawn`], but boxes `task`, so that tokio's task code is compiled once for each output type instead of
+/// once for each call.
+pub(crate) fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> tokio::task::JoinHandle<T> {
+    tokio::spawn(futures_util::FutureExt::boxed(task))
+}
+
 /// Starts a service and connects a client.
 pub(crate) async fn start_with_client() -> TestResult<(TestService, Client)> {
     let service = TestService::start().await?;

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use menagerie_core::client::Client;
 use menagerie_recipes::{GuardLossPolicy, Lock};
 use tokio::task::JoinSet;
@@ -16,7 +15,7 @@ use crate::scenarios::failure::{ScenarioResult, tolerate};
 use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryRecorder};
 use crate::scenarios::hold::record_hold;
 use crate::scenarios::recipes::{election, lock, rw_lock, semaphore};
-use crate::scenarios::scenario::RecipeScenario;
+use crate::scenarios::scenario::{DynRecipeScenario, RecipeScenario};
 
 /// Number of clients that contend for each recipe.
 pub const CONTENDERS: usize = 2;
@@ -28,7 +27,7 @@ const MAX_LONG_HOLD_MS: u64 = 8_000;
 const ACTION_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the scenarios that the recipe clients run.
-pub fn scenarios() -> Vec<Box<dyn RecipeScenario>> {
+pub fn scenarios() -> Vec<Box<dyn DynRecipeScenario>> {
     vec![
         Box::new(lock::LockScenario),
         Box::new(LongHeldLockScenario),
@@ -59,13 +58,17 @@ pub async fn start(hosts: &str, journal: &RecipeHistoryRecorder, rng: &mut fastr
     Ok(tasks)
 }
 
-async fn contend(mut actor: RecipeScenarioActor, scenario: Box<dyn RecipeScenario>, first_tick: tokio::time::Instant) {
+async fn contend(
+    mut actor: RecipeScenarioActor,
+    scenario: Box<dyn DynRecipeScenario>,
+    first_tick: tokio::time::Instant,
+) {
     let mut ticks = tokio::time::interval_at(first_tick, ACTION_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
         let outcome = match actor.begin_step() {
-            Ok(()) => tolerate(scenario.act(&actor).await).map_err(|failure| failure.to_string()),
+            Ok(()) => tolerate(scenario.act_boxed(&actor).await).map_err(|failure| failure.to_string()),
             Err(error) => Err(format!("the client has ended: {error}")),
         };
         if let Err(message) = outcome {
@@ -77,7 +80,6 @@ async fn contend(mut actor: RecipeScenarioActor, scenario: Box<dyn RecipeScenari
 /// A lock scenario whose holder keeps the lock for several seconds, even while disconnected.
 struct LongHeldLockScenario;
 
-#[async_trait]
 impl RecipeScenario for LongHeldLockScenario {
     fn name(&self) -> &'static str {
         LONG_LOCK

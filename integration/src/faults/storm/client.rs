@@ -19,7 +19,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::scenarios::actor::RecipeScenarioActor;
 use crate::scenarios::failure::tolerate;
 use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryRecorder};
-use crate::scenarios::scenario::RecipeScenario;
+use crate::scenarios::scenario::DynRecipeScenario;
 use crate::{LONG_SESSION, TestResult};
 
 /// Name of the file that makes clients drop their calls and guards while keeping their sessions.
@@ -54,13 +54,13 @@ pub struct RecipeWorkloadProcessConfig {
     pub seed: u64,
 }
 
-type RecipeScenarioList = Arc<Vec<Box<dyn RecipeScenario>>>;
+type RecipeScenarioList = Arc<Vec<Box<dyn DynRecipeScenario>>>;
 
 /// Runs the clients of this process until all have finished the final pass.
 ///
 /// # Errors
 /// Fails if a thread or file cannot be created, or if a client panics or cannot open or close its final session.
-pub fn run(config: &RecipeWorkloadProcessConfig, scenarios: Vec<Box<dyn RecipeScenario>>) -> TestResult {
+pub fn run(config: &RecipeWorkloadProcessConfig, scenarios: Vec<Box<dyn DynRecipeScenario>>) -> TestResult {
     let journal = RecipeHistoryRecorder::open(&config.folder, &format!("process-{}", config.process), config.process)?;
     let (scenarios, panic_journal) = (Arc::new(scenarios), journal.clone());
     let default_hook = std::panic::take_hook();
@@ -175,7 +175,7 @@ async fn run_scenarios(mut actor: RecipeScenarioActor, scenarios: &RecipeScenari
         }
         let scenario = &scenarios[actor.random_below(scenarios.len())];
         actor.journal.record(scenario.name(), RecipeHistoryEvent::StepStarted);
-        if let Err(error) = tolerate(scenario.act(&actor).await) {
+        if let Err(error) = tolerate(scenario.act_boxed(&actor).await) {
             actor.journal.record(scenario.name(), RecipeHistoryEvent::Violation(error.to_string()));
         }
     }
@@ -185,7 +185,7 @@ async fn run_scenarios(mut actor: RecipeScenarioActor, scenarios: &RecipeScenari
 async fn final_pass(actor: &RecipeScenarioActor, scenarios: &RecipeScenarioList) {
     for scenario in scenarios.iter() {
         actor.journal.record(scenario.name(), RecipeHistoryEvent::StepStarted);
-        if let Err(error) = scenario.settle(actor).await {
+        if let Err(error) = scenario.settle_boxed(actor).await {
             actor.journal.record(scenario.name(), RecipeHistoryEvent::Violation(format!("final pass failed: {error}")));
         }
     }

@@ -10,7 +10,7 @@ use menagerie_core::wire::path;
 use crate::TestResult;
 use crate::harness::ensemble::ProcessEnsemble;
 use crate::scenarios::check::commits::{is_session_scoped, may_remain};
-use crate::scenarios::scenario::RecipeScenario;
+use crate::scenarios::scenario::DynRecipeScenario;
 
 /// Time allowed for sessions to expire and containers to be deleted, even on a slow machine.
 const CLEANUP_TIMEOUT: Duration = Duration::from_mins(1);
@@ -24,7 +24,7 @@ pub const LEAK_METRICS: [&str; 3] = [WATCH_COUNT, "ephemerals_count", "global_se
 /// the timeout.
 pub async fn znodes(
     client: &Client,
-    scenarios: &[Box<dyn RecipeScenario>],
+    scenarios: &[Box<dyn DynRecipeScenario>],
     actors: usize,
 ) -> TestResult<BTreeSet<String>> {
     let patterns = scenarios.iter().flat_map(|scenario| scenario.lasting_paths());

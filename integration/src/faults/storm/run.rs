@@ -21,7 +21,7 @@ use crate::scenarios::history::{
     RecipeHistoryEvent, RecipeHistoryFileReader, RecipeHistoryLine, RecipeHistoryRecorder,
 };
 use crate::scenarios::recipes;
-use crate::scenarios::scenario::RecipeScenario;
+use crate::scenarios::scenario::DynRecipeScenario;
 use crate::{LONG_SESSION, TestResult};
 
 /// Interval between progress lines.
@@ -104,7 +104,7 @@ pub fn run(software: &ServerSoftware, options: &RecipeStormOptions) -> TestResul
 }
 
 /// Creates the znodes that the scenarios require.
-pub(crate) async fn prepare(hosts: &str, scenarios: &[Box<dyn RecipeScenario>], actors: usize) -> TestResult {
+pub(crate) async fn prepare(hosts: &str, scenarios: &[Box<dyn DynRecipeScenario>], actors: usize) -> TestResult {
     let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
     for path in scenarios.iter().flat_map(|scenario| scenario.required_paths(actors)) {
         client.create(&path, "", CreateMode::Persistent).await?;
@@ -155,7 +155,7 @@ async fn check_live_session_leaks(hosts: &str, ensemble: &ProcessEnsemble) -> Te
 /// Runs each scenario's final cleanup, then checks for leaked znodes. Returns a description of each problem.
 async fn finish_scenarios(
     hosts: &str,
-    scenarios: &[Box<dyn RecipeScenario>],
+    scenarios: &[Box<dyn DynRecipeScenario>],
     actors: usize,
     journal: &RecipeHistoryRecorder,
 ) -> TestResult<Vec<String>> {
@@ -166,7 +166,7 @@ async fn finish_scenarios(
     actor.client.sync("/").await?;
     let mut problems = Vec::new();
     for scenario in scenarios {
-        match tokio::time::timeout(SETTLE_TIMEOUT, scenario.finish(&actor)).await {
+        match tokio::time::timeout(SETTLE_TIMEOUT, scenario.finish_boxed(&actor)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => problems.push(format!("final cleanup of {} failed: {error}", scenario.name())),
             Err(_) => problems.push(format!("final cleanup of {} timed out", scenario.name())),
@@ -226,7 +226,7 @@ impl RecipeStormProgressReporter {
 }
 
 /// Checks the history and prints the report. Returns true if there are no violations and no other problems.
-fn report(scenarios: &[Box<dyn RecipeScenario>], history: &RecipeHistory, mut problems: Vec<String>) -> bool {
+fn report(scenarios: &[Box<dyn DynRecipeScenario>], history: &RecipeHistory, mut problems: Vec<String>) -> bool {
     for line in &history.lines {
         if let RecipeHistoryEvent::Violation(error) = &line.event {
             problems.push(format!("{} of {} at {}: {error}", line.subject, line.client, line.at));

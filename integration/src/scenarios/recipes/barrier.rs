@@ -15,7 +15,6 @@ const PATH: &str = "/barrier";
 #[derive(Debug)]
 pub struct BarrierScenario;
 
-#[async_trait]
 impl RecipeScenario for BarrierScenario {
     fn name(&self) -> &'static str {
         NAME

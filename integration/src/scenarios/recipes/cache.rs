@@ -19,7 +19,6 @@ const PATHS: [&str; 5] = ["/cache", "/cache/a", "/cache/b", "/cache/a/x", "/cach
 #[derive(Debug)]
 pub struct CacheScenario;
 
-#[async_trait]
 impl RecipeScenario for CacheScenario {
     fn name(&self) -> &'static str {
         NAME

@@ -47,7 +47,6 @@ impl CounterScenario {
     }
 }
 
-#[async_trait]
 impl RecipeScenario for CounterScenario {
     fn name(&self) -> &'static str {
         COUNTER
@@ -93,7 +92,6 @@ impl RecipeScenario for CounterScenario {
     }
 }
 
-#[async_trait]
 impl RecipeScenario for IdAllocatorScenario {
     fn name(&self) -> &'static str {
         IDS

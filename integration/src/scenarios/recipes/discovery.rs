@@ -37,7 +37,6 @@ impl Drop for RecordSessionIdOnDrop<'_> {
     }
 }
 
-#[async_trait]
 impl RecipeScenario for DiscoveryScenario {
     fn name(&self) -> &'static str {
         NAME

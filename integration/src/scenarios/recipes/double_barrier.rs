@@ -19,7 +19,6 @@ const ROUND: i64 = 3_000 * MS;
 #[derive(Debug)]
 pub struct DoubleBarrierScenario;
 
-#[async_trait]
 impl RecipeScenario for DoubleBarrierScenario {
     fn name(&self) -> &'static str {
         NAME

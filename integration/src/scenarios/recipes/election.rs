@@ -14,7 +14,6 @@ const NAME: &str = "election";
 #[derive(Debug)]
 pub struct ElectionScenario;
 
-#[async_trait]
 impl RecipeScenario for ElectionScenario {
     fn name(&self) -> &'static str {
         NAME

@@ -11,7 +11,6 @@ const NAME: &str = "group";
 #[derive(Debug)]
 pub struct GroupScenario;
 
-#[async_trait]
 impl RecipeScenario for GroupScenario {
     fn name(&self) -> &'static str {
         NAME

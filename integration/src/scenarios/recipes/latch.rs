@@ -17,7 +17,6 @@ const COUNT_DOWN: i64 = 1;
 #[derive(Debug)]
 pub struct CountDownLatchScenario;
 
-#[async_trait]
 impl RecipeScenario for CountDownLatchScenario {
     fn name(&self) -> &'static str {
         "latch"

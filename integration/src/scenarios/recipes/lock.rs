@@ -27,7 +27,6 @@ fn lock_path(name: &str) -> String {
     format!("/{name}")
 }
 
-#[async_trait]
 impl RecipeScenario for LockScenario {
     fn name(&self) -> &'static str {
         "lock"

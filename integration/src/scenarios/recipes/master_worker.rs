@@ -56,7 +56,6 @@ const CANCELLED_OUTCOME: i64 = -1;
 #[derive(Debug)]
 pub struct MasterWorkerScenario;
 
-#[async_trait]
 impl RecipeScenario for MasterWorkerScenario {
     fn name(&self) -> &'static str {
         NAME

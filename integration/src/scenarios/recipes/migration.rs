@@ -17,7 +17,6 @@ const ROUND: i64 = 8_000 * MS;
 #[derive(Debug)]
 pub struct VersionedMigrationScenario;
 
-#[async_trait]
 impl RecipeScenario for VersionedMigrationScenario {
     fn name(&self) -> &'static str {
         NAME

@@ -24,11 +24,10 @@ pub mod topic;
 pub mod two_phase;
 pub mod txn;
 
-use super::scenario::RecipeScenario;
+use super::scenario::DynRecipeScenario;
 
 /// The imports that most scenarios need.
 mod prelude {
-    pub(super) use async_trait::async_trait;
     pub(super) use menagerie_recipes::Error;
 
     pub(super) use crate::scenarios::actor::{POLL_INTERVAL, RecipeScenarioActor, fence_path};
@@ -47,7 +46,7 @@ mod prelude {
 ///
 /// The simulation passes its seed as `variant`, to select layouts and limits that only
 /// [`RecipeScenario::check_commits`] can verify. The storm test passes `None` and gets the default configurations.
-pub fn all(variant: Option<u64>) -> Vec<Box<dyn RecipeScenario>> {
+pub fn all(variant: Option<u64>) -> Vec<Box<dyn DynRecipeScenario>> {
     vec![
         Box::new(lock::LockScenario),
         Box::new(rw_lock::RwLockScenario),
@@ -80,7 +79,7 @@ pub fn all(variant: Option<u64>) -> Vec<Box<dyn RecipeScenario>> {
 ///
 /// # Errors
 /// A name is unknown. The message lists the known names.
-pub fn named(names: Option<&str>) -> Result<Vec<Box<dyn RecipeScenario>>, String> {
+pub fn named(names: Option<&str>) -> Result<Vec<Box<dyn DynRecipeScenario>>, String> {
     let mut scenarios = all(None);
     let Some(names) = names else { return Ok(scenarios) };
     let known: Vec<&str> = scenarios.iter().map(|scenario| scenario.name()).collect();

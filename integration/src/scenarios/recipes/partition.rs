@@ -32,7 +32,6 @@ fn join(actor: &RecipeScenarioActor, host: usize) -> PartitionJoinBuilder {
     Partitioner::join("/partition", format!("host-{host}"), items(actor.actors)).on(&actor.client)
 }
 
-#[async_trait]
 impl RecipeScenario for PartitionRecipeScenario {
     fn name(&self) -> &'static str {
         NAME

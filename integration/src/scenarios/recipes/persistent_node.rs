@@ -32,7 +32,6 @@ struct PersistentNodeAndExpectedData {
     data: String,
 }
 
-#[async_trait]
 impl RecipeScenario for PersistentNodeScenario {
     fn name(&self) -> &'static str {
         NAME

@@ -45,7 +45,6 @@ pub struct QueueScenario {
     observations: Option<Arc<Mutex<QueueScenarioClientResults>>>,
 }
 
-#[async_trait]
 impl RecipeScenario for QueueScenario {
     fn name(&self) -> &'static str {
         "queue"

@@ -17,7 +17,6 @@ const MAX_CLOCK_SKEW: i64 = 50 * MS;
 #[derive(Debug)]
 pub struct RateLimitScenario;
 
-#[async_trait]
 impl RecipeScenario for RateLimitScenario {
     fn name(&self) -> &'static str {
         NAME

@@ -18,7 +18,6 @@ const READER: i64 = 2;
 #[derive(Debug)]
 pub struct RwLockScenario;
 
-#[async_trait]
 impl RecipeScenario for RwLockScenario {
     fn name(&self) -> &'static str {
         NAME

@@ -13,7 +13,6 @@ const NAME: &str = "schema";
 #[derive(Debug)]
 pub struct SchemaValidationScenario;
 
-#[async_trait]
 impl RecipeScenario for SchemaValidationScenario {
     fn name(&self) -> &'static str {
         NAME

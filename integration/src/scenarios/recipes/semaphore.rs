@@ -67,7 +67,6 @@ impl SemaphoreScenario {
     }
 }
 
-#[async_trait]
 impl RecipeScenario for SemaphoreScenario {
     fn name(&self) -> &'static str {
         NAME

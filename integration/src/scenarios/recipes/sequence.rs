@@ -14,7 +14,6 @@ const NAME: &str = "sequence";
 #[derive(Debug)]
 pub struct SequenceScenario;
 
-#[async_trait]
 impl RecipeScenario for SequenceScenario {
     fn name(&self) -> &'static str {
         NAME

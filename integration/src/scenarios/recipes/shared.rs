@@ -12,7 +12,6 @@ const PATH: &str = "/shared";
 #[derive(Debug)]
 pub struct SharedValueScenario;
 
-#[async_trait]
 impl RecipeScenario for SharedValueScenario {
     fn name(&self) -> &'static str {
         NAME

@@ -28,7 +28,6 @@ fn topic(actor: &RecipeScenarioActor) -> Topic<i64> {
     Topic::at("/topic").on(&actor.client).retention(TopicRetentionPolicy::Forever)
 }
 
-#[async_trait]
 impl RecipeScenario for TopicScenario {
     fn name(&self) -> &'static str {
         NAME

@@ -27,7 +27,6 @@ const DECIDED: &str = "two-phase-decided";
 #[derive(Debug)]
 pub struct TwoPhaseScenario;
 
-#[async_trait]
 impl RecipeScenario for TwoPhaseScenario {
     fn name(&self) -> &'static str {
         NAME

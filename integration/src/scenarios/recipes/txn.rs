@@ -14,7 +14,6 @@ const LAST: &str = "/txn/last";
 #[derive(Debug)]
 pub struct OptimisticTxnScenario;
 
-#[async_trait]
 impl RecipeScenario for OptimisticTxnScenario {
     fn name(&self) -> &'static str {
         NAME

@@ -1,7 +1,6 @@
 //! Planted bugs that the simulation must detect: hand-written locks with one mistake each, and a server that drops
 //! watch events. The real recipes contain no hooks for them.
 
-use async_trait::async_trait;
 use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::CreateMode;
 
@@ -40,7 +39,6 @@ const DIRECTORY: &str = "/lock";
 /// Replaces the `lock` scenario with a hand-written lock that has the given bug.
 pub struct BuggyLockScenario(pub RecipeSimBug);
 
-#[async_trait]
 impl RecipeScenario for BuggyLockScenario {
     fn name(&self) -> &'static str {
         "lock"

@@ -24,7 +24,7 @@ use crate::scenarios::check::commits::SimCommittedLogAndTree;
 use crate::scenarios::failure::{ScenarioResult, require, tolerate};
 use crate::scenarios::history::{RecipeHistoryLine, RecipeHistoryRecorder, SESSION_ENDED};
 use crate::scenarios::recipes;
-use crate::scenarios::scenario::RecipeScenario;
+use crate::scenarios::scenario::DynRecipeScenario;
 use crate::sim::SimViolation;
 use crate::sim::service::oracle::violated;
 use crate::sim::service::{ServerSimWorld, SimConnectionMessage};
@@ -90,7 +90,7 @@ pub fn trace(name: &str, options: &RecipeSimOptions) -> Vec<String> {
 }
 
 fn play(name: &str, options: &RecipeSimOptions) -> (Result<RecipeSimReport, SimViolation>, Vec<String>) {
-    let scenario: Option<Box<dyn RecipeScenario>> = match options.planted {
+    let scenario: Option<Box<dyn DynRecipeScenario>> = match options.planted {
         Some(bug) if name == "lock" && bug.server_bug().is_none() => Some(Box::new(BuggyLockScenario(bug))),
         _ => recipes::all(Some(options.seed)).into_iter().find(|scenario| scenario.name() == name),
     };
@@ -201,7 +201,7 @@ impl RecipeSimRun {
     /// Runs the actors to the end and checks the result.
     async fn run_actors(
         &self,
-        scenario: Arc<dyn RecipeScenario>,
+        scenario: Arc<dyn DynRecipeScenario>,
         options: &RecipeSimOptions,
     ) -> Result<RecipeSimReport, SimViolation> {
         let mut tasks = JoinSet::new();
@@ -296,7 +296,7 @@ impl RecipeSimRun {
 
 /// Runs an actor through the fault phase and the settle phase.
 async fn run_actor(
-    scenario: Arc<dyn RecipeScenario>,
+    scenario: Arc<dyn DynRecipeScenario>,
     mut actor: RecipeScenarioActor,
     builder: ClientBuilder,
 ) -> ScenarioResult<RecipeScenarioActor> {
@@ -305,18 +305,18 @@ async fn run_actor(
         prepare_step(&mut actor, &builder).await?;
     }
     while !actor.faults_are_over() {
-        tolerate(scenario.act(&actor).await)?;
+        tolerate(scenario.act_boxed(&actor).await)?;
         prepare_step(&mut actor, &builder).await?;
     }
     actor.is_settling = true;
-    while tolerate(scenario.settle(&actor).await)?.is_none() {
+    while tolerate(scenario.settle_boxed(&actor).await)?.is_none() {
         prepare_step(&mut actor, &builder).await?;
     }
     Ok(actor)
 }
 
-async fn finish(scenario: &dyn RecipeScenario, actor: &mut RecipeScenarioActor) -> ScenarioResult {
-    while tolerate(actor.client.sync("/").await)?.is_none() || tolerate(scenario.finish(actor).await)?.is_none() {
+async fn finish(scenario: &dyn DynRecipeScenario, actor: &mut RecipeScenarioActor) -> ScenarioResult {
+    while tolerate(actor.client.sync("/").await)?.is_none() || tolerate(scenario.finish_boxed(actor).await)?.is_none() {
         actor.idle(100).await;
     }
     Ok(())
