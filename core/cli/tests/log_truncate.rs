@@ -552,3 +552,16 @@ fn oversized_record_gets_the_max_buffer_hint() {
         assert!(has_hint && output.status.code() == Some(1), "{command}: {output:?}");
     }
 }
+
+/// Regression test: with `--snapshots`, a wrong or unmounted log directory was accepted. The tool removed snapshots and
+/// reported a rollback, but the real logs still had the transactions.
+#[test]
+fn truncate_refuses_an_empty_log_directory_beside_the_snapshots() {
+    let home = offline_files::prepare();
+    let ((_, snapshots), empty) = (separate_directories(home.path()), home.path().join("unmounted"));
+    fs::create_dir(&empty).unwrap();
+    let mut command = menagerie();
+    command.args(["log", "truncate", "--no-backup", "--to", "0x26", "--snapshots"]).arg(&snapshots).arg(empty);
+    let output = command.output().unwrap();
+    assert!(stderr(&output).contains("contains no log") && snapshots.join("snapshot.4b").exists(), "{output:?}");
+}

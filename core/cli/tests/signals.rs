@@ -1,7 +1,7 @@
 //! Tests signal handling in `menagerie server`, `menagerie backup`, `menagerie restore` and `menagerie top`.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -169,10 +169,19 @@ fn sighup_leaves_no_temporary_backup_file() {
 fn signal_ends_the_cleanup_of_a_failed_restore() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let urls = format!("http://{0},http://{0}", silent.local_addr().unwrap());
-    let mut command = menagerie();
-    command.args(["restore", "unread", "--server", &urls]);
+    let (home, mut command) = (crate::offline_files::prepare(), menagerie());
+    command.args(["restore", "--allow-fuzzy", "--server", &urls]).arg(home.path().join("whole/snapshot.0"));
     let mut restore = command.stderr(Stdio::null()).spawn().unwrap();
-    // Fail the `status` step, and leave the first `abort` step unanswered.
+    for id in [1, 2] {
+        let members = "server.1=a:1:2\nserver.2=b:1:2";
+        let status = serde_json::json!({
+            "error": null, "server_id": id, "members": members, "epoch": 0, "zxid": 0, "serving": true,
+        });
+        let (mut connection, status) = (silent.accept().unwrap().0, status.to_string());
+        BufReader::new(&connection).lines().find(|line| line.as_ref().unwrap().is_empty());
+        write!(connection, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{status}", status.len()).unwrap();
+    }
+    // Fail the first upload, and leave the first `abort` step unanswered.
     drop(silent.accept().unwrap());
     let _abort = silent.accept().unwrap();
     send_signal(&restore, Signal::INT);

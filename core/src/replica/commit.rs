@@ -91,6 +91,8 @@ impl Replica {
         let zxid = record.header.zxid;
         let session = record.header.client_id;
         let closed = matches!(record.txn, Txn::CloseSession { .. });
+        // Check this first, because a close detaches the connection that requested it.
+        let is_attached = matches!(origin, TxnOrigin::Request { conn, .. } if self.clients.connections.contains(*conn));
         if closed {
             self.clients.sessions.remove(session);
             self.leading.protection.mark_drained(session);
@@ -128,7 +130,7 @@ impl Replica {
             // previous connection has matched an unrelated request. That request was not applied, so send no reply.
             TxnOrigin::Request { op, .. } if closed && op != OpCode::CloseSession => {}
             // Send no more replies on a connection that is being closed.
-            TxnOrigin::Request { conn, .. } if !closed && !self.clients.connections.contains(conn) => {}
+            TxnOrigin::Request { .. } if !is_attached => {}
             TxnOrigin::Request { conn, xid, op, ref steps } => {
                 let sink = self.shared.sink();
                 let out = self.replies.buffer_for(conn, sink);

@@ -36,6 +36,14 @@ pub fn stage_restore(disk: &dyn Disk, snap_dir: &Path, backup: &Backup) -> Resul
     backup.write(disk, &dir, false).map(drop)
 }
 
+/// Returns the last zxid of the staged backup, or `None` if none is staged.
+///
+/// # Errors
+/// Returns [`Error::Io`] if the staging directory cannot be listed.
+pub fn staged_restore(disk: &dyn Disk, snap_dir: &Path) -> Result<Option<Zxid>, Error> {
+    Ok(snapshot_files(disk, &snap_dir.join(STAGING_DIR))?.pop().map(|file| file.zxid))
+}
+
 /// Deletes the staged backup, if there is one.
 ///
 /// # Errors

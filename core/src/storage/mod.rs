@@ -61,7 +61,7 @@ pub use aside::move_aside;
 pub use backup::{Backup, BackupError, BackupRestoreOptions, remove_orphaned_ephemerals};
 pub use backup_restore::{
     check_no_pending_snapshot, commit_restore, commit_staged_restore, discard_staged_restore, finish_restore,
-    stage_restore,
+    stage_restore, staged_restore,
 };
 pub use base_snapshot::{TruncationBaseSnapshot, base_snapshot, oldest_snapshot};
 pub use damage::{DAMAGED_FILE, accept_loss, forget_history, is_loss_accepted, is_loss_recorded, min_last_zxid};

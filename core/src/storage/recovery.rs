@@ -205,7 +205,8 @@ fn replay_until_damage(
     };
     // Without a snapshot, only a log that starts with the very first transaction is of use.
     let is_first = |(zxid, _): &(Zxid, PathBuf)| zxid.epoch() <= 1 && zxid.counter() == 1;
-    let has_base = image.is_some() || options.trust_empty || log_files(disk.as_ref(), log_dir)?.iter().any(is_first);
+    let is_base_known = image.is_some() || options.trust_empty;
+    let has_base = is_base_known || log_files(disk.as_ref(), log_dir)?.iter().any(is_first);
     let image = image.unwrap_or_else(|| empty_image(options));
     let fuzzy_until = image.digest.map_or(Zxid::ZERO, |digest| digest.zxid).max(image.max_node_zxid);
     let expected = expected_zxids(disk.as_ref(), snap_dir, &report)?;
@@ -216,6 +217,10 @@ fn replay_until_damage(
             Ok(Some(record)) if has_base && log.gaps().is_empty() => replay.apply(&record),
             Err(error) if !error.is_damage() => return Err(error),
             _ => return Ok((replay, fuzzy_until)),
+        }
+        // An ensemble that began as a standalone server already has data at the start of epoch 1.
+        if !is_base_known && replay.txns == 1 && replay.digests().mismatched > 0 {
+            return Ok((LogReplay::new(empty_image(options)), Zxid::ZERO));
         }
     }
 }

@@ -446,6 +446,28 @@ fn accepted_loss_prefers_an_exact_state_to_a_fuzzy_snapshot() {
     }
 }
 
+/// Regression test: the first log of an ensemble that began as a standalone server was taken for the start of the
+/// history. Without a snapshot, its transactions were replayed on an empty tree.
+#[test]
+fn salvage_does_not_replay_a_log_that_began_on_another_tree() {
+    for has_standalone_data in [false, true] {
+        let (mem, mut history) = (empty_disk(), TxnGenerator::new());
+        if has_standalone_data {
+            history.entry(&GeneratedClientOp::Create { parent: 0, name: 1, kind: 0, data: None, acl: 0 });
+        }
+        history.zxid = Zxid::new(1, 0);
+        let mut log = TxnLog::open(shared(&mem), Path::new(LOG), options().store.log);
+        for _ in 0..2 {
+            let entry = next_entry(&mut history);
+            log.append(history.zxid, &entry).unwrap();
+        }
+        log.sync().unwrap();
+        let salvaged = storage::salvage(&shared(&mem), Path::new(SNAP), Path::new(LOG), &options().store.recover);
+        let expected = if has_standalone_data { Zxid::ZERO } else { history.zxid };
+        assert_eq!(salvaged.unwrap().state.tree.last_zxid(), expected);
+    }
+}
+
 /// Regression test: a corrupt record that the snapshot covered made the salvage discard all later transactions.
 #[test]
 fn accepted_loss_skips_only_the_corruption_that_the_snapshot_covers() {

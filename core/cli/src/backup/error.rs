@@ -38,6 +38,8 @@ pub(super) enum BackupCommandError {
     Interrupted,
     #[error("{0}. Nothing was changed")]
     WrongServers(String),
+    #[error("another restore has used {0} since the upload. Nothing was changed. Try again when no other one runs")]
+    ConcurrentRestore(String),
     #[error(
         "the restore is incomplete:\n{0}\nMembers with different data refuse to follow each other, and the old data \
          is kept. Fix the cause and run this command again"
@@ -87,6 +89,11 @@ pub(super) enum BackupCommandError {
 }
 
 impl BackupCommandError {
+    /// Returns whether another backup or restore is using a server.
+    pub(super) fn is_concurrent_transfer(&self) -> bool {
+        matches!(self, Self::ConcurrentRestore(_) | Self::Refused { status: hyper::StatusCode::TOO_MANY_REQUESTS, .. })
+    }
+
     pub(super) fn file(path: &Path) -> impl Fn(io::Error) -> Self {
         |source| BackupCommandError::File { path: path.to_owned(), source }
     }

@@ -64,6 +64,8 @@ struct RestoreStatusResponse {
     leader_id: Option<i64>,
     /// The epoch of that leader.
     leader_epoch: Option<u32>,
+    /// The zxid of the backup that the server is ready to commit.
+    staged_zxid: Option<i64>,
 }
 
 pub(super) async fn run(
@@ -73,12 +75,15 @@ pub(super) async fn run(
 ) -> Result<String, BackupCommandError> {
     // The handlers stay installed, so that a signal cannot end the process between two commits.
     let mut signals = SignalReceiver::install().unwrap_or_default();
+    let mut has_uploaded = false;
     let staged = tokio::select! {
-        staged = options.stage(file, history) => staged,
+        staged = options.stage(file, history, &mut has_uploaded) => staged,
         () = signals.wait_for_count(1) => Err(BackupCommandError::Interrupted),
     };
     let (zxid, summary) = match staged {
         Ok(staged) => staged,
+        // A staged file may belong to another restore, which is about to commit it.
+        Err(error) if !has_uploaded || error.is_concurrent_transfer() => return Err(error),
         Err(error) => {
             let next_signal = signals.count() + 1;
             tokio::select! {
@@ -96,11 +101,12 @@ pub(super) async fn run(
 
 impl OnlineRestoreOptions {
     /// Checks the servers and uploads the backup to each. Returns the zxid of the new history, and the text to print
-    /// once the restore is complete.
+    /// once the restore is complete. Sets `has_uploaded` when the first upload starts.
     async fn stage(
         &self,
         file: &Path,
         history: &RestoreSessionAndEpochOptions,
+        has_uploaded: &mut bool,
     ) -> Result<(Zxid, String), BackupCommandError> {
         let RestoreSessionAndEpochOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = *history;
         let mut statuses = Vec::new();
@@ -124,11 +130,18 @@ impl OnlineRestoreOptions {
         );
         let mut lines = vec![format!("{}: {before}", file.display())];
         for url in &self.server {
+            *has_uploaded = true;
             let (staged, _) = self.send(url, &step, body.clone(), Duration::from_secs(self.timeout)).await?;
             if staged["new_zxid"] != zxid.0 {
                 return Err(BackupCommandError::WrongServers(format!("{url} would not start at zxid {zxid}")));
             }
             lines.push(format!("{url}: {after}"));
+        }
+        // The uploads take long enough for another restore to replace or delete a staged file.
+        for url in &self.server {
+            if self.status(url).await?.staged_zxid != Some(zxid.0) {
+                return Err(BackupCommandError::ConcurrentRestore(url.to_string()));
+            }
         }
         Ok((zxid, lines.join("\n")))
     }

@@ -75,8 +75,11 @@ const LISTS: [(&str, &str); 3] = [("SERVERS", "server"), ("GROUPS", "group"), ("
 const VOLUMES: &str = "/var/lib/zookeeper";
 
 /// Consumes Confluent's variables that map to `zoo.cfg` keys. If there are any, also applies the defaults of that
-/// image. Fails if both `ZOO_SERVERS` and `ZOOKEEPER_SERVERS` are set.
-pub(super) fn read(variables: &mut ContainerEnvVars, settings: &mut ZooCfgBuilder) -> Result<(), ConfigError> {
+/// image. Returns warnings about volumes that stay unused. Fails if both `ZOO_SERVERS` and `ZOOKEEPER_SERVERS` are set.
+pub(super) fn read(
+    variables: &mut ContainerEnvVars,
+    settings: &mut ZooCfgBuilder,
+) -> Result<Vec<ConfigWarning>, ConfigError> {
     if variables.contains("ZOOKEEPER_SERVERS") && settings.member_count() > 0 {
         return Err(contradiction("ZOO_SERVERS and ZOOKEEPER_SERVERS are both set: set only one".to_owned()));
     }
@@ -96,7 +99,7 @@ pub(super) fn read(variables: &mut ContainerEnvVars, settings: &mut ZooCfgBuilde
         found.extend(items.map(|(number, item)| (format!("{prefix}.{number}"), item.to_owned())));
     }
     if found.is_empty() {
-        return Ok(());
+        return Ok(Vec::new());
     }
     if found.iter().any(|(key, _)| key == "secureClientPort") {
         // Confluent's image opens a plaintext port only if a variable asks for it.
@@ -108,13 +111,33 @@ pub(super) fn read(variables: &mut ContainerEnvVars, settings: &mut ZooCfgBuilde
     for (key, value) in [("tickTime", "3000"), ("initLimit", "10"), ("syncLimit", "5")] {
         settings.set_default(key, value);
     }
+    let mut warnings = Vec::new();
     for (key, name, default) in [("dataDir", "data", "/data"), ("dataLogDir", "log", "/datalog")] {
         let directory = format!("{VOLUMES}/{name}");
-        if should_use(&directory, default, is_on_a_volume(&directory) || is_on_a_volume(VOLUMES)) {
-            settings.set_default(key, &directory);
-        }
+        let is_mounted = is_on_a_volume(&directory) || is_on_a_volume(VOLUMES);
+        warnings.extend(choose_directory(settings, key, &directory, default, is_mounted));
     }
-    Ok(())
+    Ok(warnings)
+}
+
+/// Makes Confluent's `directory` the default of `key` if it should be used. Returns a warning if it is mounted but
+/// stays unused, because `default` is an anonymous volume unless the user has mounted one there too.
+fn choose_directory(
+    settings: &mut ZooCfgBuilder,
+    key: &str,
+    directory: &str,
+    default: &str,
+    is_mounted: bool,
+) -> Option<ConfigWarning> {
+    if should_use(directory, default, is_mounted) {
+        settings.set_default(key, directory);
+        return None;
+    }
+    let message = format!(
+        "the volume at {directory} is not used, because {default} already has data: stop the server and move \
+         {default}/version-2 to that volume, or unmount it"
+    );
+    is_mounted.then(|| warning(key, &message))
 }
 
 /// Requires a SASL login if `requireClientAuthScheme=sasl` is set, as a variable or as a JVM flag. Many Compose files
@@ -182,5 +205,19 @@ mod tests {
             assert_eq!(should_use(&empty, &empty, is_mounted), is_mounted);
             assert_eq!(should_use(&used, &used, is_mounted), is_mounted);
         }
+    }
+
+    /// Regression test: a newly mounted volume was ignored without a warning, so the data was lost with the container.
+    #[test]
+    fn mounted_volume_that_stays_unused_is_reported() {
+        let home = tempfile::tempdir().unwrap();
+        let [used, empty] = ["used", "empty"].map(|name| home.path().join(name).display().to_string());
+        fs::create_dir_all(format!("{used}/version-2")).unwrap();
+        fs::write(format!("{used}/version-2/log.1"), "").unwrap();
+        let choose = |directory, default, is_mounted| {
+            choose_directory(&mut ZooCfgBuilder::default(), "dataDir", directory, default, is_mounted)
+        };
+        assert!(choose(&empty, &used, true).is_some_and(|warning| warning.message.contains(&empty)));
+        assert!(choose(&empty, &used, false).is_none() && choose(&used, &empty, true).is_none());
     }
 }

@@ -84,7 +84,7 @@ fn configure_with(mut variables: ContainerEnvVars) -> Result<ServerConfig, Confi
     variables.log_level()?;
 
     let mut settings = ZooCfgBuilder::read(&mut variables)?;
-    confluent::read(&mut variables, &mut settings)?;
+    let volume_warnings = confluent::read(&mut variables, &mut settings)?;
     let mut login_warnings = Vec::from_iter(confluent::require_login(&mut variables, &mut settings, &flags)?);
     if let Some(jaas) = logins::jaas(&mut variables, &mut settings, &flags)? {
         let file = directory.join("jaas.conf");
@@ -105,6 +105,11 @@ fn configure_with(mut variables: ContainerEnvVars) -> Result<ServerConfig, Confi
             let _ = fs::remove_file(file);
         }
     })?;
+    // An explicit directory overrides the choice that these warnings describe.
+    warnings.extend(volume_warnings.into_iter().filter(|warning| match warning.key.as_str() {
+        "dataDir" => config.data_dir == Path::new("/data"),
+        _ => config.data_log_dir == Path::new("/datalog"),
+    }));
     warnings.extend(unused_volume_warning(Path::new("/bitnami"), &config.data_dir));
     config.warnings.splice(..0, warnings);
     Ok(config)

@@ -169,10 +169,11 @@ fn plan(
             snap_dir.display()
         )));
     }
-    if options.snapshots.is_none() && log_files(tool.disk.as_ref(), log_dir)?.is_empty() {
+    let are_logs_lost = options.snapshots.is_some() && tool.disk.is_same_dir(snap_dir, log_dir);
+    if !are_logs_lost && log_files(tool.disk.as_ref(), log_dir)?.is_empty() {
         return Err(OfflineToolError::Refused(format!(
             "{} contains no log; if dataDir differs from dataLogDir, pass the dataLogDir as DIR and the dataDir as \
-             --snapshots. If the logs are lost, pass this directory as both",
+             --snapshots. If the logs are lost, pass the dataDir as both",
             log_dir.display()
         )));
     }

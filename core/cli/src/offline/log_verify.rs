@@ -21,6 +21,8 @@ struct TxnLogFileVerifyReport {
     /// The offset at which the last valid record ends.
     used: u64,
     torn: Option<(u64, &'static str)>,
+    /// Whether the server has recorded a durable zxid beyond the verified files, which may be that of the torn record.
+    may_be_acknowledged: bool,
     is_empty: bool,
     /// Whether the length of a record exceeds `--max-buffer`.
     exceeds_limit: bool,
@@ -153,6 +155,7 @@ fn verify_directory(
             // The incomplete record may have been acknowledged, so it is not reported as a harmless torn write.
             findings.torn = None;
         }
+        findings.may_be_acknowledged = !is_whole && history.required_end > Some(history.reached);
         is_intact &= findings.problems.is_empty();
         let length = tool.disk.len(path).map_err(|source| Error::Io { action: "read", path: path.clone(), source })?;
         tool.progress.finish_and_clear();
@@ -264,6 +267,7 @@ impl TxnLogFileVerifyReport {
             self.add_problem(entry.offset, description, last);
         }
         let is_at_start = std::mem::take(&mut history.is_at_start);
+        let is_first = entry.zxid.epoch() <= 1 && entry.zxid.counter() == 1;
         let missing = || format!("transactions before {} are missing", entry.zxid);
         match last {
             Some(before) if entry.zxid <= before => {
@@ -275,6 +279,10 @@ impl TxnLogFileVerifyReport {
             }
             None if is_at_start && history.snapshot.is_some() && history.is_needed_before(entry.zxid) => {
                 self.add_problem(entry.offset, missing(), history.snapshot);
+            }
+            // Watermarks show that this is the server's `dataDir`, so the snapshots are not merely elsewhere.
+            None if is_at_start && history.snapshot.is_none() && history.required_end.is_some() && !is_first => {
+                self.add_problem(entry.offset, format!("{}, and no snapshot is intact", missing()), None);
             }
             _ => {}
         }
@@ -324,7 +332,12 @@ fn print(
         writeln!(out, "  {description}, but a snapshot covers them, so recovery is not affected")?;
     }
     if let Some((offset, description)) = torn {
-        writeln!(out, "  ends with a torn write at byte {offset} ({description}); it was never acknowledged")?;
+        let conclusion = if findings.may_be_acknowledged {
+            "verify the whole directory to see whether a write was lost"
+        } else {
+            "it was never acknowledged"
+        };
+        writeln!(out, "  ends with a torn write at byte {offset} ({description}); {conclusion}")?;
     }
     Ok(())
 }
@@ -523,6 +536,29 @@ mod tests {
         let (is_intact, output) = verify(disk, DIR);
         let problem = "after 0x300000005: the log ends here, but the server had logged transactions up to 0x300000006";
         assert!(!is_intact && output.contains(problem) && !output.contains("never acknowledged"), "{output}");
+    }
+
+    /// Regression test: the same record was called unacknowledged if the file was named instead of its directory.
+    #[test]
+    fn cut_off_record_of_a_named_file_is_not_called_unacknowledged() {
+        let (disk, path) = (data_directory(), log_path(FILES[5]));
+        disk.truncate(&path, disk.len(&path).unwrap() - 5).unwrap();
+        let output = verify(disk, path).1;
+        assert!(output.contains("verify the whole directory") && !output.contains("never acknowledged"), "{output}");
+    }
+
+    /// Regression test: logs that no server can recover from were `ok` if no snapshot was left.
+    #[test]
+    fn missing_start_of_the_log_is_reported_without_a_snapshot() {
+        for (removed, is_intact) in [(&FILES[..0], true), (&FILES[..1], false)] {
+            let disk = data_directory();
+            disk.remove(&Path::new(DIR).join("snapshot.0")).unwrap();
+            for file in removed {
+                disk.remove(&log_path(*file)).unwrap();
+            }
+            let verified = verify(disk, DIR);
+            assert_eq!(verified.0, is_intact, "{}", verified.1);
+        }
     }
 
     /// Regression test: the shortened file was reported as `ok` with a harmless torn write, and the next one as

@@ -191,11 +191,21 @@ impl<T> RequestPipeline<T> {
         outcome
     }
 
-    /// Moves the replica's queued messages to the output, until the queue is empty or the iteration must yield.
+    /// Starts an iteration that only moves the replica's queued messages to the output, and takes no new requests.
     ///
-    /// Call this before closing a connection, too. The replica can answer a request, such as a `reconfig` that changes
-    /// this server's role, and close the connection in the same step.
-    pub fn drain_messages(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeReadGuard<'_>) {
+    /// Call this before closing a connection. The replica can answer a request, such as a `reconfig` that changes this
+    /// server's role, and close the connection in the same step.
+    pub fn drain_before_close(
+        &mut self,
+        host: &mut impl RequestPipelineHost<Tag = T>,
+        view: &mut LazyTreeReadGuard<'_>,
+    ) {
+        self.iteration_cost = 0;
+        self.drain_messages(host, view);
+    }
+
+    /// Moves the replica's queued messages to the output, until the queue is empty or the iteration must yield.
+    fn drain_messages(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeReadGuard<'_>) {
         while !self.must_yield()
             && let Some(message) = host.next_message()
         {

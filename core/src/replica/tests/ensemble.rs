@@ -681,6 +681,8 @@ fn connection_of_an_expired_session_gets_no_more_replies() {
     let member = ensemble.member(follower);
     member.now = now;
     member.send(CONN, session, OpCode::Create, &create("/late", 0));
+    // The client would take a reply to its close for the reply to that write.
+    member.send(CONN, session, OpCode::CloseSession, &PathOnlyMessage::default());
     ensemble.run_until_idle();
     assert!(ensemble.was_closed(follower, CONN));
     assert_eq!(ensemble.reply_codes(follower), [0; 0], "the connection should be closed without any reply");

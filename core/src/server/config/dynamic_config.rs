@@ -242,7 +242,7 @@ mod tests {
         assert!(read.warnings.iter().any(|warning| warning.message.contains("not a member")), "{:?}", read.warnings);
         let members = EnsembleConfig { version: 0x1_0000_0006, ..list.replace("1:2:3", "1:2:3:4").parse().unwrap() };
         DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
-        assert!(zoo_cfg::load(&config, "").is_err(), "a weight inside a group changes ZooKeeper's quorum");
+        zoo_cfg::load(&config, "").expect("a member must restart with every list that it has run with");
     }
 
     /// Regression test: the client port was lost on restart if it appeared only in the `server.N` line and the new

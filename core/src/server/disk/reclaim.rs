@@ -163,6 +163,12 @@ impl DiskSpaceReclaimer {
             && self.job.shared.tree().last_zxid() < durable
     }
 
+    /// Acts as if the last attempts to free space had all failed.
+    #[cfg(test)]
+    pub(super) fn record_failures_for_tests(&self) {
+        self.job.failures.store(MAX_FAILURES_WHILE_LAGGING, Ordering::Relaxed);
+    }
+
     /// Starts freeing space in the background. The caller must just have rolled the log.
     pub(super) fn start(
         &mut self,

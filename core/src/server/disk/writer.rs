@@ -15,12 +15,13 @@ use super::queue::{DiskTask, DiskTaskQueue, NonAppendDiskOperation, TxnLogBatch,
 use super::reclaim::DiskSpaceReclaimer;
 use super::snapshotter::Snapshotter;
 use super::space::{DiskSpaceMonitor, MEASUREMENT_TTL};
+use crate::server::config::directories::disk;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, LogRollRequest};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::tree::{DataTree, SnapshotLineageCheckResult};
 use crate::storage::{
-    DirLock, DiscardedHistoryRetention, Error, LogAndSnapshotStore, RollOrSnapshotDecision, SnapshotTrigger,
+    self, DirLock, DiscardedHistoryRetention, Error, LogAndSnapshotStore, RollOrSnapshotDecision, SnapshotTrigger,
 };
 use crate::wire::Zxid;
 
@@ -234,14 +235,22 @@ impl DiskWriter {
         result
     }
 
-    /// Requests a restart without history if `error` shows that an ensemble member's files are damaged. Returns any
-    /// other error.
+    /// Requests a restart if `error` shows that an ensemble member needs a snapshot from the leader, and records the
+    /// loss of its history if its files are damaged. Returns any other error.
     fn on_failure(&mut self, error: Error) -> Result<(), Error> {
         let Some(restarts) = self.restart_requested.as_ref().filter(|_| error.is_damage()) else {
             return Err(error);
         };
-        tracing::error!(%error, "this member's files are damaged; restarting to get a snapshot from the leader");
-        self.store.mark_history_lost(&error.to_string())?;
+        // Zab refuses to truncate below the oldest snapshot, but a purge can finish after that check. The failed
+        // truncation has changed nothing, and Zab repeats the check after the restart.
+        if let Error::CannotTruncate { to, dir } = &error
+            && storage::oldest_snapshot(disk().as_ref(), dir).is_ok_and(|oldest| oldest > Some(*to))
+        {
+            tracing::warn!(%to, "the snapshot needed to truncate the log was purged; restarting to get one from the leader");
+        } else {
+            tracing::error!(%error, "this member's files are damaged; restarting to get a snapshot from the leader");
+            self.store.mark_history_lost(&error.to_string())?;
+        }
         restarts.store(true, Ordering::Release);
         Ok(())
     }
@@ -261,7 +270,10 @@ impl DiskWriter {
             if std::mem::take(&mut is_first_refusal) {
                 self.reclaimer.request_check();
             }
-            self.restart_if_deadlocked()?;
+            // Under load, the tree is often briefly behind the log even if the member is in sync.
+            if started.elapsed() >= self.sync_limit {
+                self.restart_if_deadlocked()?;
+            }
             self.maintain()?;
             // Avoid a deadlock: a purge needs the running snapshot to finish, and that snapshot waits until the log
             // reaches `zxid`. Let the entries up to `zxid` use the `minFreeDiskInKb` reserve if they all fit. If not,
@@ -614,7 +626,9 @@ mod tests {
     use crate::server::disk::queue::DiskTaskSender;
     use crate::server::disk::recover::recover;
     use crate::server::mailbox;
+    use crate::state::tree::SnapshotCursor;
     use crate::storage::SnapshotPolicy;
+    use crate::storage::snapshot::{self, SnapshotWriteOptions};
 
     /// Returns the writer of a new standalone server in `home`. Purging is on.
     fn new_writer(home: &Path, min_free_disk_kb: Option<u64>, events: EventLoopInputSender) -> DiskWriter {
@@ -832,5 +846,43 @@ mod tests {
         let persisted = std::iter::from_fn(|| received.queue.try_recv().ok())
             .filter_map(|event| if let EventLoopInput::Persisted(through) = event { Some(through) } else { None });
         assert_eq!(persisted.collect::<Vec<_>>(), [7 + 43, 7 + 86, 107]);
+    }
+
+    /// Regression test: an early purge deleted the snapshot that a truncation needed, after Zab had accepted the
+    /// truncation. The member then declared its intact history lost, and stopped voting.
+    #[test]
+    fn truncation_below_a_purged_snapshot_keeps_the_history() {
+        for has_later_snapshot in [true, false] {
+            let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+            let (mut writer, dir) = (new_writer(home.path(), Some(0), events), home.path().join("version-2"));
+            let restart_requested = Arc::new(AtomicBool::new(false));
+            writer.restart_requested = Some(Arc::clone(&restart_requested));
+            let (tree, options) = (DataTree::new(), SnapshotWriteOptions::default());
+            let cursor = SnapshotCursor::new(&tree);
+            snapshot::write(disk().as_ref(), &dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+            let new_name = if has_later_snapshot { "snapshot.2" } else { "removed" };
+            std::fs::rename(dir.join("snapshot.0"), dir.join(new_name)).unwrap();
+            let error = writer.store.truncate(Zxid(1)).unwrap_err();
+            writer.finish(error.into()).unwrap();
+            assert!(restart_requested.load(Ordering::Acquire));
+            assert_eq!(storage::is_loss_recorded(disk().as_ref(), &dir).unwrap(), !has_later_snapshot);
+        }
+    }
+
+    /// Regression test: a member restarted as soon as its disk was full, if its last batch had not been applied yet.
+    #[test]
+    fn full_disk_causes_a_restart_only_if_the_tree_keeps_lagging() {
+        for (sync_limit, should_restart) in [(Duration::MAX, false), (Duration::ZERO, true)] {
+            let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+            let mut writer = new_writer(home.path(), None, events);
+            (writer.restart_requested, writer.sync_limit) = (Some(Arc::default()), sync_limit);
+            writer.space.gauge.stats = |_| Some([0, 400, 100]);
+            writer.reclaimer.record_failures_for_tests();
+            writer.snapshotter.set_durable(Zxid(1));
+            drop(queue_batch(&writer, vec![(Zxid(2), Bytes::from(vec![1_u8; 2048]))]));
+            let exit = writer.run_queued();
+            writer.snapshotter.shutdown();
+            assert_eq!(matches!(exit, Err(DiskThreadExit::RestartRequested)), should_restart);
+        }
     }
 }

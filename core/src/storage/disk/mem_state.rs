@@ -189,6 +189,9 @@ impl MemDiskState {
     }
 
     pub(super) fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        if self.names.contains_key(dir) {
+            return Err(io::ErrorKind::NotADirectory.into());
+        }
         if !self.dirs.contains(dir) {
             return Err(io::ErrorKind::NotFound.into());
         }

@@ -202,7 +202,7 @@ impl SimConnection {
 
     /// Returns the frames that a server still sends when it closes the connection.
     pub fn flush_before_close(mut self, shared: &SharedReplicaState) -> Vec<Bytes> {
-        self.pipeline.drain_messages(&mut self.host, &mut LazyTreeReadGuard::new(shared));
+        self.pipeline.drain_before_close(&mut self.host, &mut LazyTreeReadGuard::new(shared));
         self.take_frames()
     }
 

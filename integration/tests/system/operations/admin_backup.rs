@@ -204,6 +204,45 @@ async fn one_command_restores_a_running_ensemble_from_50_mb() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a second `menagerie restore` that failed deleted the files that the first had staged. The first
+/// then restored only some of the members.
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_restores_do_not_restore_only_some_members() -> TestResult {
+    let (home, (builder, ports)) = (tempfile::tempdir()?, http::three_members()?);
+    let ensemble = builder.start()?;
+    let client = ensemble.connect_to(&[1]).await?;
+    let file = backup(ports[0], &home)?.file;
+    create_with_retry(&client, "/after").await?;
+
+    // A run that uploads nothing leaves the staged file alone.
+    let zxid = upload(ports[0], "?step=stage", &std::fs::read(&file)?)?.json()["new_zxid"].clone();
+    assert_eq!(restore_running(&file, &ports[..2], &[])?.code, 1);
+    assert_eq!(upload(ports[0], "?step=status", &[])?.json()["staged_zxid"], zxid);
+
+    // Member 1 loses its staged file while member 3 receives its own.
+    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    let urls = [ports[0], ports[1], AdminHttpClient(proxy.local_addr()?.port())];
+    tokio::spawn(async move {
+        while let Ok((mut downstream, _)) = proxy.accept().await {
+            let mut head = [0; 64];
+            downstream.peek(&mut head).await?;
+            if String::from_utf8_lossy(&head).contains("step=stage") {
+                upload(ports[0], "?step=abort", &[])?;
+            }
+            let mut upstream = tokio::net::TcpStream::connect(("127.0.0.1", ports[2].0)).await?;
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut downstream, &mut upstream).await });
+        }
+        std::io::Result::Ok(())
+    });
+    let output = restore_running(&file, &urls, &[])?;
+    assert!(output.code == 1 && output.stderr.contains("Nothing was changed"), "{output:?}");
+    for port in ports {
+        let status = upload(port, "?step=status", &[])?.json();
+        assert!(status["zxid"].as_i64() < zxid.as_i64(), "{status}");
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_of_some_members_is_refused_or_visible() -> TestResult {
     let (home, (builder, ports)) = (tempfile::tempdir()?, http::three_members()?);

@@ -847,6 +847,21 @@ fn command_does_not_start_if_the_lock_is_lost_while_the_watchdog_starts() -> Tes
     check_with_strace(script, "123\n")
 }
 
+/// Regression test: a signal that arrived before the command had started was forwarded to it before it could install a
+/// handler. `watch` then never applied that version of the znode.
+#[test]
+fn signal_from_before_the_start_is_not_forwarded() -> TestResult {
+    let script = r"
+        for words in 'watch /x' 'register s --port 1'; do
+            rm -f trace
+            strace -D -o trace -e trace=pipe2 -e inject=pipe2:signal=STOP:when=1 \
+                menagerie-run $words -- sh -c 'sleep 1; echo survived; kill $PPID' &
+            until grep -qs 'stopped by SIGSTOP' trace; do kill -0 $! || exit; sleep 0.05; done
+            kill -USR1 $!; kill -CONT $!; wait $! || true
+        done";
+    check_with_strace(script, "survived\nsurvived\n")
+}
+
 #[test]
 fn tls_and_sasl_work_as_in_the_shell() -> TestResult {
     let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;

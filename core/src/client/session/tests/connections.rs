@@ -440,3 +440,27 @@ fn session_is_valid_for_one_timeout_after_the_last_acknowledged_request() {
     harness.fail_connection();
     assert_eq!(harness.valid_until(), Some(TIMEOUT + Duration::from_secs(1)));
 }
+
+/// Regression test: if an attempt succeeded after its round had ended, the timeouts of the outage stayed in force. At
+/// the next failover, one hung host could then use up the session timeout.
+#[test]
+fn handshake_timeout_is_reset_after_a_connection_between_two_rounds() {
+    let mut harness = SessionHarness::connected(3);
+    harness.read();
+    harness.sent();
+    harness.reply(1, 1, 0);
+    let initial = harness.session.handshake_timeout();
+    harness.fail_connection();
+    for _ in 0..9 {
+        harness.advance_until_connecting();
+        harness.open();
+        let timeout = harness.session.handshake_timeout();
+        harness.advance(timeout);
+    }
+    assert!(harness.session.attempts == 0 && harness.session.handshake_timeout() > initial);
+    harness.accept();
+    harness.read();
+    harness.sent();
+    harness.reply(2, 2, 0);
+    assert_eq!(harness.session.handshake_timeout(), initial);
+}

@@ -40,7 +40,10 @@ pub(super) async fn handle(
     let caller = access::require_super_user(context, &request, "restore")?;
     let admitted = admit(context, transfers, &request)
         .inspect_err(|error| caller.audit_refusal(context, request.query("step").as_deref(), error))?;
-    let Some((step, guard)) = admitted else { return blocking(context, status).await };
+    let Some((step, guard)) = admitted else {
+        let is_busy = transfers.is_restore_locked();
+        return blocking(context, move |context| status(context, is_busy)).await;
+    };
     blocking(context, move |context| {
         let restored = step(context, &mut request).inspect_err(|error| {
             context.metrics.backups.restores_failed.add(1);
@@ -98,7 +101,9 @@ fn restore(context: &ServerContext, request: &mut HttpRequest) -> Result<HttpRes
 
 /// Reports the membership, leader, epoch, last zxid and serving state. `menagerie restore` uses them to plan a restore
 /// and to wait until it has finished.
-fn status(context: &ServerContext) -> Result<HttpResponse, AdminError> {
+///
+/// Also reports the staged backup, unless another step is running (`is_busy`), which would refuse a commit.
+fn status(context: &ServerContext, is_busy: bool) -> Result<HttpResponse, AdminError> {
     let is_member = context.config.is_distributed();
     let role = *context.roles.borrow();
     let is_serving = !is_member || role != ZabRole::Looking;
@@ -109,6 +114,7 @@ fn status(context: &ServerContext) -> Result<HttpResponse, AdminError> {
     };
     let members = is_member.then(|| context.members().to_string());
     let zxid = context.shared.tree().last_zxid();
+    let staged = storage::staged_restore(disk().as_ref(), &context.snapshot_dir).map_err(AdminError::failed)?;
     let fields = json!({
         "server_id": context.config.server_id,
         "members": members,
@@ -117,6 +123,7 @@ fn status(context: &ServerContext) -> Result<HttpResponse, AdminError> {
         "serving": is_serving && !context.is_restored(),
         "leader_id": leader_id,
         "leader_epoch": leader_epoch,
+        "staged_zxid": staged.filter(|_| !is_busy).map(|zxid| zxid.0),
     });
     Ok(success("restore", &fields))
 }

@@ -174,3 +174,30 @@ fn send(file: &File, bytes: u64, chunks: &mpsc::Sender<io::Result<Bytes>>, guard
         send_chunk();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use std::sync::atomic::Ordering;
+
+    use super::*;
+    use crate::server::{Server, ServerConfig};
+
+    #[tokio::test]
+    async fn snapshot_fails_if_a_restore_was_committed_meanwhile() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = ServerConfig {
+            data_dir: directory.path().into(),
+            data_log_dir: directory.path().into(),
+            client_address: Some(([127, 0, 0, 1], 0).into()),
+            ..ServerConfig::default()
+        };
+        let server = Server::start(config).await.unwrap();
+        for (is_restored, expected) in [(false, None), (true, Some(StatusCode::CONFLICT))] {
+            let context = Arc::clone(&server.context);
+            context.restored.store(is_restored, Ordering::Release);
+            let state = tokio::task::spawn_blocking(move || exact_state(&context)).await.unwrap();
+            assert_eq!(state.err().map(|error| error.status), expected);
+        }
+    }
+}

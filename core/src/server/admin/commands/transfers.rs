@@ -51,6 +51,12 @@ impl BackupTransferLock {
         let transfer = has_upload.then(|| self.try_lock(context)).transpose()?;
         Ok(RestoreStepGuard { _restore: try_lock(&self.restore, context)?, _transfer: transfer })
     }
+
+    /// Returns whether a step of a restore is running.
+    pub(super) fn is_restore_locked(&self) -> bool {
+        // Each guard holds a reference. Trying the lock instead could make a concurrent step fail.
+        Arc::strong_count(&self.restore) > 1
+    }
 }
 
 fn try_lock<T>(lock: &Arc<Mutex<T>>, context: &ServerContext) -> Result<OwnedMutexGuard<T>, AdminError> {

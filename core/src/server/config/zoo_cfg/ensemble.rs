@@ -50,8 +50,9 @@ impl ServerConfigDraft {
             )));
         }
         match ensemble.validation_error(self.config.quorum.multi_address) {
-            // A ZooKeeper leader may have committed this list, so accept it unless the quorums would differ.
-            Some(InvalidEnsemble::UnknownServer(_)) if ensemble.version != 0 && !has_unknown_voter(ensemble) => {}
+            // A ZooKeeper leader may have committed this list, and this member has then run with it. ZooKeeper
+            // adds the unknown server's weight to its group's total, so each of its quorums is also one of ours.
+            Some(InvalidEnsemble::UnknownServer(_)) if ensemble.version != 0 => {}
             Some(error) => return Err(self.contradiction(error.to_string())),
             None => {}
         }
@@ -170,13 +171,4 @@ impl ServerConfigDraft {
             self.warn_about_key(key, message);
         }
     }
-}
-
-/// Returns whether a group gives weight to a server that is not a member. ZooKeeper counts that weight in the group's
-/// total, but Menagerie does not.
-fn has_unknown_voter(ensemble: &EnsembleConfig) -> bool {
-    ensemble.hierarchy.as_ref().is_some_and(|hierarchy| {
-        let mut grouped = hierarchy.groups.values().flatten();
-        grouped.any(|id| !ensemble.members.contains_key(id) && hierarchy.weights.get(id) != Some(&0))
-    })
 }

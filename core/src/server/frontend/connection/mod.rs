@@ -178,6 +178,9 @@ impl ClientConnection {
             if self.pipeline.is_closing() {
                 return Some(ConnectionCloseInitiator::Server);
             }
+            if handle.is_closed() {
+                break;
+            }
             // `write_output` may have read requests ahead. Serve them before waiting for the socket.
             if must_yield || self.host.input.len() > input_bytes {
                 // Other tasks may be waiting for the tree lock or for this thread.
@@ -186,8 +189,10 @@ impl ClientConnection {
                 continue;
             }
             // After a half-close, the client can read replies. So EOF alone does not end the connection while a request
-            // is waiting for a rate limit or for an operator action to finish.
-            let is_input_finished = if self.gate.is_holding() { is_disconnected } else { self.is_eof };
+            // is waiting for a rate limit or for an operator action to finish. A disconnect does, once the rest of the
+            // input has been read, which may contain `closeSession`.
+            let is_input_finished =
+                if self.gate.is_holding() { is_disconnected && !self.can_read_ahead() } else { self.is_eof };
             if is_input_finished && self.pipeline.pending_count() == 0 {
                 return Some(ConnectionCloseInitiator::Client);
             }
@@ -200,11 +205,7 @@ impl ClientConnection {
             }
             tokio::select! {
                 biased;
-                () = handle.closed() => {
-                    self.finish_action().await;
-                    self.flush_before_close(stream);
-                    return Some(ConnectionCloseInitiator::Server);
-                }
+                () = handle.closed() => break,
                 received = handle.recv() => message = Some(received),
                 () = self.host.permits.ready(), if self.host.permits.is_waiting() => {}
                 () = self.host.scheduler.ready(&self.host.context), if self.host.scheduler.is_waiting() => {}
@@ -220,6 +221,9 @@ impl ClientConnection {
                 }
             }
         }
+        self.finish_action().await;
+        self.flush_before_close(stream);
+        Some(ConnectionCloseInitiator::Server)
     }
 
     /// Returns true if a rate limit or the fairness throttle has built up a backlog of requests. Processing the backlog
@@ -231,9 +235,15 @@ impl ClientConnection {
     /// Sends the replies that were queued before the close, as far as the socket accepts them without blocking.
     fn flush_before_close(&mut self, stream: &mut AcceptedClientSocket) {
         let shared = Arc::clone(&self.host.context.shared);
-        self.pipeline.drain_messages(&mut self.host, &mut LazyTreeReadGuard::new(&shared));
-        // Unwritten bytes are lost, like any data in flight when a connection closes.
-        let _ = stream.try_write_frames(self.pipeline.output());
+        loop {
+            self.pipeline.drain_before_close(&mut self.host, &mut LazyTreeReadGuard::new(&shared));
+            let (has_more, output) = (self.pipeline.must_yield(), self.pipeline.output());
+            // Unwritten bytes are lost, like any data in flight when a connection closes.
+            if !stream.try_write_frames(output).is_ok_and(|written| written == output.len()) || !has_more {
+                return;
+            }
+            output.clear();
+        }
     }
 
     /// Runs one pipeline iteration. `message` has already been taken from the head of the replica's message queue.

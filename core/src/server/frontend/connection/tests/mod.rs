@@ -834,6 +834,33 @@ async fn close_session_is_executed_after_the_client_disconnects() {
     }
 }
 
+/// Regression test: a connection that the server had closed kept answering the reads in its input buffer.
+#[tokio::test]
+async fn closed_connection_drops_its_backlog_of_reads() {
+    let ((mut connection, handle, _events), (_client, mut stream)) = (default_connection(), socket_pair().await);
+    // Wait for readiness, because a write that blocks notices the close by itself.
+    stream.tcp().writable().await.unwrap();
+    connection.host.input.extend_from_slice(&read_request(1).repeat(20_000));
+    handle.close();
+    assert_eq!(Box::new(connection).run(&mut stream, || {}).await, ConnectionCloseInitiator::Server);
+    let received = handle.stats().received;
+    assert!(received < 10_000, "{received}");
+}
+
+#[tokio::test]
+async fn queued_messages_are_sent_before_a_close_even_after_an_expensive_iteration() {
+    let ((mut connection, handle, _events), (mut client, mut stream)) = (default_connection(), socket_pair().await);
+    stream.tcp().writable().await.unwrap();
+    connection.host.input.extend_from_slice(&read_request(1).repeat(20_000));
+    connection.iterate(None);
+    connection.pipeline.output().clear();
+    assert!(connection.pipeline.must_yield());
+    handle.queue(ConnectionOutboxMessage::Event(reply_frame(-1)));
+    connection.flush_before_close(&mut stream);
+    drop(stream);
+    assert_eq!(receive_xid(&mut client).await, -1);
+}
+
 /// Regression test: fifty abandoned connections with long backlogs counted towards the connection limit for over ten
 /// seconds, so their client could not reconnect.
 #[tokio::test]

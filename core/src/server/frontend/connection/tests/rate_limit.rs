@@ -53,6 +53,28 @@ async fn rate_limited_requests_are_answered_after_eof() {
     assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Client);
 }
 
+/// Regression test: if a write failed while a request was delayed, a `closeSession` in the socket was never read.
+#[tokio::test]
+async fn rate_limited_connection_reads_its_close_after_a_failed_write() {
+    let (context, events) = context(&ThrottleConfig::default());
+    limit_rate(&context, 1);
+    let (mut client, handle, serving) = spawn_connection(context).await;
+    handle.timeout_ms.store(600_000, Ordering::Relaxed);
+    client.write_all(&read_request(1).repeat(100)).await.unwrap();
+    wait_until(|| !handle.reading.load(Ordering::Relaxed)).await;
+    // Do not yield here, so that the connection handles the event before it notices the input.
+    client.try_write(&request(2, OpCode::CloseSession, b"")).unwrap();
+    socket2::SockRef::from(&client).set_linger(Some(std::time::Duration::ZERO)).unwrap();
+    drop(client);
+    handle.queue(ConnectionOutboxMessage::Event(vec![0; 100].into()));
+    handle.wake();
+    while !forwarded(&events).contains(&2) {
+        assert!(!serving.is_finished(), "the close was not forwarded");
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+    }
+    serving.abort();
+}
+
 /// Regression test: the backlog of a rate-limited client kept its session alive for many minutes after its host died.
 #[cfg(target_os = "linux")]
 #[tokio::test]
