@@ -99,6 +99,9 @@ impl BlockingRuntime {
     /// `work` can be a recipe, a call on the [client](Self::client), or an `async` block. Recipes use this runtime's
     /// session unless they are given another client.
     ///
+    /// `work` itself must not block. While it does, the timeouts and retries of other threads that share this runtime
+    /// can stall. Do blocking work between two calls instead.
+    ///
     /// ```
     /// # use menagerie_core::embedded::Server;
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -366,3 +366,26 @@ async fn interrupted_renumbering_does_not_replace_a_newer_item() -> TestResult {
     assert_eq!(other.get_data(item).await?.0, "newer");
     Ok(())
 }
+
+/// Regression test: `publish` succeeded although its session had expired before it could renumber the message.
+/// Subscribers never received that message.
+#[tokio::test]
+async fn message_is_renumbered_in_the_next_session() -> TestResult {
+    let znodes = [PreloadedZnode::znode("/news", "", 0), PreloadedZnode::directory("/news/messages", i32::MAX)];
+    let preloaded = PreloadedZnode::start(znodes).await?;
+    let ((client, proxy), other) = (preloaded.service.client_with_proxy().await?, preloaded.service.client().await?);
+    let [topic, other_topic] = [&client, &other].map(|client| Topic::<u32>::at("/news").on(client));
+    let news = other_topic.subscribe(TopicStartPosition::Beginning).await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetAcl));
+    let expire = async {
+        wait_for_fault(&proxy).await?;
+        preloaded.service.expire(&client).await?;
+        proxy.heal();
+        TestResult::Ok(())
+    };
+    tokio::try_join!(soon("`publish` returns", topic.publish(&1)), expire)?.0?;
+    other_topic.publish(&2).await?;
+    let mut payloads = news.map_ok(|message| message.payload);
+    assert_eq!(soon("a message arrives", payloads.try_next()).await??, Some(1));
+    Ok(())
+}

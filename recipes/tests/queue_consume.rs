@@ -13,7 +13,8 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::queue::{PanickingCodec, put, queue};
 use crate::support::{
-    ProxyFault, TestResult, eventually, expire_and_wait, soon, spawn, start_with_client, start_with_proxy,
+    ProxyFault, TestResult, eventually, expire_and_wait, skip_past_session_timeout, skip_time, soon, spawn,
+    start_with_client, start_with_proxy,
 };
 
 const BACKOFF: Duration = Duration::from_millis(2);
@@ -441,6 +442,98 @@ async fn next_payload_does_not_start_after_its_item_is_lost() -> TestResult {
     // Close the channel before the handler resumes, so that its next call fails instead of blocking.
     drop(starts);
     assert_eq!(job, "a");
+    running.abort();
+    Ok(())
+}
+
+/// Regression test: after a session timeout without a server, the consumer stopped trying to hand back or acknowledge
+/// its item. If the session survived, the item became a dead letter although it had never failed.
+#[tokio::test]
+async fn outage_that_the_session_survives_uses_no_delivery() -> TestResult {
+    for policy in [GuardLossPolicy::default(), GuardLossPolicy::Expired] {
+        let (service, client, proxy) = start_with_proxy().await?;
+        let queue = queue(&client, &service.path("jobs"), QueueLayout::Curator).max_deliveries(1).loss_policy(policy);
+        put(&queue, &["a"]).await?;
+        let ((started, mut starts), finish) = (mpsc::unbounded_channel(), Arc::new(Semaphore::new(0)));
+        let may_finish = Arc::clone(&finish);
+        let running = spawn(
+            queue
+                .consume(1, async move |_, _| {
+                    started.send(())?;
+                    Ok(may_finish.acquire().await.map(drop)?)
+                })
+                .run(),
+        );
+        soon("the handler starts", starts.recv()).await?;
+        proxy.partition().await;
+        soon("the client notices", client.states().wait_for(|state| !state.is_connected())).await?;
+        finish.add_permits(1);
+        // Only the client's clock advances, so the server keeps the session, as it does after a restart.
+        for _ in 0..3 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            skip_time(client.negotiated_timeout()).await?;
+        }
+        proxy.heal();
+        wait_until_empty(&queue).await?;
+        assert!(queue.dead_letters().await?.is_empty(), "{policy:?}");
+        running.abort();
+    }
+    Ok(())
+}
+
+/// Regression test: after a short disconnect, a stream released its prefetched items and yielded later ones first.
+#[tokio::test]
+async fn prefetched_items_keep_their_order_after_a_disconnect() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let queue = queue(&client, &service.path("jobs"), QueueLayout::Curator);
+    put(&queue, &["a", "b", "c", "d", "e"]).await?;
+    let mut stream = std::pin::pin!(queue.prefetch(2).into_stream());
+    let first = soon("an item arrives", stream.next()).await?.ok_or("the stream has ended")??;
+    let locks = menagerie_core::wire::path::parent(first.path());
+    crate::support::wait_for_children(&service, locks, 3).await?;
+    // Replies arrive in order, so the claims end within a few round trips.
+    for _ in 0..10 {
+        client.sync(locks).await?;
+    }
+    proxy.cut();
+    soon("the client notices", first.lost()).await?;
+    let second = soon("an item arrives", stream.next()).await?.ok_or("the stream has ended")??;
+    assert_eq!((second.payload().as_str(), second.attempt()), ("b", 1));
+    Ok(())
+}
+
+/// Regression test: once a wait for the other handlers had timed out, the next last delivery did not run alone, even
+/// if the consumer was idle by then.
+#[tokio::test]
+async fn last_delivery_runs_alone_after_an_earlier_wait_has_timed_out() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Curator).max_deliveries(2);
+    put(&queue, &["suspect", "slow"]).await?;
+    let suspect = queue.take().await?;
+    let item = suspect.item().to_owned();
+    let (data, created) = client.get_data(&item).await?;
+    let ((started, mut starts), finish) = (mpsc::unbounded_channel(), Arc::new(Semaphore::new(0)));
+    let may_finish = Arc::clone(&finish);
+    let consumer = queue.consume(2, async move |job: String, _| {
+        started.send(job)?;
+        Ok(may_finish.acquire().await.map(tokio::sync::SemaphorePermit::forget)?)
+    });
+    let running = spawn(consumer.run());
+    assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
+    suspect.nack().await?;
+    let stat = async || Ok(client.exists(&item).await?);
+    eventually("the item is handed back", stat, |stat| stat.as_ref().is_some_and(|stat| stat.czxid != created.czxid))
+        .await?;
+    client.delete(&item, -1).await?;
+    skip_past_session_timeout(&client).await?;
+    finish.add_permits(1);
+    wait_until_empty(&queue).await?;
+
+    // The version of an item's znode is its number of past deliveries.
+    client.multi().create(&item, "", CreateMode::Persistent).set_data(&item, data, -1).commit().await?;
+    assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("suspect"));
+    put(&queue, &["innocent"]).await?;
+    assert!(tokio::time::timeout(Duration::from_millis(300), starts.recv()).await.is_err());
     running.abort();
     Ok(())
 }

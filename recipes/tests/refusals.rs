@@ -712,6 +712,20 @@ async fn put_waits_for_space_at_the_watch_limit() -> TestResult {
     Ok(soon("the put ends", put).await??)
 }
 
+/// Regression test: polling an empty queue failed at the watch limit, although the answer needs no watch.
+#[tokio::test]
+async fn try_take_finds_an_empty_queue_at_the_watch_limit() -> TestResult {
+    let (_directory, _server, client) = start_with_watch_limit(1).await?;
+    let queue = Queue::<u32>::at("/q").on(&client);
+    client.create("/q", "", CreateMode::Persistent).await?;
+    let _full = client.exists_and_watch(&format!("/{}", "f".repeat(700))).await?;
+    assert!(queue.try_take().await?.is_none());
+    // A delivery needs a watch on its lock.
+    queue.put(&1).await?;
+    assert!(queue.try_take().await.is_err());
+    Ok(())
+}
+
 /// Regression test: one unreadable waiter kept others from revoking a read-write lock.
 #[tokio::test]
 async fn rw_lock_is_revoked_despite_an_unreadable_waiter() -> TestResult {

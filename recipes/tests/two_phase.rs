@@ -694,6 +694,11 @@ async fn unreadable_vote_aborts_the_transaction_at_the_timeout() -> TestResult {
     let expected = aborted("an ACL denies reading a vote");
     assert_eq!(soon("the participant decides", participants[0].decision()).await??, expected);
     assert_eq!(soon("the coordinator reads the decision", tx.decision()).await??, expected);
+    // The transaction stays for the participant with the unreadable vote, until the coordinator gives up on it.
+    participants[0].done().await?;
+    assert_eq!(transactions.unfinished().await?.len(), 1);
+    tx.forget().await?;
+    assert!(transactions.unfinished().await?.is_empty());
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::support::{
     LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
-    soon, spawn, start_with_client, start_with_proxy, wait_for_fault, wait_for_partition,
+    soon, spawn, start_with_client, start_with_follower, start_with_proxy, wait_for_fault, wait_for_partition,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
@@ -490,5 +490,34 @@ async fn rejection_after_a_lost_request_is_not_indeterminate() -> TestResult {
     let (runner, a) = (transactions(&service, &client), &a);
     let refused = soon("the commit returns", runner.run(|t| async move { t.write(a, "1") })).await?;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    Ok(())
+}
+
+/// Regression test: a lagging server did not have the znode yet, so the commit tried to create it and got `NOAUTH`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn write_on_a_lagging_server_needs_no_create_permission() -> TestResult {
+    write_on_a_lagging_server(false).await?;
+    write_on_a_lagging_server(true).await
+}
+
+async fn write_on_a_lagging_server(reads_first: bool) -> TestResult {
+    let (service, follower, fast, slow) = start_with_follower().await?;
+    let (parent, path) = (service.path("p"), service.path("p/x"));
+    service.create_znode(&parent).await?;
+    slow.sync(&parent).await?;
+    service.lag(follower).await?;
+    fast.create(&path, "old", CreateMode::Persistent).await?;
+    fast.set_acl(&parent, vec![Acl::world(Perms::parse("rwda").ok_or("no permissions")?)], Version::Any).await?;
+    let (runner, path) = (OptimisticTxnRunner::new().on(&slow), &path);
+    let mut write = Box::pin(runner.run(|txn| async move {
+        if reads_first {
+            txn.read(path).await?;
+        }
+        txn.write(path, "new")
+    }));
+    assert!(tokio::time::timeout(Duration::from_millis(500), &mut write).await.is_err());
+    service.catch_up();
+    soon("the transaction commits", write).await??;
+    assert_eq!(slow.get_data(path).await?.0, "new");
     Ok(())
 }

@@ -131,8 +131,13 @@ impl PreparedCommand {
 
 impl RunningCommand {
     /// Starts a command that does not depend on a lock or on the session.
-    pub(crate) async fn start(command: Command) -> Result<Self, MenagerieRunCliError> {
-        PreparedCommand::new(command).await?.spawn()
+    ///
+    /// A signal that has already arrived is not forwarded, because the command has had no time to install a handler.
+    pub(crate) async fn start(command: Command, signals: &mut ForwardedSignals) -> Result<Self, MenagerieRunCliError> {
+        let prepared = PreparedCommand::new(command).await?;
+        // Yield, so that the runtime dispatches the pending signals.
+        signals.unless_interrupted(tokio::task::yield_now()).await?;
+        prepared.spawn()
     }
 
     /// Returns a future that writes `input` to the command's piped standard input, and closes it.

@@ -101,7 +101,7 @@ pub(crate) async fn register(
     session: &MenagerieRunCliSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
-    let mut job = RunningCommand::start(options.command.build()).await?;
+    let mut job = RunningCommand::start(options.command.build(), signals).await?;
     let mut registering = Box::pin(options.register(session));
     let mut registration: Option<ServiceRegistrationGuard<()>> = None;
     let shutdown = loop {

@@ -88,7 +88,7 @@ async fn run_once(
     let version = node.map(|node| node.stat.version.to_string()).unwrap_or_default();
     let mut command = options.command.build();
     command.stdin(Stdio::piped()).env(PATH_VARIABLE, &options.path).env("MENAGERIE_VERSION", version);
-    let mut job = RunningCommand::start(command).await?;
+    let mut job = RunningCommand::start(command, signals).await?;
     let input = job.feed(node.map(|node| node.value.clone()).unwrap_or_default());
     let status = feed_until(input, job.forward_signals(signals)).await;
     let code = exit_code(status?);

@@ -291,11 +291,12 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
             }
             // The earlier deliveries may have crashed their consumers. Run the last one alone, so that another crash
             // does not use up the last delivery of an unrelated item.
-            if has_waited {
+            let missing = u32::from(self.concurrency) - slot.num_permits() as u32;
+            if let Ok(others) = Arc::clone(&self.slots).try_acquire_many_owned(missing) {
+                slot.merge(others);
                 return Ok(Some((delivery, slot)));
             }
-            if let Ok(others) = Arc::clone(&self.slots).try_acquire_many_owned((self.concurrency - 1).into()) {
-                slot.merge(others);
+            if has_waited {
                 return Ok(Some((delivery, slot)));
             }
             // Prefetched items would otherwise start first after the wait, and this item would never get to run alone.

@@ -59,6 +59,9 @@ pub struct QueueDelivery<T> {
     lock_version: i32,
     /// The lock's data while the item is prefetched and not yet counted. See [`ClaimedQueueItem::prefetched_by`].
     prefetched_by: Option<Bytes>,
+    /// Whether settling the item gives up after a session timeout without a server. `Queue::consume` keeps trying,
+    /// because the session may survive, and limits only its shutdown.
+    has_outage_limit: bool,
     first: T,
     rest: Vec<T>,
 }
@@ -73,7 +76,18 @@ impl<T> QueueDelivery<T> {
         rest: Vec<T>,
     ) -> Self {
         let ClaimedQueueItem { held, item, version, prefetched_by } = claimed;
-        QueueDelivery { held, config, item, data, version, lock_version: LOCK_VERSION, prefetched_by, first, rest }
+        QueueDelivery {
+            held,
+            config,
+            item,
+            data,
+            version,
+            lock_version: LOCK_VERSION,
+            prefetched_by,
+            has_outage_limit: true,
+            first,
+            rest,
+        }
     }
 
     /// Increments a prefetched item's delivery count on the server. Returns `false` if this consumer has lost the
@@ -86,7 +100,8 @@ impl<T> QueueDelivery<T> {
     /// the delivery limit.
     pub(super) async fn count_if_prefetched(&mut self, backlog: &QueueBacklogCache) -> Result<bool, Error> {
         let Some(owner) = self.prefetched_by.take() else { return self.regain().await };
-        if self.held.lost().loss().is_some_and(|loss| loss != GuardLossReason::WatchRefused) {
+        // Keep the item after a disconnect if its lock has survived. Later items would otherwise overtake it.
+        if self.held.lost().loss().is_some_and(|loss| loss != GuardLossReason::WatchRefused) && !self.regain().await? {
             return Ok(false);
         }
         let (client, previous) = (self.held.client().clone(), self.version.wrapping_sub(1));
@@ -126,12 +141,14 @@ impl<T> QueueDelivery<T> {
         }
     }
 
-    /// Moves the payloads out of the delivery.
+    /// Moves the payloads out of the delivery, for `Queue::consume`. The returned delivery has no outage limit.
     pub(super) fn split_payloads(self) -> (QueueDelivery<()>, Vec<T>) {
-        let QueueDelivery { held, config, item, data, version, lock_version, prefetched_by, first, mut rest } = self;
+        let QueueDelivery { held, config, item, data, version, lock_version, prefetched_by, first, mut rest, .. } =
+            self;
         rest.insert(0, first);
         (
             QueueDelivery {
+                has_outage_limit: false,
                 held,
                 config,
                 item,
@@ -232,7 +249,7 @@ impl<T> QueueDelivery<T> {
     /// - [`Error::Client`] or [`Error::Indeterminate`] if the item is [too large](Error#oversized-writes) to copy.
     pub async fn nack_after(self, delay: Duration) -> Result<(), Error> {
         let client = self.held.client().clone();
-        let now_ms = ShutdownOutageTimeout::new(&client).apply(&self.item, self.config.now_ms(&client)).await?;
+        let now_ms = self.limit_outage(&client, self.config.now_ms(&client)).await?;
         let due_ms = now_ms.saturating_add(delay.as_millis() as u64);
         let name = self.config.layout.postpone(path::name(&self.item), due_ms)?;
         let item = path::join(&self.config.items(), &name);
@@ -258,14 +275,14 @@ impl<T> QueueDelivery<T> {
     /// example because of an ACL, a quota or the request size limit.
     pub(super) async fn hand_back_or_keep(self) -> Result<Option<Self>, Error> {
         let client = self.held.client().clone();
-        let undone = ShutdownOutageTimeout::new(&client).run(self.undo_delivery(&client)).await;
-        let error = match undone {
-            Some(Ok(())) => {
+        // Only `Queue::consume` hands items back, so there is no outage limit.
+        let error = match self.undo_delivery(&client).await {
+            Ok(()) => {
                 self.held.mark_released();
                 return Ok(None);
             }
-            Some(Err(error @ Error::Invalid(_))) => error,
-            Some(Err(Error::Client(error)))
+            Err(error @ Error::Invalid(_)) => error,
+            Err(Error::Client(error))
                 if matches!(error.multi_failure(), Some((DELETE_OPS.., _))) || request_size::is_too_large(&error) =>
             {
                 Error::Client(error)
@@ -341,8 +358,25 @@ impl<T> QueueDelivery<T> {
         Ok(())
     }
 
+    /// Runs `step`, under the outage limit if this delivery has one.
+    fn limit_outage<R>(
+        &self,
+        client: &Client,
+        step: impl Future<Output = Result<R, Error>>,
+    ) -> impl Future<Output = Result<R, Error>> {
+        // Unboxed, the step would be stored once for each enclosing future.
+        let step = Box::pin(step);
+        async move {
+            if self.has_outage_limit {
+                ShutdownOutageTimeout::new(client).apply(&self.item, step).await
+            } else {
+                step.await
+            }
+        }
+    }
+
     async fn read_acl(&self, client: &Client) -> Result<AclForZnodeCopy, Error> {
-        ShutdownOutageTimeout::new(client).apply(&self.item, AclForZnodeCopy::read(client, &self.item)).await
+        self.limit_outage(client, AclForZnodeCopy::read(client, &self.item)).await
     }
 
     /// Returns the item's data for the last write of a multi, and empty data for earlier writes, to keep the request
@@ -354,7 +388,7 @@ impl<T> QueueDelivery<T> {
     /// Deletes the lock and the item in one multi, together with the operations that `and_then` adds. Fails if this
     /// delivery no longer holds them.
     async fn remove(&self, client: &Client, and_then: impl Fn(MultiBuilder) -> MultiBuilder) -> Result<(), Error> {
-        ShutdownOutageTimeout::new(client).apply(&self.item, self.remove_until_known(client, and_then)).await
+        self.limit_outage(client, self.remove_until_known(client, and_then)).await
     }
 
     async fn remove_until_known(

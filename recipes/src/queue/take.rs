@@ -19,6 +19,7 @@ use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason
 use super::delivery::QueueDelivery;
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
+use crate::common::retry::is_watch_limit;
 use crate::common::retry::until_answered;
 use crate::session::binding::across_sessions;
 use crate::session::timeout::wait_label;
@@ -98,7 +99,14 @@ impl<T> QueueItemTaker<T> {
 
     async fn try_take_in_session(&self, client: Client) -> Result<Option<QueueDelivery<T>>, Error> {
         let backlog = self.shared_backlog.get_or_create(&self.config, &client);
-        Ok(match self.claim_first_free(&client, &backlog, false).await? {
+        let outcome = match self.claim_first_free(&client, &backlog, false).await {
+            // The backlog is listed with a watch, but an empty queue can be recognized without one.
+            Err(Error::Client(error)) if is_watch_limit(&error) && !self.config.has_items(&client).await? => {
+                return Ok(None);
+            }
+            outcome => outcome?,
+        };
+        Ok(match outcome {
             QueueScanOutcome::Item(delivery) => {
                 self.shared_backlog.retain(&backlog);
                 Some(*delivery)

@@ -12,7 +12,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, Zxid, path};
 use tracing::debug;
 
 use super::acl::AclForZnodeCopy;
-use crate::common::error::Error;
+use crate::common::error::{Error, is_session_over};
 use crate::common::number::{SequenceNumber, is_overflowed, strip_overflowed_suffix, synthetic_number};
 use crate::common::request_size;
 use crate::common::retry::{children_or_empty, pause_after, until_answered};
@@ -88,14 +88,18 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         }
     }
 
-    async fn renumber_all(&self, created: Option<Vec<MultiOpOutcome>>) -> Result<(), Error> {
+    /// Like [`Self::renumber_overflowed`], but fails with [`Error::SessionExpired`] if the session expires.
+    pub(crate) async fn renumber_all(&self, created: Option<Vec<MultiOpOutcome>>) -> Result<(), Error> {
         let names = match created {
             Some(outcomes) => outcomes.into_iter().filter_map(created_name).collect(),
-            // The append has been applied, so it must not fail only because this client cannot list the directory.
-            None => children_or_empty(self.client, self.directory).await.unwrap_or_else(|error| {
-                debug!(path = self.directory, %error, "cannot check for overflowed sequence numbers");
-                Vec::new()
-            }),
+            None => match children_or_empty(self.client, self.directory).await {
+                Err(error) if is_session_over(&error) => return Err(Error::SessionExpired),
+                // The append has been applied, so it must not fail only because this client cannot list the directory.
+                listed => listed.unwrap_or_else(|error| {
+                    debug!(path = self.directory, %error, "cannot check for overflowed sequence numbers");
+                    Vec::new()
+                }),
+            },
         };
         let mut overflowed: Vec<_> = names.into_iter().filter_map(|name| Some(((self.number)(&name)?, name))).collect();
         overflowed.retain(|(number, _)| is_overflowed(*number));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use menagerie_core::client::{self, Client, MultiOpOutcome, Version};
 use menagerie_core::wire::path;
 use tracing::{Instrument, debug, debug_span, warn};
@@ -151,52 +152,72 @@ impl<T: Send + Sync + 'static> Topic<T> {
     /// first. The order of concurrent publishes is unspecified, even through one client.
     ///
     /// # Errors
-    /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
+    /// - [`Error::Indeterminate`] if the session ended before the outcome was known.
     /// - [`Error::Payload`] if the message cannot be encoded.
     /// - [`Error::Client`] if the server rejects the request.
     /// - [`Error::Client`] if the message is [too large](Error#oversized-writes).
     pub async fn publish(&self, message: &T) -> Result<(), Error> {
         let payload = self.codec.encode(message).map_err(|source| Error::payload(&self.path, source))?;
         let span = debug_span!("topic.publish", path = self.path);
-        let payload = &payload;
-        let publish = |client: Client| async move {
-            let (messages, receipts) = (self.messages(), path::join(&self.path, "receipts"));
-            let name = path::join(&messages, MESSAGE_PREFIX);
-            let series = SequentialZnodeSeries {
-                client: &client,
-                directory: &messages,
-                number: sequence_number,
-                ttl: self.ttl(),
-                acl: AclForZnodeCopy::default(),
+        let client = ambient::select(self.client.clone(), &self.path).await?;
+        let messages = &self.messages();
+        let publish = async {
+            let created = &across_sessions(&client, |session| self.append(session, &payload)).await?;
+            // Subscribers skip a message with an overflowed number, so it must be renumbered even after an expiry.
+            let renumber = |session: Client| async move {
+                self.series(&session, messages).renumber_all(created.clone()).await.map(|()| session)
             };
-            let description = format!("publishing to {}", self.path);
-            let mut once = ExactlyOnceWrite::new(&client, &receipts);
-            let mut tail = None;
-            let sequence = loop {
-                match once.commit(&description, |multi| series.append(multi, &name, [payload], tail.as_ref())).await {
-                    Ok(created) => {
-                        let sequence = created.iter().flatten().find_map(created_number);
-                        series.renumber_overflowed(created).await?;
-                        break sequence;
-                    }
-                    // The directory's sequence counter has overflowed, or another publisher took the next number.
-                    Err(Error::Client(error)) if error.is_node_exists() || error.is_bad_version() => {
-                        tail = series.tail().await?;
-                    }
-                    Err(Error::Client(error)) if error.is_no_node() => {
-                        parents::create_missing_parents(&client, &receipts, self.parents, error.clone()).await?;
-                        parents::create_missing_parents(&client, &messages, self.messages_policy(), error).await?;
-                    }
-                    Err(error) => return Err(error),
+            let session = match across_sessions(&client, renumber).await {
+                // The client cannot start a new session. `sync` only fetches its error.
+                Err(error) if error.is_session_over() => {
+                    let detail = format!("publishing to {}", self.path);
+                    return client.sync(messages).await.map_err(|source| Error::Indeterminate { detail, source });
                 }
+                session => session?,
             };
             if let TopicRetentionPolicy::Last(count) = self.retention {
-                self.report_trim(trim(&client, &messages, count, sequence).await);
+                let sequence = created.iter().flatten().find_map(created_number);
+                self.report_trim(trim(&session, messages, count, sequence).await);
             }
             Ok(())
         };
-        let client = ambient::select(self.client.clone(), &self.path).await?;
-        across_sessions(&client, publish).instrument(span).await
+        publish.instrument(span).await
+    }
+
+    /// Creates the message's znode exactly once. Returns the results of the multi, or `None` if its reply was lost.
+    async fn append(&self, client: Client, payload: &Bytes) -> Result<Option<Vec<MultiOpOutcome>>, Error> {
+        let (messages, receipts) = (self.messages(), path::join(&self.path, "receipts"));
+        let (name, series) = (path::join(&messages, MESSAGE_PREFIX), self.series(&client, &messages));
+        let description = format!("publishing to {}", self.path);
+        let mut once = ExactlyOnceWrite::new(&client, &receipts);
+        let mut tail = None;
+        loop {
+            match once.commit(&description, |multi| series.append(multi, &name, [payload], tail.as_ref())).await {
+                // The directory's sequence counter has overflowed, or another publisher took the next number.
+                Err(Error::Client(error)) if error.is_node_exists() || error.is_bad_version() => {
+                    tail = series.tail().await?;
+                }
+                Err(Error::Client(error)) if error.is_no_node() => {
+                    parents::create_missing_parents(&client, &receipts, self.parents, error.clone()).await?;
+                    parents::create_missing_parents(&client, &messages, self.messages_policy(), error).await?;
+                }
+                created => return created,
+            }
+        }
+    }
+
+    fn series<'a>(
+        &self,
+        client: &'a Client,
+        directory: &'a str,
+    ) -> SequentialZnodeSeries<'a, fn(&str) -> Option<SequenceNumber>> {
+        SequentialZnodeSeries {
+            client,
+            directory,
+            number: sequence_number,
+            ttl: self.ttl(),
+            acl: AclForZnodeCopy::default(),
+        }
     }
 
     /// Subscribes to the topic, starting at `from`.

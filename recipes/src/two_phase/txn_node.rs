@@ -271,7 +271,7 @@ impl TwoPhaseTxnZnode {
             let unacknowledged = self.unacknowledged(&state.record).await?;
             // Only participants that voted need to acknowledge. In a committed transaction, that is all of them.
             let must_acknowledge =
-                |(name, version): &&(&String, i32)| !scope.includes(name) && *version != INITIAL_VERSION;
+                |(name, version): &&(&String, Option<i32>)| !scope.includes(name) && *version != Some(INITIAL_VERSION);
             let remaining: Vec<_> = unacknowledged.iter().filter(must_acknowledge).collect();
             let is_last = remaining.is_empty();
             let to_delete = unacknowledged.iter().filter(|(name, _)| is_last || scope.includes(name));
@@ -280,15 +280,21 @@ impl TwoPhaseTxnZnode {
                 return Ok(Some(state));
             }
             let multi = paths.iter().fold(self.client.multi(), |multi, path| multi.delete(path, Version::Any));
+            let readable: Vec<_> = remaining.iter().filter(|(_, version)| version.is_some()).collect();
             let multi = if is_last {
                 multi.delete(&self.path, Version::Is(state.stat.version))
+            } else if readable.is_empty() {
+                // A check needs the read permission.
+                multi
             } else {
                 // Check that another voter has yet to acknowledge, because the last one must delete the transaction.
                 // Pick it at random, so that one acknowledgement does not fail the checks of all concurrent ones.
-                let (voter, _) = remaining[random::below(remaining.len() as u64) as usize];
+                let (voter, _) = readable[random::below(readable.len() as u64) as usize];
                 multi.check(&self.participant_path(voter), Version::Any)
             };
             match multi.commit().await {
+                // Without the check, the other voters may all have acknowledged meanwhile.
+                Ok(_) if !is_last && readable.is_empty() => {}
                 Ok(_) => return Ok((!is_last).then_some(state)),
                 Err(error) if error.is_retryable() => retry::pause_after(&error).await,
                 Err(error) if is_concurrent_ack(&error) => {
@@ -299,14 +305,18 @@ impl TwoPhaseTxnZnode {
         }
     }
 
-    /// Returns the participants that have not acknowledged, with the versions of their znodes.
-    async fn unacknowledged<'a>(&self, record: &'a TwoPhaseRecord) -> Result<Vec<(&'a String, i32)>, Error> {
+    /// Returns the participants that have not acknowledged, with the versions of their znodes. The version is `None` if
+    /// an ACL hides it. Such a participant may have voted.
+    async fn unacknowledged<'a>(&self, record: &'a TwoPhaseRecord) -> Result<Vec<(&'a String, Option<i32>)>, Error> {
         // Pipeline the reads so that they share one round trip.
         let read_stat = |name: &String| self.client.exists(&self.participant_path(name));
         let reads: Vec<_> = record.participants.iter().map(|name| (name, read_stat(name))).collect();
         let mut unacknowledged = Vec::new();
         for (name, call) in reads {
-            unacknowledged.extend(await_or_retry(call, || read_stat(name)).await?.map(|stat| (name, stat.version)));
+            match await_or_retry(call, || read_stat(name)).await {
+                Err(error) if error.code() == Some(ErrorCode::NoAuth) => unacknowledged.push((name, None)),
+                stat => unacknowledged.extend(stat?.map(|stat| (name, Some(stat.version)))),
+            }
         }
         Ok(unacknowledged)
     }

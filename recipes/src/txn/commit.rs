@@ -45,9 +45,21 @@ impl OptimisticTxnCommitter<'_> {
         let entries = pipelined(skipped.iter().map(|path| ReadSetEntry::absent(self.client, path)).collect()).await?;
         rw_set.reads.extend(skipped.into_iter().zip(entries));
         let rejection = match self.apply(&plan::plan(&rw_set, &present)).await {
-            Err(Error::Client(error)) if error.multi_failure().is_some() && !rw_set.reads.is_empty() => error,
+            Err(Error::Client(error)) if error.multi_failure().is_some() => error,
             outcome => return outcome,
         };
+        // A lagging server may have made the plan create a znode that exists, which an ACL or a quota can reject before
+        // `NODEEXISTS` does. The server has caught up by now.
+        let unread = present.iter().filter(|(_, is_present)| !**is_present).map(|(path, _)| path);
+        let read = rw_set.reads.iter().filter(|(_, entry)| matches!(entry, ReadSetEntry::Absent { .. }));
+        let absent: Vec<&String> = unread.chain(read.map(|(path, _)| path)).collect();
+        let current = pipelined(absent.iter().map(|path| is_present(self.client, path)).collect()).await?;
+        if let Some(index) = current.iter().position(|is_present| *is_present) {
+            return Ok(OptimisticCommitOutcome::Conflict(absent[index].clone()));
+        }
+        if rw_set.reads.is_empty() {
+            return Err(rejection.into());
+        }
         // A multi reports only its first failure, so a later operation may have had a conflict. The closure may then
         // have chosen the rejected write because of a stale read.
         match self.check_reads(rw_set).await {

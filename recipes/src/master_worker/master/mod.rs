@@ -120,8 +120,8 @@ impl Master {
     ///
     /// # Errors
     /// Fails if the name or the root is invalid, if the client has ended, or if an ACL prevents the master from
-    /// listing the tasks, the workers or the inboxes. Also fails if the server rejects the deletion of the master's
-    /// znode at the end of a term.
+    /// listing the tasks, the workers or the inboxes. Also fails if the server refuses a watch at its watch limit, or
+    /// rejects the deletion of the master's znode at the end of a term.
     ///
     /// # Cancel safety
     /// Dropping the future resigns, and removes the master's znode and watches.
