@@ -572,7 +572,8 @@ async fn import_works_if_the_server_rejects_the_temporary_acl() {
         while let Ok(length) = from_server.read_u32().await {
             let mut frame = vec![0; length as usize];
             from_server.read_exact(&mut frame).await.unwrap();
-            // Menagerie rejects only an IPv6 address with a zone, so put one into the reply to `whoAmI`.
+            // `import` builds its temporary ACL from the reply to `whoAmI`. Menagerie accepts an IPv6 address in an
+            // ACL unless it has a zone, so put one with a zone into that reply.
             if let Some(at) = frame.windows(9).position(|bytes| bytes == b"127.0.0.1") {
                 frame[at..at + 9].copy_from_slice(b"fe80::1%2");
             }

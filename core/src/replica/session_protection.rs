@@ -135,8 +135,8 @@ impl Replica {
             && self.config.session_secret.is_some()
         {
             tracing::warn!(
-                "new sessions get guessable passwords until all members are connected, and none runs ZooKeeper or \
-                 has session.zookeeperPasswords=true"
+                "new sessions get guessable passwords, because a member is not connected, runs ZooKeeper, or has \
+                 session.zookeeperPasswords=true"
             );
         }
         let password = offered.filter(|_| self.leading.protection == SessionPasswordMode::On);

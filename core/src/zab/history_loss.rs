@@ -15,7 +15,7 @@ impl ZabPeer {
     pub(super) fn on_damaged(&mut self, now_ms: u64, reason: String) {
         let is_standalone = matches!(&self.state, ZabRoleState::Leading(leader) if leader.is_standalone());
         if !is_standalone && self.core.epochs.has_history() {
-            tracing::warn!(%reason, "this member will not serve or vote until it has synced with a leader");
+            tracing::warn!(%reason, "this member cannot rely on its data; it will not serve or vote until it has synced with a leader");
             self.give_up_history(now_ms, reason);
         }
     }

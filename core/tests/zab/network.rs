@@ -1,7 +1,6 @@
 //! A simulated zero-latency network of Zab members. The clock advances only on request.
 //!
 //! Each channel delivers in FIFO order. A seeded RNG chooses which channel delivers next.
-#![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 #![allow(dead_code, reason = "each test file uses only some of the helpers")]
 

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::error::{MenagerieRunCliError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, PATH_VARIABLE, PreparedCommand, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
-use crate::session::MenagerieRunCliSession;
+use crate::session::SyncConfirmedSession;
 use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::values;
 
@@ -91,7 +91,7 @@ impl CronCliOptions {
 
 pub(crate) async fn cron(
     options: &CronCliOptions,
-    session: &MenagerieRunCliSession,
+    session: &SyncConfirmedSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let schedule = options.schedule()?.on(&session.client);
@@ -122,7 +122,7 @@ pub(crate) async fn cron(
 /// so this function restarts the command in that case.
 async fn run_tick(
     options: &CronCliOptions,
-    session: &MenagerieRunCliSession,
+    session: &SyncConfirmedSession,
     tick: ScheduleTick,
     mut signals: broadcast::Receiver<Signal>,
 ) -> Result<(), HandlerError> {

@@ -10,7 +10,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
 use crate::error::{MenagerieRunCliError, SubcommandResult};
-use crate::session::{ConnectCliOptions, MenagerieRunCliSession};
+use crate::session::{ConnectCliOptions, SyncConfirmedSession};
 use crate::signals::ForwardedSignals;
 use crate::stderr::{self, QueuedStderrWriter};
 use crate::{cron, lock, register, tasks, watch, watchdog, worker};
@@ -209,7 +209,7 @@ async fn connect_and_serve(
         LongRunningSubcommand::Worker(options) => options.command.check_executable()?,
         _ => {}
     }
-    let session: &MenagerieRunCliSession = &signals.unless_interrupted(connect.connect()).await??;
+    let session: &SyncConfirmedSession = &signals.unless_interrupted(connect.connect()).await??;
     // `lock` logs nothing by default: it shares standard error with a short command, and reports each failure itself.
     if !matches!(command, LongRunningSubcommand::Lock(_)) {
         start_logging(Targets::new().with_default(LevelFilter::WARN));

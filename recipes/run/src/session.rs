@@ -81,7 +81,7 @@ impl ConnectCliOptions {
         SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.client_configuration.as_deref())
     }
 
-    pub(crate) async fn connect(&self) -> Result<MenagerieRunCliSession, MenagerieRunCliError> {
+    pub(crate) async fn connect(&self) -> Result<SyncConfirmedSession, MenagerieRunCliError> {
         let properties = self.client_configuration.as_deref();
         let builder = Client::builder().hosts(&self.server).session_timeout(self.session_timeout);
         let builder = match self.connect_timeout {
@@ -107,7 +107,7 @@ impl ConnectCliOptions {
             }
         })?;
         client.spawn(keep_syncing(client.downgrade(), sender));
-        let session = MenagerieRunCliSession { client, confirmed };
+        let session = SyncConfirmedSession { client, confirmed };
         if let Err(error) = self.check_acl(&session.client).await {
             session.close().await;
             return Err(error);
@@ -160,13 +160,13 @@ pub(crate) struct CommandStopDeadline {
 }
 
 #[derive(Clone)]
-pub(crate) struct MenagerieRunCliSession {
+pub(crate) struct SyncConfirmedSession {
     pub(crate) client: Client,
     /// The send time of the last answered sync.
     confirmed: watch::Receiver<Instant>,
 }
 
-impl MenagerieRunCliSession {
+impl SyncConfirmedSession {
     /// Returns the time at which the last answered sync is `percent` of the session timeout old.
     fn deadline(&self, percent: u32) -> Instant {
         *self.confirmed.borrow() + self.client.negotiated_timeout() * percent / 100

@@ -11,7 +11,7 @@ use menagerie_recipes::{Bytes, Error};
 
 use crate::error::{MenagerieRunCliError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, PATH_VARIABLE, RunningCommand, feed_until};
-use crate::session::MenagerieRunCliSession;
+use crate::session::SyncConfirmedSession;
 use crate::signals::ForwardedSignals;
 use crate::values;
 
@@ -32,7 +32,7 @@ pub(crate) struct WatchCliOptions {
 
 pub(crate) async fn watch(
     options: &WatchCliOptions,
-    session: &MenagerieRunCliSession,
+    session: &SyncConfirmedSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let builder = CacheBuilder::<Bytes>::new(&options.path, RawCodec).on(&session.client);

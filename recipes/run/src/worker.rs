@@ -19,7 +19,7 @@ use crate::error::{MenagerieRunCliError, SubcommandResult, exit_code};
 use crate::job::{
     ChildCommandLine, OUTPUT_TIMEOUT, PreparedCommand, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until,
 };
-use crate::session::MenagerieRunCliSession;
+use crate::session::SyncConfirmedSession;
 use crate::signals::ForwardedSignals;
 use crate::tasks::MasterWorkerRootCliOptions;
 use crate::values;
@@ -58,7 +58,7 @@ pub(crate) struct TaskWorkerCliOptions {
 
 pub(crate) async fn master(
     cluster: &MasterWorkerRootCliOptions,
-    session: &MenagerieRunCliSession,
+    session: &SyncConfirmedSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let (shutdown, requested) = oneshot::channel();
@@ -68,7 +68,7 @@ pub(crate) async fn master(
 
 pub(crate) async fn worker(
     options: &TaskWorkerCliOptions,
-    session: &MenagerieRunCliSession,
+    session: &SyncConfirmedSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let mut worker = Worker::new().on(&session.client).root(&options.cluster.root);
@@ -125,7 +125,7 @@ async fn run_until_signal(
 #[derive(Clone)]
 struct TaskCommandRunner {
     command: ChildCommandLine,
-    session: MenagerieRunCliSession,
+    session: SyncConfirmedSession,
     /// Reports that the command cannot be started. Each running command keeps a clone of this sender, so the channel
     /// stays open until the last command has ended.
     failures: mpsc::Sender<MenagerieRunCliError>,
@@ -214,7 +214,7 @@ async fn wait_or_stop(
 async fn run_job(
     mut job: RunningCommand,
     input: Bytes,
-    session: &MenagerieRunCliSession,
+    session: &SyncConfirmedSession,
     cancelled: watch::Receiver<()>,
 ) -> Result<Option<Bytes>, HandlerError> {
     let (running, ended) = oneshot::channel();

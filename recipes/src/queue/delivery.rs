@@ -101,8 +101,13 @@ impl<T> QueueDelivery<T> {
     pub(super) async fn count_if_prefetched(&mut self, backlog: &QueueBacklogCache) -> Result<bool, Error> {
         let Some(owner) = self.prefetched_by.take() else { return self.regain().await };
         // Keep the item after a disconnect if its lock has survived. Later items would otherwise overtake it.
-        if self.held.lost().loss().is_some_and(|loss| loss != GuardLossReason::WatchRefused) && !self.regain().await? {
-            return Ok(false);
+        if self.held.lost().loss().is_some_and(|loss| loss != GuardLossReason::WatchRefused) {
+            match self.regain().await {
+                Ok(true) => {}
+                Err(error) if !error.is_session_over() => return Err(error),
+                // Do not report the end of this item's session: the caller may already have claims in the next one.
+                _ => return Ok(false),
+            }
         }
         let (client, previous) = (self.held.client().clone(), self.version.wrapping_sub(1));
         self.lock_version = PREFETCHED_LOCK_VERSION + 1;
@@ -289,7 +294,7 @@ impl<T> QueueDelivery<T> {
             }
             _ => return self.nack().await.map(|()| None),
         };
-        warn!(item = self.item, %error, "cannot restore the queue item's delivery count; this delivery counts");
+        warn!(item = self.item, %error, "cannot hand the queue item back with its previous delivery count; this delivery counts as an attempt");
         Ok(Some(self))
     }
 
@@ -358,7 +363,7 @@ impl<T> QueueDelivery<T> {
         Ok(())
     }
 
-    /// Runs `step`, under the outage limit if this delivery has one.
+    /// Runs `step`. If `has_outage_limit` is set, fails once no server has responded for a whole session timeout.
     fn limit_outage<R>(
         &self,
         client: &Client,

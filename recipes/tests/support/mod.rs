@@ -32,6 +32,7 @@ pub(crate) type TestResult<T = ()> = menagerie_recipes::testing::Result<T>;
 
 /// Like [`tokio::spawn`], but boxes `task`, so that tokio's task code is compiled once for each output type instead of
 /// once for each call.
+#[expect(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 pub(crate) fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> tokio::task::JoinHandle<T> {
     tokio::spawn(futures_util::FutureExt::boxed(task))
 }

@@ -143,7 +143,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         }
         // A closing session that reached a server gets another full round to send its close request. Unless the backoff
         // was reset on this connection, that round starts after a delay.
-        let restarts_round = self.is_up() && self.closing.is_some() && self.needs_backoff_reset;
+        let restarts_round = self.is_up() && self.closing.is_some() && self.needs_backoff_reset();
         if let ClientConnectionPhase::Up { last_received, .. } = self.connection_state {
             self.outage = Some(ConnectionOutageState::since(last_received, now, self.timeout));
         }
@@ -264,7 +264,6 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         self.connection_state = ClientConnectionPhase::Up { last_sent: now, last_received: now };
         self.established_at = now;
         self.connections += 1;
-        self.needs_backoff_reset = true;
         self.outputs.push_back(SessionOutput::CancelSpareAttempts);
         self.end_outage(now);
         self.read_write_search = (read_only && self.closing.is_none()).then(|| ReadWriteServerSearch::begin(now));
@@ -313,6 +312,11 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         }
     }
 
+    /// Returns whether the backoff has not been reset on the latest connection.
+    fn needs_backoff_reset(&self) -> bool {
+        self.connections_at_backoff_reset != self.connections
+    }
+
     /// Resets the backoff once a server has restored all watches, and has answered a call or a ping or kept the
     /// connection for [`MIN_STABLE_CONNECTION`]. The next failure then starts a new round immediately. Does nothing
     /// while closing: a server may answer a call but never the close.
@@ -321,8 +325,8 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// connection starts with these requests, so a server that answers them and then disconnects would cause a busy
     /// loop.
     pub(super) fn reset_backoff(&mut self) {
-        if self.needs_backoff_reset && self.closing.is_none() && self.pending_control.rewatches.is_empty() {
-            self.needs_backoff_reset = false;
+        if self.needs_backoff_reset() && self.closing.is_none() && self.pending_control.rewatches.is_empty() {
+            self.connections_at_backoff_reset = self.connections;
             self.attempts = 0;
             self.handshake_timeouts = 0;
             self.backoff = backoff(self.seed, self.timeout);

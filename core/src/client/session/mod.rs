@@ -195,8 +195,8 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     /// Number of connection attempts in the current round of hosts. Reset when a round ends, by `reset_backoff`,
     /// on a host list update or a deliberate switch, and when a closing session is disconnected.
     attempts: usize,
-    /// Whether `reset_backoff` has yet to take effect on the latest connection.
-    needs_backoff_reset: bool,
+    /// The value of `connections` when the backoff was last reset.
+    connections_at_backoff_reset: u64,
     /// When the current round of attempts began.
     round_began: TimeSinceSessionStart,
     /// When the latest connection was established.
@@ -311,7 +311,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             last_event_zxid: Zxid::ZERO,
             valid_until: None,
             attempts: 0,
-            needs_backoff_reset: false,
+            connections_at_backoff_reset: 0,
             round_began: now,
             established_at: now,
             handshake_timeouts: 0,

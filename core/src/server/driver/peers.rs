@@ -231,7 +231,9 @@ impl ZabNetworkDriver {
                     })
             }
             ZabDiskWrite::Append { .. } => {
-                tracing::error!("internal error: log append submitted as another disk operation; stopping the server");
+                tracing::error!(
+                    "internal error: a log append reached the code for other disk operations; stopping the server"
+                );
                 Err(EventLoopStoppedError)
             }
         }

@@ -26,10 +26,10 @@ const RANK_STEP: i64 = 1 << 32;
 const TOP_RANK: i64 = 1 << 30;
 /// The minimum time that learners have to connect to the winner of an ordinary election, in multiples of `finalize_ms`.
 const MIN_PLAIN_TIMEOUT_FACTOR: u64 = 10;
-/// The factor by which learners get less time to connect to the winner once members take turns as candidate.
+/// In a fallback election, the time that learners have to connect to the winner is divided by this number.
 ///
-/// Turns must be short: a partition that only drops packets is detected after `syncLimit`, and every voter should have
-/// had a turn by `initLimit`. With the default settings, five turns take 3.5 s of these 10 s.
+/// Turns as candidate must be short. A partition that only drops packets is detected after `syncLimit` (10 s by
+/// default), and every voter should have had a turn by `initLimit` (20 s). That leaves 10 s; five turns take 3.5 s.
 const FALLBACK_TIMEOUT_DIVISOR: u64 = 4;
 /// The number of consecutive times that the winner of a fallback election may try again after an interrupted sync,
 /// before another candidate gets a turn.

@@ -211,19 +211,26 @@ impl ClientConnection {
                 () = self.host.scheduler.ready(&self.host.context), if self.host.scheduler.is_waiting() => {}
                 () = self.gate.ready(), if self.gate.is_holding() => {}
                 ready = stream.readable(), if self.can_read_ahead() || !(paused || self.is_eof) => {
-                    let before = self.host.input.len();
-                    self.is_eof = ready.is_err() || !self.read_input(stream);
-                    has_more_input = self.host.input.len() - before >= READ_CHUNK_BYTES;
-                    if is_disconnected {
-                        backlog_budget = backlog_budget.saturating_sub(self.host.input.len() - before);
-                        self.is_eof |= backlog_budget == 0;
-                    }
+                    has_more_input = self.on_readable(stream, ready.is_ok(), &mut backlog_budget);
                 }
             }
         }
         self.finish_action().await;
         self.flush_before_close(stream);
         Some(ConnectionCloseInitiator::Server)
+    }
+
+    /// Reads from the socket unless it has failed, and returns whether more input may be waiting. After a disconnect,
+    /// the bytes count against `backlog_budget`, and the input ends when that is used up.
+    fn on_readable(&mut self, stream: &mut AcceptedClientSocket, is_ready: bool, backlog_budget: &mut usize) -> bool {
+        let before = self.host.input.len();
+        self.is_eof = !is_ready || !self.read_input(stream);
+        let read = self.host.input.len() - before;
+        if self.host.is_disconnected {
+            *backlog_budget = backlog_budget.saturating_sub(read);
+            self.is_eof |= *backlog_budget == 0;
+        }
+        read >= READ_CHUNK_BYTES
     }
 
     /// Returns true if a rate limit or the fairness throttle has built up a backlog of requests. Processing the backlog
@@ -238,11 +245,14 @@ impl ClientConnection {
         loop {
             self.pipeline.drain_before_close(&mut self.host, &mut LazyTreeReadGuard::new(&shared));
             let (has_more, output) = (self.pipeline.must_yield(), self.pipeline.output());
-            // Unwritten bytes are lost, like any data in flight when a connection closes.
-            if !stream.try_write_frames(output).is_ok_and(|written| written == output.len()) || !has_more {
+            while !output.is_empty() {
+                // Unwritten bytes are lost, like any data in flight when a connection closes.
+                let Ok(written @ 1..) = stream.try_write_frames(output) else { return };
+                output.advance(written);
+            }
+            if !has_more {
                 return;
             }
-            output.clear();
         }
     }
 
