@@ -40,7 +40,7 @@ pub(super) struct AdminHttpClientOptions {
 }
 
 /// A handle that keeps a connection open after its response has been read.
-pub(super) type HttpConnectionGuard = SendRequest<Full<Bytes>>;
+pub(super) type HttpKeepAliveHandle = SendRequest<Full<Bytes>>;
 
 impl AdminHttpClientOptions {
     /// Runs the admin command `command`: with POST if there is a `body`, and otherwise with GET. `url` is the server's
@@ -50,7 +50,7 @@ impl AdminHttpClientOptions {
         url: &Uri,
         command: &str,
         body: Option<Bytes>,
-    ) -> Result<(Response<Incoming>, HttpConnectionGuard), BackupCommandError> {
+    ) -> Result<(Response<Incoming>, HttpKeepAliveHandle), BackupCommandError> {
         request(url, command, body, self.authorization()?, self).await
     }
 
@@ -99,7 +99,7 @@ async fn request(
     body: Option<Bytes>,
     authorization: Option<HeaderValue>,
     options: &AdminHttpClientOptions,
-) -> Result<(Response<Incoming>, HttpConnectionGuard), BackupCommandError> {
+) -> Result<(Response<Incoming>, HttpKeepAliveHandle), BackupCommandError> {
     const INVALID_URL: BackupCommandError =
         BackupCommandError::Usage("--server takes a URL such as http://zk1:8080, without a user or a password");
     let authority = url.authority().filter(|authority| !authority.as_str().contains('@')).ok_or(INVALID_URL)?;
@@ -133,7 +133,7 @@ async fn request(
     response.map_err(|source| BackupCommandError::Unreachable { url: url.to_string(), source })
 }
 
-async fn send<S>(stream: S, request: Request<Full<Bytes>>) -> io::Result<(Response<Incoming>, HttpConnectionGuard)>
+async fn send<S>(stream: S, request: Request<Full<Bytes>>) -> io::Result<(Response<Incoming>, HttpKeepAliveHandle)>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {

@@ -25,7 +25,7 @@ const RECENT_LOG_ENTRIES: usize = 12;
 pub type ServerSimMember = world::SimMember<ServerSimState>;
 
 /// The state of a member that survives a crash, besides its simulated disk.
-pub struct SimMemberPersistentState {
+pub struct SimMemberHostState {
     /// The files of the real storage code, which receive the same writes as the simulated disk. `None` in runs without
     /// real storage.
     storage: Option<SimMemberDataDir>,
@@ -72,13 +72,13 @@ pub struct SimMemberVolatileState {
     pub is_read_only: bool,
 }
 
-impl SimMemberPersistentState {
+impl SimMemberHostState {
     /// Creates the persistent state of a member that has never run, and completes its Zab configuration.
     pub fn new(id: i64, config: &mut zab::ZabConfig, options: &ServerSimOptions) -> Self {
         config.window_entries = RECENT_LOG_ENTRIES;
         config.parse_reconfig = Some(replica::decode_reconfig);
         let work_per_iteration = [1, 5, 50, 2_000][options.seed.wrapping_add_signed(id) as usize % 4];
-        SimMemberPersistentState {
+        SimMemberHostState {
             storage: options.has_real_storage().then(|| SimMemberDataDir::new(id, options)),
             storage_error: None,
             next_damage: None,

@@ -49,7 +49,7 @@ use crate::sim::network::SimMemberIndex;
 use crate::sim::world::{self, SimulatedSystem};
 use clients::SimClients;
 use damage::StorageFaultStep;
-use member::{ServerSimMember, SimMemberPersistentState, SimMemberVolatileState};
+use member::{ServerSimMember, SimMemberHostState, SimMemberVolatileState};
 use operator::SimReconfigClient;
 use oracle::{ServerSimOracle, violated};
 
@@ -148,7 +148,7 @@ impl SimulatedSystem for ServerSimState {
     type Bug = ServerSimBug;
     type Event = ServerSimEvent;
     type Process = SimMemberVolatileState;
-    type Machine = SimMemberPersistentState;
+    type Machine = SimMemberHostState;
     type Oracle = ServerSimOracle;
     type Report = ServerSimReport;
     /// The trace is long enough for a whole run, because client histories are only checked at the end.
@@ -158,8 +158,8 @@ impl SimulatedSystem for ServerSimState {
         (ServerSimState::default(), ServerSimOracle::new(QuorumVerifier::of(ensemble)))
     }
 
-    fn new_machine(id: i64, config: &mut ZabConfig, options: &ServerSimOptions) -> (SimDisk, SimMemberPersistentState) {
-        (SimDisk::new(None), SimMemberPersistentState::new(id, config, options))
+    fn new_machine(id: i64, config: &mut ZabConfig, options: &ServerSimOptions) -> (SimDisk, SimMemberHostState) {
+        (SimDisk::new(None), SimMemberHostState::new(id, config, options))
     }
 
     fn target(event: &ServerSimEvent) -> Option<SimMemberIndex> {

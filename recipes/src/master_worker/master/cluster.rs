@@ -13,7 +13,7 @@ use menagerie_core::client::WatchedEventKind;
 use menagerie_core::wire::{Stat, Zxid};
 use tokio::time::Instant;
 
-use super::ready::{AssignableTaskQueues, ReadyTaskSortKey, TaskCrashRisk, TaskKindName, TaskName, WorkerName};
+use super::ready::{AssignableTaskQueues, PoisonTaskSuspicion, ReadyTaskSortKey, TaskKindName, TaskName, WorkerName};
 use crate::master_worker::batch::MasterWorkerMultiOp;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
@@ -29,7 +29,7 @@ pub(super) struct MasterSchedulingState {
     /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
     holders: BTreeMap<TaskName, Vec<WorkerName>>,
     /// The tasks that are suspected of crashing workers, so that their risk is not `Normal`. Usually empty.
-    pub(super) risks: BTreeMap<TaskName, TaskCrashRisk>,
+    pub(super) risks: BTreeMap<TaskName, PoisonTaskSuspicion>,
     pub(super) ready: AssignableTaskQueues,
     /// The times at which a task's delay ends or its result expires, each with the task's name.
     timers: BTreeSet<(Instant, TaskName)>,
@@ -49,7 +49,7 @@ pub(super) struct MasterSchedulingState {
 pub(super) struct TaskSchedulingState {
     kind: TaskKindName,
     rank: ReadyTaskSortKey,
-    risk: TaskCrashRisk,
+    risk: PoisonTaskSuspicion,
     pub(super) version: i32,
     result_ttl: Duration,
     is_finished: bool,
@@ -271,7 +271,7 @@ impl MasterSchedulingState {
                 czxid: stat.czxid,
                 task: Arc::clone(task),
             },
-            risk: TaskCrashRisk::of(&record.history),
+            risk: PoisonTaskSuspicion::of(&record.history),
             version: stat.version,
             result_ttl,
             is_finished,
@@ -279,7 +279,7 @@ impl MasterSchedulingState {
             is_ready: false,
             timer: None,
         };
-        if entry.risk != TaskCrashRisk::Normal {
+        if entry.risk != PoisonTaskSuspicion::Normal {
             self.risks.insert(Arc::clone(task), entry.risk);
         }
         self.tasks.insert(Arc::clone(task), entry);

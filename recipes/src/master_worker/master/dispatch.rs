@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::cluster::{MasterSchedulingState, WorkerSchedulingState};
-use super::ready::{TaskCrashRisk, TaskName, WorkerName};
+use super::ready::{PoisonTaskSuspicion, TaskName, WorkerName};
 use crate::master_worker::record::WorkerRecord;
 
 /// At most one in this many workers (rounded up) is reserved for isolated tasks.
@@ -56,9 +56,10 @@ impl<'a> TaskAssignmentBatch<'a> {
         let cluster = &*self.cluster;
         let available = cluster.workers.iter().filter(|(name, worker)| self.available(name, worker).is_some());
         let (busy, mut workers): (Vec<_>, Vec<_>) =
-            available.partition(|(_, worker)| self.count(worker, TaskCrashRisk::Isolated) > 0);
+            available.partition(|(_, worker)| self.count(worker, PoisonTaskSuspicion::Isolated) > 0);
         let max_reserved = (busy.len() + workers.len()).div_ceil(WORKERS_PER_RESERVATION);
-        let mut wanted = max_reserved.saturating_sub(busy.len()).min(cluster.ready.count(TaskCrashRisk::Isolated));
+        let mut wanted =
+            max_reserved.saturating_sub(busy.len()).min(cluster.ready.count(PoisonTaskSuspicion::Isolated));
         let is_reserving = wanted > 0;
         if is_reserving {
             workers.sort_by_key(|(_, worker)| {
@@ -69,7 +70,7 @@ impl<'a> TaskAssignmentBatch<'a> {
         let workers: Vec<_> = workers.into_iter().map(|(name, _)| Arc::clone(name)).collect();
         let mut unreserved = Vec::new();
         for name in workers {
-            let task = if is_reserving { self.first_task(&name, &[TaskCrashRisk::Isolated]) } else { None };
+            let task = if is_reserving { self.first_task(&name, &[PoisonTaskSuspicion::Isolated]) } else { None };
             let Some(worker) = self.cluster.workers.get_mut(&name) else { continue };
             // This worker has no free slot although its reservation has timed out. It may be hung, so leave `wanted`
             // unchanged, which lets another worker be reserved. It may also just be slow, so keep it reserved: if it
@@ -101,10 +102,10 @@ impl<'a> TaskAssignmentBatch<'a> {
         while self.planned.len() < self.limit
             && let Some(Reverse((_, _, name))) = heap.pop()
         {
-            let risks: &[TaskCrashRisk] = if self.takes_suspects(&name) {
-                &[TaskCrashRisk::Normal, TaskCrashRisk::Suspect]
+            let risks: &[PoisonTaskSuspicion] = if self.takes_suspects(&name) {
+                &[PoisonTaskSuspicion::Normal, PoisonTaskSuspicion::Suspect]
             } else {
-                &[TaskCrashRisk::Normal]
+                &[PoisonTaskSuspicion::Normal]
             };
             if let Some(task) = self.first_task(&name, risks) {
                 self.assign(&name, task);
@@ -126,12 +127,13 @@ impl<'a> TaskAssignmentBatch<'a> {
     fn takes_suspects(&self, name: &WorkerName) -> bool {
         let has_room = |worker: &WorkerSchedulingState| {
             self.available(name, worker)
-                .is_some_and(|record| self.count(worker, TaskCrashRisk::Suspect) < record.slots.div_ceil(2))
+                .is_some_and(|record| self.count(worker, PoisonTaskSuspicion::Suspect) < record.slots.div_ceil(2))
         };
-        self.cluster.ready.count(TaskCrashRisk::Suspect) > 0 && self.cluster.workers.get(name).is_some_and(has_room)
+        self.cluster.ready.count(PoisonTaskSuspicion::Suspect) > 0
+            && self.cluster.workers.get(name).is_some_and(has_room)
     }
 
-    fn first_task(&self, name: &WorkerName, risks: &[TaskCrashRisk]) -> Option<TaskName> {
+    fn first_task(&self, name: &WorkerName, risks: &[PoisonTaskSuspicion]) -> Option<TaskName> {
         let (record, _) = self.cluster.workers.get(name)?.registration.as_ref()?;
         self.cluster.ready.first(record, risks)
     }
@@ -143,7 +145,7 @@ impl<'a> TaskAssignmentBatch<'a> {
         (is_writable && record.slots > 0 && !self.cluster.stale_workers.contains(name)).then_some(record)
     }
 
-    fn count(&self, worker: &WorkerSchedulingState, risk: TaskCrashRisk) -> usize {
+    fn count(&self, worker: &WorkerSchedulingState, risk: PoisonTaskSuspicion) -> usize {
         if self.cluster.risks.is_empty() {
             return 0;
         }

@@ -22,7 +22,7 @@ pub(super) type TaskKindName = Arc<str>;
 
 /// How likely a task is to kill its worker, which restricts the tasks that it runs beside.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TaskCrashRisk {
+pub(super) enum PoisonTaskSuspicion {
     Normal,
     /// A worker has died while it had this task and others.
     Suspect,
@@ -30,12 +30,12 @@ pub(super) enum TaskCrashRisk {
     Isolated,
 }
 
-impl TaskCrashRisk {
+impl PoisonTaskSuspicion {
     pub(super) fn of(history: &TaskAttemptHistory) -> Self {
         match (history.isolate, history.deaths) {
-            (true, _) => TaskCrashRisk::Isolated,
-            (false, 0) => TaskCrashRisk::Normal,
-            (false, _) => TaskCrashRisk::Suspect,
+            (true, _) => PoisonTaskSuspicion::Isolated,
+            (false, 0) => PoisonTaskSuspicion::Normal,
+            (false, _) => PoisonTaskSuspicion::Suspect,
         }
     }
 }
@@ -51,23 +51,29 @@ pub(super) struct ReadyTaskSortKey {
 /// Maps each task to the time since which it has been ready.
 type AssignableTaskQueue = BTreeMap<ReadyTaskSortKey, Instant>;
 
-/// One queue for each kind and each [`TaskCrashRisk`].
+/// One queue for each kind and each [`PoisonTaskSuspicion`].
 #[derive(Debug, Default)]
 pub(super) struct AssignableTaskQueues(BTreeMap<TaskKindName, [AssignableTaskQueue; 3]>);
 
 impl AssignableTaskQueues {
-    pub(super) fn insert(&mut self, kind: &TaskKindName, risk: TaskCrashRisk, rank: ReadyTaskSortKey, since: Instant) {
+    pub(super) fn insert(
+        &mut self,
+        kind: &TaskKindName,
+        risk: PoisonTaskSuspicion,
+        rank: ReadyTaskSortKey,
+        since: Instant,
+    ) {
         self.0.entry(Arc::clone(kind)).or_default()[risk as usize].insert(rank, since);
     }
 
-    pub(super) fn remove(&mut self, kind: &str, risk: TaskCrashRisk, rank: &ReadyTaskSortKey) {
+    pub(super) fn remove(&mut self, kind: &str, risk: PoisonTaskSuspicion, rank: &ReadyTaskSortKey) {
         if let Some(queues) = self.0.get_mut(kind) {
             queues[risk as usize].remove(rank);
         }
     }
 
     /// Returns the first task that `worker` can execute and that has one of the `risks`.
-    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[TaskCrashRisk]) -> Option<TaskName> {
+    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[PoisonTaskSuspicion]) -> Option<TaskName> {
         let supported = self.0.iter().filter(|(kind, _)| worker.supports(kind));
         let queues = supported.flat_map(|(_, queues)| risks.iter().map(move |risk| &queues[*risk as usize]));
         queues.filter_map(|queue| queue.keys().next()).min().map(|rank| Arc::clone(&rank.task))
@@ -79,7 +85,7 @@ impl AssignableTaskQueues {
         self.0.keys()
     }
 
-    pub(super) fn count(&self, risk: TaskCrashRisk) -> usize {
+    pub(super) fn count(&self, risk: PoisonTaskSuspicion) -> usize {
         self.0.values().map(|queues| queues[risk as usize].len()).sum()
     }
 
