@@ -45,7 +45,8 @@ mod prelude {
 /// Creates all scenarios.
 ///
 /// The simulation passes its seed as `variant`, to select layouts and limits that only
-/// [`RecipeScenario::check_commits`] can verify. The storm test passes `None` and gets the default configurations.
+/// [`check_commits`](super::scenario::RecipeScenario::check_commits) can verify. The storm test passes `None` and gets
+/// the default configurations.
 pub fn all(variant: Option<u64>) -> Vec<Box<dyn DynRecipeScenario>> {
     vec![
         Box::new(lock::LockScenario),
