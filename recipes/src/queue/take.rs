@@ -19,8 +19,7 @@ use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason
 use super::delivery::QueueDelivery;
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
-use crate::common::retry::is_watch_limit;
-use crate::common::retry::until_answered;
+use crate::common::retry::{is_watch_limit, until_answered};
 use crate::session::binding::across_sessions;
 use crate::session::timeout::wait_label;
 

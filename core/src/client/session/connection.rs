@@ -312,7 +312,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         }
     }
 
-    /// Returns whether the backoff has not been reset on the latest connection.
+    /// Returns whether a connection has been established since the backoff was last reset.
     fn needs_backoff_reset(&self) -> bool {
         self.connections_at_backoff_reset != self.connections
     }

@@ -681,7 +681,7 @@ fn connection_of_an_expired_session_gets_no_more_replies() {
     let member = ensemble.member(follower);
     member.now = now;
     member.send(CONN, session, OpCode::Create, &create("/late", 0));
-    // The client would take a reply to its close for the reply to that write.
+    // The close must not be answered either: its reply would arrive in place of the reply to the create.
     member.send(CONN, session, OpCode::CloseSession, &PathOnlyMessage::default());
     ensemble.run_until_idle();
     assert!(ensemble.was_closed(follower, CONN));

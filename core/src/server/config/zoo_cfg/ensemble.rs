@@ -51,7 +51,7 @@ impl ServerConfigDraft {
         }
         match ensemble.validation_error(self.config.quorum.multi_address) {
             // A ZooKeeper leader may have committed this list, and this member has then run with it. ZooKeeper
-            // adds the unknown server's weight to its group's total, so each of its quorums is also one of ours.
+            // adds the unknown server's weight to its group's total, so every ZooKeeper quorum is a quorum here too.
             Some(InvalidEnsemble::UnknownServer(_)) if ensemble.version != 0 => {}
             Some(error) => return Err(self.contradiction(error.to_string())),
             None => {}

@@ -189,8 +189,8 @@ impl ClientConnection {
                 continue;
             }
             // After a half-close, the client can read replies. So EOF alone does not end the connection while a request
-            // is waiting for a rate limit or for an operator action to finish. A disconnect does, once the rest of the
-            // input has been read, which may contain `closeSession`.
+            // is waiting for a rate limit or for an operator action to finish. After a disconnect, read the remaining
+            // input before ending the connection, because it may contain `closeSession`.
             let is_input_finished =
                 if self.gate.is_holding() { is_disconnected && !self.can_read_ahead() } else { self.is_eof };
             if is_input_finished && self.pipeline.pending_count() == 0 {
