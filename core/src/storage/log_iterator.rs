@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::file_names::log_files;
-use super::log_reader::{LogFileEndState, LogFileTxn, LogReader, may_reuse_zxid};
+use super::log_reader::{LogFileEndState, LogFileTxn, LogReader, RepeatedTxnDetector, may_reuse_zxid};
 use super::{Disk, Error};
 use crate::wire::Zxid;
 
@@ -30,6 +30,7 @@ pub struct LogIterator {
     /// The file before the first of `files`, until the first transaction has been read.
     preceding: Option<PathBuf>,
     current: Option<LogReader>,
+    repeats: RepeatedTxnDetector,
     /// Whether a transaction has been read from the current file.
     has_entry_from_file: bool,
     from: Zxid,
@@ -61,6 +62,7 @@ impl LogIterator {
             preceding: first.checked_sub(1).map(|index| files[index].1.clone()),
             files: files.into_iter().skip(first).map(|(_, path)| path).collect(),
             current: None,
+            repeats: RepeatedTxnDetector::new(disk, max_entry),
             has_entry_from_file: false,
             from,
             max_entry,
@@ -185,9 +187,9 @@ impl LogIterator {
         true
     }
 
-    fn is_repeat(&self, entry: &LogFileTxn) -> Result<bool, Error> {
+    fn is_repeat(&mut self, entry: &LogFileTxn) -> Result<bool, Error> {
         let Some((previous, _)) = self.ends.last() else { return Ok(false) };
-        entry.is_repeat(&self.disk, previous, self.last, self.max_entry)
+        self.repeats.is_repeat(entry, previous, self.last)
     }
 
     fn finish_file(&mut self) {
@@ -261,7 +263,11 @@ mod tests {
     /// Writes one file per slice of `logs`, and returns the zxids that an iterator yields from `from` on. A negative
     /// number stands for an error transaction that may reuse its zxid.
     fn replay(logs: &[&[i64]], from: i64) -> Result<Vec<i64>, Error> {
-        let (disk, dir) = (Arc::new(MemDisk::new()) as Arc<dyn Disk>, Path::new("/log"));
+        replay_on(&MemDisk::new(), logs, from)
+    }
+
+    fn replay_on(disk: &MemDisk, logs: &[&[i64]], from: i64) -> Result<Vec<i64>, Error> {
+        let (disk, dir) = (Arc::new(disk.clone()) as Arc<dyn Disk>, Path::new("/log"));
         disk.create_dir_all(dir).unwrap();
         for numbers in logs {
             let mut log = TxnLog::open(Arc::clone(&disk), dir, TxnLogOptions::default());
@@ -291,5 +297,18 @@ mod tests {
     fn transactions_that_are_in_two_logs_are_replayed_once() {
         assert_eq!(replay(&[&[1, 2, 3, 4, 5, 6], &[5, 6, 7]], 4).unwrap(), [4, 5, 6, 7]);
         assert!(replay(&[&[1, 2, 3, 4, -5, 6], &[5, 6, 7]], 4).unwrap_err().is_corruption());
+    }
+
+    /// Regression test: the previous log was read again for each repeated transaction.
+    #[test]
+    fn repeated_transactions_are_skipped_in_linear_time() {
+        let zxids = Vec::from_iter(1..=100);
+        let bytes_read = |repeats: usize| {
+            let disk = MemDisk::new();
+            assert_eq!(replay_on(&disk, &[&zxids, &zxids[zxids.len() - repeats..]], 1).unwrap(), zxids);
+            disk.bytes_read()
+        };
+        let (one, many) = (bytes_read(1), bytes_read(99));
+        assert!(many < 2 * one, "{one} and {many} bytes");
     }
 }

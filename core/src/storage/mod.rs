@@ -74,7 +74,7 @@ pub use file_names::{SnapshotFile, log_files, snapshot_files};
 pub use initialize_marker::{has_initialize_marker, remove_initialize_marker};
 pub use install::{ReceivedSnapshot, receive_snapshot};
 pub use log_iterator::{LogGap, LogIterator};
-pub use log_reader::{LogFileEndState, LogFileTxn, LogReader, logs_to_truncate};
+pub use log_reader::{LogFileEndState, LogFileTxn, LogReader, RepeatedTxnDetector, logs_to_truncate};
 pub use member_markers::{DataDirMarkerKind, write_my_id};
 pub use recent::{LogRangeIterator, RecentTxnLogEntries, log_range, recent_entries};
 pub use recovery::{

@@ -4,7 +4,9 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use menagerie_core::storage::snapshot;
-use menagerie_core::storage::{self, Disk, Error, LogFileEndState, LogFileTxn, LogReader, SnapshotFile};
+use menagerie_core::storage::{
+    self, Disk, Error, LogFileEndState, LogFileTxn, LogReader, RepeatedTxnDetector, SnapshotFile,
+};
 use menagerie_core::wire::Zxid;
 use serde_json::json;
 
@@ -199,7 +201,11 @@ pub(super) fn is_intact_snapshot(
     match snapshot::verify(disk, file, max_length) {
         // A record exceeds `max_length`, which ended the verification. The server may allow larger records, so accept
         // an uncompressed file, whose end was checked above.
-        Err(error) if error.exceeds_limit() => Ok(file.compression.is_none()),
+        Err(error) if error.exceeds_limit() && file.compression.is_none() => Ok(true),
+        Err(error) if error.exceeds_limit() => {
+            note!("note: ignoring a snapshot that cannot be verified: {error}\n  {MAX_BUFFER_HINT}");
+            Ok(false)
+        }
         Err(Error::Corrupt { .. }) => Ok(false),
         Err(error) => {
             note!("note: ignoring a snapshot that cannot be read: {error}");
@@ -227,13 +233,14 @@ fn verify_file(
         }
         Err(error) => return Err(error.into()),
     };
+    let mut repeats = RepeatedTxnDetector::new(&tool.disk, max_entry);
     loop {
         let next = reader.next_entry();
         findings.exceeds_limit |= next.as_ref().is_err_and(Error::exceeds_limit);
         match next {
             Ok(None) => break,
             Ok(Some(entry)) => match previous.zip(history.last) {
-                Some((previous, last)) if entry.is_repeat(&tool.disk, previous, last, max_entry)? => {}
+                Some((previous, last)) if repeats.is_repeat(&entry, previous, last)? => {}
                 _ => findings.check_entry(&entry, history),
             },
             Err(Error::Corrupt { offset, reason: description, .. }) => {

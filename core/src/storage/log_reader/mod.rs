@@ -93,36 +93,56 @@ impl LogFileTxn {
             Error::corrupt(&self.path, self.offset, reason)
         })
     }
+}
 
-    /// Returns whether this transaction is out of order only because it repeats part of the log file `previous`, which
-    /// ends at `last`. Readers skip such a transaction, as they do within one file.
+/// Detects the transactions that ZooKeeper logged again after a log roll. Readers skip them, as they do within one
+/// file.
+#[derive(Debug)]
+pub struct RepeatedTxnDetector {
+    disk: Arc<dyn Disk>,
+    max_entry: usize,
+    /// A reader of the previous log, positioned after the last original that was compared.
+    originals: Option<LogReader>,
+}
+
+impl RepeatedTxnDetector {
+    /// Creates a detector. `max_entry` is the maximum entry size in bytes.
+    pub fn new(disk: &Arc<dyn Disk>, max_entry: usize) -> Self {
+        RepeatedTxnDetector { disk: Arc::clone(disk), max_entry, originals: None }
+    }
+
+    /// Returns whether `entry` is out of order only because it repeats part of the log file `previous`, which ends at
+    /// `last`. Calls with ascending zxids read `previous` only once.
     ///
     /// # Errors
     /// Returns [`Error::Io`] if `previous` cannot be read.
-    pub fn is_repeat(
-        &self,
-        disk: &Arc<dyn Disk>,
-        previous: &Path,
-        last: Zxid,
-        max_entry: usize,
-    ) -> Result<bool, Error> {
-        if self.zxid > last {
+    pub fn is_repeat(&mut self, entry: &LogFileTxn, previous: &Path, last: Zxid) -> Result<bool, Error> {
+        if entry.zxid > last {
+            self.originals = None;
             return Ok(false);
         }
-        if self.zxid == last && may_reuse_zxid(&self.bytes) {
+        if entry.zxid == last && may_reuse_zxid(&entry.bytes) {
             return Ok(true);
         }
-        let find_original = || {
-            let mut reader = LogReader::open(disk, previous, max_entry)?;
-            reader.skip_before(self.zxid)?;
-            while let Some(original) = reader.next_entry()? {
-                if original.zxid >= self.zxid {
-                    return Ok(original.bytes == self.bytes);
-                }
+        self.has_original(entry, previous).or_else(|error| if error.is_corruption() { Ok(false) } else { Err(error) })
+    }
+
+    fn has_original(&mut self, entry: &LogFileTxn, previous: &Path) -> Result<bool, Error> {
+        let mut originals = match self.originals.take() {
+            Some(originals) if originals.path() == previous && originals.last < entry.zxid => originals,
+            _ => {
+                let mut originals = LogReader::open(&self.disk, previous, self.max_entry)?;
+                originals.skip_before(entry.zxid)?;
+                originals
             }
-            Ok(false)
         };
-        find_original().or_else(|error: Error| if error.is_corruption() { Ok(false) } else { Err(error) })
+        while let Some(original) = originals.next_entry()? {
+            if original.zxid >= entry.zxid {
+                self.originals = Some(originals);
+                return Ok(original.bytes == entry.bytes);
+            }
+        }
+        Ok(false)
     }
 }
 
