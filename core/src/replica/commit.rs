@@ -30,6 +30,10 @@ use crate::zab;
 /// The maximum number of elements that each of the [`CommitScratchBuffers`] keeps allocated between batches.
 const MAX_IDLE_CAPACITY: usize = 256;
 
+/// The work units after which a batch of commits ends. The number of watch events is known only once a batch has been
+/// applied, so small batches limit how far their events can exceed an iteration's budget.
+const MAX_BATCH_WORK: u64 = 64;
+
 /// Buffers that every batch of commits reuses, to avoid two allocations. They are empty between batches.
 #[derive(Debug, Default)]
 pub(super) struct CommitScratchBuffers {
@@ -55,7 +59,7 @@ impl Replica {
             }
             let outcome = apply(&shared, &mut tree, &record, &mut changes);
             self.check_digest(&record, tree.digest());
-            trigger_watches(&shared, &record.header, &changes, &mut self.replies);
+            self.work.add(trigger_watches(&shared, &record.header, &changes, &mut self.replies));
             changes.clear();
             self.record_failed_walk(&tree, &record, &origin);
             self.reply_to_origin(&record, &origin, outcome);
@@ -200,15 +204,21 @@ fn closing_session(tree: &DataTree, record: &TxnRecord) -> Option<i64> {
     }
 }
 
-fn trigger_watches(shared: &SharedReplicaState, header: &TxnHeader, changes: &[TreeChange], replies: &mut ReplyBatch) {
+/// Queues the watch events for `changes`, and returns the work units for that.
+fn trigger_watches(
+    shared: &SharedReplicaState,
+    header: &TxnHeader,
+    changes: &[TreeChange],
+    replies: &mut ReplyBatch,
+) -> u64 {
     if changes.is_empty() {
-        return;
+        return 0;
     }
     let mut watches = shared.watches();
     if watches.is_empty() {
-        return;
+        return 0;
     }
-    let (sink, mut verdicts) = (shared.sink(), AclVerdictCache::default());
+    let (sink, mut verdicts, mut work) = (shared.sink(), AclVerdictCache::default(), 0);
     for change in changes {
         let (TreeChange::Created { acl, .. } | TreeChange::Deleted { acl, .. } | TreeChange::DataChanged { acl, .. }) =
             change
@@ -227,6 +237,7 @@ fn trigger_watches(shared: &SharedReplicaState, header: &TxnHeader, changes: &[T
             };
             replies.flush(sink, false);
             let frame = event_frame(header.zxid, event.kind.code(), event.path);
+            work += work::of_events(watchers.len(), frame.len());
             sink.deliver(event.kind, watchers, acl, &mut verdicts, frame);
             sink.watches_fired(header.client_id, event.path, watchers.len());
         };
@@ -237,6 +248,7 @@ fn trigger_watches(shared: &SharedReplicaState, header: &TxnHeader, changes: &[T
             TreeChange::AclChanged { .. } => {}
         }
     }
+    work
 }
 
 fn encode_write_reply(out: &mut BytesMut, xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, outcome: TxnOutcome) {
@@ -338,6 +350,7 @@ impl Replica {
     fn process_next(&mut self, until: u64) -> bool {
         let mut batch = std::mem::take(&mut self.commit_buffers.batch);
         let mut projected_work = self.work.total();
+        let until = until.min(projected_work + MAX_BATCH_WORK);
         while projected_work < until
             && let Some(zab::ZabOutput::Committed { zxid, payload }) =
                 self.backlog.pop_if(|output| matches!(output, zab::ZabOutput::Committed { .. }))
@@ -480,7 +493,7 @@ impl Replica {
         let conn = match reply {
             DeferredReply::Ready { conn, .. } | DeferredReply::Read(ReplicaClientRequest { conn, .. }) => conn,
             DeferredReply::LocalSession(local) => return self.send_local_session_reply(tree, local),
-            DeferredReply::UnblockReads(conn) => return self.unblock_reads(conn),
+            DeferredReply::UnblockConnection(conn) => return self.unblock_connection(conn),
         };
         // Skip a connection that is being closed. The reply could overtake an earlier request that was dropped, and a
         // read could leak a watch.
@@ -499,7 +512,7 @@ impl Replica {
                 // always serves that request itself.
                 read::serve(&self.shared, tree, caller, xid, op, &body, out);
             }
-            DeferredReply::LocalSession(_) | DeferredReply::UnblockReads(_) => {}
+            DeferredReply::LocalSession(_) | DeferredReply::UnblockConnection(_) => {}
         }
         self.work.add(work::of_bytes(out.len() - before));
         self.replies.share_if_large(before, self.shared.sink());

@@ -544,7 +544,7 @@ impl Replica {
         }
         self.learning.revalidating.remove_connection(conn);
         self.learning.catching_up.remove(&conn);
-        self.shared.blocked_readers().remove(&conn);
+        self.shared.blocked_connections().remove(&conn);
         self.shared.watches().detach_watcher(conn);
         if self.watch_sweep_ms == u64::MAX {
             self.sweep_watches();

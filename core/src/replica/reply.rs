@@ -32,8 +32,8 @@ pub(super) enum DeferredReply {
     Read(ReplicaClientRequest),
     /// The reply to resuming or closing a local session. A close takes effect when its reply is due.
     LocalSession(LocalSessionReply),
-    /// Not a reply: unblocks the reads of a connection that resumed its session while a write was pending.
-    UnblockReads(ConnId),
+    /// Not a reply: unblocks a connection that resumed its session while a write was pending.
+    UnblockConnection(ConnId),
 }
 
 /// The reply to resuming or closing a local session.

@@ -132,8 +132,7 @@ impl Replica {
             self.resume_local_session(conn, session, timeout_ms, read_only);
         } else if !self.is_leader() {
             self.revalidate(session, PendingRevalidation { conn, timeout_ms, read_only });
-        } else if self.clients.sessions.touch(session, now.monotonic_ms).is_ok() {
-            self.clients.sessions.open(session, timeout_ms as u64, now.monotonic_ms);
+        } else if self.clients.sessions.touch_with_timeout(session, timeout_ms as u64, now.monotonic_ms).is_ok() {
             self.leading.protection.mark_drained(session);
             let password = self.shared.password_to_issue(&self.shared.tree(), session);
             self.accept_resume(conn, accept_response(password, session, timeout_ms, read_only));
@@ -161,14 +160,15 @@ impl Replica {
 
     pub(super) fn accept_resume(&mut self, conn: ConnId, response: ConnectResponse) {
         self.attach_session(conn, response.session_id, response.timeout_ms);
-        self.block_reads_behind_pending_writes(conn, response.session_id);
+        self.block_behind_pending_writes(conn, response.session_id);
         self.outputs.push_back(ReplicaOutput::Connected { conn, response });
     }
 
-    /// Makes the reads of `conn` wait for the writes from the earlier connections of `session`, so that they show the
-    /// outcome. Delaying the connect response instead would make clients give up their sessions during a disk stall.
-    fn block_reads_behind_pending_writes(&mut self, conn: ConnId, session: i64) {
-        let unblock = DeferredReply::UnblockReads(conn);
+    /// Makes the requests of `conn` wait for the writes from the earlier connections of `session`, so that reads show
+    /// the outcome. Delaying the connect response instead would make clients give up their sessions during a disk
+    /// stall.
+    fn block_behind_pending_writes(&mut self, conn: ConnId, session: i64) {
+        let unblock = DeferredReply::UnblockConnection(conn);
         if let Some(forwarded) = self.learning.forwarded.get_mut(&session) {
             forwarded.push_back(PendingRequestOnLearner::Ready(unblock));
         } else if let Some(last) = self.leading.proposals.iter_mut().rfind(|it| it.record.header.client_id == session) {
@@ -176,12 +176,12 @@ impl Replica {
         } else {
             return;
         }
-        self.shared.blocked_readers().insert(conn);
+        self.shared.blocked_connections().insert(conn);
     }
 
-    /// Lets `conn` serve reads again, and wakes it.
-    pub(super) fn unblock_reads(&mut self, conn: ConnId) {
-        let was_blocked = self.shared.blocked_readers().remove(&conn);
+    /// Lets `conn` serve requests again, and wakes it.
+    pub(super) fn unblock_connection(&mut self, conn: ConnId) {
+        let was_blocked = self.shared.blocked_connections().remove(&conn);
         // The connect response must be the connection's first message. Until it is sent, there is nothing to wake.
         let is_response = |output: &_| matches!(output, ReplicaOutput::Connected { conn: to, .. } if *to == conn);
         if was_blocked && !self.outputs.iter().any(is_response) {

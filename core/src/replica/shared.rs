@@ -67,8 +67,8 @@ pub struct SharedReplicaState {
     /// The unguessable passwords of the sessions that were opened here as local or read-only sessions. An upgraded
     /// session keeps its entry.
     local_passwords: Mutex<SessionPasswordTable>,
-    /// The connections whose reads must wait for a write from an earlier connection of the same session.
-    blocked_readers: Mutex<BTreeSet<ConnId>>,
+    /// The connections whose requests must wait for a write from an earlier connection of the same session.
+    blocked_connections: Mutex<BTreeSet<ConnId>>,
     sink: Box<dyn ReplyAndWatchEventSink>,
     counters: ReplicaCounters,
     extensions: ProtocolExtensionsState,
@@ -167,7 +167,7 @@ impl SharedReplicaState {
             local_session_count: AtomicUsize::new(0),
             local_identities: Mutex::default(),
             local_passwords: Mutex::default(),
-            blocked_readers: Mutex::default(),
+            blocked_connections: Mutex::default(),
             sink,
             counters: ReplicaCounters::default(),
             extensions: ProtocolExtensionsState::default(),
@@ -325,8 +325,8 @@ impl SharedReplicaState {
         &self.extensions
     }
 
-    pub(super) fn blocked_readers(&self) -> MutexGuard<'_, BTreeSet<ConnId>> {
-        self.blocked_readers.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn blocked_connections(&self) -> MutexGuard<'_, BTreeSet<ConnId>> {
+        self.blocked_connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn sink(&self) -> &dyn ReplyAndWatchEventSink {

@@ -6,9 +6,11 @@ use crate::wire::txn::Txn;
 
 /// Number of data bytes that count as one unit of work.
 const BYTES_PER_UNIT: usize = 4096;
+/// The cost of queueing one watch event for one connection, as a number of data bytes.
+const EVENT_OVERHEAD_BYTES: usize = 64;
 
 /// The total work done since startup: one unit for each input, each znode read, changed or removed, and each
-/// `BYTES_PER_UNIT` of data.
+/// `BYTES_PER_UNIT` of data or watch events.
 #[derive(Debug, Default)]
 pub(super) struct ReplicaWorkUnitCounter(u64);
 
@@ -25,6 +27,11 @@ impl ReplicaWorkUnitCounter {
 /// Returns the work units for processing `bytes` bytes.
 pub(super) fn of_bytes(bytes: usize) -> u64 {
     1 + (bytes / BYTES_PER_UNIT) as u64
+}
+
+/// Returns the work units for queueing an event of `frame_bytes` bytes for each of `watchers` connections.
+pub(super) fn of_events(watchers: usize, frame_bytes: usize) -> u64 {
+    (watchers.saturating_mul(EVENT_OVERHEAD_BYTES + frame_bytes) / BYTES_PER_UNIT) as u64
 }
 
 /// Returns the work units for the checks of long ACLs that `verdicts` has done.

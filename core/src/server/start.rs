@@ -572,10 +572,10 @@ fn start_write_path(
         snapshotter.shutdown();
         drop(locks);
     })?;
-    let loop_ended = failed.clone().drop_guard();
+    let (loop_ended, spawner) = (failed.clone().drop_guard(), executor.clone());
     executor.spawn(ExecutorTaskClass::Batch, async move {
         let _ended = loop_ended;
-        loop_task::run(event_loop, event_receiver).await;
+        loop_task::run(event_loop, event_receiver, spawner).await;
     });
     Ok(disk_thread)
 }

@@ -10,8 +10,9 @@ use bytes::{Bytes, BytesMut};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, GetDataResponse, PathVersionRequest,
-    ReplyHeader, RequestHeader, SetDataRequest, SetWatches2, WatchableReadRequest, WatcherEvent, xid,
+    AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, GetDataResponse, MultiOp,
+    MultiRequest, PathVersionRequest, ReplyHeader, RequestHeader, SetDataRequest, SetWatches2, WatchableReadRequest,
+    WatcherEvent, xid,
 };
 use menagerie_core::wire::{Acl, AddWatchMode, ErrorCode, OpCode, Perms, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -388,6 +389,55 @@ async fn pipelined_large_reads_are_all_answered_in_order() {
     for expected in 1..=60 {
         let (header, body) = connection.reply().await;
         assert_eq!((header.xid, body.len() > 500_000), (expected, true));
+    }
+    server.stop().await;
+}
+
+/// Regression test: a burst of changes queued all its events before any connection could run, so the server exceeded
+/// its limit for queued output and closed the watchers as slow readers.
+#[tokio::test]
+async fn burst_of_changes_does_not_disconnect_many_watchers() {
+    check_watchers_receive_a_burst(false).await;
+}
+
+/// Like the previous test, but the server cannot spread the changes over iterations.
+#[tokio::test]
+async fn large_multi_does_not_disconnect_many_watchers() {
+    check_watchers_receive_a_burst(true).await;
+}
+
+async fn check_watchers_receive_a_burst(is_one_multi: bool) {
+    // The events exceed the server's limit of 64 MiB in total, and its lower limit of 256 KiB for each connection.
+    const WATCHERS: usize = 220;
+    const WRITERS: usize = 20;
+    const WRITES_PER_WRITER: usize = 20;
+    let (server, path) = (Server::start().await.unwrap(), format!("/{}", "a".repeat(1_000)));
+    let (mut watchers, mut writers) = (Vec::new(), Vec::new());
+    for _ in 0..WRITERS {
+        writers.push(RawConnection::open(&server).await);
+    }
+    writers[0].send(&[create(1, &path, 0)]).await;
+    assert_eq!(writers[0].reply().await.0.err, 0);
+    let watch = AddWatchRequest { path: path.clone(), mode: AddWatchMode::Persistent.code() };
+    for _ in 0..WATCHERS {
+        let mut watcher = RawConnection::open(&server).await;
+        watcher.send(&[request(1, OpCode::AddWatch, &watch)]).await;
+        assert_eq!(watcher.reply().await.0.err, 0);
+        watchers.push(watcher);
+    }
+    if is_one_multi {
+        let op = MultiOp::SetData(SetDataRequest { path, data: None, version: -1 });
+        let multi = MultiRequest { ops: vec![op; WRITERS * WRITES_PER_WRITER] };
+        writers[0].send(&[request(2, OpCode::Multi, &multi)]).await;
+    } else {
+        for writer in &mut writers {
+            writer.send(&vec![set(2, &path, b""); WRITES_PER_WRITER]).await;
+        }
+    }
+    for watcher in &mut watchers {
+        for received in 0..WRITERS * WRITES_PER_WRITER {
+            assert!(watcher.next().await.is_some(), "closed after {received} events");
+        }
     }
     server.stop().await;
 }

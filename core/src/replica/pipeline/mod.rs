@@ -266,11 +266,8 @@ impl<T> RequestPipeline<T> {
     /// The replica queues a watch event before it releases the write lock. Draining after taking the read lock
     /// therefore puts the event of every visible change ahead of the read's reply.
     fn catch_up(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeReadGuard<'_>) -> bool {
-        if self.may_be_blocked {
-            if view.shared.blocked_readers().contains(&host.caller().conn) {
-                return false;
-            }
-            self.may_be_blocked = false;
+        if self.is_blocked(host, view) {
+            return false;
         }
         if !view.is_caught_up {
             view.tree();
@@ -278,6 +275,12 @@ impl<T> RequestPipeline<T> {
             view.is_caught_up = host.is_drained();
         }
         view.is_caught_up && !self.must_yield()
+    }
+
+    /// Returns true while a write from an earlier connection of the session is pending.
+    fn is_blocked(&mut self, host: &impl RequestPipelineHost<Tag = T>, view: &LazyTreeReadGuard<'_>) -> bool {
+        self.may_be_blocked = self.may_be_blocked && view.shared.blocked_connections().contains(&host.caller().conn);
+        self.may_be_blocked
     }
 
     /// Serves and dispatches pending requests until none can make progress.
@@ -322,8 +325,10 @@ impl<T> RequestPipeline<T> {
         host: &mut impl RequestPipelineHost<Tag = T>,
         view: &mut LazyTreeReadGuard<'_>,
     ) -> bool {
+        let is_blocked = self.is_blocked(host, view);
         while let Some(request) = self.pending.next_to_dispatch() {
-            let Some(op) = request.op else { return false };
+            // No limit counts the writes of closed connections, so they must not accumulate while the log is paused.
+            let Some(op) = request.op.filter(|op| !is_blocked || *op == OpCode::CloseSession) else { return false };
             let state = match request.state {
                 PipelineRequestStage::QueuedWrite => match host.admit(op, request.bytes, &mut request.tag) {
                     WriteThrottleDecision::Dispatch => PipelineRequestStage::DispatchedWrite,

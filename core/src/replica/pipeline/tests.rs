@@ -70,6 +70,21 @@ fn writes_are_dispatched_without_locking_the_tree() {
     assert_eq!((pipeline.take_dispatched().len(), view.tree.is_some()), (1, false));
 }
 
+/// Regression test: while the log was paused, a client that reconnected and retried added another pending write each
+/// time, and no limit counted those of its closed connections.
+#[test]
+fn writes_of_a_resumed_session_wait_for_its_pending_writes() {
+    for (op, is_held) in [(OpCode::SetData, true), (OpCode::CloseSession, false)] {
+        let (mut pipeline, mut host, shared) = setup();
+        shared.blocked_connections().insert(1);
+        let outcome = pipeline.submit(&mut host, &mut LazyTreeReadGuard::new(&shared), request(1, op));
+        assert_eq!((outcome, pipeline.take_dispatched().is_empty()), (PipelineSubmitOutcome::Accepted, is_held));
+        shared.blocked_connections().remove(&1);
+        pipeline.advance(&mut host, &mut LazyTreeReadGuard::new(&shared));
+        assert_eq!(pipeline.take_dispatched().len(), usize::from(is_held));
+    }
+}
+
 #[test]
 fn event_queued_just_before_the_tree_is_locked_precedes_the_read() {
     let (mut pipeline, mut host, shared) = setup();

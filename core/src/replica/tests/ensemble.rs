@@ -313,6 +313,26 @@ fn late_touch_from_a_follower_does_not_restore_the_previous_timeout() {
     assert!(ensemble.member(leader).shared.has_session(session_id));
 }
 
+/// Regression test: a resume on the leader with a shorter timeout moved the deadline earlier. A client that never got
+/// the response still relied on the previous timeout.
+#[test]
+fn resume_with_a_shorter_timeout_keeps_the_current_deadline() {
+    for is_on_leader in [false, true] {
+        let mut ensemble = TestEnsemble::new();
+        let (leader, follower) = (ensemble.leader(), ensemble.follower());
+        let request = ConnectRequest { timeout_ms: 20_000, ..ConnectRequest::default() };
+        ensemble.input(leader, ReplicaInput::Connect { conn: CONN, request });
+        ensemble.run_until_idle();
+        let (session, _) = ensemble.member(leader).shared.sessions().into_iter().next().unwrap();
+        let resumed = ensemble.connect(if is_on_leader { leader } else { follower }, CONN + 1, session).unwrap();
+        assert_eq!(resumed.timeout_ms, 4_000);
+        (0..199).for_each(|_| ensemble.advance(100));
+        assert!(ensemble.member(leader).shared.has_session(session), "on the leader: {is_on_leader}");
+        (0..50).for_each(|_| ensemble.advance(100));
+        assert!(!ensemble.member(leader).shared.has_session(session));
+    }
+}
+
 /// Regression test: a learner reported at most 100,000 active sessions per PING and dropped the others, which expired
 /// although their pings were answered.
 #[test]

@@ -314,3 +314,22 @@ fn long_acl_is_checked_once_per_multi() {
     let (short, long) = (work_for("/b"), work_for("/a"));
     assert!((short + work_per_check / 2..short + 2 * work_per_check).contains(&long), "{short} and {long}");
 }
+
+/// Regression test: watch events did not count as work, so an iteration took as long as its changes times its watchers.
+#[test]
+fn watch_events_count_towards_the_work_budget() {
+    let (mut member, ids) = replica_with_sessions(1);
+    member.replica.config.work_per_iteration = 2_000;
+    for watcher in 1_000..3_000 {
+        let _ = member.shared.watches().add_persistent(crate::wire::AddWatchMode::PersistentRecursive, "/", watcher);
+    }
+    let before = member.shared.tree().len();
+    for number in 0..300 {
+        member.send(100, ids[0], OpCode::Create, &create(&format!("/{number}"), 0));
+    }
+    let through = member.drain_writes().unwrap();
+    member.replica.handle(member.now, ReplicaInput::Persisted { through });
+    assert!(member.shared.tree().len() < before + 150);
+    member.run_until_idle();
+    assert_eq!(member.shared.tree().len(), before + 300);
+}

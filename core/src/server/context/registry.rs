@@ -27,9 +27,12 @@ use crate::wire::{Acl, Id, Perms, WatchEventType, frame};
 /// Maximum bytes queued for one connection. Exceeding it closes the connection, which bounds the memory used by a
 /// client that stops reading.
 const MAX_QUEUED_BYTES: usize = 16 << 20;
-/// The reduced per-connection limit that applies while all connections together exceed `MAX_TOTAL_QUEUED_BYTES`.
+/// The reduced per-connection limit. It applies to a blocked socket while all connections together exceed
+/// `MAX_TOTAL_QUEUED_BYTES`, and to every connection above `MAX_TOTAL_BURST_BYTES`.
 const MAX_QUEUED_BYTES_UNDER_PRESSURE: usize = 256 << 10;
 const MAX_TOTAL_QUEUED_BYTES: usize = 64 << 20;
+/// Leaves room for the events of one large transaction, which are all queued before any connection can send them.
+const MAX_TOTAL_BURST_BYTES: usize = 256 << 20;
 /// Estimated memory overhead per queued frame, in bytes.
 const FRAME_OVERHEAD: usize = 64;
 /// Maximum bytes of pending and partially received requests across all connections. Above it, a connection takes a new
@@ -159,8 +162,9 @@ impl ConnectionHandle {
         let cost = outgoing.cost();
         self.queued.fetch_add(1, Ordering::Relaxed);
         self.total_queued.add(cost);
-        let limit_bytes =
-            if self.is_under_memory_pressure() { MAX_QUEUED_BYTES_UNDER_PRESSURE } else { MAX_QUEUED_BYTES };
+        let is_reduced = self.is_under_memory_pressure()
+            && (self.writing.load(Ordering::Relaxed) || self.total_queued.used() > MAX_TOTAL_BURST_BYTES);
+        let limit_bytes = if is_reduced { MAX_QUEUED_BYTES_UNDER_PRESSURE } else { MAX_QUEUED_BYTES };
         let before = self.queued_bytes.fetch_add(cost, Ordering::Relaxed);
         // An empty queue accepts a message of any size.
         if before > 0 && before + cost > limit_bytes {
@@ -179,7 +183,7 @@ impl ConnectionHandle {
     }
 
     /// Returns whether the output queued on all connections exceeds the server-wide limit. If so, reads are not
-    /// dispatched to the replica, and each connection's limit is lower.
+    /// dispatched to the replica, and blocked connections have a lower limit.
     pub(crate) fn is_under_memory_pressure(&self) -> bool {
         self.total_queued.is_exceeded()
     }
@@ -361,6 +365,11 @@ impl ConnectionRegistry {
         if !handle.needs_wakeup.swap(true, Ordering::Relaxed) {
             self.pending_wakeups().push(Arc::clone(handle));
         }
+    }
+
+    /// Returns the total size of the replies and watch events that connections have yet to take, in bytes.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.queued.used()
     }
 
     /// Wakes the tasks of all connections with new output. Do not call this under the tree lock, because the woken

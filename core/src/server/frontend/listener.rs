@@ -348,8 +348,8 @@ impl PreSessionConnection<'_> {
             }
         }
         let response = self.request_session(request).await;
-        if is_new && response.is_err() {
-            // The client got no session, so its retries must not use up the limit of its address.
+        if is_new && matches!(response, Err(ConnectionCloseInitiator::Server)) {
+            // The server refused the session, so the client's retries must not use up the limit of its address.
             self.permit.record_session_closed();
         }
         let response = response?;
@@ -378,17 +378,28 @@ impl PreSessionConnection<'_> {
     }
 
     /// Passes a connect request to the replica and returns its response. Fails if the connection is rejected or closed
-    /// first, for example because there is no leader.
-    async fn request_session(&self, request: ConnectRequest) -> Result<ConnectResponse, ConnectionCloseInitiator> {
+    /// first, for example because there is no leader, or if the client gives up.
+    async fn request_session(&mut self, request: ConnectRequest) -> Result<ConnectResponse, ConnectionCloseInitiator> {
         let handle = self.handle;
         if self.context.auth.has_required_auth(&handle.ids()) {
             keep(self.context, handle, self.slot)?;
         }
         let (conn, events) = (self.conn, &self.context.events);
         events.send(EventLoopInput::Connect { conn, request }).map_err(|_| ConnectionCloseInitiator::Server)?;
-        let message = tokio::select! {
-            message = self.handle.recv() => message,
-            () = handle.closed() => return Err(ConnectionCloseInitiator::Server),
+        // A new session waits for as long as the log is paused. Clients retry meanwhile, and the connections that they
+        // abandon would use up `maxClientCnxns`. Do not close right at the EOF: the client may still be reading.
+        let interval = Duration::from_millis(self.context.config.sessionless_cnxn_timeout_ms.into());
+        let message = loop {
+            tokio::select! {
+                biased;
+                message = handle.recv() => break message,
+                () = handle.closed() => return Err(ConnectionCloseInitiator::Server),
+                () = tokio::time::sleep(interval) => {}
+            }
+            if has_hung_up(self.stream, &mut self.input).await {
+                self.context.metrics.sessionless_expired.add(1);
+                return Err(ConnectionCloseInitiator::Client);
+            }
         };
         let ConnectionOutboxMessage::Connected(response) = message else {
             return Err(ConnectionCloseInitiator::Server);
@@ -563,12 +574,28 @@ mod tests {
     /// against the per-address session limit.
     #[tokio::test]
     async fn refused_connect_does_not_count_as_a_session() {
+        assert_eq!(sessions_counted_for_a_failed_connect(|handle, _| handle.close()).await, 0);
+    }
+
+    /// Regression test: while the log was paused, each abandoned request for a new session kept its connection, until
+    /// `maxClientCnxns` also kept the address's existing sessions from reconnecting.
+    #[tokio::test(start_paused = true)]
+    async fn abandoned_request_for_a_new_session_releases_its_connection() {
+        // The session is still opened when the log continues, so it counts.
+        assert_eq!(sessions_counted_for_a_failed_connect(|_, client| drop(client.take())).await, 1);
+    }
+
+    /// Requests a new session, calls `interrupt` instead of answering, and waits for the handshake to fail. Returns the
+    /// number of sessions that then count against the address's limit.
+    async fn sessions_counted_for_a_failed_connect(
+        interrupt: impl FnOnce(&ConnectionHandle, &mut Option<TcpStream>),
+    ) -> usize {
         let (context, events) = context(&ThrottleConfig::default());
         let (remote, metrics) = (SocketAddr::from(([127, 0, 0, 1], 1)), Arc::clone(&context.metrics));
         let handle = Arc::new(ConnectionHandle::new(remote, context.clock, metrics, &context.registry));
         let admit = || ClientConnectionLimiter::new(0, 0, u32::MAX).admit(remote.ip()).unwrap();
         let (permit, slot) = (admit(), EvictingConnectionLimiter::new("test", 8).acquire(remote.ip()).await.unwrap());
-        let (_client, mut stream) = socket_pair().await;
+        let (client, mut stream) = socket_pair().await;
         let mut handshake = PreSessionConnection {
             context: &context,
             conn: 1,
@@ -582,11 +609,12 @@ mod tests {
         let mut opening = Box::pin(handshake.open());
         assert!(poll_fn(|task| Poll::Ready(opening.as_mut().poll(task))).await.is_pending());
         assert!(matches!(events.try_recv(), Ok(EventLoopInput::Connect { .. })));
-        handle.close();
-        assert_eq!(opening.await, Err(ConnectionCloseInitiator::Server));
+        let mut client = Some(client);
+        interrupt(&handle, &mut client);
+        assert!(tokio::time::timeout(Duration::from_mins(1), opening).await.unwrap().is_err());
         let remaining =
             |permit: &ClientConnectionPermit| (0..200_000).take_while(|_| permit.try_count_session(0)).count();
-        assert_eq!(remaining(&permit), remaining(&admit()));
+        remaining(&admit()) - remaining(&permit)
     }
 
     /// Regression test: a client sent a write behind its connect request, gave up, and resumed its session elsewhere.

@@ -65,11 +65,10 @@ impl SessionTracker {
         Ok(())
     }
 
-    /// Sets the session's timeout to one that another member negotiated with the client, and then calls
-    /// [`SessionTracker::touch`].
+    /// Sets the session's timeout to a newly negotiated one, and then calls [`SessionTracker::touch`].
     ///
-    /// Unlike ZooKeeper's `ExpiryQueue.update`, this never moves the deadline earlier. The timeout may come from a late
-    /// report about a previous connection, while the client relies on the current deadline.
+    /// Unlike ZooKeeper's `ExpiryQueue.update`, this never moves the deadline earlier. The client may still rely on
+    /// the current deadline, if the connect response is lost or the timeout belongs to a previous connection.
     ///
     /// # Errors
     /// [`SessionTouchError`] if the session is unknown or closing.

@@ -23,9 +23,14 @@ impl ClientBufferBudget {
         Arc::new(ClientBufferBudget { limit, used: AtomicUsize::new(0) })
     }
 
+    /// Returns the number of bytes in use.
+    pub(crate) fn used(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
+    }
+
     /// Returns whether usage exceeds the limit.
     pub(crate) fn is_exceeded(&self) -> bool {
-        self.used.load(Ordering::Relaxed) > self.limit
+        self.used() > self.limit
     }
 
     pub(crate) fn add(&self, bytes: usize) {

@@ -922,6 +922,9 @@ fn slow_readers_are_closed_when_total_queued_output_is_too_large() {
     handles[5].queue(event(1000));
     assert!(!handles.iter().any(|handle| is_closed(handle)));
     handles[0].queue(event(1));
+    assert!(!is_closed(&handles[0]), "its client may be reading");
+    handles.iter().for_each(|handle| handle.writing.store(true, Ordering::Relaxed));
+    handles[0].queue(event(1));
     let closed: Vec<bool> = handles.iter().map(|handle| is_closed(handle)).collect();
     assert_eq!(closed, [true, false, false, false, false, false]);
     // Dropping the closed connection releases its queued bytes.
@@ -930,6 +933,17 @@ fn slow_readers_are_closed_when_total_queued_output_is_too_large() {
     let next = handles.next().unwrap();
     next.queue(event(1));
     assert!(!is_closed(&next));
+}
+
+#[test]
+fn total_queued_output_is_bounded_even_if_no_socket_has_blocked() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let handles: Vec<Arc<ConnectionHandle>> = (0..20).map(|_| connection(Arc::clone(&context)).1).collect();
+    let frame = Bytes::from(vec![0; 1 << 20]);
+    for handle in handles.iter().cycle().take(15 * handles.len()) {
+        handle.queue(ConnectionOutboxMessage::Event(frame.clone()));
+    }
+    assert!(context.registry.queued_bytes() <= 256 << 20 && handles.iter().any(|handle| is_closed(handle)));
 }
 
 /// Regression test: the log named `jute.maxbuffer` for a frame that exceeded the fixed limit before a login.
