@@ -460,3 +460,40 @@ async fn empty_base_path_is_rejected() -> TestResult {
     assert!(matches!(error, Some(Error::Path { .. })), "{error:?}");
     Ok(())
 }
+
+/// Regression test: the receipt of a write at the service's path was reported as a malformed instance.
+#[tokio::test]
+async fn receipts_of_other_recipes_are_not_instances() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let base = service.path("services");
+    let _registration = ServiceRegistry::at(&base).on(&client).register(web("a")).await?;
+    client.create(&format!("{base}/web/_r_67e55044-10b1-426f-9247-bb680e5fe0c8"), "", CreateMode::Ephemeral).await?;
+    let resolver = ServiceResolver::<u32>::at(&base, "web").on(&client).await?;
+    let mut events = resolver.events();
+    while !matches!(
+        soon("an event arrives", events.next()).await?.ok_or("the stream has ended")??,
+        CacheEvent::Resynced
+    ) {}
+    Ok(())
+}
+
+/// Regression test: a resolver that reconnected while the service's znode was unreadable lost all its instances, even
+/// after the ACL was repaired.
+#[tokio::test]
+async fn resolver_keeps_its_instances_while_a_reload_is_refused() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (other, base, root) = (service.client().await?, service.path("services"), service.path("services/web"));
+    let _registration = ServiceRegistry::at(&base).on(&other).register(web("a")).await?;
+    client.sync(&root).await?;
+    let resolver = ServiceResolver::<u32>::at(&base, "web").on(&client).await?;
+    service.set_permissions(&root, "cdwa").await?;
+    client.sync(&root).await?;
+    let reads = proxy.request_count(OpCode::GetData);
+    proxy.cut();
+    crate::support::wait_for_requests(&proxy, OpCode::GetData, reads + 2).await?;
+    assert!(resolver.pick().is_some() && !resolver.is_current());
+    service.set_permissions(&root, "cdrwa").await?;
+    eventually("the resolver has reloaded", async || Ok(resolver.is_current()), |is_current| *is_current).await?;
+    assert!(resolver.pick().is_some());
+    Ok(())
+}

@@ -10,7 +10,7 @@ use crate::support::{
 use futures_util::StreamExt;
 use futures_util::future::select_all;
 use menagerie_core::client::Version;
-use menagerie_core::wire::OpCode;
+use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::codec::JsonCodec;
 use menagerie_recipes::group::{GroupMemberGuard, GroupWatcher};
 use menagerie_recipes::{Error, Group, NodeConflictPolicy, PersistentNodeStatus};
@@ -439,5 +439,17 @@ async fn non_ephemeral_child_is_not_a_member() -> TestResult {
     let _nested = Group::join(format!("{path}/eu"), "a").on(&client).await?;
     let _member = Group::join(&path, "b").on(&client).await?;
     assert_eq!(payloads(&Group::at(&path).on(&client).members().await?), [("b".to_owned(), String::new())]);
+    Ok(())
+}
+
+/// Regression test: the receipt of a write to a shared value at the group's path was listed as a member.
+#[tokio::test]
+async fn receipts_of_other_recipes_are_not_members() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("group");
+    service.create_znode(&path).await?;
+    client.sync(&path).await?;
+    client.create(&format!("{path}/_r_67e55044-10b1-426f-9247-bb680e5fe0c8"), "", CreateMode::Ephemeral).await?;
+    assert_eq!(payloads(&Group::at(&path).on(&client).members().await?), []);
     Ok(())
 }

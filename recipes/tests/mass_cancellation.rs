@@ -7,6 +7,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use crate::support::{FaultProxy, TestResult, TestService, eventually, wait_for_requests};
+use futures_util::FutureExt;
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::lock::ExclusiveLock;
@@ -14,6 +15,7 @@ use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{DoubleBarrier, Error, Group, Lock, Queue, RwLock, Semaphore, TwoPhaseCommit};
 use tokio::runtime::Handle;
+use tokio::task::unconstrained;
 use tokio::time::timeout;
 
 const ACQUISITIONS: usize = 100;
@@ -136,4 +138,29 @@ async fn calls_cancelled_during_an_outage_leave_no_cleanups() -> TestResult {
 #[tokio::test]
 async fn task_clients_dropped_during_an_outage_are_freed() -> TestResult {
     check_timeouts_leave_no_tasks("submit", |client, path| TaskClient::new().on(client).submit_raw("echo", path)).await
+}
+
+/// Regression test: while the client was connected but its writes stalled, each cancelled call left a cleanup task.
+#[tokio::test]
+async fn calls_cancelled_while_writes_stall_leave_a_bounded_number_of_cleanups() -> TestResult {
+    const CALLS: usize = 6_000;
+    let service = TestService::start().await?;
+    let proxy = FaultProxy::start(service.hosts()).await?;
+    let client = Client::builder().hosts(proxy.hosts()).dedicated_thread(false).connect().await?;
+    let queue = Queue::<u32>::at(service.path("queue")).on(&client);
+    queue.put(&0).await?;
+    let metrics = Handle::current().metrics();
+    let before = metrics.num_alive_tasks();
+    // The session runs on this thread, so it stays connected and sends nothing until the loop ends.
+    for _ in 0..CALLS {
+        assert!(unconstrained(queue.put(&1).into_future()).now_or_never().is_none());
+    }
+    proxy.partition().await;
+    let mut peak = 0;
+    for _ in 0..100 {
+        tokio::task::yield_now().await;
+        peak = peak.max(metrics.num_alive_tasks().saturating_sub(before));
+    }
+    assert!(peak < CALLS * 3 / 4, "{peak} background tasks");
+    Ok(())
 }

@@ -500,6 +500,46 @@ async fn write_on_a_lagging_server_needs_no_create_permission() -> TestResult {
     write_on_a_lagging_server(true).await
 }
 
+/// Regression test: only a transaction with writes was retried if a znode that it read as missing had been created.
+#[tokio::test]
+async fn read_of_a_znode_that_appears_needs_no_create_permission() -> TestResult {
+    run_while_a_znode_appears("p/t", false).await
+}
+
+/// Regression test: a transaction was retried only if the missing znode itself had been created, not its parent.
+#[tokio::test]
+async fn write_below_a_znode_that_appears_needs_no_create_permission_above_it() -> TestResult {
+    run_while_a_znode_appears("p/t/x", true).await
+}
+
+/// Runs a transaction that reads the missing znode `name`. Before the first commit, `p/t` is created, and `p` stops
+/// allowing creates.
+async fn run_while_a_znode_appears(name: &str, writes: bool) -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (parent, child, path) = (&service.path("p"), &service.path("p/t"), &service.path(name));
+    service.create_znode(parent).await?;
+    client.sync(parent).await?;
+    let (client, acl) = (&client, &vec![Acl::world(Perms::parse("rwda").ok_or("no permissions")?)]);
+    let mut attempts = 0;
+    let runner = OptimisticTxnRunner::new().on(client);
+    let outcome = runner.run(|txn| {
+        attempts += 1;
+        let is_first = attempts == 1;
+        async move {
+            txn.read(parent).await?;
+            txn.read(path).await?;
+            if is_first {
+                client.create(child, "", CreateMode::Persistent).await?;
+                client.set_acl(parent, acl.clone(), Version::Any).await?;
+            }
+            if writes { txn.write(path, "new") } else { Ok(()) }
+        }
+    });
+    outcome.await?;
+    assert_eq!(attempts, 2);
+    Ok(())
+}
+
 async fn write_on_a_lagging_server(reads_first: bool) -> TestResult {
     let (service, follower, fast, slow) = start_with_follower().await?;
     let (parent, path) = (service.path("p"), service.path("p/x"));

@@ -1,5 +1,6 @@
 //! Retry loops for idempotent requests, and backoff timers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use menagerie_core::client::{Call, Client, Error, SessionState};
@@ -134,13 +135,23 @@ where
     }
 }
 
+/// A marker that each of a session's unfinished background deletes holds a reference to.
+#[derive(Debug)]
+pub(crate) struct PendingCleanupMarker;
+
+/// Returns `true` if the session's unfinished background deletes exceed a limit, which suggests that its writes stall.
+pub(crate) fn has_cleanup_backlog(client: &Client) -> bool {
+    const MAX_PENDING_CLEANUPS: usize = 4_096;
+    Arc::strong_count(&client.extension(|| PendingCleanupMarker)) > MAX_PENDING_CLEANUPS
+}
+
 /// Waits until the client is connected to a server that accepts writes, or its session has ended. Sends no request if
-/// it is already connected to such a server.
+/// it is already connected to such a server, unless it [has a backlog](has_cleanup_backlog) to wait for.
 ///
 /// Call this before arming the cleanup for a new znode. A cleanup cannot finish during an outage, so callers that time
 /// out and retry would otherwise leave one behind for each attempt.
 pub(crate) async fn until_writable(client: &Client) {
-    if client.state() != SessionState::Connected {
+    if client.state() != SessionState::Connected || has_cleanup_backlog(client) {
         // Wait by retrying a `sync`, which a read-only server refuses. Watching the client's state instead would wake
         // the callers in an order that simulations cannot reproduce. A permanent error, such as session expiry, is
         // ignored here because the caller's next request fails with it too.

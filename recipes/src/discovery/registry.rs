@@ -72,6 +72,9 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
     /// The instance stays registered until the [`ServiceRegistrationGuard`] is dropped. Reconnects do not affect it,
     /// and its znode is recreated after a session expiry or if another client deletes it.
     ///
+    /// A `Permanent` instance adopts an existing persistent znode, which has no owner. Two running registrations of
+    /// that type must not share an ID, or they keep overwriting each other's record.
+    ///
     /// # Cancel safety
     /// Dropping the future unregisters the instance.
     ///

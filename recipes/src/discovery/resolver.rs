@@ -16,7 +16,7 @@ use super::down::DownInstanceTracker;
 use super::{DownInstancePolicy, InstancePicker, RoundRobinPicker, ServiceInstance};
 use crate::common::codec::{Codec, JsonCodec};
 use crate::common::error::Error;
-use crate::common::paths::check_name;
+use crate::common::paths::{check_name, is_receipt};
 use crate::session::ambient::{self, on_client};
 use crate::watch::mirror::{CacheEventStream, CacheMirrorScope, TreeMirror};
 
@@ -228,7 +228,9 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ServiceResolverBui
         check_name(&self.service)?;
         let root = path::join(&self.base, &self.service);
         let client = ambient::select(self.client, &self.base).await?;
-        let scope = CacheMirrorScope::new(&root, 1, None).without_root();
+        let scope = CacheMirrorScope::new(&root, 1, Some(Arc::new(|path| !is_receipt(path))))
+            .without_root()
+            .retrying_refused_root();
         let mirror = TreeMirror::start(
             &client,
             scope,

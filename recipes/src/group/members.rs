@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use crate::common::codec::{CodecError, DynCodec};
 use crate::common::error::Error;
+use crate::common::paths::is_receipt;
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::watch::children::ChildrenCache;
@@ -252,9 +253,9 @@ impl<T: 'static> WatchedStateSource for GroupMemberListAssembler<T> {
     }
 }
 
-/// Returns the member that a child znode represents, or `None` if the znode is not ephemeral and so has no process.
+/// Returns the member that a child znode represents, or `None` if the znode is not ephemeral or is a receipt.
 fn peer<T>(id: &str, (payload, stat): (&Bytes, &Stat), codec: &DynCodec<T>) -> Option<GroupMemberInfo<T>> {
-    (stat.ephemeral_owner != 0).then(|| GroupMemberInfo {
+    (stat.ephemeral_owner != 0 && !is_receipt(id)).then(|| GroupMemberInfo {
         id: id.to_owned(),
         payload: payload.clone(),
         session: stat.ephemeral_owner,

@@ -141,6 +141,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// races with other consumers. Other consumers cannot take a prefetched item. It counts as a delivery (see
     /// [`QueueDelivery::attempt`]) only when the stream yields it, which costs one more write.
     ///
+    /// Prefetched items are delivered first, even if an earlier item is returned to the queue or a more urgent one
+    /// arrives. Leave prefetching off if a single consumer must retry an item before it starts the next.
+    ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use futures_util::TryStreamExt;

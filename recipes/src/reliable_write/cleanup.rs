@@ -22,7 +22,7 @@ use super::mark;
 use super::protected::{call_weak, is_owner};
 use crate::common::metrics;
 use crate::common::request_channel::{DrainOnDropReceiver, request_channel};
-use crate::common::retry::{Backoff, RETRY_DELAY};
+use crate::common::retry::{Backoff, PendingCleanupMarker, RETRY_DELAY};
 use crate::common::weak_value_map::WeakValueMap;
 use crate::session::outage::ShutdownOutageTimeout;
 
@@ -117,7 +117,7 @@ impl ZnodeCleanupGuard {
     /// Arms a cleanup for `target`. Call this before sending the create, so that cancellation cannot leak the znode.
     /// Await [`until_writable`](crate::common::retry::until_writable) first if callers can retry during an outage.
     pub(crate) fn arm(client: &Client, target: ZnodeCleanupTarget) -> Self {
-        let worker = client.extension(|| CleanupWorkerHandle::start(client));
+        let worker = CleanupWorkerHandle::of(client);
         let (done, outcome) = watch::channel(None);
         let request = ZnodeCleanupRequest {
             client: client.downgrade(),
@@ -129,6 +129,7 @@ impl ZnodeCleanupGuard {
             close_delay: None,
             registered_name: None,
             registered_path: None,
+            pending_marker: None,
             done,
         };
         ZnodeCleanupGuard { worker, request: Some(request), outcome, outage_limit: ShutdownOutageTimeout::new(client) }
@@ -232,12 +233,12 @@ impl Drop for ZnodeCleanupGuard {
 
 /// Returns the names or name prefixes of the uniquely named znodes that this session is deleting in the background.
 pub(crate) fn names_being_deleted(client: &Client) -> Vec<String> {
-    client.extension(|| CleanupWorkerHandle::start(client)).names.keys()
+    CleanupWorkerHandle::of(client).names.keys()
 }
 
 /// Waits until this session's background deletes of its ephemeral znodes at `path` have a result. Cancel safe.
 pub(crate) async fn until_deleted(client: &Client, path: &str) {
-    let worker = client.extension(|| CleanupWorkerHandle::start(client));
+    let worker = CleanupWorkerHandle::of(client);
     let mut pending = worker.paths.get_or_create(client.complete_path(path), || watch::Sender::new(())).subscribe();
     // No value is ever sent. The channel closes when the last request drops the sender.
     let _closed = pending.changed().await;
@@ -251,6 +252,7 @@ struct CleanupWorkerHandle {
     names: WeakValueMap<String, ()>,
     /// Keyed by the path on the server, which includes any chroot. See [`until_deleted`].
     paths: WeakValueMap<String, watch::Sender<()>>,
+    pending_marker: Arc<PendingCleanupMarker>,
 }
 
 #[derive(Debug)]
@@ -274,19 +276,30 @@ struct ZnodeCleanupRequest {
     registered_name: Option<Arc<()>>,
     /// Makes [`until_deleted`] wait from the submission of this request until its result.
     registered_path: Option<Arc<watch::Sender<()>>>,
+    /// Counts this request towards the session's backlog, from its submission until it is dropped.
+    pending_marker: Option<Arc<PendingCleanupMarker>>,
     done: watch::Sender<Option<BackgroundDeleteResult>>,
 }
 
 impl CleanupWorkerHandle {
-    /// Spawns the cleanup task on the session's thread. The task ends once the returned handle is dropped and all
-    /// submitted requests have finished.
-    fn start(client: &Client) -> Self {
-        let (sender, requests) = request_channel();
-        client.spawn_on_session_thread(run_worker(requests));
-        CleanupWorkerHandle { requests: sender, names: WeakValueMap::new(), paths: WeakValueMap::new() }
+    /// Returns the session's handle. The first call spawns the cleanup task on the session's thread. The task ends once
+    /// the handle is dropped and all submitted requests have finished.
+    fn of(client: &Client) -> Arc<Self> {
+        let pending_marker = client.extension(|| PendingCleanupMarker);
+        client.extension(|| {
+            let (sender, requests) = request_channel();
+            client.spawn_on_session_thread(run_worker(requests));
+            CleanupWorkerHandle {
+                requests: sender,
+                names: WeakValueMap::new(),
+                paths: WeakValueMap::new(),
+                pending_marker,
+            }
+        })
     }
 
     fn submit(&self, mut request: ZnodeCleanupRequest) {
+        request.pending_marker = Some(Arc::clone(&self.pending_marker));
         let name = match &request.target {
             ZnodeCleanupTarget::Unique(path) => Some(path::name(path)),
             ZnodeCleanupTarget::Prefixed { prefix, .. } => Some(prefix.as_str()),

@@ -49,6 +49,9 @@ const MAX_CLOCK_SETBACK: Duration = Duration::from_mins(1);
 /// The message of a record whose ticks were missed because of the starting deadline.
 const DEADLINE_PASSED: &str = "the starting deadline passed";
 
+/// The message of a record whose ticks were missed because the schedule was redefined.
+const DEFINITION_CHANGED: &str = "the expression or the time zone changed";
+
 impl Schedule {
     /// Joins the runners, and calls `handler` for each tick while this process is the leader.
     ///
@@ -248,11 +251,11 @@ impl Schedule {
         let (first, mut count) = (status.next, 0);
         while status.next <= now && count < MAX_MISSED_PER_STEP {
             let following = old.as_ref().and_then(|old| old.next_after(status.next).ok()).unwrap_or(Timestamp::MAX);
-            status.miss_next(following, &self.id, now, "the expression or the time zone changed");
+            status.miss_next(following, &self.id, now, DEFINITION_CHANGED);
             count += 1;
         }
         if count > 0 {
-            warn!(path = self.path, %first, count, "scheduled ticks were missed");
+            warn!(path = self.path, %first, count, reason = DEFINITION_CHANGED, "scheduled ticks were missed");
         }
     }
 
@@ -333,6 +336,8 @@ impl ScheduleLeaderTerm<'_> {
             }
             let (active, is_draining) = (runs.count(), self.shutdown.is_requested());
             let following = schedule.skip_missed(&mut status, now, extension)?;
+            let missed = status.history.last().filter(|_| status.missed > before.missed);
+            let miss_reason = missed.map(|record| record.message.clone());
             let capacity = if schedule.overlap == ScheduleOverlapPolicy::Allow { MAX_ACTIVE_RUNS } else { 1 };
             let starting = following.filter(|_| active < capacity && !is_draining);
             if let Some(following) = starting {
@@ -341,9 +346,9 @@ impl ScheduleLeaderTerm<'_> {
             if status != before {
                 status.trim(schedule.history);
                 let token = runs.during(self.write(&mut status)).await?;
-                if status.missed > before.missed {
+                if let Some(reason) = miss_reason {
                     let count = status.missed - before.missed;
-                    warn!(path = schedule.path, first = %before.next, count, "scheduled ticks were missed");
+                    warn!(path = schedule.path, first = %before.next, count, reason, "scheduled ticks were missed");
                 }
                 if starting.is_some() {
                     if !runs.during(self.miss_if_late(&mut status, extension)).await? {
@@ -380,7 +385,7 @@ impl ScheduleLeaderTerm<'_> {
         status.miss_last_started(&schedule.id, now, DEADLINE_PASSED);
         status.trim(schedule.history);
         self.write(status).await?;
-        warn!(path = schedule.path, first = %scheduled, count = 1, "scheduled ticks were missed");
+        warn!(path = schedule.path, first = %scheduled, count = 1, reason = DEADLINE_PASSED, "scheduled ticks were missed");
         Ok(true)
     }
 

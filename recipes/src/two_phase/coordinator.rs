@@ -285,6 +285,7 @@ impl TwoPhaseCoordinator {
     /// Waits until every participant that voted has acknowledged the decision and the transaction is deleted.
     ///
     /// The last acknowledgement deletes the transaction. If it was aborted before any vote, this method deletes it.
+    /// A participant whose vote an ACL hides counts as having voted.
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the transaction is undecided.

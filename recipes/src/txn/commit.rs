@@ -1,6 +1,6 @@
 //! Commits a transaction exactly once, even if replies are lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use menagerie_core::client::{self, Client, Version};
 use menagerie_core::wire::ErrorCode;
@@ -48,21 +48,16 @@ impl OptimisticTxnCommitter<'_> {
             Err(Error::Client(error)) if error.multi_failure().is_some() => error,
             outcome => return outcome,
         };
-        // A lagging server may have made the plan create a znode that exists, which an ACL or a quota can reject before
-        // `NODEEXISTS` does. The server has caught up by now.
         let unread = present.iter().filter(|(_, is_present)| !**is_present).map(|(path, _)| path);
-        let read = rw_set.reads.iter().filter(|(_, entry)| matches!(entry, ReadSetEntry::Absent { .. }));
-        let absent: Vec<&String> = unread.chain(read.map(|(path, _)| path)).collect();
-        let current = pipelined(absent.iter().map(|path| is_present(self.client, path)).collect()).await?;
-        if let Some(index) = current.iter().position(|is_present| *is_present) {
-            return Ok(OptimisticCommitOutcome::Conflict(absent[index].clone()));
+        if let Some(created) = self.find_created(&rw_set, unread).await? {
+            return Ok(OptimisticCommitOutcome::Conflict(created));
         }
         if rw_set.reads.is_empty() {
             return Err(rejection.into());
         }
         // A multi reports only its first failure, so a later operation may have had a conflict. The closure may then
         // have chosen the rejected write because of a stale read.
-        match self.check_reads(rw_set).await {
+        match self.check_reads(&rw_set).await {
             Ok(conflict @ OptimisticCommitOutcome::Conflict(_)) => Ok(conflict),
             Err(error) if error.is_session_over() => Err(error),
             _ => Err(rejection.into()),
@@ -75,12 +70,37 @@ impl OptimisticTxnCommitter<'_> {
         if rw_set.reads.len() < 2 {
             return Ok(OptimisticCommitOutcome::Committed);
         }
-        self.check_reads(rw_set).await
+        match self.check_reads(&rw_set).await {
+            Err(Error::Client(error)) if error.multi_failure().is_some() => {
+                let created = self.find_created(&rw_set, std::iter::empty()).await?;
+                created.map(OptimisticCommitOutcome::Conflict).ok_or(error.into())
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Returns a znode that exists, although a read found it missing or it is among the missing znodes in `unread`.
+    ///
+    /// A multi creates such a znode, or probes it with a create, which an ACL or a quota can reject before `NODEEXISTS`
+    /// does. Call this after that rejection, when a lagging server has caught up.
+    async fn find_created<'a>(
+        &self,
+        rw_set: &'a ReadWriteSet,
+        unread: impl Iterator<Item = &'a String>,
+    ) -> Result<Option<String>, Error> {
+        let read = rw_set.reads.values().filter_map(|entry| match entry {
+            ReadSetEntry::Absent { highest } => Some(highest),
+            ReadSetEntry::Present { .. } => None,
+        });
+        let absent: BTreeSet<&String> = unread.chain(read).collect();
+        let current = pipelined(absent.iter().map(|path| is_present(self.client, path)).collect()).await?;
+        Ok(absent.into_iter().zip(current).find(|(_, is_present)| *is_present).map(|(path, _)| path.clone()))
     }
 
     /// Returns `Committed` if all reads are still valid. Ignores the writes.
-    async fn check_reads(&self, rw_set: ReadWriteSet) -> Result<OptimisticCommitOutcome, Error> {
-        let plan = plan::plan(&ReadWriteSet { writes: BTreeMap::new(), ..rw_set }, &BTreeMap::new());
+    async fn check_reads(&self, rw_set: &ReadWriteSet) -> Result<OptimisticCommitOutcome, Error> {
+        let plan =
+            plan::plan(&ReadWriteSet { reads: rw_set.reads.clone(), ..ReadWriteSet::default() }, &BTreeMap::new());
         // The multi has no net effect, so it is safe to retry.
         loop {
             match plan::append_to(&plan, self.client.multi()).commit().await {

@@ -12,7 +12,9 @@ use crate::common::error::{Error, GuardLossReason};
 use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
 use crate::common::paths::check_name;
 use crate::common::request_size;
-use crate::common::retry::{self, await_or_retry, children_or_empty, until_answered, until_writable};
+use crate::common::retry::{
+    self, await_or_retry, children_or_empty, has_cleanup_backlog, until_answered, until_writable,
+};
 use crate::common::{metrics, random};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node_lazily};
@@ -81,9 +83,9 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
         }
         let since = Instant::now();
         let _wait_label = wait_label(&self.client, self.recipe, &self.directory);
-        // On a read-only server, wait before arming the cleanup guard, or each cancelled call could leave a cleanup
-        // that cannot finish. A disconnected client need not wait: its cleanup withdraws the unsent create and ends.
-        if self.client.state() == SessionState::ConnectedReadOnly {
+        // On a read-only or stalled server, wait before arming the cleanup guard, or each cancelled call could leave a
+        // cleanup that cannot finish. A disconnected client's cleanup withdraws the unsent create and ends.
+        if self.client.state() == SessionState::ConnectedReadOnly || has_cleanup_backlog(&self.client) {
             until_writable(&self.client).await;
         }
         // Use a new GUID per attempt, so that a leftover from an earlier attempt is never mistaken for this one's

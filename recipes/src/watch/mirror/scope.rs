@@ -13,16 +13,24 @@ pub(crate) struct CacheMirrorScope {
     max_depth: usize,
     filter: Option<PathFilter>,
     has_root: bool,
+    /// See [`CacheMirrorScope::retrying_refused_root`].
+    pub(super) retries_refused_root: bool,
 }
 
 impl CacheMirrorScope {
     pub(crate) fn new(root: &str, max_depth: usize, filter: Option<PathFilter>) -> Self {
-        CacheMirrorScope { root: root.into(), max_depth, filter, has_root: true }
+        CacheMirrorScope { root: root.into(), max_depth, filter, has_root: true, retries_refused_root: false }
     }
 
     /// Excludes the root znode from snapshots, but keeps its descendants.
     pub(crate) fn without_root(self) -> Self {
         CacheMirrorScope { has_root: false, ..self }
+    }
+
+    /// Makes a reload that cannot read the root keep the previous snapshot and retry, instead of publishing an empty
+    /// one. No watch event would report that the root is readable again.
+    pub(crate) fn retrying_refused_root(self) -> Self {
+        CacheMirrorScope { retries_refused_root: true, ..self }
     }
 
     pub(super) fn root(&self) -> &Arc<str> {
@@ -82,13 +90,13 @@ impl CacheMirrorScope {
 
 impl fmt::Debug for CacheMirrorScope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let CacheMirrorScope { root, max_depth, filter, has_root } = self;
+        let CacheMirrorScope { root, max_depth, filter, has_root, .. } = self;
         f.debug_struct("CacheMirrorScope")
             .field("root", root)
             .field("max_depth", max_depth)
             .field("filtered", &filter.is_some())
             .field("has_root", has_root)
-            .finish()
+            .finish_non_exhaustive()
     }
 }
 

@@ -117,6 +117,7 @@ impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
         // Set the watch before the first read, so that no later change is missed.
         let mut watch = self.watch_root(client).await?;
         let mut pending = PendingCacheWatchEvents { resync: true, ..PendingCacheWatchEvents::default() };
+        let mut backoff = Backoff::new();
         loop {
             if pending.ended {
                 // This request fails with the error that ended the session.
@@ -124,7 +125,7 @@ impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
             } else if pending.resync {
                 // `report_suspensions` can miss a very short disconnect, so mark the mirror as stale here too.
                 self.suspend();
-                pending = self.read_all(client, &mut watch).await?;
+                pending = self.read_all(client, &mut watch, &mut backoff).await?;
                 continue;
             } else if !pending.paths.is_empty() {
                 self.read_changed(client, pending.paths).await?;
@@ -184,11 +185,13 @@ impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
     /// Reads the whole scope and publishes it. Returns the changes that were reported during the read.
     ///
     /// If the connection drops during the read, the partial result may be stale and no watch would report that. It is
-    /// then discarded, and the return value requests another full read.
+    /// then discarded, and the return value requests another full read. The same happens, after `backoff`, if the scope
+    /// retries a refused root.
     async fn read_all(
         &self,
         client: &Client,
         watch: &mut PersistentWatch,
+        backoff: &mut Backoff,
     ) -> Result<PendingCacheWatchEvents, client::Error> {
         let span = debug_span!("cache.read", root = &**self.scope.root(), znodes = tracing::field::Empty);
         let known = self.known();
@@ -217,6 +220,17 @@ impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
         for (path, entry) in found.into_iter().filter_map(|(path, entry)| Some((path, entry?))) {
             snapshot.insert(path, entry);
         }
+        if self.scope.retries_refused_root
+            && self.view.borrow().syncs > 0
+            && let Some((path, error)) = snapshot.unreadable().find(|(path, _)| *path == &**self.scope.root())
+        {
+            if backoff.is_initial() {
+                warn!(path, %error, "cannot reload the service's instances; keeping the previous list and retrying");
+            }
+            backoff.pause().await;
+            return Ok(PendingCacheWatchEvents { resync: true, ..pending });
+        }
+        *backoff = Backoff::new();
         span.record("znodes", snapshot.entries.size());
         self.view.send_modify(|view| {
             view.snapshot = snapshot;
