@@ -8,7 +8,7 @@ use std::{ops::ControlFlow, process::ExitCode, sync::Arc, time::Duration};
 use axum::{BoxError, Router, extract::State, http::StatusCode, routing::get};
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
 use menagerie_recipes::{
-    Client, Election, PersistentNodeStatus, SharedValue, election::ElectionWinnerContext, shared::VersionedValue,
+    Client, Election, PersistentNodeStatus, SharedValue, election::LeadershipContext, shared::VersionedValue,
 };
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
@@ -82,7 +82,7 @@ async fn ready(State(app): State<AxumAppState>) -> StatusCode {
 }
 
 /// Runs on the leader only, and is cancelled if the leadership is lost.
-async fn leader_job(leader: ElectionWinnerContext) -> ControlFlow<()> {
+async fn leader_job(leader: LeadershipContext) -> ControlFlow<()> {
     let mut interval = tokio::time::interval(Duration::from_secs(5));
     loop {
         tokio::select! {

@@ -7,7 +7,7 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use menagerie_recipes::election::ElectionWinnerContext;
+use menagerie_recipes::election::LeadershipContext;
 use menagerie_recipes::{Election, Error, SharedValue};
 
 const STEPS: u32 = 20;
@@ -15,7 +15,7 @@ const STEPS: u32 = 20;
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let name = std::env::args().nth(1).unwrap_or_else(|| format!("process-{}", std::process::id()));
-    let work = async |lead: ElectionWinnerContext| {
+    let work = async |lead: LeadershipContext| {
         println!("{} is the leader", lead.id());
         match job(&lead).await {
             // Another process may be the leader by now, so rejoin the election.
@@ -32,7 +32,7 @@ async fn main() -> Result<(), Error> {
     Ok(())
 }
 
-async fn job(lead: &ElectionWinnerContext) -> Result<(), Error> {
+async fn job(lead: &LeadershipContext) -> Result<(), Error> {
     let progress = SharedValue::open("/job/progress", 0).await?;
     let done: u32 = progress.get().await?.value;
     for step in done + 1..=STEPS {

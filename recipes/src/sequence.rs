@@ -60,7 +60,7 @@ pub struct Sequence(());
 
 impl Sequence {
     /// Generates the next name in the sequence at `path`. Returns a builder: set any options, then await it.
-    pub fn next(path: impl Into<String>) -> NextSequenceNumberBuilder {
+    pub fn next(path: impl Into<String>) -> SequentialNameBuilder {
         Sequence::at(path).next()
     }
 
@@ -89,8 +89,8 @@ impl SequenceHandle {
     on_client!(client);
 
     /// Generates the next name. Returns a builder: set any options, then await it.
-    pub fn next(&self) -> NextSequenceNumberBuilder {
-        NextSequenceNumberBuilder { client: self.client.clone(), path: self.path.clone(), prefix: String::new() }
+    pub fn next(&self) -> SequentialNameBuilder {
+        SequentialNameBuilder { client: self.client.clone(), path: self.path.clone(), prefix: String::new() }
     }
 }
 
@@ -106,7 +106,7 @@ impl SequenceHandle {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub struct SequenceNumberAndName {
+pub struct SequentialName {
     /// The unique number.
     pub number: u64,
     /// The prefix followed by the number, zero-padded to 10 digits (19 digits after the server's counter ends). Names
@@ -114,7 +114,7 @@ pub struct SequenceNumberAndName {
     pub text: String,
 }
 
-impl fmt::Display for SequenceNumberAndName {
+impl fmt::Display for SequentialName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }
@@ -135,13 +135,13 @@ impl fmt::Display for SequenceNumberAndName {
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "no name is generated until this is awaited"]
-pub struct NextSequenceNumberBuilder {
+pub struct SequentialNameBuilder {
     client: Option<Client>,
     path: String,
     prefix: String,
 }
 
-impl NextSequenceNumberBuilder {
+impl SequentialNameBuilder {
     on_client!(client);
 
     /// Sets the text that precedes the number. Empty by default.
@@ -152,12 +152,12 @@ impl NextSequenceNumberBuilder {
         self
     }
 
-    async fn get(self) -> Result<SequenceNumberAndName, Error> {
+    async fn get(self) -> Result<SequentialName, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         across_sessions(&client, |session| self.get_in(session)).await
     }
 
-    async fn get_in(&self, client: Client) -> Result<SequenceNumberAndName, Error> {
+    async fn get_in(&self, client: Client) -> Result<SequentialName, Error> {
         let naming = LockNaming::Custom { before: "_c_".to_owned(), marker: "-name-".to_owned() };
         let queue = WaitQueue {
             client,
@@ -173,15 +173,15 @@ impl NextSequenceNumberBuilder {
             WaitQueueChildKind::Contender(sequence) => {
                 let number =
                     if is_overflowed(sequence) { short_synthetic_number(entry.czxid()) } else { sequence as u64 };
-                Ok(SequenceNumberAndName { number, text: format!("{}{number:010}", self.prefix) })
+                Ok(SequentialName { number, text: format!("{}{number:010}", self.prefix) })
             }
             _ => Err(Error::Malformed { path: entry.path().to_owned(), detail: "expected a sequence number" }),
         }
     }
 }
 
-impl IntoFuture for NextSequenceNumberBuilder {
-    type Output = Result<SequenceNumberAndName, Error>;
+impl IntoFuture for SequentialNameBuilder {
+    type Output = Result<SequentialName, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Generates the next name.

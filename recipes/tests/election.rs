@@ -14,7 +14,7 @@ use crate::support::{
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::election::{CandidateRole, ElectionNamingScheme, ElectionWinnerContext, LeaderWatcher};
+use menagerie_recipes::election::{CandidateRole, ElectionNamingScheme, LeaderWatcher, LeadershipContext};
 use menagerie_recipes::{Election, Error, FencingToken, GuardLossPolicy, GuardLossReason, GuardedWorkError, Lock};
 use tokio::sync::{mpsc, watch};
 
@@ -379,7 +379,7 @@ async fn scenario_23_brief_disconnects_keep_one_leader_and_the_same_znode() -> T
         let flaky = proxy.client().await?;
         let work = |count: bool| {
             let (highest, terms_started) = (Arc::clone(&highest), Arc::clone(&terms_started));
-            move |lead: ElectionWinnerContext| {
+            move |lead: LeadershipContext| {
                 let epoch = lead.epoch().number();
                 let before = highest.fetch_max(epoch, Ordering::SeqCst);
                 assert!(before <= epoch, "a leader in epoch {epoch} started after epoch {before}");

@@ -14,7 +14,7 @@ use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
-use menagerie_recipes::election::{CandidateRole, ElectionWinnerContext};
+use menagerie_recipes::election::{CandidateRole, LeadershipContext};
 use menagerie_recipes::master_worker::{Master, TaskClient};
 use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::queue::QueueLayout;
@@ -330,7 +330,7 @@ async fn election_shutdown_reports_a_refused_release() -> TestResult {
     let (client, path) = (service.client().await?, service.path("leader"));
     service.create_znode(&path).await?;
     service.set_permissions(&path, "crwa").await?;
-    let work = |leader: ElectionWinnerContext| async move {
+    let work = |leader: LeadershipContext| async move {
         leader.shutdown_requested().await;
         ControlFlow::<()>::Continue(())
     };

@@ -8,7 +8,7 @@ use menagerie_core::inspect::split::CONFLICT_ADVICE;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::members::{self, EnsembleConnectOptions, PolledMemberStatus, ServersToQueryOptions, SrvrSummary};
+use crate::members::{self, EnsembleConnectOptions, PolledMemberStatus, SrvrSummary, TargetServerOptions};
 use crate::pipe;
 use crate::text::{escape, positive};
 
@@ -42,7 +42,7 @@ pub(crate) struct StatusCliOptions {
 #[command(after_long_help = AFTER_HELP)]
 pub(crate) struct HealthCheckCliOptions {
     #[command(flatten)]
-    servers: ServersToQueryOptions,
+    servers: TargetServerOptions,
 
     #[command(flatten)]
     limits: StatusTimeoutOptions,

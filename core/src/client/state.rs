@@ -69,7 +69,7 @@ impl SessionState {
 /// ```
 #[derive(Debug, Clone)]
 pub struct SessionStateWatch {
-    receiver: watch::Receiver<SessionStateWatchValue>,
+    receiver: watch::Receiver<VersionedSessionState>,
     /// The sender's count of state changes, as of the last state that this subscription has returned or skipped.
     changes: u64,
     /// The sender's count of expired and replaced sessions, up to the last one that this subscription has returned or
@@ -142,11 +142,11 @@ impl SessionStateWatch {
 
 /// Publishes states to any number of [`SessionStateWatch`] subscriptions.
 #[derive(Debug)]
-pub(crate) struct SessionStateSender(watch::Sender<SessionStateWatchValue>);
+pub(crate) struct SessionStateSender(watch::Sender<VersionedSessionState>);
 
 /// The latest state, and counters that let a slow reader catch up in constant memory.
 #[derive(Debug, Clone, Copy)]
-struct SessionStateWatchValue {
+struct VersionedSessionState {
     /// The latest state. `Expired`, `Closed` and `AuthFailed` are final here. An expiry that a new session follows
     /// increments `renewals` and sets `Connecting` instead.
     state: SessionState,
@@ -158,7 +158,7 @@ struct SessionStateWatchValue {
 
 impl SessionStateSender {
     pub(crate) fn new() -> Self {
-        SessionStateSender(watch::Sender::new(SessionStateWatchValue {
+        SessionStateSender(watch::Sender::new(VersionedSessionState {
             state: SessionState::Connecting,
             changes: 0,
             renewals: 0,
@@ -170,19 +170,19 @@ impl SessionStateSender {
     }
 
     pub(crate) fn set(&self, state: SessionState) {
-        self.0.send_modify(|latest| *latest = SessionStateWatchValue { state, changes: latest.changes + 1, ..*latest });
+        self.0.send_modify(|latest| *latest = VersionedSessionState { state, changes: latest.changes + 1, ..*latest });
     }
 
     /// Publishes that the session has expired and a new one is connecting.
     pub(crate) fn report_renewal(&self) {
-        self.0.send_modify(|SessionStateWatchValue { state, changes, renewals }| {
+        self.0.send_modify(|VersionedSessionState { state, changes, renewals }| {
             (*state, *changes, *renewals) = (SessionState::Connecting, *changes + 1, *renewals + 1);
         });
     }
 
     pub(crate) fn subscribe(&self) -> SessionStateWatch {
         let receiver = self.0.subscribe();
-        let SessionStateWatchValue { changes, renewals, .. } = *receiver.borrow();
+        let VersionedSessionState { changes, renewals, .. } = *receiver.borrow();
         SessionStateWatch { receiver, changes, renewals }
     }
 }

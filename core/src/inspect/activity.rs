@@ -52,7 +52,7 @@ pub struct MemberReport {
     /// The connected learners, by ascending id. Empty unless this member is the leader.
     pub learners: Vec<LearnerLag>,
     /// Rates and latencies over the last five seconds. Updated once per second.
-    pub load: MemberRatesAndLatencies,
+    pub load: MemberLoadStats,
     /// The value of `tracking.enabled`. If false, `learners`, the rankings, `slow_requests` and `locks` are empty.
     pub is_tracking: bool,
     /// The heaviest clients, identities and paths of the last five seconds. Updated once per second.
@@ -201,7 +201,7 @@ pub struct LatencyStats {
 /// The rates and latencies of one member's clients and disk. They are counted, not sampled.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct MemberRatesAndLatencies {
+pub struct MemberLoadStats {
     /// Reads answered per second. Pings count only if tracking is off.
     pub reads_per_s: f64,
     /// Writes answered per second, including the opening and closing of sessions.
@@ -238,7 +238,7 @@ pub struct TrafficRankings {
     /// The heaviest identities.
     pub identities: Vec<IdentityTrafficReport>,
     /// The heaviest paths. A request counts for only one entry, so entries can be added up.
-    pub paths: Vec<PathActivity>,
+    pub paths: Vec<PathTrafficReport>,
 }
 
 /// Traffic per second. Above a few hundred requests per second, it is estimated from a random sample.
@@ -342,7 +342,7 @@ impl IdentityTrafficReport {
 /// The traffic of one znode, or of a subtree without the paths that have their own entry.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct PathActivity {
+pub struct PathTrafficReport {
     /// The path. A `multi` counts for the path of its first operation.
     pub path: String,
     /// Whether the entry includes descendants, because each of them has little traffic or is hidden from the caller.

@@ -486,7 +486,7 @@ fn milliseconds(ms: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::inspect::activity::{LatencyStats, LearnerLag, PathActivity};
+    use crate::inspect::activity::{LatencyStats, LearnerLag, PathTrafficReport};
 
     /// Returns the reports of an idle ensemble that member 3 leads.
     fn ensemble() -> [MemberReport; 3] {
@@ -525,7 +525,7 @@ mod tests {
         let op = if writes > reads { "setData" } else { "getData" }.to_owned();
         report.short.total += rates;
         let path = path.to_owned();
-        report.short.paths.push(PathActivity { path: path.clone(), rates, ..PathActivity::default() });
+        report.short.paths.push(PathTrafficReport { path: path.clone(), rates, ..PathTrafficReport::default() });
         report.short.clients.push(SessionTrafficReport { client: client(number), rates, op, path: Some(path) });
     }
 

@@ -20,7 +20,7 @@ use super::{
 use crate::state::auth::AclVerdictCache;
 use crate::state::session::{RELEASE_MARKER_SESSION, password};
 use crate::state::tree::{DataTree, NodeKind, TreeChange, TxnOutcome};
-use crate::state::watch::WatchEvent;
+use crate::state::watch::TriggeredWatchEvent;
 use crate::wire::jute::{Decode, Encode, JuteWrite};
 use crate::wire::proto::{MultiResponse, MultiResult};
 use crate::wire::txn::{SessionPassword, Txn, TxnHeader, TxnRecord};
@@ -227,7 +227,7 @@ fn trigger_watches(
         };
         // An event about a znode requires read permission on that znode. `NodeChildrenChanged` requires it on the
         // parent.
-        let mut deliver = |watchers: &[u64], event: WatchEvent<'_>| {
+        let mut deliver = |watchers: &[u64], event: TriggeredWatchEvent<'_>| {
             let acl = match (event.kind, change) {
                 (
                     WatchEventType::NodeChildrenChanged,

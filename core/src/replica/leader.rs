@@ -18,7 +18,7 @@ use super::{
     MonotonicAndWallTime, PendingTxn, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaOutput, SessionOwner,
     TxnOrigin, work,
 };
-use crate::state::tree::{ContainerAndTtlScanCursor, DataTree, NodeKind};
+use crate::state::tree::{DataTree, NodeKind, ReaperCursor};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::jute::{DecodeError, Encode, JuteReader};
 use crate::wire::proto::{PathOnlyMessage, ReconfigRequest};
@@ -409,7 +409,7 @@ enum ContainerAndTtlScanProgress {
     /// No scan is in progress.
     Idle,
     /// The scan resumes after this cursor, or from the start if it is `None`.
-    After(Option<ContainerAndTtlScanCursor>),
+    After(Option<ReaperCursor>),
 }
 
 impl ContainerAndTtlReaper {
@@ -483,7 +483,7 @@ impl Replica {
     }
 
     /// Continues the scan. Deletions begin once it has visited every candidate or filled its batch.
-    fn scan(&mut self, now: MonotonicAndWallTime, after: Option<ContainerAndTtlScanCursor>) {
+    fn scan(&mut self, now: MonotonicAndWallTime, after: Option<ReaperCursor>) {
         let shared = std::sync::Arc::clone(&self.shared);
         let tree = shared.tree();
         let (mut left, mut last, mut next) = (self.config.work_per_iteration, after, ContainerAndTtlScanProgress::Idle);
@@ -492,12 +492,12 @@ impl Replica {
                 next = ContainerAndTtlScanProgress::After(last);
                 break;
             }
-            let is_container = matches!(cursor, ContainerAndTtlScanCursor::Container(_));
+            let is_container = matches!(cursor, ReaperCursor::Container(_));
             if self.leading.reaper.found.len() >= if is_container { MAX_REAP_BATCH / 2 } else { MAX_REAP_BATCH } {
                 self.leading.reaper.has_skipped = true;
                 if is_container {
                     // Continue with the first TTL znode.
-                    next = ContainerAndTtlScanProgress::After(Some(ContainerAndTtlScanCursor::Container(u32::MAX)));
+                    next = ContainerAndTtlScanProgress::After(Some(ReaperCursor::Container(u32::MAX)));
                 }
                 break;
             }

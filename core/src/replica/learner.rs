@@ -96,11 +96,11 @@ pub(super) enum PendingRequestOnLearner {
 /// The next time to pass session touches to Zab, in monotonic milliseconds. The timer fires twice per tick, as often as
 /// the leader pings.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct LearnerSessionReportTimer(pub(super) u64);
+pub(super) struct SessionTouchTimer(pub(super) u64);
 
-impl LearnerSessionReportTimer {
+impl SessionTouchTimer {
     pub(super) fn new(now: MonotonicAndWallTime, config: &ReplicaConfig) -> Self {
-        LearnerSessionReportTimer(now.monotonic_ms + (config.tick_ms / 2).max(1))
+        SessionTouchTimer(now.monotonic_ms + (config.tick_ms / 2).max(1))
     }
 }
 

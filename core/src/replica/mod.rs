@@ -62,9 +62,9 @@ use backlog::ZabOutputBacklog;
 use digests::TreeDigestCheckState;
 use extension_writes::MultiOpReplyFormat;
 use freshness::ReplicaStalenessTracker;
-use learner::LearnerSessionReportTimer;
+use learner::SessionTouchTimer;
 use reply::{DeferredReply, ReplyBatch};
-use role::{ReadOnlyModeState, ReplicaLeaderState, ReplicaLearnerState, SessionAndConnectionTables};
+use role::{ReadOnlyModeState, ReplicaLeaderState, ReplicaLearnerState, ReplicaSessionTables};
 use work::ReplicaWorkUnitCounter;
 
 pub use io::{FatalTxnApplyError, ReplicaInput, ReplicaOutput};
@@ -233,7 +233,7 @@ pub struct Replica {
     peer: ZabPeer,
     role: ZabRole,
     /// Sessions and client connections, in any role.
-    clients: SessionAndConnectionTables,
+    clients: ReplicaSessionTables,
     /// State that is used only as leader. It is reset between epochs.
     leading: ReplicaLeaderState,
     learning: ReplicaLearnerState,
@@ -322,7 +322,7 @@ impl Replica {
             session_ids: SessionIdGenerator::new(config.server_id, now.wall_ms),
             peer,
             role,
-            clients: SessionAndConnectionTables::new(&config),
+            clients: ReplicaSessionTables::new(&config),
             leading: ReplicaLeaderState::new(now, &config, pending),
             learning: ReplicaLearnerState::new(now, &config),
             read_only: ReadOnlyModeState::default(),
@@ -522,7 +522,7 @@ impl Replica {
             return self.expire_read_only_sessions();
         }
         if !self.is_leader() {
-            self.learning.touch_timer = LearnerSessionReportTimer::new(now, &self.config);
+            self.learning.touch_timer = SessionTouchTimer::new(now, &self.config);
             return;
         }
         for session in self.clients.sessions.take_expired(now.monotonic_ms) {

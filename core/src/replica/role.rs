@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::leader::{ContainerAndTtlReaper, RevalidationReply};
-use super::learner::{LearnerSessionReportTimer, PendingRequestOnLearner, PendingRevalidations};
+use super::learner::{PendingRequestOnLearner, PendingRevalidations, SessionTouchTimer};
 use super::local_sessions::RecentlyClosedSessions;
 use super::reply::{DeferredReply, accept_response, close_reply, error_reply};
 use super::session_protection::SessionPasswordMode;
@@ -54,7 +54,7 @@ impl Replica {
     /// Closes all client connections and resets the per-role state. The outcome of pending requests is unknown; clients
     /// must find it out after they reconnect.
     fn stop_serving(&mut self) {
-        let clients = std::mem::replace(&mut self.clients, SessionAndConnectionTables::new(&self.config));
+        let clients = std::mem::replace(&mut self.clients, ReplicaSessionTables::new(&self.config));
         self.shared.set_local_session_count(0);
         self.shared.local_identities().clear();
         *self.shared.local_passwords() = SessionPasswordTable::default();
@@ -115,7 +115,7 @@ const PROPOSAL_BUFFER_BYTES: usize = 64 << 10;
 
 /// The sessions and client connections that a member tracks.
 #[derive(Debug)]
-pub(super) struct SessionAndConnectionTables {
+pub(super) struct ReplicaSessionTables {
     /// Session expiry deadlines. Used only on the leader and in read-only mode.
     pub(super) sessions: SessionTracker,
     /// The expiry deadlines of this member's local sessions (`localSessionsEnabled`).
@@ -125,10 +125,10 @@ pub(super) struct SessionAndConnectionTables {
     pub(super) connections: DeterministicIdMap<ConnId, i64>,
 }
 
-impl SessionAndConnectionTables {
+impl ReplicaSessionTables {
     pub(super) fn new(config: &ReplicaConfig) -> Self {
         let (sessions, local) = (SessionTracker::new(config.tick_ms), SessionTracker::new(config.tick_ms));
-        SessionAndConnectionTables {
+        ReplicaSessionTables {
             sessions,
             local,
             owners: DeterministicIdMap::default(),
@@ -203,7 +203,7 @@ pub(super) struct ReplicaLearnerState {
     /// Connect requests whose password is checked again once this member has caught up with the leader. A leader
     /// also keeps such requests here, until a quorum has confirmed that it still leads.
     pub(super) catching_up: BTreeMap<ConnId, ConnectRequest>,
-    pub(super) touch_timer: LearnerSessionReportTimer,
+    pub(super) touch_timer: SessionTouchTimer,
     /// The former owners of the sessions whose connections have closed since activity was last reported to the leader.
     pub(super) disconnected: BTreeMap<i64, SessionOwner>,
 }
@@ -215,7 +215,7 @@ impl ReplicaLearnerState {
             syncs: VecDeque::new(),
             revalidating: PendingRevalidations::default(),
             catching_up: BTreeMap::new(),
-            touch_timer: LearnerSessionReportTimer::new(now, config),
+            touch_timer: SessionTouchTimer::new(now, config),
             disconnected: BTreeMap::new(),
         }
     }
@@ -293,7 +293,7 @@ impl Replica {
     }
 
     fn end_read_only(&mut self) {
-        let clients = std::mem::replace(&mut self.clients, SessionAndConnectionTables::new(&self.config));
+        let clients = std::mem::replace(&mut self.clients, ReplicaSessionTables::new(&self.config));
         self.outputs.extend(clients.connections.sorted().map(|(conn, _)| ReplicaOutput::Close { conn }));
         *self.shared.local_passwords() = SessionPasswordTable::default();
         self.outputs.push_back(ReplicaOutput::ReadOnly(false));

@@ -34,11 +34,11 @@ use super::driver::event_loop::EventLoop;
 use super::driver::group_commit::AdaptiveGroupCommitState;
 use super::driver::held_proposals::GroupCommitProposalBuffer;
 use super::driver::loop_task;
-use super::driver::peers::{DiskReceivedSnapshotStore, ReconfigUpdateTargets, ZabNetworkDriver};
+use super::driver::peers::{DiskReceivedSnapshotStore, LocalReconfigContext, ZabNetworkDriver};
 use super::frontend::client_port::ClientPortListeners;
 use super::frontend::listener;
 use super::mailbox::{self, EventLoopInput, EventLoopInputReceiver, EventLoopInputSender};
-use super::quorum::{PeerDiagnosticsExchange, PeerInputSink, QuorumTransport, ZabAndTransportSettings};
+use super::quorum::{EnsembleMemberSettings, PeerDiagnosticsExchange, PeerInputSink, QuorumTransport};
 use super::telemetry::audit::{self, AuditLog};
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::{RequestActivityMetrics, ServerMetrics, ZabMetricsRecorder};
@@ -46,7 +46,7 @@ use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError
 use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, ServerTaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
-use crate::storage::{self, DataDirMarkerKind, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
+use crate::storage::{self, CheckpointAction, DataDirMarkerKind, SnapshotPolicy, SnapshotTrigger};
 use crate::wire::HostPort;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 use crate::zab;
@@ -85,7 +85,7 @@ pub(super) async fn start(mut config: ServerConfig, kept: ServerSelfRestartState
     let clock = UptimeClock::start();
     let activity = RequestActivityMetrics::new(config.tracking.enabled, config.tracking.slow_request_ms);
     let metrics = Arc::new(ServerMetrics { activity, ..ServerMetrics::default() });
-    let member = ZabAndTransportSettings::from_config(&config).map(|member| member.with_own_member(kept.own_member));
+    let member = EnsembleMemberSettings::from_config(&config).map(|member| member.with_own_member(kept.own_member));
     let recovering = (config.clone(), member.as_ref().map(|member| member.zab.clone()));
     let recovered = blocking(move || recover_and_check_members(&recovering.0, recovering.1.as_ref())).await?;
     metrics.recovery_time.add(clock.monotonic_ms());
@@ -288,7 +288,7 @@ struct ServerRuntimeHandles {
 /// Binds the quorum and election ports and sets up communication with the other members.
 async fn open_quorum(
     config: &ServerConfig,
-    member: &ZabAndTransportSettings,
+    member: &EnsembleMemberSettings,
     events: EventLoopInputSender,
     client_port: watch::Sender<Option<HostPort>>,
     write_throttle: WriteThrottle,
@@ -312,13 +312,13 @@ async fn open_quorum(
     };
     let readers = LearnerLogReaders::new(location, events);
     let history = (readers, config.quorum.snapshot_size_factor);
-    let own = ReconfigUpdateTargets { id: config.server_id, files, client_port, write_throttle };
+    let own = LocalReconfigContext { id: config.server_id, files, client_port, write_throttle };
     Ok(ZabNetworkDriver::new(quorum, snapshots, history, own))
 }
 
 fn assemble(
     config: ServerConfig,
-    member: Option<ZabAndTransportSettings>,
+    member: Option<EnsembleMemberSettings>,
     resources: ServerRuntimeHandles,
     recovered: RecoveredServerState,
     peers: Option<ZabNetworkDriver>,
@@ -399,7 +399,7 @@ fn assemble(
 /// Creates the replica, its shared state and the disk thread's state from the recovered files.
 fn open_replica(
     config: &ServerConfig,
-    member: Option<ZabAndTransportSettings>,
+    member: Option<EnsembleMemberSettings>,
     recovered: RecoveredServerState,
     sink: ReplyAndWatchEventRouter,
     clock: UptimeClock,
@@ -417,7 +417,7 @@ fn open_replica(
         queue: Arc::default(),
         events: events.clone(),
         is_concurrent: false,
-        due: RollOrSnapshotDecision::No,
+        due: CheckpointAction::No,
         next_maintenance: Instant::now(),
         inline_exit: None,
         store,
@@ -436,7 +436,7 @@ fn open_replica(
     };
     // The replayed transactions count toward the next snapshot, unless one was just written.
     let (txns, bytes) = (recovered.txns_replayed, recovered.bytes_replayed);
-    if !needs_snapshot && writer.trigger.record_sync(txns, bytes, 0) == RollOrSnapshotDecision::RollAndSnapshot {
+    if !needs_snapshot && writer.trigger.record_sync(txns, bytes, 0) == CheckpointAction::RollAndSnapshot {
         writer.start_snapshot();
     }
     Ok((replica, shared, writer))
@@ -507,7 +507,7 @@ fn request_throttle(config: &ServerConfig) -> WriteThrottle {
 
 fn make_replica(
     config: &ServerConfig,
-    member: Option<(ZabAndTransportSettings, zab::RecoveredZabState)>,
+    member: Option<(EnsembleMemberSettings, zab::RecoveredZabState)>,
     shared: &Arc<SharedReplicaState>,
     now: replica::MonotonicAndWallTime,
 ) -> Result<Replica, ServerError> {

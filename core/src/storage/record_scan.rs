@@ -12,7 +12,7 @@ const PROBE_BYTES: usize = 64 << 10;
 
 /// The result of scanning the rest of a log file for a valid record.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum NextValidRecordSearchResult {
+pub(super) enum LogTailScanResult {
     /// The rest of the file is empty or all zeros.
     Zeros,
     /// The rest of the file contains data, but no valid record with a later zxid.
@@ -29,7 +29,7 @@ pub(super) fn find_next_record(
     from: u64,
     last: Zxid,
     max_entry: usize,
-) -> Result<NextValidRecordSearchResult, Error> {
+) -> Result<LogTailScanResult, Error> {
     let mut window = LogRecordScanBuffer {
         input: disk.read_from(path, from).map_err(Error::io("open", path))?,
         bytes: Vec::new(),
@@ -41,11 +41,7 @@ pub(super) fn find_next_record(
     loop {
         window.fill().map_err(Error::io("read", path))?;
         if window.bytes.is_empty() {
-            return Ok(if only_zeros {
-                NextValidRecordSearchResult::Zeros
-            } else {
-                NextValidRecordSearchResult::Garbage
-            });
+            return Ok(if only_zeros { LogTailScanResult::Zeros } else { LogTailScanResult::Garbage });
         }
         // Fast path: most of the scanned range is preallocated zeros.
         if is_zeros(&window.bytes) {
@@ -58,7 +54,7 @@ pub(super) fn find_next_record(
             if window.at_end { window.bytes.len() } else { window.bytes.len() - window.max_record_bytes + 1 };
         for start in 0..last_start {
             if is_record(&window.bytes[start..], last, max_entry) {
-                return Ok(NextValidRecordSearchResult::RecordAt(window.start + start as u64));
+                return Ok(LogTailScanResult::RecordAt(window.start + start as u64));
             }
         }
         window.discard(last_start);
@@ -174,11 +170,8 @@ mod tests {
             file.write_all_at(&record, at).unwrap();
             file.set_len(200 << 20).unwrap();
             let found = find_next_record(&RealDisk, &path, 1, Zxid(8), 4096).unwrap();
-            assert_eq!(found, NextValidRecordSearchResult::RecordAt(at));
-            assert_eq!(
-                find_next_record(&RealDisk, &path, at + 1, Zxid(8), 4096).unwrap(),
-                NextValidRecordSearchResult::Garbage
-            );
+            assert_eq!(found, LogTailScanResult::RecordAt(at));
+            assert_eq!(find_next_record(&RealDisk, &path, at + 1, Zxid(8), 4096).unwrap(), LogTailScanResult::Garbage);
         }
     }
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::digests::TreeDigestTrustState;
-use super::epoch::{Epochs, NO_HISTORY};
+use super::digests::DigestCheckState;
+use super::epoch::{NO_HISTORY, ZabEpochState};
 use super::members::EnsembleMembership;
 use super::pending_writes::PendingDiskWrites;
 use super::recent_log::{InMemoryTxnLogTail, LogEntry};
@@ -22,7 +22,7 @@ const MAX_TOUCHES: usize = 50_000;
 pub(super) struct ZabPeerCore {
     pub(super) config: ZabConfig,
     pub(super) members: EnsembleMembership,
-    pub(super) epochs: Epochs,
+    pub(super) epochs: ZabEpochState,
     /// The next epoch that this member leads must be above this one, which a learner has accepted. It is not
     /// persisted, because forgetting it only costs another election.
     pub(super) epoch_to_exceed: u32,
@@ -31,16 +31,21 @@ pub(super) struct ZabPeerCore {
     pub(super) oldest_snapshot: Zxid,
     pub(super) outputs: VecDeque<ZabOutput>,
     pub(super) disk: PendingDiskWrites,
-    pub(super) tree: TreeDigestTrustState,
+    pub(super) tree: DigestCheckState,
     /// The time of the last input, in milliseconds.
     pub(super) now_ms: u64,
     touches: BTreeMap<i64, i32>,
 }
 
 impl ZabPeerCore {
-    pub(super) fn new(config: ZabConfig, members: EnsembleMembership, epochs: Epochs, log: InMemoryTxnLogTail) -> Self {
+    pub(super) fn new(
+        config: ZabConfig,
+        members: EnsembleMembership,
+        epochs: ZabEpochState,
+        log: InMemoryTxnLogTail,
+    ) -> Self {
         ZabPeerCore {
-            tree: TreeDigestTrustState { is_copy: config.is_unconfirmed_copy, ..TreeDigestTrustState::default() },
+            tree: DigestCheckState { is_copy: config.is_unconfirmed_copy, ..DigestCheckState::default() },
             config,
             members,
             epochs,
@@ -115,7 +120,7 @@ impl ZabPeerCore {
         self.log.reset(zxid);
         self.oldest_snapshot = zxid;
         self.replace_members(members);
-        self.tree = TreeDigestTrustState { is_copy: true, ..TreeDigestTrustState::default() };
+        self.tree = DigestCheckState { is_copy: true, ..DigestCheckState::default() };
         if self.config.compares_digests {
             self.emit(ZabOutput::UnconfirmedCopy(true));
         }

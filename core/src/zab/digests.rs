@@ -18,7 +18,7 @@ use crate::wire::quorum::{MemberTreeDigest, TreeDigestVerdict};
 
 /// The results of digest checks so far, which indicate whether this member's tree is correct.
 #[derive(Debug, Default)]
-pub(super) struct TreeDigestTrustState {
+pub(super) struct DigestCheckState {
     /// Whether the tree comes from a leader's snapshot and has not been confirmed since.
     pub(super) is_copy: bool,
     /// Whether the tree failed to match a transaction's digest and has not been compared since.
@@ -29,7 +29,7 @@ pub(super) struct TreeDigestTrustState {
     pub(super) disputes: BTreeSet<ServerId>,
 }
 
-impl TreeDigestTrustState {
+impl DigestCheckState {
     /// Clears the doubts about this member's tree that `verdict`, the result of a digest comparison, resolves.
     pub(super) fn record(&mut self, verdict: TreeDigestVerdict) {
         self.is_suspect &= verdict == TreeDigestVerdict::NotCompared;

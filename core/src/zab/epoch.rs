@@ -65,7 +65,7 @@ pub(super) enum ProposedEpochDecision {
 
 /// A member's `acceptedEpoch` and `currentEpoch`, and whether its history is intact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Epochs {
+pub struct ZabEpochState {
     accepted: u32,
     current: u32,
     history: TxnHistoryIntegrity,
@@ -81,7 +81,7 @@ enum TxnHistoryIntegrity {
     Lost,
 }
 
-impl Epochs {
+impl ZabEpochState {
     /// Creates the epochs from the contents of the `acceptedEpoch` and `currentEpoch` files.
     ///
     /// # Errors
@@ -90,25 +90,25 @@ impl Epochs {
         if accepted < current {
             return Err(EpochInconsistencyError::AcceptedBelowCurrent { accepted, current });
         }
-        Ok(Epochs { accepted, current, history: TxnHistoryIntegrity::Intact })
+        Ok(ZabEpochState { accepted, current, history: TxnHistoryIntegrity::Intact })
     }
 
     /// Creates the epochs of a member that may have lost its data. It counts towards no quorum until it has synced with
     /// a leader.
     pub fn without_history(accepted: u32) -> Self {
-        Epochs { accepted, current: 0, history: TxnHistoryIntegrity::Lost }
+        ZabEpochState { accepted, current: 0, history: TxnHistoryIntegrity::Lost }
     }
 
     /// Creates the epochs of an empty member, which is either new or wiped. It votes until it learns that the ensemble
     /// has had a leader, and then behaves like a member without history.
     pub fn unconfirmed() -> Self {
-        Epochs { accepted: 0, current: 0, history: TxnHistoryIntegrity::Unconfirmed }
+        ZabEpochState { accepted: 0, current: 0, history: TxnHistoryIntegrity::Unconfirmed }
     }
 
     /// Returns these epochs for a member that may have lost data since it synced with the leader of `currentEpoch`.
     #[must_use]
     pub fn with_history_lost(self) -> Self {
-        Epochs { history: TxnHistoryIntegrity::Lost, ..self }
+        ZabEpochState { history: TxnHistoryIntegrity::Lost, ..self }
     }
 
     /// Returns false if this member may have lost transactions that it acknowledged. An empty member that may be new
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn epoch_is_accepted_once_and_lower_epochs_are_stale() {
-        let mut epochs = Epochs::default();
+        let mut epochs = ZabEpochState::default();
         assert_eq!(epochs.check_proposed(3), ProposedEpochDecision::Accept);
         epochs.accept(3);
         assert_eq!(
@@ -182,16 +182,19 @@ mod tests {
 
     #[test]
     fn huge_epoch_jump_is_implausible() {
-        let epochs = Epochs::new(7, 7).unwrap_or_default();
+        let epochs = ZabEpochState::new(7, 7).unwrap_or_default();
         assert!(epochs.is_plausible(0) && epochs.is_plausible(7 + MAX_EPOCH_JUMP));
         assert!(!epochs.is_plausible(8 + MAX_EPOCH_JUMP) && !epochs.is_plausible(u32::MAX));
-        let late = Epochs::new(MAX_EPOCH - 1, 0).unwrap_or_default();
+        let late = ZabEpochState::new(MAX_EPOCH - 1, 0).unwrap_or_default();
         assert!(late.is_plausible(MAX_EPOCH - 1) && !late.is_plausible(MAX_EPOCH));
     }
 
     #[test]
     fn accepted_below_current_is_rejected() {
-        assert_eq!(Epochs::new(2, 3), Err(EpochInconsistencyError::AcceptedBelowCurrent { accepted: 2, current: 3 }));
-        assert!(Epochs::new(3, 3).is_ok());
+        assert_eq!(
+            ZabEpochState::new(2, 3),
+            Err(EpochInconsistencyError::AcceptedBelowCurrent { accepted: 2, current: 3 })
+        );
+        assert!(ZabEpochState::new(3, 3).is_ok());
     }
 }

@@ -52,7 +52,7 @@ mod sync_plan;
 
 pub use config::ZabConfig;
 pub use election::UnavailableVoters;
-pub use epoch::{EpochInconsistencyError, Epochs};
+pub use epoch::{EpochInconsistencyError, ZabEpochState};
 pub use error::ProposeError;
 pub use input::ZabInput;
 pub use leader::{AggregateLearnerStats, LeadershipTransferError, LearnerProgress};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::core::ZabPeerCore;
 use super::election::{ElectionVote, FastLeaderElection};
-use super::epoch::{EpochInconsistencyError, Epochs, MAX_EPOCH};
+use super::epoch::{EpochInconsistencyError, MAX_EPOCH, ZabEpochState};
 use super::leader::{Leader, ReadIndexRequest};
 use super::learner::Learner;
 use super::members::EnsembleMembership;
@@ -31,7 +31,7 @@ const MAX_EARLY_LEARNERS: usize = 64;
 #[derive(Debug)]
 pub struct RecoveredZabState {
     /// The contents of the epoch files.
-    pub epochs: Epochs,
+    pub epochs: ZabEpochState,
     /// The tail of the transaction log.
     pub log: InMemoryTxnLogTail,
     /// The zxid of the oldest snapshot on disk. The log cannot be truncated below it, because the state could not be
@@ -111,7 +111,7 @@ impl ZabPeer {
         let members = EnsembleMembership::standalone(server_id);
         // A standalone server has no learners to sync, so the window keeps no committed entries.
         let log = InMemoryTxnLogTail::new(last, Vec::new(), 0, 0);
-        let mut peer = Self::looking(ZabPeerCore::new(config, members, Epochs::default(), log));
+        let mut peer = Self::looking(ZabPeerCore::new(config, members, ZabEpochState::default(), log));
         peer.state = ZabRoleState::Leading(Box::new(Leader::standalone(&peer.core, now_ms)));
         peer
     }
@@ -322,7 +322,7 @@ impl ZabPeer {
     }
 
     /// Returns the accepted and the current epoch.
-    pub fn epochs(&self) -> Epochs {
+    pub fn epochs(&self) -> ZabEpochState {
         self.core.epochs
     }
 

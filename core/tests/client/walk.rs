@@ -14,14 +14,14 @@ use menagerie_core::wire::{OpCode, Stat};
 use crate::scripted::{ScriptedConnection, ScriptedServer, TEST_TIMEOUT, data};
 
 /// The child names of each znode, by path. A path that is not a key does not exist.
-type FakeTreeChildrenByPath = BTreeMap<String, Vec<String>>;
+type FakeTree = BTreeMap<String, Vec<String>>;
 
-fn tree(nodes: &[(&str, &[&str])]) -> FakeTreeChildrenByPath {
+fn tree(nodes: &[(&str, &[&str])]) -> FakeTree {
     nodes.iter().map(|(path, names)| ((*path).into(), names.iter().map(|name| (*name).into()).collect())).collect()
 }
 
 /// Answers one `getChildren2` request and returns its path.
-async fn answer_one(connection: &mut ScriptedConnection, tree: &FakeTreeChildrenByPath) -> String {
+async fn answer_one(connection: &mut ScriptedConnection, tree: &FakeTree) -> String {
     let request = connection.expect(OpCode::GetChildren2).await;
     let path = WatchableReadRequest::from_bytes(&request.record).unwrap().path;
     match tree.get(&path) {
@@ -35,7 +35,7 @@ async fn answer_one(connection: &mut ScriptedConnection, tree: &FakeTreeChildren
 }
 
 /// Spawns a task that answers requests until the connection closes.
-fn serve(mut connection: ScriptedConnection, tree: FakeTreeChildrenByPath) {
+fn serve(mut connection: ScriptedConnection, tree: FakeTree) {
     tokio::spawn(async move {
         loop {
             answer_one(&mut connection, &tree).await;
@@ -83,7 +83,7 @@ async fn requests_in_flight_are_bounded() {
     let server = ScriptedServer::start().await;
     let (client, mut connection) = server.connect().await;
     let names: Vec<String> = (0..1000).map(|n| format!("{n:04}")).collect();
-    let mut tree: FakeTreeChildrenByPath = names.iter().map(|name| (format!("/{name}"), Vec::new())).collect();
+    let mut tree: FakeTree = names.iter().map(|name| (format!("/{name}"), Vec::new())).collect();
     tree.insert("/".into(), names);
     let mut walk = client.walk("/");
     let (root, _) = tokio::join!(walk.next(), answer_one(&mut connection, &tree));

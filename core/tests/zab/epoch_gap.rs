@@ -5,7 +5,7 @@
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{
-    Epochs, InMemoryTxnLogTail, RecoveredZabState, ServerId, ZabConfig, ZabInput, ZabPeer, ZabRole,
+    InMemoryTxnLogTail, RecoveredZabState, ServerId, ZabConfig, ZabEpochState, ZabInput, ZabPeer, ZabRole,
 };
 
 use super::network::{InMemoryZabMember, InMemoryZabNetwork};
@@ -18,7 +18,8 @@ const OBSERVER: ServerId = 4;
 /// before that voter had reconnected. Each election added one to the epoch, so a gap of 10,000 took over an hour.
 #[test]
 fn voter_with_an_older_history_costs_few_elections() {
-    let (damaged, empty) = (Epochs::new(10_003, 1).unwrap().with_history_lost(), Epochs::new(10_003, 0).unwrap());
+    let (damaged, empty) =
+        (ZabEpochState::new(10_003, 1).unwrap().with_history_lost(), ZabEpochState::new(10_003, 0).unwrap());
     for seed in 0..SEEDS {
         for epochs in [damaged, empty] {
             let mut net = ensemble_joined_by(3, epochs, Zxid::ZERO, seed);
@@ -32,7 +33,8 @@ fn voter_with_an_older_history_costs_few_elections() {
 #[test]
 fn damaged_voter_with_a_newer_history_costs_no_election() {
     for seed in 0..SEEDS {
-        let mut net = ensemble_joined_by(3, Epochs::new(10_003, 10_002).unwrap().with_history_lost(), Zxid::ZERO, seed);
+        let mut net =
+            ensemble_joined_by(3, ZabEpochState::new(10_003, 10_002).unwrap().with_history_lost(), Zxid::ZERO, seed);
         run_until(&mut net, |net| net.members[&3].peer.has_refused_leader());
         assert_eq!(net.members[&2].role, ZabRole::Leading { epoch: 2 }, "seed {seed}");
     }
@@ -41,7 +43,7 @@ fn damaged_voter_with_a_newer_history_costs_no_election() {
 #[test]
 fn restored_voter_that_misses_the_election_is_not_outranked() {
     for seed in 0..SEEDS {
-        let mut net = ensemble_joined_by(3, Epochs::new(1_001, 1_001).unwrap(), Zxid::new(1_001, 7), seed);
+        let mut net = ensemble_joined_by(3, ZabEpochState::new(1_001, 1_001).unwrap(), Zxid::new(1_001, 7), seed);
         while net.members[&2].role != ZabRole::Looking {
             assert!(net.step(), "seed {seed}: the leader did not step down");
         }
@@ -56,7 +58,7 @@ fn restored_voter_that_misses_the_election_is_not_outranked() {
 fn observer_with_an_older_history_joins_after_few_elections() {
     for seed in 0..SEEDS {
         for accepted in [3, 10_003] {
-            let mut net = ensemble_joined_by(OBSERVER, Epochs::new(accepted, 1).unwrap(), Zxid::new(1, 1), seed);
+            let mut net = ensemble_joined_by(OBSERVER, ZabEpochState::new(accepted, 1).unwrap(), Zxid::new(1, 1), seed);
             run_until(&mut net, |net| matches!(net.members[&OBSERVER].role, ZabRole::Observing { .. }));
             assert!(net.members[&2].peer.elections_ended() <= 4, "seed {seed}: acceptedEpoch {accepted}");
         }
@@ -67,15 +69,15 @@ fn observer_with_an_older_history_joins_after_few_elections() {
 #[test]
 fn observer_with_a_newer_history_refuses_the_leader() {
     for seed in 0..SEEDS {
-        let mut net = ensemble_joined_by(OBSERVER, Epochs::new(9, 9).unwrap(), Zxid::new(9, 7), seed);
+        let mut net = ensemble_joined_by(OBSERVER, ZabEpochState::new(9, 9).unwrap(), Zxid::new(9, 7), seed);
         run_until(&mut net, |net| net.members[&OBSERVER].peer.has_refused_leader());
         assert_eq!(net.members[&2].role, ZabRole::Leading { epoch: 2 }, "seed {seed}");
     }
 }
 
 /// Lets member 2 lead member 1 in epoch 2, and then starts member `id` with `epochs` and a log that ends at `last`.
-fn ensemble_joined_by(id: ServerId, epochs: Epochs, last: Zxid, seed: u64) -> InMemoryZabNetwork {
-    let peers = (1..=2).map(|id| start(id, Epochs::new(1, 1).unwrap(), Zxid::new(1, 1), 0));
+fn ensemble_joined_by(id: ServerId, epochs: ZabEpochState, last: Zxid, seed: u64) -> InMemoryZabNetwork {
+    let peers = (1..=2).map(|id| start(id, ZabEpochState::new(1, 1).unwrap(), Zxid::new(1, 1), 0));
     let mut net = InMemoryZabNetwork::from_peers(peers, seed);
     run_until(&mut net, |net| net.leader() == Some(2));
     let peer = start(id, epochs, last, net.now_ms);
@@ -84,7 +86,7 @@ fn ensemble_joined_by(id: ServerId, epochs: Epochs, last: Zxid, seed: u64) -> In
     net
 }
 
-fn start(id: ServerId, epochs: Epochs, last: Zxid, now_ms: u64) -> ZabPeer {
+fn start(id: ServerId, epochs: ZabEpochState, last: Zxid, now_ms: u64) -> ZabPeer {
     let ensemble: EnsembleConfig =
         "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer".parse().unwrap();
     let log = InMemoryTxnLogTail::new(last, Vec::new(), 99, usize::MAX);

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{
-    Epochs, InMemoryTxnLogTail, QuorumLinkId, RecoveredZabState, ServerId, ZabConfig, ZabInput, ZabOutput, ZabPeer,
-    ZabRole,
+    InMemoryTxnLogTail, QuorumLinkId, RecoveredZabState, ServerId, ZabConfig, ZabEpochState, ZabInput, ZabOutput,
+    ZabPeer, ZabRole,
 };
 
 /// An upper bound on the steps that any test needs to become idle.
@@ -58,7 +58,7 @@ impl InMemoryZabNetwork {
         let ensemble: EnsembleConfig = lines.join("\n").parse().unwrap();
         let start = |id| {
             let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 99, usize::MAX);
-            let recovered = RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO };
+            let recovered = RecoveredZabState { epochs: ZabEpochState::default(), log, oldest_snapshot: Zxid::ZERO };
             ZabPeer::new(ZabConfig::new(id, ensemble.clone()), recovered, 0).unwrap()
         };
         InMemoryZabNetwork::from_peers((1..=voters).map(start), seed)

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{
-    Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ServerId, ZabConfig, ZabPeer, ZabRole,
+    InMemoryTxnLogTail, LogEntry, RecoveredZabState, ServerId, ZabConfig, ZabEpochState, ZabPeer, ZabRole,
 };
 
 use super::network::{InMemoryZabMember, InMemoryZabNetwork};
@@ -92,7 +92,7 @@ fn initial_list(epoch: u32) -> EnsembleConfig {
 
 fn empty_peer(config: ZabConfig, accepted: u32, current: u32) -> ZabPeer {
     let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 99, usize::MAX);
-    let epochs = Epochs::new(accepted, current).unwrap();
+    let epochs = ZabEpochState::new(accepted, current).unwrap();
     ZabPeer::new(config, RecoveredZabState { epochs, log, oldest_snapshot: Zxid::ZERO }, 0).unwrap()
 }
 
@@ -122,6 +122,10 @@ fn start_peer(id: ServerId, active: &BTreeSet<ServerId>, next: &BTreeSet<ServerI
         std::str::from_utf8(payload).ok()?.parse().ok().filter(|it: &EnsembleConfig| !it.members.is_empty())
     };
     let config = ZabConfig { parse_reconfig: Some(read), ..ZabConfig::new(id, config_text(active).parse().unwrap()) };
-    ZabPeer::new(config, RecoveredZabState { epochs: Epochs::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO }, 0)
-        .unwrap()
+    ZabPeer::new(
+        config,
+        RecoveredZabState { epochs: ZabEpochState::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO },
+        0,
+    )
+    .unwrap()
 }

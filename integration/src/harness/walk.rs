@@ -12,7 +12,7 @@ use crate::TestResult;
 
 /// The client-visible state of one znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ZnodeDataStatAndAcl {
+pub struct ObservedZnode {
     /// The znode's data.
     pub data: Bytes,
     /// The znode's complete `Stat`.
@@ -26,7 +26,7 @@ const BATCH_SIZE: usize = 64;
 
 /// Reads every znode, including the root and the `/zookeeper` subtree. The tree must not change meanwhile: a concurrent
 /// delete causes an error.
-pub async fn read_tree(client: &Client) -> Result<BTreeMap<String, ZnodeDataStatAndAcl>, Error> {
+pub async fn read_tree(client: &Client) -> Result<BTreeMap<String, ObservedZnode>, Error> {
     let mut tree = BTreeMap::new();
     let mut unvisited = vec!["/".to_owned()];
     while !unvisited.is_empty() {
@@ -43,17 +43,14 @@ pub async fn read_tree(client: &Client) -> Result<BTreeMap<String, ZnodeDataStat
             let (data, stat) = data.await?;
             let (acl, _) = acl.await?;
             unvisited.extend(children.await?.iter().map(|name| path::join(&path, name)));
-            tree.insert(path, ZnodeDataStatAndAcl { data, stat, acl });
+            tree.insert(path, ObservedZnode { data, stat, acl });
         }
     }
     Ok(tree)
 }
 
 /// Returns a description of each path at which the trees differ.
-pub fn differences(
-    left: &BTreeMap<String, ZnodeDataStatAndAcl>,
-    right: &BTreeMap<String, ZnodeDataStatAndAcl>,
-) -> Vec<String> {
+pub fn differences(left: &BTreeMap<String, ObservedZnode>, right: &BTreeMap<String, ObservedZnode>) -> Vec<String> {
     let paths: BTreeSet<&String> = left.keys().chain(right.keys()).collect();
     let differing = paths.into_iter().filter(|path| left.get(*path) != right.get(*path));
     differing.map(|path| format!("{path}:\n  {:?}\n  {:?}", left.get(path), right.get(path))).collect()
@@ -64,7 +61,7 @@ pub async fn restart_and_compare(
     server: &mut ServerProcess,
     software: &ServerSoftware,
     session: &Client,
-    expected: &BTreeMap<String, ZnodeDataStatAndAcl>,
+    expected: &BTreeMap<String, ObservedZnode>,
 ) -> TestResult {
     let (id, name) = (session.session_id(), software.name());
     tokio::task::block_in_place(|| server.start_again_as(software.clone()))?;
@@ -88,11 +85,11 @@ mod tests {
     use bytes::Bytes;
     use menagerie_core::wire::{Acl, Stat};
 
-    use super::{ZnodeDataStatAndAcl, differences};
+    use super::{ObservedZnode, differences};
 
     #[test]
     fn differences_include_changed_and_missing_znodes() {
-        let znode = ZnodeDataStatAndAcl { data: Bytes::from_static(b"x"), stat: Stat::default(), acl: Acl::open() };
+        let znode = ObservedZnode { data: Bytes::from_static(b"x"), stat: Stat::default(), acl: Acl::open() };
         let mut changed = znode.clone();
         changed.stat.cversion += 1;
         let left = BTreeMap::from([("/a".to_owned(), znode.clone()), ("/b".to_owned(), znode.clone())]);

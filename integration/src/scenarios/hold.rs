@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use menagerie_core::client::Client;
-use menagerie_recipes::election::ElectionWinnerContext;
+use menagerie_recipes::election::LeadershipContext;
 use menagerie_recipes::{GuardLossReason, GuardLossSignal, HeldResource};
 use tokio::time::Instant;
 
@@ -38,7 +38,7 @@ impl HeldResourceStatus for HeldResource {
     }
 }
 
-impl HeldResourceStatus for ElectionWinnerContext {
+impl HeldResourceStatus for LeadershipContext {
     fn owner(&self) -> (i64, &Client) {
         (self.epoch().number(), self.client())
     }

@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 
 use super::actor::RecipeScenarioActor;
-use super::check::commits::SimCommittedLogAndTree;
+use super::check::commits::SimCommittedState;
 use super::check::{RecipeHistory, RecipeViolation};
 use super::failure::ScenarioResult;
 use super::history::RecipeHistoryEvent;
@@ -45,7 +45,7 @@ pub trait RecipeScenario: Send + Sync {
     }
 
     /// Compares the history with the committed transactions and the final tree. Only the simulation calls this.
-    fn check_commits(&self, _history: &RecipeHistory, _commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, _commits: &SimCommittedState<'_>) -> ScenarioResult {
         Ok(())
     }
 

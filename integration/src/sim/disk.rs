@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::{
-    DiskWriteSeq, Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ZabConfig, ZabDiskWrite,
+    DiskWriteSeq, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ZabConfig, ZabDiskWrite, ZabEpochState,
 };
 
 use super::consensus_bugs::ConsensusSimBug;
@@ -242,7 +242,7 @@ impl SimDisk {
         let last = state.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         // If the epoch files were never written, a server uses the epoch of its last transaction.
         let accepted = (*accepted).max(last.epoch()).max(*current);
-        let epochs = Epochs::new(accepted, *current).map_err(|error| error.to_string())?;
+        let epochs = ZabEpochState::new(accepted, *current).map_err(|error| error.to_string())?;
         let epochs = if self.durable.is_lost { epochs.with_history_lost() } else { epochs };
         let recent = log.len().saturating_sub(config.window_entries);
         let before = log[..recent].last().or(snapshot.last()).map_or(Zxid::ZERO, |(zxid, _)| *zxid);

@@ -17,7 +17,7 @@ const MAX_REEXPORT_DEPTH: usize = 12;
 /// Returns the groups of sibling modules that import each other, directly or indirectly, as paths like `client::call`.
 pub fn find(crate_name: &str, sources: &[RustSourceFile]) -> Vec<Vec<String>> {
     let modules =
-        sources.iter().map(|source| (module_of(&source.path), RustFileItemsAndImports::read(&source.text))).collect();
+        sources.iter().map(|source| (module_of(&source.path), SourceFileSymbols::read(&source.text))).collect();
     let graph = ModuleGraph { crate_name, modules };
     let mut imports = BTreeMap::<RustItemPath, BTreeSet<RustItemPath>>::new();
     for from in graph.modules.keys() {
@@ -56,7 +56,7 @@ fn reachable_from<'a>(
 
 struct ModuleGraph<'a> {
     crate_name: &'a str,
-    modules: BTreeMap<RustItemPath, RustFileItemsAndImports>,
+    modules: BTreeMap<RustItemPath, SourceFileSymbols>,
 }
 
 impl ModuleGraph<'_> {
@@ -113,7 +113,7 @@ fn module_of(path: &str) -> RustItemPath {
 
 /// The items that one Rust source file defines, and the paths that it imports or refers to.
 #[derive(Debug, Default)]
-struct RustFileItemsAndImports {
+struct SourceFileSymbols {
     defined: BTreeSet<String>,
     /// The imported or re-exported paths, each with its local name.
     uses: Vec<(RustItemPath, String)>,
@@ -121,10 +121,10 @@ struct RustFileItemsAndImports {
     paths: Vec<RustItemPath>,
 }
 
-impl RustFileItemsAndImports {
+impl SourceFileSymbols {
     fn read(text: &str) -> Self {
         let code = without_comments(text);
-        let mut module = RustFileItemsAndImports::default();
+        let mut module = SourceFileSymbols::default();
         let mut body = String::new();
         let mut import = String::new();
         let mut lines = code.lines().map(str::trim).peekable();

@@ -5,9 +5,9 @@ use std::ops::ControlFlow;
 use menagerie_core::client::Client;
 
 use super::candidate::CandidateOptions;
-use super::{CampaignBuilder, ElectionNamingScheme, ElectionRunBuilder, ElectionWinnerContext, LeaderWatcher};
+use super::{CampaignBuilder, ElectionNamingScheme, ElectionRunBuilder, LeaderWatcher, LeadershipContext};
 use crate::common::error::Error;
-use crate::guard::revocation_request::RevocationRequestEncoding;
+use crate::guard::revocation_request::RevocationWriteMode;
 use crate::session::ambient::{self, on_client};
 use crate::wait_queue::contenders::{ContenderInfo, ContenderStream, list, watch_contenders};
 use crate::wait_queue::revocation::request_first;
@@ -41,7 +41,7 @@ impl Election {
     /// Runs `work` whenever candidate `id` is the leader of the election at `path`. See [`ElectionHandle::run`].
     pub fn run<'a, F, W, R>(path: impl Into<String>, id: impl Into<String>, work: F) -> ElectionRunBuilder<'a, F>
     where
-        F: FnMut(ElectionWinnerContext) -> W + 'a,
+        F: FnMut(LeadershipContext) -> W + 'a,
         W: Future<Output = ControlFlow<R>>,
     {
         Election::at(path).run(id, work)
@@ -134,7 +134,7 @@ impl ElectionHandle {
     /// variables (`async |leader| …`) if the run is awaited in place. It must own its data if the run is spawned.
     pub fn run<'a, F, W, R>(&self, id: impl Into<String>, work: F) -> ElectionRunBuilder<'a, F>
     where
-        F: FnMut(ElectionWinnerContext) -> W + 'a,
+        F: FnMut(LeadershipContext) -> W + 'a,
         W: Future<Output = ControlFlow<R>>,
     {
         ElectionRunBuilder::new(self.candidate(id), work)
@@ -202,7 +202,7 @@ impl ElectionHandle {
     /// Asks the current leader to resign. Returns that leader, or `None` if there is none.
     ///
     /// The leader receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation) or
-    /// [`ElectionWinnerContext::revocation`], and may ignore it unless it set [`CampaignBuilder::revoke_after`] or
+    /// [`LeadershipContext::revocation`], and may ignore it unless it set [`CampaignBuilder::revoke_after`] or
     /// [`ElectionRunBuilder::revoke_after`]. The request does not overwrite the leader's id. Works only for candidates
     /// that use [`ElectionNamingScheme::Latch`].
     ///
@@ -218,8 +218,7 @@ impl ElectionHandle {
         profile: ElectionNamingScheme,
         reason: &str,
     ) -> Result<Option<ContenderInfo>, Error> {
-        request_first(&self.client().await?, &self.path, &profile.naming(), RevocationRequestEncoding::Append, reason)
-            .await
+        request_first(&self.client().await?, &self.path, &profile.naming(), RevocationWriteMode::Append, reason).await
     }
 
     fn candidate(&self, id: impl Into<String>) -> CandidateOptions {

@@ -62,8 +62,8 @@ impl LeadershipGuard {
 
     /// Returns a cloneable context for the leader's work. The context does not keep the leadership alive. Once it has
     /// reported a loss it stays lost, so get a new one after `regain`.
-    pub fn context(&self) -> ElectionWinnerContext {
-        ElectionWinnerContext {
+    pub fn context(&self) -> LeadershipContext {
+        LeadershipContext {
             client: self.held.client().clone(),
             directory: self.directory.clone(),
             path: self.held.path().to_owned(),
@@ -75,12 +75,12 @@ impl LeadershipGuard {
     }
 
     /// Starts a multi that is applied only if this candidate is still the leader. See
-    /// [`ElectionWinnerContext::fenced`].
+    /// [`LeadershipContext::fenced`].
     pub fn fenced(&self) -> FencedMulti {
         self.context().fenced()
     }
 
-    /// Publishes `data` to the election's observers. See [`ElectionWinnerContext::proclaim`].
+    /// Publishes `data` to the election's observers. See [`LeadershipContext::proclaim`].
     pub async fn proclaim(&self, data: impl Into<Bytes>) -> Result<(), Error> {
         self.context().proclaim(data).await
     }
@@ -151,7 +151,7 @@ impl Deref for LeadershipGuard {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct ElectionWinnerContext {
+pub struct LeadershipContext {
     client: Client,
     directory: String,
     path: String,
@@ -161,7 +161,7 @@ pub struct ElectionWinnerContext {
     shutdown: ShutdownSignal,
 }
 
-impl ElectionWinnerContext {
+impl LeadershipContext {
     /// Returns the leader's candidate id.
     pub fn id(&self) -> &str {
         &self.id
@@ -193,7 +193,7 @@ impl ElectionWinnerContext {
     }
 
     pub(super) fn with_shutdown(self, shutdown: &ShutdownSignal) -> Self {
-        ElectionWinnerContext { shutdown: shutdown.clone(), ..self }
+        LeadershipContext { shutdown: shutdown.clone(), ..self }
     }
 
     /// Waits until another client asks this leader to resign. See [`HeldResource::revocation`].

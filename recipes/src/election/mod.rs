@@ -21,7 +21,7 @@
 //!   [`GuardLossPolicy`](crate::GuardLossPolicy). If the session survives, the leader can continue with the same znode
 //!   and epoch: [`Election::run`] does this automatically, and [`LeadershipGuard::regain`] does it on request. After
 //!   session expiry, `run` campaigns again as a new candidate in a new session. A [`LeadershipGuard`] does not.
-//! * **Fencing.** Use [`LeadershipGuard::fenced`] or [`ElectionWinnerContext::fenced`] for writes to znodes, and
+//! * **Fencing.** Use [`LeadershipGuard::fenced`] or [`LeadershipContext::fenced`] for writes to znodes, and
 //!   [`LeadershipGuard::epoch`] for external resources.
 //! * **Cancel safety.** Dropping a future or guard at any point leaves no znode or watch behind. `run` cancels the work
 //!   when the leadership is lost.
@@ -45,6 +45,6 @@ pub use campaign::CampaignBuilder;
 pub use candidate::ElectionNamingScheme;
 pub use handle::{Election, ElectionHandle};
 pub use jitter::ElectionJoinJitter;
-pub use leadership::{ElectionWinnerContext, LeadershipGuard};
+pub use leadership::{LeadershipContext, LeadershipGuard};
 pub use observe::{LeaderInfo, LeaderWatcher};
 pub use run::{CandidateRole, ElectionRunBuilder};

@@ -51,7 +51,7 @@ pub struct LeaderInfo {
     pub session: i64,
     /// The time at which the leader became a candidate, by the server's clock.
     pub since: SystemTime,
-    /// The data that the leader has [proclaimed](super::ElectionWinnerContext::proclaim), if any.
+    /// The data that the leader has [proclaimed](super::LeadershipContext::proclaim), if any.
     pub proclamation: Option<Bytes>,
 }
 
@@ -158,10 +158,10 @@ impl WatchedStateSource for CurrentLeaderReader {
 
 /// The leader and the watches that cover it, or `None` if the election changed between two reads and must be read
 /// again.
-type LeaderInfoAndWatches = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
+type LeaderObservation = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
 
 impl CurrentLeaderReader {
-    async fn try_read(&mut self) -> Result<LeaderInfoAndWatches, Error> {
+    async fn try_read(&mut self) -> Result<LeaderObservation, Error> {
         let (proclamation, proclamation_watch) =
             match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
                 Ok((proclamation, _, watch)) => (proclamation, watch),
@@ -196,14 +196,14 @@ impl CurrentLeaderReader {
         }
     }
 
-    async fn watch_missing_directory(&self) -> Result<LeaderInfoAndWatches, Error> {
+    async fn watch_missing_directory(&self) -> Result<LeaderObservation, Error> {
         let (stat, watch) = until_answered(|| self.client.exists_and_watch(&self.path)).await?;
         Ok(stat.is_none().then(|| (vec![watch], None)))
     }
 
     /// Watches the child list. This is needed only while there is no leader; otherwise a new candidate cannot change
     /// the result.
-    async fn watch_for_candidates(&self, proclamation: OneshotWatch) -> Result<LeaderInfoAndWatches, Error> {
+    async fn watch_for_candidates(&self, proclamation: OneshotWatch) -> Result<LeaderObservation, Error> {
         match until_answered(|| self.client.get_children_and_watch(&self.path)).await {
             Ok((names, _, watch)) => {
                 let is_empty = contenders(&self.naming, &self.path, names)?.is_empty();

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tracing::{Instrument, Span, debug, debug_span};
 
 use super::candidate::{CandidateOptions, candidate_options};
-use super::{ElectionWinnerContext, LeadershipGuard};
+use super::{LeadershipContext, LeadershipGuard};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::ResettingBackoff;
 use crate::common::shutdown::ShutdownSignal;
@@ -103,13 +103,13 @@ impl<F> ElectionRunBuilder<'_, F> {
 
 impl<F, W, R> ElectionRunBuilder<'_, F>
 where
-    F: FnMut(ElectionWinnerContext) -> W,
+    F: FnMut(LeadershipContext) -> W,
     W: Future<Output = ControlFlow<R>>,
 {
     /// Runs the election until `shutdown` resolves, and then shuts down gracefully.
     ///
     /// A waiting candidate leaves the queue. A leader is notified through
-    /// [`ElectionWinnerContext::shutdown_requested`], keeps the leadership until its work finishes, and then resigns.
+    /// [`LeadershipContext::shutdown_requested`], keeps the leadership until its work finishes, and then resigns.
     /// There is no time limit for the work. Returns `Some` if the work returned `ControlFlow::Break`, and `None`
     /// otherwise.
     ///
@@ -145,7 +145,7 @@ where
 
 impl<'a, F, W, R> IntoFuture for ElectionRunBuilder<'a, F>
 where
-    F: FnMut(ElectionWinnerContext) -> W + Send + 'a,
+    F: FnMut(LeadershipContext) -> W + Send + 'a,
     W: Future<Output = ControlFlow<R>> + Send + 'a,
     R: Send + 'a,
 {
@@ -194,7 +194,7 @@ async fn run<F, W, R>(
     shutdown: ShutdownSignal,
 ) -> Result<Option<R>, Error>
 where
-    F: FnMut(ElectionWinnerContext) -> W,
+    F: FnMut(LeadershipContext) -> W,
     W: Future<Output = ControlFlow<R>>,
 {
     let Some(client) = shutdown.run_until_requested(candidate.client()).await else { return Ok(None) };
@@ -231,7 +231,7 @@ async fn run_term<F, W, R>(
     shutdown: &ShutdownSignal,
 ) -> Result<ControlFlow<R>, Error>
 where
-    F: FnMut(ElectionWinnerContext) -> W,
+    F: FnMut(LeadershipContext) -> W,
     W: Future<Output = ControlFlow<R>>,
 {
     let _absent_on_drop = CandidateRoleResetGuard(role);

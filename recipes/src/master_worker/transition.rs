@@ -50,7 +50,7 @@ pub(super) struct TaskAssignment {
 
 /// The end of an assignment, ready to be written.
 #[derive(Debug)]
-pub(super) struct EndAssignmentOps {
+pub(super) struct PreparedAssignmentEnd {
     assignment: TaskAssignment,
     ending: TaskAssignmentEndReason,
     ops: Vec<MasterWorkerMultiOp>,
@@ -90,7 +90,7 @@ impl TaskAssignment {
         mut self,
         paths: &MasterWorkerPaths,
         result: Result<Bytes, HandlerError>,
-    ) -> EndAssignmentOps {
+    ) -> PreparedAssignmentEnd {
         let error = match result {
             Ok(output) => return self.end(paths, TaskAssignmentEndReason::Done(output)),
             Err(error) => error,
@@ -107,13 +107,13 @@ impl TaskAssignment {
     }
 
     /// Ends the assignment without using an attempt.
-    pub(super) fn hand_back(mut self, paths: &MasterWorkerPaths) -> EndAssignmentOps {
+    pub(super) fn hand_back(mut self, paths: &MasterWorkerPaths) -> PreparedAssignmentEnd {
         self.record.options.delay = Duration::ZERO;
         self.end(paths, TaskAssignmentEndReason::HandBack)
     }
 
     /// Ends the assignment of a worker that has died. `was_alone` is whether the worker had no other task.
-    pub(super) fn after_death(mut self, paths: &MasterWorkerPaths, was_alone: bool) -> EndAssignmentOps {
+    pub(super) fn after_death(mut self, paths: &MasterWorkerPaths, was_alone: bool) -> PreparedAssignmentEnd {
         let TaskRecord { history, options, .. } = &mut self.record;
         let is_failure = was_alone || history.deaths >= MAX_UNCOUNTED_DEATHS;
         if is_failure {
@@ -138,9 +138,9 @@ impl TaskAssignment {
         transition
     }
 
-    fn end(self, paths: &MasterWorkerPaths, ending: TaskAssignmentEndReason) -> EndAssignmentOps {
+    fn end(self, paths: &MasterWorkerPaths, ending: TaskAssignmentEndReason) -> PreparedAssignmentEnd {
         let ops = self.ops(paths, &ending);
-        EndAssignmentOps { assignment: self, ending, ops, replaced: Vec::new() }
+        PreparedAssignmentEnd { assignment: self, ending, ops, replaced: Vec::new() }
     }
 
     fn ops(&self, paths: &MasterWorkerPaths, ending: &TaskAssignmentEndReason) -> Vec<MasterWorkerMultiOp> {
@@ -184,7 +184,7 @@ impl TaskAssignment {
     }
 }
 
-impl EndAssignmentOps {
+impl PreparedAssignmentEnd {
     /// Returns the transition that only deletes the assignment, for a task that is finished or deleted.
     pub(super) fn unassign(paths: &MasterWorkerPaths, worker: &str, task: &str) -> Self {
         let (worker, task) = (worker.to_owned(), task.to_owned());

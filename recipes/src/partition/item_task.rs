@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
 use super::share::{
-    PartitionReleaseResultSender, PartitionShareGuard, PartitionShareRecallSignal, UndeliveredPartitionItem,
+    PartitionReleaseResultSender, PartitionShareGuard, PartitionShareRecallSignal, PendingPartitionShare,
 };
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry;
@@ -35,7 +35,7 @@ pub(super) struct PartitionMemberOptions {
 }
 
 /// The channel that delivers shares to the application.
-pub(super) type AcquiredPartitionItemSender = mpsc::Sender<Result<UndeliveredPartitionItem, Error>>;
+pub(super) type AcquiredPartitionItemSender = mpsc::Sender<Result<PendingPartitionShare, Error>>;
 
 /// The task that manages one item while it is assigned to this member.
 pub(super) struct PartitionItemLockTask {
@@ -120,7 +120,7 @@ impl PartitionItemLockTask {
         let _release_on_drop = ReleasePartitionItemOnDrop(Arc::downgrade(&held));
         let (share, mut on_release) =
             PartitionShareGuard::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
-        let offer = UndeliveredPartitionItem::new(share);
+        let offer = PendingPartitionShare::new(share);
         let reply = tokio::select! {
             biased;
             reply = async {

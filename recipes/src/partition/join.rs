@@ -13,7 +13,7 @@ use super::PartitionShareStream;
 use super::assignment::MemberPartitionAssignment;
 use super::item_task::PartitionMemberOptions;
 use super::member_task::{PartitionItemSupervisor, PartitionMemberTask};
-use super::membership::{WorkPartitionerMembers, watch_members};
+use super::membership::{PartitionMembership, watch_members};
 use super::shares::check_items;
 use crate::common::error::Error;
 use crate::common::paths::check_name;
@@ -162,7 +162,7 @@ impl PartitionJoinBuilder {
         let (assignment, assignment_receiver) = watch::channel(MemberPartitionAssignment::default());
         let membership_stream = watch_members(client.clone(), members, rebalance_delay);
         let (options, item_tasks) = (Arc::new(options), PartitionItemSupervisor::new(offer_sender));
-        let membership = WorkPartitionerMembers { client: client.bind_session(), members: Vec::new() };
+        let membership = PartitionMembership { client: client.bind_session(), members: Vec::new() };
         client.spawn(
             PartitionMemberTask { node, membership_stream, membership, options, items, item_tasks, assignment }
                 .run(leave_receiver),

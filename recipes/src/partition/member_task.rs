@@ -13,7 +13,7 @@ use tracing::debug;
 
 use super::assignment::{MemberPartitionAssignment, assign_items};
 use super::item_task::{AcquiredPartitionItemSender, PartitionItemLockTask, PartitionMemberOptions};
-use super::membership::{PartitionMembershipStream, WorkPartitionerMembers};
+use super::membership::{PartitionMembership, PartitionMembershipStream};
 use super::share::PartitionShareRecallSignal;
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_channel::DrainOnDropReceiver;
@@ -31,7 +31,7 @@ pub(super) struct PartitionMemberTask {
     pub(super) node: NodeKeeper,
     pub(super) membership_stream: PartitionMembershipStream,
     /// The latest value from the membership stream.
-    pub(super) membership: WorkPartitionerMembers,
+    pub(super) membership: PartitionMembership,
     pub(super) options: Arc<PartitionMemberOptions>,
     /// All items of the partition, including the items assigned to other members. Only the latest set is kept.
     pub(super) items: watch::Receiver<Arc<BTreeSet<String>>>,
@@ -155,7 +155,7 @@ impl PartitionMemberTask {
     fn rebalance(&mut self) {
         // Clone the `Arc`, because a borrow would block `set_items` during the computation.
         let items = Arc::clone(&self.items.borrow_and_update());
-        let WorkPartitionerMembers { client, members } = &self.membership;
+        let PartitionMembership { client, members } = &self.membership;
         let (id, session) = (&self.options.id, client.session_id());
         // Compare the session too: another session may own this ID while this member waits for it.
         let is_registered = members.iter().any(|member| member.id == *id && member.session == session);

@@ -13,7 +13,7 @@ use crate::session::binding::next_session;
 use crate::watch::children::ChildrenCache;
 
 /// The members among which a partitioner divides its items, at one point in time.
-pub(super) struct WorkPartitionerMembers {
+pub(super) struct PartitionMembership {
     /// A handle bound to the session in which the members were read.
     pub(super) client: Client,
     pub(super) members: Vec<PartitionMemberInfo>,
@@ -22,7 +22,7 @@ pub(super) struct WorkPartitionerMembers {
 /// A stream that yields the member list whenever the membership or the session changes.
 ///
 /// It ends after an error. Session expiry is not an error: the stream continues in a new session.
-pub(super) type PartitionMembershipStream = Pin<Box<dyn Stream<Item = Result<WorkPartitionerMembers, Error>> + Send>>;
+pub(super) type PartitionMembershipStream = Pin<Box<dyn Stream<Item = Result<PartitionMembership, Error>> + Send>>;
 
 /// Watches the directory `members`. Waits for `rebalance_delay` before each read, including the first, so that further
 /// changes are batched.
@@ -41,7 +41,7 @@ struct PartitionMembershipWatcher {
 }
 
 impl PartitionMembershipWatcher {
-    async fn next(&mut self) -> Result<WorkPartitionerMembers, Error> {
+    async fn next(&mut self) -> Result<PartitionMembership, Error> {
         loop {
             // Resolves immediately if the directory has not been read in this session yet.
             self.children.changed().await;
@@ -57,7 +57,7 @@ impl PartitionMembershipWatcher {
             let members: Vec<_> = found.map(|(id, data, stat)| parse_member(id, data, stat.ephemeral_owner)).collect();
             if self.last_yielded.as_ref() != Some(&members) {
                 self.last_yielded = Some(members.clone());
-                return Ok(WorkPartitionerMembers { client: self.children.client().clone(), members });
+                return Ok(PartitionMembership { client: self.children.client().clone(), members });
             }
         }
     }

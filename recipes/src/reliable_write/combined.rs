@@ -26,12 +26,12 @@ pub(crate) struct BatchingCasRegister {
 }
 
 #[derive(Clone)]
-struct CombinableCasRegisterUpdate {
+struct CasUpdate {
     initial: Bytes,
     apply: CasUpdateFn,
 }
 
-impl CombinableCasRegisterUpdate {
+impl CasUpdate {
     /// Returns `true` if the update writes its initial value, so that creating the znode applies it.
     fn is_completed_by_create(&self) -> bool {
         (self.apply)(&self.initial).as_ref() == Some(&self.initial)
@@ -65,7 +65,7 @@ impl BatchingCasRegister {
         initial: Bytes,
         apply: impl Fn(&Bytes) -> Option<Bytes> + Send + Sync + 'static,
     ) -> Result<Bytes, Error> {
-        let update = &CombinableCasRegisterUpdate { initial, apply: Arc::new(apply) };
+        let update = &CasUpdate { initial, apply: Arc::new(apply) };
         let update_in = |session: Client| async move {
             let options = format!("{} {:?}", self.without_receipts, self.parents);
             let start = |callers| BatchingCasRegister { client: session.clone(), ..self.clone() }.serve(callers);
@@ -77,7 +77,7 @@ impl BatchingCasRegister {
         }
     }
 
-    async fn serve(self, callers: CallCombinerReceiver<CombinableCasRegisterUpdate, Bytes>) -> Infallible {
+    async fn serve(self, callers: CallCombinerReceiver<CasUpdate, Bytes>) -> Infallible {
         loop {
             let (oldest, _) = callers.oldest().await;
             // Use a new register for each batch. Unless `without_receipts` is set, a register detects a retry by a
@@ -97,7 +97,7 @@ impl BatchingCasRegister {
 /// receive it.
 async fn commit_batch(
     register: &mut ZnodeCasRegister<'_>,
-    callers: &CallCombinerReceiver<CombinableCasRegisterUpdate, Bytes>,
+    callers: &CallCombinerReceiver<CasUpdate, Bytes>,
     batch: &mut Vec<CombinerCallerId>,
     sync_first: bool,
 ) -> Result<(), Error> {
@@ -162,7 +162,7 @@ async fn commit_batch(
 }
 
 /// Creates the znode with the initial value of `update`, and returns `true` if this call is known to have created it.
-async fn create_initial(register: &ZnodeCasRegister<'_>, update: &CombinableCasRegisterUpdate) -> Result<bool, Error> {
+async fn create_initial(register: &ZnodeCasRegister<'_>, update: &CasUpdate) -> Result<bool, Error> {
     if update.is_completed_by_create() {
         // The create is the caller's write, so it must not be repeated after a lost reply.
         register.create_once(&update.initial).await
@@ -176,7 +176,7 @@ fn is_too_large(error: &Error) -> bool {
     error.is_quota_exceeded() || matches!(error, Error::Client(error) if error.code() == Some(ErrorCode::BadArguments))
 }
 
-fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CombinableCasRegisterUpdate)]) -> CasBatchResult {
+fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CasUpdate)]) -> CasBatchResult {
     let (mut inputs, mut writers) = (Vec::with_capacity(updates.len()), Vec::new());
     for (id, update) in updates {
         inputs.push((*id, value.clone()));

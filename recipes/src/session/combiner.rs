@@ -19,9 +19,9 @@ pub(crate) type CombinerCallerId = u64;
 
 /// The worker's view of the callers that wait for a reply. `Q` is the type of their requests and `R` that of the
 /// replies.
-pub(crate) struct CallCombinerReceiver<Q, R>(Arc<CallCombinerWorkerQueue<Q, R>>);
+pub(crate) struct CallCombinerReceiver<Q, R>(Arc<CallCombinerQueue<Q, R>>);
 
-struct CallCombinerWorkerQueue<Q, R> {
+struct CallCombinerQueue<Q, R> {
     state: Mutex<CallCombinerQueueState<Q, R>>,
     /// Notified when a caller arrives or leaves.
     changed: Notify,
@@ -41,7 +41,7 @@ type CallCombinerKey = (String, String, String);
 struct CallCombinerRegistry<Q, R>(Mutex<BTreeMap<CallCombinerKey, CallCombinerTaskHandle<Q, R>>>);
 
 struct CallCombinerTaskHandle<Q, R> {
-    queue: Arc<CallCombinerWorkerQueue<Q, R>>,
+    queue: Arc<CallCombinerQueue<Q, R>>,
     /// The number of calls whose `QueuedCallGuard` exists, including answered ones.
     calls: usize,
     /// Dropping this sender cancels the worker.
@@ -52,7 +52,7 @@ struct CallCombinerTaskHandle<Q, R> {
 pub(crate) struct QueuedCallGuard<Q, R> {
     registry: Arc<CallCombinerRegistry<Q, R>>,
     key: CallCombinerKey,
-    queue: Arc<CallCombinerWorkerQueue<Q, R>>,
+    queue: Arc<CallCombinerQueue<Q, R>>,
     id: CombinerCallerId,
 }
 
@@ -102,7 +102,7 @@ where
         let worker = workers.entry(key.clone()).or_insert_with(|| {
             let (stop, stop_rx) = oneshot::channel();
             stopped = Some(stop_rx);
-            CallCombinerTaskHandle { queue: Arc::new(CallCombinerWorkerQueue::new()), calls: 0, _stop: stop }
+            CallCombinerTaskHandle { queue: Arc::new(CallCombinerQueue::new()), calls: 0, _stop: stop }
         });
         worker.calls += 1;
         Arc::clone(&worker.queue)
@@ -187,10 +187,10 @@ impl<Q, R> Drop for CallCombinerReceiver<Q, R> {
     }
 }
 
-impl<Q, R> CallCombinerWorkerQueue<Q, R> {
+impl<Q, R> CallCombinerQueue<Q, R> {
     fn new() -> Self {
         let state = CallCombinerQueueState { waiting: BTreeMap::new(), next_id: 0, is_stopped: false };
-        CallCombinerWorkerQueue { state: Mutex::new(state), changed: Notify::new() }
+        CallCombinerQueue { state: Mutex::new(state), changed: Notify::new() }
     }
 
     fn push(&self, request: Q) -> (CombinerCallerId, oneshot::Receiver<Result<R, Error>>) {

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 
 use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
-use super::txn_node::{MAX_ABORT_REASON_BYTES, TwoPhaseAckParticipants, TwoPhaseTxnZnode};
+use super::txn_node::{MAX_ABORT_REASON_BYTES, TwoPhaseAckScope, TwoPhaseTxnZnode};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::pipeline::pipelined;
@@ -279,7 +279,7 @@ impl TwoPhaseCoordinator {
     /// - [`Error::Client`] if the server rejects a request.
     pub async fn forget(&self) -> Result<(), Error> {
         let span = debug_span!("two_phase.forget", path = self.node.path);
-        self.node.acknowledge(TwoPhaseAckParticipants::All).instrument(span).await.map(drop)
+        self.node.acknowledge(TwoPhaseAckScope::All).instrument(span).await.map(drop)
     }
 
     /// Waits until every participant that voted has acknowledged the decision and the transaction is deleted.
@@ -296,7 +296,7 @@ impl TwoPhaseCoordinator {
     pub async fn finished(self) -> Result<(), Error> {
         let mut backoff = Backoff::new();
         // The last acknowledgement deletes the transaction's znode, which fires the watch.
-        while let Some(state) = self.node.acknowledge(TwoPhaseAckParticipants::NoParticipant).await? {
+        while let Some(state) = self.node.acknowledge(TwoPhaseAckScope::NoParticipant).await? {
             state.changed(&mut backoff).await;
         }
         Ok(())

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 
 use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
-use super::txn_node::{INITIAL_VERSION, TwoPhaseAckParticipants, TwoPhaseTxnZnode, sleep_until};
+use super::txn_node::{INITIAL_VERSION, TwoPhaseAckScope, TwoPhaseTxnZnode, sleep_until};
 use crate::common::error::Error;
 use crate::common::retry::{self, Backoff};
 use crate::session::outage::ShutdownOutageTimeout;
@@ -205,7 +205,7 @@ impl TwoPhaseParticipant {
     /// If the future is dropped, the acknowledgement may or may not be recorded.
     pub async fn done(&self) -> Result<(), Error> {
         let span = debug_span!("two_phase.done", path = self.node.path, participant = self.name);
-        let acknowledge = self.node.acknowledge(TwoPhaseAckParticipants::Participant(&self.name)).instrument(span);
+        let acknowledge = self.node.acknowledge(TwoPhaseAckScope::Participant(&self.name)).instrument(span);
         ShutdownOutageTimeout::new(&self.node.client).apply(&self.node.path, acknowledge).await.map(drop)
     }
 }

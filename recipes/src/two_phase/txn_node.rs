@@ -50,7 +50,7 @@ type ParticipantZnodes = Vec<Option<(Bytes, Stat)>>;
 
 /// The participants on whose behalf a decision is acknowledged.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum TwoPhaseAckParticipants<'a> {
+pub(super) enum TwoPhaseAckScope<'a> {
     /// The named participant.
     Participant(&'a str),
     /// All participants.
@@ -59,12 +59,12 @@ pub(super) enum TwoPhaseAckParticipants<'a> {
     NoParticipant,
 }
 
-impl TwoPhaseAckParticipants<'_> {
+impl TwoPhaseAckScope<'_> {
     fn includes(self, name: &str) -> bool {
         match self {
-            TwoPhaseAckParticipants::Participant(participant) => participant == name,
-            TwoPhaseAckParticipants::All => true,
-            TwoPhaseAckParticipants::NoParticipant => false,
+            TwoPhaseAckScope::Participant(participant) => participant == name,
+            TwoPhaseAckScope::All => true,
+            TwoPhaseAckScope::NoParticipant => false,
         }
     }
 }
@@ -258,7 +258,7 @@ impl TwoPhaseTxnZnode {
     /// Returns [`Error::Invalid`] if the transaction is undecided.
     pub(super) async fn acknowledge(
         &self,
-        scope: TwoPhaseAckParticipants<'_>,
+        scope: TwoPhaseAckScope<'_>,
     ) -> Result<Option<WatchedTwoPhaseRecord>, Error> {
         loop {
             let state = match self.read_latest().await {

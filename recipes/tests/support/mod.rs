@@ -16,7 +16,7 @@ use futures_util::future::Either;
 use menagerie_core::client::{Client, SessionState};
 use menagerie_core::server::{Server, ServerConfig, ServerId};
 use menagerie_core::wire::OpCode;
-use menagerie_recipes::election::ElectionWinnerContext;
+use menagerie_recipes::election::LeadershipContext;
 
 pub(crate) use menagerie_recipes::testing::{
     FaultProxy, LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestService, WAIT_TIMEOUT,
@@ -182,7 +182,7 @@ pub(crate) fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Leader work for `Election::run` that waits until leadership is lost and then campaigns again.
-pub(crate) async fn lead_until_lost(lead: ElectionWinnerContext) -> ControlFlow<()> {
+pub(crate) async fn lead_until_lost(lead: LeadershipContext) -> ControlFlow<()> {
     lead.lost().await;
     ControlFlow::Continue(())
 }

@@ -66,7 +66,7 @@ async fn read_backup(file: &Path, allow_fuzzy: bool) -> Result<Backup, BackupCom
 
 /// The arguments of `menagerie restore` that determine the restored history.
 #[derive(Debug, clap::Args)]
-struct RestoreSessionAndEpochOptions {
+struct RestoreHistoryOptions {
     /// Drop all sessions and ephemeral znodes, so that every client sees its session expire
     #[arg(long)]
     without_ephemerals: bool,

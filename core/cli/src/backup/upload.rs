@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 use super::error::BackupCommandError;
 use super::http::{self, AdminHttpClientOptions, HttpKeepAliveHandle};
-use super::{RestoreSessionAndEpochOptions, describe, read_backup};
+use super::{RestoreHistoryOptions, describe, read_backup};
 use crate::signals::{SignalReceiver, ignore_hangups};
 use crate::text::positive;
 
@@ -70,7 +70,7 @@ struct RestoreStatusResponse {
 
 pub(super) async fn run(
     file: &Path,
-    history: &RestoreSessionAndEpochOptions,
+    history: &RestoreHistoryOptions,
     options: &OnlineRestoreOptions,
 ) -> Result<String, BackupCommandError> {
     // The handlers stay installed, so that a signal cannot end the process between two commits.
@@ -105,10 +105,10 @@ impl OnlineRestoreOptions {
     async fn stage(
         &self,
         file: &Path,
-        history: &RestoreSessionAndEpochOptions,
+        history: &RestoreHistoryOptions,
         has_uploaded: &mut bool,
     ) -> Result<(Zxid, String), BackupCommandError> {
-        let RestoreSessionAndEpochOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = *history;
+        let RestoreHistoryOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = *history;
         let mut statuses = Vec::new();
         for url in &self.server {
             statuses.push(self.status(url).await?);

@@ -13,7 +13,7 @@ use super::interrupt::ShutdownSignalCounter;
 use super::load::histogram;
 use super::options::BenchOptions;
 use super::process::MonitoredProcesses;
-use super::report::{BenchMemoryMeasurement, BenchReport, ServerResourceUsage};
+use super::report::{BenchMemoryBaseline, BenchReport, ServerResourceUsage};
 use super::{BenchError, MEMORY_SETTLE_TIME, connect, server_error, sessions};
 
 /// Number of znodes created under each parent.
@@ -46,7 +46,7 @@ pub(super) async fn run(
     let cost = before.zip(after).map(|(before, after)| ServerResourceUsage::between(&before, after));
     let mut report = BenchReport::new(options, "fill", histogram()?, elapsed, cost);
     report.operations = znodes;
-    report.memory_baseline = Some(BenchMemoryMeasurement::Znodes { rss_before_kib });
+    report.memory_baseline = Some(BenchMemoryBaseline::Znodes { rss_before_kib });
     Ok(report)
 }
 

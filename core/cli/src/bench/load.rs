@@ -115,11 +115,7 @@ async fn prepare(
         workers.push(if options.raw {
             LoadGeneratorConnection::Raw(RawBenchSession::open(&options.connect, number, depth).await?, requests)
         } else {
-            LoadGeneratorConnection::Client(ClientApiLoadConnection {
-                client: connect(options).await?,
-                requests,
-                depth,
-            })
+            LoadGeneratorConnection::Client(BenchClientConnection { client: connect(options).await?, requests, depth })
         });
     }
     Ok(workers)
@@ -132,12 +128,12 @@ pub(super) fn histogram() -> Result<Histogram<u64>, CreationError> {
 
 /// A connection that generates load, either through `Client` or over a raw socket.
 enum LoadGeneratorConnection {
-    Client(ClientApiLoadConnection),
+    Client(BenchClientConnection),
     Raw(RawBenchSession, BenchRequestGenerator),
 }
 
 /// A load-generating connection that uses `Client`.
-struct ClientApiLoadConnection {
+struct BenchClientConnection {
     client: Client,
     requests: BenchRequestGenerator,
     depth: usize,
@@ -158,7 +154,7 @@ struct BenchConnectionStats {
 /// the front needs to be awaited.
 type InFlightBenchRequests = VecDeque<(Instant, PendingBenchRequest)>;
 
-impl ClientApiLoadConnection {
+impl BenchClientConnection {
     async fn run(
         mut self,
         mut pace: RequestPacing,
@@ -354,8 +350,7 @@ mod tests {
         let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
         let (window, controller) = MeasurementWindow::new(&options, None);
         drop(controller);
-        let (worker, stats) =
-            (ClientApiLoadConnection { client, requests, depth }, BenchConnectionStats::new().unwrap());
+        let (worker, stats) = (BenchClientConnection { client, requests, depth }, BenchConnectionStats::new().unwrap());
         let run = worker.run(RequestPacing::ClosedLoop, stats, window, Arc::default());
         tokio::time::timeout(Duration::from_secs(1), run).await.unwrap()
     }
@@ -393,7 +388,7 @@ mod tests {
         let (mut window, _controller) = MeasurementWindow::new(&options, None);
         let stuck = [(Instant::now(), PendingBenchRequest::Lock(Box::pin(std::future::pending())))];
         let (worker, mut stats) =
-            (ClientApiLoadConnection { client, requests, depth: 1 }, BenchConnectionStats::new().unwrap());
+            (BenchClientConnection { client, requests, depth: 1 }, BenchConnectionStats::new().unwrap());
         worker.drain(stuck.into(), RequestPacing::ClosedLoop, &mut stats, &mut window).await;
         assert_eq!(stats.errors.get("OPERATIONTIMEOUT"), Some(&1));
     }

@@ -31,7 +31,7 @@ pub struct BenchReport {
     pub(super) open_loop: Option<OpenLoopStats>,
     /// The server's memory use before the run. Set only for `--znodes` and `--sessions`, which measure memory instead
     /// of running a workload.
-    pub(super) memory_baseline: Option<BenchMemoryMeasurement>,
+    pub(super) memory_baseline: Option<BenchMemoryBaseline>,
     /// Longest interval in which no operation succeeded. `None` for `watch`, `--znodes` and `--sessions`.
     pub longest_pause: Option<Duration>,
 }
@@ -55,12 +55,12 @@ pub(super) struct ServerResourceUsage {
 
 /// The kind of object whose memory cost is measured, with the server's RSS before any were created, in KiB.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum BenchMemoryMeasurement {
+pub(super) enum BenchMemoryBaseline {
     Znodes { rss_before_kib: Option<u64> },
     Sessions { rss_before_kib: Option<u64> },
 }
 
-impl BenchMemoryMeasurement {
+impl BenchMemoryBaseline {
     fn rss_before_kib(self) -> Option<u64> {
         let (Self::Znodes { rss_before_kib } | Self::Sessions { rss_before_kib }) = self;
         rss_before_kib
@@ -165,7 +165,7 @@ impl BenchReport {
             (name, nanos.map(|nanos| nanos as f64 / 1e6))
         };
         let bytes_per_item = match self.memory_baseline {
-            Some(BenchMemoryMeasurement::Sessions { .. }) => "server_bytes_per_session",
+            Some(BenchMemoryBaseline::Sessions { .. }) => "server_bytes_per_session",
             _ => "server_bytes_per_znode",
         };
         let metrics = [
@@ -221,10 +221,10 @@ impl BenchReport {
         let Self { workload, depth, .. } = self;
         let (connections, size) = (count(self.connections.into(), "connection"), count(self.size as u64, "byte"));
         match &self.memory_baseline {
-            Some(BenchMemoryMeasurement::Znodes { .. }) => {
+            Some(BenchMemoryBaseline::Znodes { .. }) => {
                 format!("fill: {} of {size}, {connections}", count(self.operations, "znode"))
             }
-            Some(BenchMemoryMeasurement::Sessions { .. }) => format!("sessions: {} idle", self.connections),
+            Some(BenchMemoryBaseline::Sessions { .. }) => format!("sessions: {} idle", self.connections),
             None => match depth {
                 Some(depth) => format!("{workload}: {connections} × depth {depth}, {size}"),
                 None if *workload == BenchWorkload::Lock.name() => {
@@ -248,7 +248,7 @@ impl BenchReport {
                 "ops_per_cpu_second": self.ops_per_cpu_second(),
                 "rss_kib": server.rss_kib,
                 "peak_rss_kib": server.peak_rss_kib,
-                "rss_before_kib": self.memory_baseline.and_then(BenchMemoryMeasurement::rss_before_kib),
+                "rss_before_kib": self.memory_baseline.and_then(BenchMemoryBaseline::rss_before_kib),
                 "bytes_per_znode": bytes_per_item("znode"),
                 "bytes_per_session": bytes_per_item("session"),
             })

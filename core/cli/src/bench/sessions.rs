@@ -11,7 +11,7 @@ use super::interrupt::ShutdownSignalCounter;
 use super::load::histogram;
 use super::options::BenchOptions;
 use super::process::MonitoredProcesses;
-use super::report::{BenchMemoryMeasurement, BenchReport, ServerResourceUsage};
+use super::report::{BenchMemoryBaseline, BenchReport, ServerResourceUsage};
 use super::{BenchError, CLEANUP_STALL_TIMEOUT, MEMORY_SETTLE_TIME, connect};
 
 /// Maximum number of sessions being opened or closed concurrently.
@@ -36,7 +36,7 @@ pub(super) async fn run(
     let mut report = BenchReport::new(options, "sessions", latencies, elapsed, cost);
     report.operations = sessions.into();
     report.connections = sessions;
-    report.memory_baseline = Some(BenchMemoryMeasurement::Sessions { rss_before_kib });
+    report.memory_baseline = Some(BenchMemoryBaseline::Sessions { rss_before_kib });
     Ok(report)
 }
 

@@ -35,7 +35,7 @@ pub(super) struct BenchWindowStats {
 
 /// Opens and closes the measurement window. Dropping it makes the connections stop waiting for their outstanding
 /// requests.
-pub(super) struct BenchMeasurementWindowControl {
+pub(super) struct BenchWindowController {
     is_over: watch::Sender<bool>,
     /// Set if there is no warm-up, so that the window was open from the start.
     start: Option<MeasurementStart>,
@@ -50,14 +50,11 @@ struct MeasurementStart {
 impl MeasurementWindow {
     /// Creates a window and its controller. Without a warm-up, the window is open at once, so that the first replies
     /// count too.
-    pub(super) fn new(
-        options: &BenchOptions,
-        server: Option<&MonitoredProcesses>,
-    ) -> (Self, BenchMeasurementWindowControl) {
+    pub(super) fn new(options: &BenchOptions, server: Option<&MonitoredProcesses>) -> (Self, BenchWindowController) {
         let (sender, is_over) = watch::channel(false);
         let window = Self { is_open: Arc::default(), is_over };
         let start = (options.warmup == 0).then(|| window.open(options, server));
-        (window, BenchMeasurementWindowControl { is_over: sender, start })
+        (window, BenchWindowController { is_over: sender, start })
     }
 
     /// Returns whether replies currently count towards the results.
@@ -85,7 +82,7 @@ impl MeasurementWindow {
     }
 }
 
-impl BenchMeasurementWindowControl {
+impl BenchWindowController {
     /// Ends the measurement without abandoning the outstanding requests.
     #[cfg(test)]
     pub(super) fn end(&self) {

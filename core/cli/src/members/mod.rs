@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::text::hex;
 
 pub(crate) use layout::{TextTable, TextTableColumn, bytes, number};
-pub(crate) use options::{EnsembleConnectOptions, ServersToQueryOptions};
+pub(crate) use options::{EnsembleConnectOptions, TargetServerOptions};
 pub(crate) use poller::EnsemblePoller;
 pub(crate) use split::conflicts;
 pub(crate) use srvr::SrvrSummary;

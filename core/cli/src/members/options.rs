@@ -18,7 +18,7 @@ use crate::shell::PasswordLoginOptions;
 
 /// The options that name one or more servers.
 #[derive(Debug, Clone, clap::Args)]
-pub(crate) struct ServersToQueryOptions {
+pub(crate) struct TargetServerOptions {
     /// Query the local server that uses this configuration file
     #[arg(value_name = "zoo.cfg", conflicts_with = "server")]
     config: Option<PathBuf>,
@@ -36,7 +36,7 @@ pub(crate) struct ServersToQueryOptions {
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct EnsembleConnectOptions {
     #[command(flatten)]
-    servers: ServersToQueryOptions,
+    servers: TargetServerOptions,
 
     #[command(flatten)]
     login: PasswordLoginOptions,
@@ -46,7 +46,7 @@ pub(crate) struct EnsembleConnectOptions {
     jaas: Option<PathBuf>,
 }
 
-impl ServersToQueryOptions {
+impl TargetServerOptions {
     /// Returns a client builder with the addresses and TLS settings of the selected servers, and the server's
     /// configuration if a file selected it.
     pub(crate) fn client(&self) -> Result<(ClientBuilder, Option<ServerConfig>), Box<dyn Error>> {

@@ -17,9 +17,7 @@ use menagerie_core::wire::{HostPort, is_wildcard_host};
 use rustix::fs::Access;
 
 use super::server_info::{FourLetterQueryResult, query_server};
-use super::survey::{
-    DataDirAccessAndSpace, EnsembleSurvey, LocalMemberConfigAndDisk, MigrationMemberStatus, is_wildcard_for,
-};
+use super::survey::{DataDirStatus, EnsembleSurvey, LocalMemberConfigAndDisk, MigrationMemberStatus, is_wildcard_for};
 use crate::owner::DirectoryUserAndGroup;
 
 /// The configuration files and addresses to survey, from the command line.
@@ -236,8 +234,8 @@ fn files_with_byte_order_mark(file: &Path, config: &ServerConfig, keys: &[Proper
     files.into_iter().flatten().filter(has_mark).collect()
 }
 
-fn disk_usage(config: &ServerConfig) -> DataDirAccessAndSpace {
-    let mut found = DataDirAccessAndSpace::default();
+fn disk_usage(config: &ServerConfig) -> DataDirStatus {
+    let mut found = DataDirStatus::default();
     let (data, logs) = (config.data_dir.join("version-2"), config.data_log_dir.join("version-2"));
     // Check write access only if this thread runs as the owner of the data, which is the user that the server runs as.
     let is_owner = fs::metadata(&data).is_ok_and(|metadata| metadata.uid() == rustix::process::geteuid().as_raw());
@@ -262,7 +260,7 @@ fn write_error(directory: &Path) -> Option<(PathBuf, String)> {
     Some((directory.to_owned(), error.to_string()))
 }
 
-fn scan_directory(directory: &Path, found: &mut DataDirAccessAndSpace) -> io::Result<()> {
+fn scan_directory(directory: &Path, found: &mut DataDirStatus) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         match fs::File::open(&path).and_then(|file| file.metadata()) {
@@ -294,7 +292,7 @@ mod tests {
         let client_address = Some(SocketAddr::from(([0, 0, 0, 0], port)));
         let config = ServerConfig { client_address, ensemble: list.cloned(), ..ServerConfig::default() };
         let file = PathBuf::from("zoo.cfg");
-        let disk = DataDirAccessAndSpace::default();
+        let disk = DataDirStatus::default();
         BTreeMap::from([(
             id,
             LocalMemberConfigAndDisk { file, config, keys: Vec::new(), disk, tls_error: None, bom_files: Vec::new() },

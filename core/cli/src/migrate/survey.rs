@@ -47,7 +47,7 @@ pub(super) struct LocalMemberConfigAndDisk {
     /// All raw key-value pairs in the file.
     pub(super) keys: Vec<(String, String)>,
     /// The state of the member's data directories.
-    pub(super) disk: DataDirAccessAndSpace,
+    pub(super) disk: DataDirStatus,
     /// The reason why Menagerie cannot load the TLS key and trust stores, if it cannot.
     pub(super) tls_error: Option<String>,
     /// Files that ZooKeeper would misread because they start with a byte order mark.
@@ -56,7 +56,7 @@ pub(super) struct LocalMemberConfigAndDisk {
 
 /// The inaccessible files, the free space and the size of the largest snapshot in a member's directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct DataDirAccessAndSpace {
+pub(super) struct DataDirStatus {
     /// Files and directories that cannot be read, each with the error.
     pub(super) unreadable: Vec<(PathBuf, String)>,
     /// Data directories that cannot be written, each with the error.

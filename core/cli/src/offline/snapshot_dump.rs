@@ -11,7 +11,7 @@ use menagerie_core::storage::{Disk, Error};
 use menagerie_core::wire::{Acl, StatPersisted, Zxid};
 
 use super::options::SnapshotDumpOptions;
-use super::source::{self, CliSelectedSnapshotFile};
+use super::source::{self, SelectedSnapshot};
 use super::{OfflineToolContext, OfflineToolResult, render};
 
 /// Totals collected in the first pass over the snapshot.
@@ -59,7 +59,7 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotDumpOptio
 
 fn count(
     disk: &dyn Disk,
-    snapshot: &CliSelectedSnapshotFile,
+    snapshot: &SelectedSnapshot,
     options: &SnapshotDumpOptions,
     totals: &mut SnapshotTotals,
 ) -> Result<(), Error> {
@@ -87,7 +87,7 @@ fn count(
 /// Prints the first `nodes` znodes, which are known to be readable.
 fn print_nodes(
     tool: &mut OfflineToolContext<'_>,
-    snapshot: &CliSelectedSnapshotFile,
+    snapshot: &SelectedSnapshot,
     options: &SnapshotDumpOptions,
     nodes: u64,
 ) -> OfflineToolResult {

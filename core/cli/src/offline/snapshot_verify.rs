@@ -14,7 +14,7 @@ use serde_json::json;
 use super::error::MAX_BUFFER_HINT;
 use super::log_verify::is_intact_snapshot;
 use super::options::SnapshotVerifyOptions;
-use super::source::{self, CliSelectedSnapshotFile};
+use super::source::{self, SelectedSnapshot};
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render};
 use crate::text::hex;
 
@@ -33,7 +33,7 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotVerifyOpt
 fn verify(
     tool: &mut OfflineToolContext<'_>,
     options: &SnapshotVerifyOptions,
-    snapshot: &CliSelectedSnapshotFile,
+    snapshot: &SelectedSnapshot,
 ) -> OfflineToolResult {
     let path = &snapshot.file.path;
     let log_dir = match (options.replay, &options.logs) {
@@ -130,7 +130,7 @@ fn last_znode_change(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) ->
     Ok(last)
 }
 
-fn print_damage(out: &mut dyn Write, snapshot: &CliSelectedSnapshotFile, error: &Error, json: bool) -> io::Result<()> {
+fn print_damage(out: &mut dyn Write, snapshot: &SelectedSnapshot, error: &Error, json: bool) -> io::Result<()> {
     if json {
         let object = json!({
             "file": snapshot.name(),
@@ -147,7 +147,7 @@ fn print_damage(out: &mut dyn Write, snapshot: &CliSelectedSnapshotFile, error: 
 
 fn print_text(
     out: &mut dyn Write,
-    snapshot: &CliSelectedSnapshotFile,
+    snapshot: &SelectedSnapshot,
     recovered: &RecoveredData,
     is_intact: bool,
     lost_end: Option<Zxid>,
@@ -228,7 +228,7 @@ fn print_text(
 
 fn print_json(
     out: &mut dyn Write,
-    snapshot: &CliSelectedSnapshotFile,
+    snapshot: &SelectedSnapshot,
     recovered: &RecoveredData,
     is_intact: bool,
     lost_end: Option<Zxid>,

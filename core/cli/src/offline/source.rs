@@ -41,19 +41,19 @@ pub(super) fn first_zxid(path: &Path) -> Option<u64> {
 }
 
 /// Returns the snapshot file `argument`, or all snapshots in that directory, oldest first.
-pub(super) fn snapshots(disk: &dyn Disk, argument: &Path) -> Result<Vec<CliSelectedSnapshotFile>, OfflineToolError> {
+pub(super) fn snapshots(disk: &dyn Disk, argument: &Path) -> Result<Vec<SelectedSnapshot>, OfflineToolError> {
     let Some(dir) = directory(disk, argument)? else {
-        return Ok(vec![CliSelectedSnapshotFile::of_path(disk, argument)?]);
+        return Ok(vec![SelectedSnapshot::of_path(disk, argument)?]);
     };
     let found = storage::snapshot_files(disk, &dir)?;
     if found.is_empty() {
         return Err(no_files_error(&dir, "snapshot.<zxid>"));
     }
-    Ok(found.into_iter().map(|file| CliSelectedSnapshotFile { file, name_has_zxid: true }).collect())
+    Ok(found.into_iter().map(|file| SelectedSnapshot { file, name_has_zxid: true }).collect())
 }
 
 /// Returns the snapshot file `argument`, or the newest snapshot in that directory.
-pub(super) fn snapshot(disk: &dyn Disk, argument: &Path) -> Result<CliSelectedSnapshotFile, OfflineToolError> {
+pub(super) fn snapshot(disk: &dyn Disk, argument: &Path) -> Result<SelectedSnapshot, OfflineToolError> {
     let newest = snapshots(disk, argument)?.pop().ok_or_else(|| no_files_error(argument, "snapshot.<zxid>"))?;
     if newest.file.path != argument {
         note!("note: reading {}, without any later transactions from the log", newest.file.path.display());
@@ -110,19 +110,19 @@ pub(super) fn parent_dir(file: &Path) -> &Path {
 /// A snapshot file that a command-line argument selects. If the file was named directly, its name need not contain a
 /// zxid.
 #[derive(Debug)]
-pub(super) struct CliSelectedSnapshotFile {
+pub(super) struct SelectedSnapshot {
     pub(super) file: SnapshotFile,
     pub(super) name_has_zxid: bool,
 }
 
-impl CliSelectedSnapshotFile {
+impl SelectedSnapshot {
     fn of_path(disk: &dyn Disk, path: &Path) -> Result<Self, storage::Error> {
         if let Some(file) = SnapshotFile::from_path(path) {
-            return Ok(CliSelectedSnapshotFile { file, name_has_zxid: true });
+            return Ok(SelectedSnapshot { file, name_has_zxid: true });
         }
         let compression = storage::snapshot::detect_compression(disk, path)?;
         let file = SnapshotFile { zxid: Zxid::ZERO, path: path.to_owned(), compression };
-        Ok(CliSelectedSnapshotFile { file, name_has_zxid: false })
+        Ok(SelectedSnapshot { file, name_has_zxid: false })
     }
 
     /// Returns the snapshot's file name.

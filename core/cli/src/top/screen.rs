@@ -227,7 +227,7 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use menagerie_core::inspect::activity::{
-        ActivityReportClientInfo, PathActivity, SessionTrafficReport, TrafficRates,
+        ActivityReportClientInfo, PathTrafficReport, SessionTrafficReport, TrafficRates,
     };
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
@@ -248,7 +248,7 @@ mod tests {
             };
             let mut report = MemberReport { id: Some(id), role: role.to_owned(), ..MemberReport::default() };
             let (op, path) = ("getData".to_owned(), path.to_owned());
-            report.short.paths.push(PathActivity { path: path.clone(), rates, ..PathActivity::default() });
+            report.short.paths.push(PathTrafficReport { path: path.clone(), rates, ..PathTrafficReport::default() });
             report.short.clients.push(SessionTrafficReport { client, rates, op, path: Some(path) });
             report.history.push(MemberLoadSample { reads_per_s: requests, ..MemberLoadSample::default() });
             PolledMemberStatus { address: Some(format!("zk{id}:2181")), ..PolledMemberStatus::from_report(report) }

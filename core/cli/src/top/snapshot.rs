@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use menagerie_core::inspect::activity::{
-    ContendedLockReport, IdentityTrafficReport, MemberReport, PathActivity, SessionTrafficReport, SlowRequest,
+    ContendedLockReport, IdentityTrafficReport, MemberReport, PathTrafficReport, SessionTrafficReport, SlowRequest,
     TrafficRankings,
 };
 use menagerie_core::inspect::diagnosis::{self, DiagnosticFinding, MemberDiagnosisInput, MemberQueryOutcome};
@@ -34,7 +34,7 @@ pub(super) struct EnsembleOverview<'a> {
     window: TrafficRankingPeriod,
     pub(super) clients: Vec<MemberReportEntry<&'a SessionTrafficReport>>,
     pub(super) identities: Vec<IdentityTrafficReport>,
-    pub(super) paths: Vec<PathActivity>,
+    pub(super) paths: Vec<PathTrafficReport>,
     /// The slow requests of all members, newest first.
     pub(super) slow_requests: Vec<MemberReportEntry<&'a SlowRequest>>,
     pub(super) locks: Vec<ContendedLockReport>,
@@ -89,10 +89,11 @@ impl<'a> EnsembleOverview<'a> {
 
 /// Adds up the members' rates for each path, and sorts the paths by requests plus watch events. The other fields come
 /// from the busiest entry, except that a writer with a known address is preferred.
-fn merge_paths(mut entries: Vec<PathActivity>) -> Vec<PathActivity> {
-    let by_weight = |a: &PathActivity, b: &PathActivity| b.rates.messages_per_s().total_cmp(&a.rates.messages_per_s());
+fn merge_paths(mut entries: Vec<PathTrafficReport>) -> Vec<PathTrafficReport> {
+    let by_weight =
+        |a: &PathTrafficReport, b: &PathTrafficReport| b.rates.messages_per_s().total_cmp(&a.rates.messages_per_s());
     entries.sort_by(by_weight);
-    let mut merged: Vec<PathActivity> = Vec::new();
+    let mut merged: Vec<PathTrafficReport> = Vec::new();
     for entry in entries {
         if let Some(sum) = merged.iter_mut().find(|sum| sum.path == entry.path && sum.is_subtree == entry.is_subtree) {
             sum.rates += entry.rates;

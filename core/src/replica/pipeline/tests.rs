@@ -71,7 +71,7 @@ fn writes_are_dispatched_without_locking_the_tree() {
 }
 
 /// Regression test: while the log was paused, a client that reconnected and retried added another pending write each
-/// time, and no limit counted those of its closed connections.
+/// time, and no limit counted the writes of its closed connections.
 #[test]
 fn writes_of_a_resumed_session_wait_for_its_pending_writes() {
     for (op, is_held) in [(OpCode::SetData, true), (OpCode::CloseSession, false)] {

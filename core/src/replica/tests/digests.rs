@@ -3,7 +3,7 @@
 use super::ensemble::TestEnsemble;
 use super::*;
 use crate::wire::txn::{DIGEST_VERSION, TxnDigest};
-use crate::zab::{Epochs, InMemoryTxnLogTail, LogEntry};
+use crate::zab::{InMemoryTxnLogTail, LogEntry, ZabEpochState};
 
 /// Returns a transaction that changes no znode, and claims that the tree then has the digest `tree_digest`.
 fn claim(zxid: Zxid, tree_digest: i64) -> Bytes {
@@ -57,7 +57,7 @@ fn recover(config: ReplicaConfig, payloads: Vec<Bytes>) -> Replica {
 fn recover_with_window(config: ReplicaConfig, payloads: Vec<Bytes>, max_entries: usize) -> Replica {
     let entries = (1..).zip(payloads).map(|(counter, payload)| LogEntry { zxid: Zxid::new(1, counter), payload });
     let log = InMemoryTxnLogTail::new(Zxid::ZERO, entries.collect::<Vec<_>>(), max_entries, 999);
-    let recovered = RecoveredZabState { epochs: Epochs::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO };
+    let recovered = RecoveredZabState { epochs: ZabEpochState::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO };
     let ensemble = zab::ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2".parse().unwrap());
     let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 0 };
     Replica::new_member(config, ensemble, recovered, Arc::new(SharedReplicaState::for_tests()), now).unwrap()

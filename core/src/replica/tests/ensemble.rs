@@ -5,7 +5,7 @@ use crate::replica::pipeline::tests::TestPipelineHost;
 use crate::replica::pipeline::{LazyTreeReadGuard, RequestPipeline};
 use crate::wire::proto::{RequestHeader, WatchableReadRequest};
 use crate::wire::quorum::{ForwardedRequest, SessionTouch, ZabPacket};
-use crate::zab::{Epochs, InMemoryTxnLogTail, QuorumLinkId, ZabDiskWrite};
+use crate::zab::{InMemoryTxnLogTail, QuorumLinkId, ZabDiskWrite, ZabEpochState};
 
 pub(super) struct TestEnsemble {
     pub(super) members: BTreeMap<i64, TestReplica>,
@@ -50,7 +50,7 @@ impl TestEnsemble {
             let parse_reconfig = config.reconfig_enabled.then_some(parse_reconfig);
             let zab_config = zab::ZabConfig { parse_reconfig, ..zab::ZabConfig::new(id, text.parse().unwrap()) };
             let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 500, 1 << 20);
-            let recovered = RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO };
+            let recovered = RecoveredZabState { epochs: ZabEpochState::default(), log, oldest_snapshot: Zxid::ZERO };
             let replica = Replica::new_member(config, zab_config, recovered, Arc::clone(&shared), now);
             (id, TestReplica { replica: replica.unwrap(), shared, recorded, now, xid: 0 })
         };

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use super::fsync_time::FsyncTimeMovingAverage;
 use crate::server::mailbox::{EventLoopStoppedError, LogRollRequest};
-use crate::state::tree::SnapshotLineageCheckResult;
+use crate::state::tree::SnapshotLineage;
 use crate::storage::ReceivedSnapshot;
 use crate::wire::Zxid;
 use crate::zab::DiskWriteSeq;
@@ -50,7 +50,7 @@ pub(crate) enum NonAppendDiskOperation {
     CurrentEpoch(u32),
     HistoryLost { reason: String },
     Truncate { to: Zxid },
-    Install(Box<ReceivedSnapshot>, SnapshotLineageCheckResult),
+    Install(Box<ReceivedSnapshot>, SnapshotLineage),
 }
 
 /// The pending disk tasks.

@@ -14,7 +14,7 @@ use crate::storage::{
     self, DirLock, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, RecoveredStorage,
     StorageRecoveryOptions, StorageStartOptions, TxnLogOptions,
 };
-use crate::zab::{self, Epochs, InMemoryTxnLogTail, LogEntry};
+use crate::zab::{self, InMemoryTxnLogTail, LogEntry, ZabEpochState};
 
 /// The state recovered from disk at startup.
 pub(crate) struct RecoveredServerState {
@@ -156,9 +156,11 @@ fn zab_state(
     last: crate::wire::Zxid,
 ) -> Result<zab::RecoveredZabState, ServerError> {
     let epochs = match *history {
-        LocalHistoryIntegrity::Intact { accepted, current } => Epochs::new(accepted, current)?,
-        LocalHistoryIntegrity::Unconfirmed => Epochs::unconfirmed(),
-        LocalHistoryIntegrity::Lost { accepted, current, .. } => Epochs::new(accepted, current)?.with_history_lost(),
+        LocalHistoryIntegrity::Intact { accepted, current } => ZabEpochState::new(accepted, current)?,
+        LocalHistoryIntegrity::Unconfirmed => ZabEpochState::unconfirmed(),
+        LocalHistoryIntegrity::Lost { accepted, current, .. } => {
+            ZabEpochState::new(accepted, current)?.with_history_lost()
+        }
     };
     let (snapshot_dir, log_dir) = (&version_dir(&config.data_dir), &version_dir(&config.data_log_dir));
     let (entries, bytes) = (member.window_entries, member.window_bytes);

@@ -43,7 +43,7 @@ pub(crate) struct Snapshotter {
     /// Held while files are purged, truncated or replaced. The value changes whenever that may have happened.
     files: Mutex<u64>,
     writing: Mutex<Option<JoinHandle<()>>>,
-    log: Mutex<SnapshotLogWaitState>,
+    log: Mutex<DurableLogProgress>,
     log_changed: Condvar,
     /// Notified when a thread starts waiting for the snapshot. Separate from `log_changed`, which fsyncs trigger.
     awaited: Condvar,
@@ -53,7 +53,7 @@ pub(crate) struct Snapshotter {
 
 /// The transaction log's progress, as seen by the snapshot thread.
 #[derive(Default)]
-struct SnapshotLogWaitState {
+struct DurableLogProgress {
     /// The last durable zxid.
     last: Zxid,
     /// Whether a thread is waiting for the snapshot to finish. That thread may be the disk thread, which stalls the
@@ -75,7 +75,7 @@ impl Snapshotter {
         metrics: Arc<ServerMetrics>,
     ) -> Self {
         let last = shared.tree().last_zxid();
-        let log = Mutex::new(SnapshotLogWaitState { last, ..SnapshotLogWaitState::default() });
+        let log = Mutex::new(DurableLogProgress { last, ..DurableLogProgress::default() });
         Snapshotter {
             missing: Arc::default(),
             shared,
@@ -208,7 +208,7 @@ impl Snapshotter {
     /// Waits until `zxid` is durable. Returns `false` early if the log is closed, or if a thread is waiting for the
     /// snapshot, since waiting for the disk thread could then deadlock.
     fn wait_until_durable(&self, zxid: Zxid) -> bool {
-        let waits = |log: &mut SnapshotLogWaitState| log.last < zxid && !log.is_awaited && !log.is_closed;
+        let waits = |log: &mut DurableLogProgress| log.last < zxid && !log.is_awaited && !log.is_closed;
         let mut log = lock(&self.log);
         log.snapshot_end = Some(zxid);
         log = self.log_changed.wait_while(log, waits).unwrap_or_else(PoisonError::into_inner);

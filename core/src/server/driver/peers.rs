@@ -18,7 +18,7 @@ use crate::server::disk::missing::MissingDataFileCheckState;
 use crate::server::disk::queue::NonAppendDiskOperation;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, EventLoopStoppedError};
 use crate::server::quorum::{LearnerSnapshotSource, QuorumTransport, ReceivedSnapshotStore};
-use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineageCheckResult};
+use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineage};
 use crate::storage::{self, ReceivedSnapshot, StorageRecoveryOptions, snapshot};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
@@ -26,7 +26,7 @@ use crate::wire::{HostPort, Zxid};
 use crate::zab::{self, QuorumLinkId, ServerId, ZabDiskWrite};
 
 /// This server's own ID, and the local resources that a reconfiguration updates.
-pub(crate) struct ReconfigUpdateTargets {
+pub(crate) struct LocalReconfigContext {
     pub(crate) id: Option<ServerId>,
     /// The configuration files to rewrite. `None` if there is no configuration file or reconfiguration is disabled.
     pub(crate) files: Option<DynamicConfigFiles>,
@@ -43,7 +43,7 @@ pub(crate) struct ZabNetworkDriver {
     history: LearnerLogReaders,
     /// `snapshotSizeFactor`: the maximum size of a sync from the log, as a fraction of the snapshot size.
     snapshot_size_factor: f64,
-    own: ReconfigUpdateTargets,
+    own: LocalReconfigContext,
     /// Closed links that wait for [`ZabNetworkDriver::release_closed_links`].
     closed_links: Vec<QuorumLinkId>,
 }
@@ -53,7 +53,7 @@ impl ZabNetworkDriver {
         quorum: Arc<QuorumTransport>,
         received: Arc<DiskReceivedSnapshotStore>,
         (history, snapshot_size_factor): (LearnerLogReaders, f64),
-        own: ReconfigUpdateTargets,
+        own: LocalReconfigContext,
     ) -> Self {
         ZabNetworkDriver { quorum, received, history, snapshot_size_factor, own, closed_links: Vec::new() }
     }
@@ -278,7 +278,7 @@ pub(crate) struct DiskReceivedSnapshotStore {
 }
 
 /// A received snapshot, and how it relates to the state that it would replace.
-type ReceivedSnapshotWithLineage = (ReceivedSnapshot, SnapshotLineageCheckResult);
+type ReceivedSnapshotWithLineage = (ReceivedSnapshot, SnapshotLineage);
 
 impl DiskReceivedSnapshotStore {
     pub(crate) fn new(snapshot_dir: PathBuf, options: StorageRecoveryOptions, events: EventLoopInputSender) -> Self {
@@ -316,9 +316,8 @@ impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
             // The send fails only if the server is stopping.
             let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotMembers { link, members }.into()));
         }
-        let lineage =
-            self.shared.get().map_or(SnapshotLineageCheckResult::Unknown, |shared| shared.lineage(received.tree()));
-        if let SnapshotLineageCheckResult::Conflict { path } = &lineage {
+        let lineage = self.shared.get().map_or(SnapshotLineage::Unknown, |shared| shared.lineage(received.tree()));
+        if let SnapshotLineage::Conflict { path } = &lineage {
             tracing::warn!(link, path, "the leader's snapshot conflicts with a znode that this member has committed");
             let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
         }
@@ -347,12 +346,12 @@ mod tests {
     const LINK: QuorumLinkId = 7;
 
     /// A reader that yields a complete snapshot but closes the link while being read.
-    struct LinkClosingTestSnapshotSource<'a> {
+    struct LinkClosingReader<'a> {
         image: &'a [u8],
         store: &'a DiskReceivedSnapshotStore,
     }
 
-    impl Read for LinkClosingTestSnapshotSource<'_> {
+    impl Read for LinkClosingReader<'_> {
         fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
             self.store.close(LINK);
             self.image.read(into)
@@ -381,8 +380,7 @@ mod tests {
         assert_eq!(kept.zxid(), Zxid::new(1, 5));
         kept.discard();
 
-        let ended =
-            store.receive(LINK, Zxid::new(1, 5), &mut LinkClosingTestSnapshotSource { image: &image, store: &store });
+        let ended = store.receive(LINK, Zxid::new(1, 5), &mut LinkClosingReader { image: &image, store: &store });
         assert!(ended.is_err() && store.take(LINK).is_none());
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "the snapshot file is deleted");
     }
@@ -418,7 +416,7 @@ mod tests {
         };
         let write_throttle = WriteThrottle::new(&ServerConfig::default().throttle);
         let own =
-            ReconfigUpdateTargets { id: Some(1), files: None, client_port: watch::Sender::new(None), write_throttle };
+            LocalReconfigContext { id: Some(1), files: None, client_port: watch::Sender::new(None), write_throttle };
         ZabNetworkDriver::new(Arc::new(quorum), received, (LearnerLogReaders::new(location, events), 0.0), own)
     }
 

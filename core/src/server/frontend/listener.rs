@@ -22,7 +22,7 @@ use crate::replica::ConnId;
 use crate::server::ServerContext;
 use crate::server::capacity::descriptors::FileDescriptorBudget;
 use crate::server::capacity::slots::{EvictingConnectionLimiter, PortConnectionPermit};
-use crate::server::context::client_tls::{ClientPortTlsMode, PostTlsClientConnection};
+use crate::server::context::client_tls::{ClientPortTlsMode, OpenedClientConnection};
 use crate::server::context::connection_stats::{CompletedRequestSample, OP_SESSION};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::context::socket::AcceptedClientSocket;
@@ -100,8 +100,8 @@ pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPortListen
     }
 }
 
-fn plain(stream: TcpStream) -> PostTlsClientConnection {
-    PostTlsClientConnection { socket: AcceptedClientSocket::Plain(stream), input: BytesMut::new(), ids: Vec::new() }
+fn plain(stream: TcpStream) -> OpenedClientConnection {
+    OpenedClientConnection { socket: AcceptedClientSocket::Plain(stream), input: BytesMut::new(), ids: Vec::new() }
 }
 
 /// Performs the TLS handshake, if the client starts one, and then serves the connection.
@@ -130,12 +130,12 @@ async fn handshake_and_serve(
 async fn serve(
     context: Arc<ServerContext>,
     conn: ConnId,
-    opened: PostTlsClientConnection,
+    opened: OpenedClientConnection,
     remote: SocketAddr,
     permit: ClientConnectionPermit,
     slot: PortConnectionPermit,
 ) {
-    let PostTlsClientConnection { socket: mut stream, input, ids } = opened;
+    let OpenedClientConnection { socket: mut stream, input, ids } = opened;
     // Replies are written whole, so Nagle's algorithm would only add latency.
     let _ = stream.tcp().set_nodelay(true);
     if context.config.client_tcp_keep_alive {
@@ -271,7 +271,7 @@ struct PreSessionConnection<'a> {
 }
 
 /// The first message on a connection.
-enum ConnectFrameOrFourLetterWord {
+enum FirstClientMessage {
     /// A frame, which should be a connect request.
     Frame(Bytes),
     /// A four-letter word and the trace mask argument of `stmk`.
@@ -478,11 +478,11 @@ impl PreSessionConnection<'_> {
         metrics.packets_received.add(1);
         self.handle.stats().received += 1;
         match first {
-            ConnectFrameOrFourLetterWord::Frame(frame) => {
+            FirstClientMessage::Frame(frame) => {
                 metrics.bytes_received.add(4 + frame.len() as u64);
                 Ok(Some(frame))
             }
-            ConnectFrameOrFourLetterWord::Word(word, trace_mask) => {
+            FirstClientMessage::Word(word, trace_mask) => {
                 metrics.bytes_received.add(word.len() as u64);
                 let large_responses = &self.context.registry.large_response_permit;
                 let _permit =
@@ -496,18 +496,18 @@ impl PreSessionConnection<'_> {
         }
     }
 
-    async fn read_first_message(&mut self) -> Result<ConnectFrameOrFourLetterWord, ConnectionCloseInitiator> {
+    async fn read_first_message(&mut self) -> Result<FirstClientMessage, ConnectionCloseInitiator> {
         loop {
             if let Some(word) = take_word(&mut self.input) {
                 if !four_letter::is_known(word) {
                     return Err(ConnectionCloseInitiator::Server);
                 }
                 let trace_mask = if word == SET_TRACE_MASK { self.read_i64().await? } else { 0 };
-                return Ok(ConnectFrameOrFourLetterWord::Word(word, trace_mask));
+                return Ok(FirstClientMessage::Word(word, trace_mask));
             }
             let max_bytes = self.context.config.jute_maxbuffer.min(MAX_UNAUTHENTICATED_FRAME_BYTES);
             match frame::take(&mut self.input, max_bytes) {
-                Ok(Some(frame)) => return Ok(ConnectFrameOrFourLetterWord::Frame(frame)),
+                Ok(Some(frame)) => return Ok(FirstClientMessage::Frame(frame)),
                 Ok(None) => {}
                 Err(_) if frame::is_tls(&self.input) => {
                     tracing::warn!(

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::locks::ContendedLockSampler;
 use super::namespaces;
 use crate::inspect::activity::{
-    ActivityReportClientInfo, LatencyBreakdown, LatencyStats, LearnerLag, MemberLoadSample, MemberRatesAndLatencies,
+    ActivityReportClientInfo, LatencyBreakdown, LatencyStats, LearnerLag, MemberLoadSample, MemberLoadStats,
     MemberReport, SlowRequest,
 };
 use crate::replica::MonotonicAndWallTime;
@@ -171,11 +171,11 @@ impl CumulativeMetricsSample {
         }
     }
 
-    fn load_since(&self, earlier: &CumulativeMetricsSample) -> MemberRatesAndLatencies {
+    fn load_since(&self, earlier: &CumulativeMetricsSample) -> MemberLoadStats {
         // `srst` can lower a counter.
         let rate =
             |at: usize| per_second(self.counts[at].saturating_sub(earlier.counts[at]), self.at_ms - earlier.at_ms);
-        MemberRatesAndLatencies {
+        MemberLoadStats {
             reads_per_s: rate(0),
             writes_per_s: rate(1),
             watch_events_per_s: rate(2),
@@ -209,7 +209,7 @@ fn latency_since(buckets: &[u64], earlier: &[u64], units_per_ms: f64) -> Latency
 fn history_point(
     context: &ServerContext,
     now: MonotonicAndWallTime,
-    load: &MemberRatesAndLatencies,
+    load: &MemberLoadStats,
     learners: &[LearnerLag],
 ) -> MemberLoadSample {
     MemberLoadSample {

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::inspect::activity::{
-    ActivityReportClientInfo, DiskStatus, LearnerLag, MemberClientAddresses, MemberReport, PathActivity,
+    ActivityReportClientInfo, DiskStatus, LearnerLag, MemberClientAddresses, MemberReport, PathTrafficReport,
     ReportRedactionPolicy, TrafficRankings,
 };
 use crate::server::{ServerContext, ZabRole};
@@ -123,7 +123,7 @@ impl<'a> DiagnosticsViewerPermissions<'a> {
         }
         // `fold` replaces a path that the caller may not see with its nearest visible ancestor. Merge the entries that
         // end up with the same path. They are sorted by load, so the merged entry keeps the operation of the heaviest.
-        let mut paths: Vec<PathActivity> = Vec::new();
+        let mut paths: Vec<PathTrafficReport> = Vec::new();
         for mut entry in std::mem::take(&mut hitters.paths) {
             entry.is_subtree |= self.fold(&mut entry.path);
             if let Some(writer) = &mut entry.writer {

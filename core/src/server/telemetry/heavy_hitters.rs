@@ -11,11 +11,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::metrics::{
-    LengthLimitedZnodePath, OpCodeMetricGroup, RequestAndWatchSampleBuffer, SampledRequestOrWatchEvent,
+    ActivitySampleBuffer, LengthLimitedZnodePath, OpCodeMetricGroup, SampledRequestOrWatchEvent,
     TrafficSamplingCategory,
 };
 use crate::inspect::activity::{
-    ActivityReportClientInfo, IdentityTrafficReport, PathActivity, SessionTrafficReport, TrafficRankings, TrafficRates,
+    ActivityReportClientInfo, IdentityTrafficReport, PathTrafficReport, SessionTrafficReport, TrafficRankings,
+    TrafficRates,
 };
 use crate::wire::path;
 
@@ -46,7 +47,7 @@ pub(crate) struct HeavyHitterSketchWindows {
 
 impl HeavyHitterSketchWindows {
     /// Adds the samples of the last second, which lasted `elapsed_ms` milliseconds.
-    pub(crate) fn push(&mut self, samples: &RequestAndWatchSampleBuffer, elapsed_ms: u64) {
+    pub(crate) fn push(&mut self, samples: &ActivitySampleBuffer, elapsed_ms: u64) {
         if self.open_seconds == SLICE_SECONDS {
             self.open_seconds = 0;
             let slice = std::mem::take(&mut self.open).pruned(KEPT_ENTRIES);
@@ -102,7 +103,7 @@ struct HeavyHitterEntry {
 }
 
 impl HeavyHitterSketch {
-    fn of_samples(samples: &RequestAndWatchSampleBuffer, duration_ms: u64) -> Self {
+    fn of_samples(samples: &ActivitySampleBuffer, duration_ms: u64) -> Self {
         let mut sketch = HeavyHitterSketch { duration_ms, ..HeavyHitterSketch::default() };
         // The newest sample comes first, because it has the client's latest login.
         for sample in samples.messages.iter().rev() {
@@ -217,7 +218,7 @@ impl HeavyHitterSketch {
             path: entry.path(),
         });
         let mut describe = |session: i64| known.get(&session).map_or_else(|| find_writer(session), |it| (**it).clone());
-        let paths = ranked(paths).map(|(path, entry)| PathActivity {
+        let paths = ranked(paths).map(|(path, entry)| PathTrafficReport {
             path: path.to_string(),
             is_subtree: entry.is_subtree,
             rates: rates(entry.measures),

@@ -9,7 +9,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
 use super::body::ZnodeNameAndData;
-use super::body_allocator::ZnodeNameAndDataAllocator;
+use super::body_allocator::ZnodeBodyAllocator;
 use super::digest;
 use super::node::StoredNode;
 use crate::wire::path;
@@ -32,8 +32,8 @@ const SHARD_BITS: u32 = 8;
 pub(super) struct NodeArena {
     chunks: Vec<Vec<Option<StoredNode>>>,
     free: Vec<u32>,
-    bodies: ZnodeNameAndDataAllocator,
-    index: Vec<HashTable<ZnodeHashTableEntry>>,
+    bodies: ZnodeBodyAllocator,
+    index: Vec<HashTable<PathIndexEntry>>,
     len: usize,
     hasher: FixedState,
 }
@@ -41,7 +41,7 @@ pub(super) struct NodeArena {
 /// An entry in the path index. Storing the hash lets the index grow without reading nodes, and means that a lookup
 /// rarely compares more than one path.
 #[derive(Debug, Clone, Copy)]
-struct ZnodeHashTableEntry {
+struct PathIndexEntry {
     hash: u32,
     slot: u32,
 }
@@ -51,7 +51,7 @@ impl NodeArena {
         NodeArena {
             chunks: Vec::new(),
             free: Vec::new(),
-            bodies: ZnodeNameAndDataAllocator::default(),
+            bodies: ZnodeBodyAllocator::default(),
             index: (0..1 << SHARD_BITS).map(|_| HashTable::new()).collect(),
             len: 0,
             hasher: FixedState::with_seed(seed),
@@ -103,7 +103,7 @@ impl NodeArena {
         }
         self.chunks[(slot >> CHUNK_BITS) as usize][slot as usize & (CHUNK - 1)] = Some(node);
         self.index[shard_index(hash)]
-            .insert_unique(spread(hash), ZnodeHashTableEntry { hash, slot }, |entry| spread(entry.hash));
+            .insert_unique(spread(hash), PathIndexEntry { hash, slot }, |entry| spread(entry.hash));
         self.len += 1;
         slot
     }
@@ -191,7 +191,7 @@ impl NodeArena {
     }
 
     /// Returns whether `entry` is the node at `path`, comparing names from the node up to the root.
-    fn matches_path(&self, entry: ZnodeHashTableEntry, hash: u32, path: &str) -> bool {
+    fn matches_path(&self, entry: PathIndexEntry, hash: u32, path: &str) -> bool {
         let (mut slot, mut left) = (entry.slot, path.as_bytes());
         if entry.hash != hash {
             return false;

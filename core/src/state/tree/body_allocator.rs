@@ -22,7 +22,7 @@ pub(super) struct ZnodeBodyCellId {
 
 /// The allocator that holds all bodies of a tree.
 #[derive(Debug, Default)]
-pub(super) struct ZnodeNameAndDataAllocator {
+pub(super) struct ZnodeBodyAllocator {
     pages: Vec<ZnodeBodySlabPage>,
     /// For each size class, the pages that have a free cell. The last one is used first.
     open_pages: Vec<Vec<u32>>,
@@ -47,7 +47,7 @@ struct ZnodeBodySlabPage {
     has_free_cell: bool,
 }
 
-impl ZnodeNameAndDataAllocator {
+impl ZnodeBodyAllocator {
     /// Allocates a cell of at least `bytes` bytes. Its initial contents are unspecified.
     pub(super) fn allocate(&mut self, bytes: usize) -> ZnodeBodyCellId {
         let length = cell_size(bytes);
@@ -109,7 +109,7 @@ impl ZnodeNameAndDataAllocator {
         page.bytes.get(start..start + page.length).unwrap_or_default()
     }
 
-    /// Returns the contents of a cell for writing. See [`ZnodeNameAndDataAllocator::get`].
+    /// Returns the contents of a cell for writing. See [`ZnodeBodyAllocator::get`].
     pub(super) fn get_mut(&mut self, cell_id: ZnodeBodyCellId) -> &mut [u8] {
         let Some(page) = self.pages.get_mut(cell_id.page as usize) else { return &mut [] };
         let start = usize::from(cell_id.cell) * page.length;
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     /// Returns the total memory held by all pages, in bytes.
-    fn allocated_bytes(bodies: &ZnodeNameAndDataAllocator) -> usize {
+    fn allocated_bytes(bodies: &ZnodeBodyAllocator) -> usize {
         bodies.pages.iter().map(|page| page.bytes.len()).sum()
     }
 
@@ -214,7 +214,7 @@ mod tests {
     /// remain at the end.
     #[test]
     fn bodies_are_not_overwritten_and_memory_is_released() {
-        let (mut bodies, mut kept, mut random) = (ZnodeNameAndDataAllocator::default(), BTreeMap::new(), 7_u64);
+        let (mut bodies, mut kept, mut random) = (ZnodeBodyAllocator::default(), BTreeMap::new(), 7_u64);
         for round in 0..200_000_u64 {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let (key, length) =

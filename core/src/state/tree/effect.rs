@@ -18,16 +18,16 @@ pub(super) trait TxnApplyTarget {
     /// Adds a znode under its parent, without changing the parent's stat.
     fn insert(&mut self, new: NewZnodeContents<'_, Self::NodeHandle>) -> Self::NodeHandle;
     /// Modifies a znode's stat.
-    fn update_stat(&mut self, at: TreeNodeHandleAndPath<'_, Self::NodeHandle>, change: impl FnOnce(&mut StatPersisted));
+    fn update_stat(&mut self, at: NodeWithPath<'_, Self::NodeHandle>, change: impl FnOnce(&mut StatPersisted));
     /// Replaces a znode's data and modifies its stat.
     fn set_data(
         &mut self,
-        at: TreeNodeHandleAndPath<'_, Self::NodeHandle>,
+        at: NodeWithPath<'_, Self::NodeHandle>,
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     );
     /// Replaces a znode's ACL.
-    fn set_acl(&mut self, at: TreeNodeHandleAndPath<'_, Self::NodeHandle>, acl: &[Acl]);
+    fn set_acl(&mut self, at: NodeWithPath<'_, Self::NodeHandle>, acl: &[Acl]);
 }
 
 /// The initial contents of a new znode.
@@ -43,7 +43,7 @@ pub(super) struct NewZnodeContents<'a, P = u32> {
 
 /// A znode's handle together with its path, which is empty for the root.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct TreeNodeHandleAndPath<'a, P> {
+pub(super) struct NodeWithPath<'a, P> {
     pub(super) handle: P,
     pub(super) path: &'a str,
 }
@@ -51,13 +51,13 @@ pub(super) struct TreeNodeHandleAndPath<'a, P> {
 /// The result of executing one operation.
 pub(super) enum TreeOpEffect<'a, P> {
     Created {
-        at: TreeNodeHandleAndPath<'a, P>,
+        at: NodeWithPath<'a, P>,
         parent: P,
     },
     /// A delete. The parent's stat has been updated, but the caller must still remove the znode.
-    Deleted(TreeNodeHandleAndPath<'a, P>),
-    DataSet(TreeNodeHandleAndPath<'a, P>),
-    AclSet(TreeNodeHandleAndPath<'a, P>),
+    Deleted(NodeWithPath<'a, P>),
+    DataSet(NodeWithPath<'a, P>),
+    AclSet(NodeWithPath<'a, P>),
     Checked,
 }
 
@@ -101,11 +101,8 @@ pub(super) fn execute<'a, Z: TxnApplyTarget>(
     }
 }
 
-fn find<'a, Z: TxnApplyTarget>(
-    znodes: &Z,
-    path: &'a str,
-) -> Result<TreeNodeHandleAndPath<'a, Z::NodeHandle>, ErrorCode> {
-    znodes.find(path).map(|handle| TreeNodeHandleAndPath { handle, path }).ok_or(ErrorCode::NoNode)
+fn find<'a, Z: TxnApplyTarget>(znodes: &Z, path: &'a str) -> Result<NodeWithPath<'a, Z::NodeHandle>, ErrorCode> {
+    znodes.find(path).map(|handle| NodeWithPath { handle, path }).ok_or(ErrorCode::NoNode)
 }
 
 fn create<'a, Z: TxnApplyTarget>(
@@ -125,7 +122,7 @@ fn create<'a, Z: TxnApplyTarget>(
     // parent.
     znodes.update_stat(parent, |stat| record_child_created(stat, new.parent_cversion, zxid));
     if let Some(handle) = existing {
-        znodes.set_acl(TreeNodeHandleAndPath { handle, path }, &new.acl);
+        znodes.set_acl(NodeWithPath { handle, path }, &new.acl);
         return Err(ErrorCode::NodeExists);
     }
     let stat = StatPersisted {
@@ -139,7 +136,7 @@ fn create<'a, Z: TxnApplyTarget>(
     };
     let handle =
         znodes.insert(NewZnodeContents { path, parent: parent.handle, data: new.data.as_deref(), acl: &new.acl, stat });
-    Ok(TreeOpEffect::Created { at: TreeNodeHandleAndPath { handle, path }, parent: parent.handle })
+    Ok(TreeOpEffect::Created { at: NodeWithPath { handle, path }, parent: parent.handle })
 }
 
 /// Updates the parent's `pzxid` for a deletion, and returns the znode for the caller to remove. If the znode is
@@ -148,7 +145,7 @@ pub(super) fn delete<'a, Z: TxnApplyTarget>(
     znodes: &mut Z,
     zxid: Zxid,
     path: &'a str,
-) -> Result<TreeNodeHandleAndPath<'a, Z::NodeHandle>, ErrorCode> {
+) -> Result<NodeWithPath<'a, Z::NodeHandle>, ErrorCode> {
     let path = internal_path(path);
     if path.is_empty() {
         return Err(ErrorCode::BadArguments);

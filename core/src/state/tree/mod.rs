@@ -28,10 +28,10 @@ pub use acl_table::placeholder_acl;
 pub use change::{TreeChange, TxnOutcome};
 pub use cursor::{SnapshotCursor, SnapshotNode, SnapshotTraversalStatus};
 pub use digest::node_digest;
-pub use lineage::SnapshotLineageCheckResult;
+pub use lineage::SnapshotLineage;
 pub use loader::{TreeLoadError, TreeLoader};
 pub use node::{NodeKind, NodeRef};
-pub use owners::ContainerAndTtlScanCursor;
+pub use owners::ReaperCursor;
 pub use pending::{PendingTreeOverlay, PendingZnodeState};
 pub use quota::QuotaLimitsAndUsage;
 
@@ -148,10 +148,7 @@ impl DataTree {
 
     /// Returns the container and TTL znodes that follow the cursor `after`, each with its own cursor, so that a scan
     /// can stop and resume. A znode that exists throughout a scan is visited exactly once.
-    pub fn reap_candidates(
-        &self,
-        after: Option<ContainerAndTtlScanCursor>,
-    ) -> impl Iterator<Item = (ContainerAndTtlScanCursor, NodeRef<'_>)> {
+    pub fn reap_candidates(&self, after: Option<ReaperCursor>) -> impl Iterator<Item = (ReaperCursor, NodeRef<'_>)> {
         let nodes = self.owners.reap_candidates(after);
         nodes.filter_map(|(cursor, slot)| Some((cursor, NodeRef::new(self, self.arena.get(slot)?))))
     }

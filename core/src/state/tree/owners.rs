@@ -7,7 +7,7 @@ use super::node::NodeKind;
 
 /// The position of a scan over container and TTL znodes. It stays valid if the tree changes between steps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ContainerAndTtlScanCursor {
+pub enum ReaperCursor {
     /// The scan is at a container znode.
     Container(
         /// The znode's slot.
@@ -82,23 +82,20 @@ impl EphemeralOwnerIndex {
     }
 
     /// Returns the cursor and slot of each container and TTL znode that follows the cursor `after`.
-    pub(super) fn reap_candidates(
-        &self,
-        after: Option<ContainerAndTtlScanCursor>,
-    ) -> impl Iterator<Item = (ContainerAndTtlScanCursor, u32)> {
+    pub(super) fn reap_candidates(&self, after: Option<ReaperCursor>) -> impl Iterator<Item = (ReaperCursor, u32)> {
         let containers = match after {
             None => Some(Bound::Unbounded),
-            Some(ContainerAndTtlScanCursor::Container(slot)) => Some(Bound::Excluded(slot)),
-            Some(ContainerAndTtlScanCursor::Ttl(_)) => None,
+            Some(ReaperCursor::Container(slot)) => Some(Bound::Excluded(slot)),
+            Some(ReaperCursor::Ttl(_)) => None,
         };
         let ttl_nodes = match after {
-            Some(ContainerAndTtlScanCursor::Ttl(slot)) => Bound::Excluded(slot),
+            Some(ReaperCursor::Ttl(slot)) => Bound::Excluded(slot),
             _ => Bound::Unbounded,
         };
         let containers = containers.into_iter().flat_map(|from| self.containers.range((from, Bound::Unbounded)));
         let ttl_nodes = self.ttl_nodes.range((ttl_nodes, Bound::Unbounded));
-        let containers = containers.map(|slot| (ContainerAndTtlScanCursor::Container(*slot), *slot));
-        containers.chain(ttl_nodes.map(|slot| (ContainerAndTtlScanCursor::Ttl(*slot), *slot)))
+        let containers = containers.map(|slot| (ReaperCursor::Container(*slot), *slot));
+        containers.chain(ttl_nodes.map(|slot| (ReaperCursor::Ttl(*slot), *slot)))
     }
 
     pub(super) fn ttl_nodes(&self) -> impl Iterator<Item = u32> {

@@ -16,7 +16,7 @@ pub type WatcherId = u64;
 
 /// A watch event to deliver to a set of watchers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WatchEvent<'a> {
+pub struct TriggeredWatchEvent<'a> {
     /// The event type.
     pub kind: WatchEventType,
     /// The path of the znode that the event refers to.

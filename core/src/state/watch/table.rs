@@ -12,7 +12,7 @@ use foldhash::fast::FixedState;
 use super::budget::{WatchBudget, cost};
 use super::path_table::{HashedWatchPath, WatchPathTable, WatchPathsIntoIter};
 use super::watchers::PathWatchers;
-use super::{WatchBudgetKey, WatchEvent, WatchLimitExceeded, WatcherId};
+use super::{TriggeredWatchEvent, WatchBudgetKey, WatchLimitExceeded, WatcherId};
 use crate::wire::{AddWatchMode, WatchEventType, WatcherKind, path};
 
 /// The type of one-shot watch that a read sets.
@@ -46,7 +46,7 @@ const SHARDS: usize = 256;
 pub struct WatchTable {
     paths: Vec<WatchPathTable<PathWatchers>>,
     hasher: FixedState,
-    watchers: BTreeMap<WatcherId, WatcherPathsAndUsage>,
+    watchers: BTreeMap<WatcherId, WatcherEntry>,
     /// Closed connections, each with the paths that it still has watches on.
     detached: Vec<(WatcherId, WatchPathsIntoIter<()>)>,
     budget: WatchBudget,
@@ -56,7 +56,7 @@ pub struct WatchTable {
 }
 
 #[derive(Debug, Default)]
-struct WatcherPathsAndUsage {
+struct WatcherEntry {
     /// The client whose budget is charged, or `None` if this watcher has no limit.
     client: Option<WatchBudgetKey>,
     /// The watched paths, so that closing a connection does not need to scan all watches.
@@ -100,7 +100,7 @@ impl WatchTable {
             self.remove_watcher(watcher);
         }
         self.budget.add_connection(client);
-        self.watchers.insert(watcher, WatcherPathsAndUsage { client: Some(client), ..WatcherPathsAndUsage::default() });
+        self.watchers.insert(watcher, WatcherEntry { client: Some(client), ..WatcherEntry::default() });
     }
 
     /// Sets a one-shot watch. A watch that is set twice still fires only once.
@@ -151,7 +151,7 @@ impl WatchTable {
     /// Releases the budget of a closed connection, and leaves its watches to [`WatchTable::sweep`]. They can still fire
     /// until then, so the id must not be used for another connection.
     pub fn detach_watcher(&mut self, watcher: WatcherId) {
-        let Some(WatcherPathsAndUsage { client, paths, bytes }) = self.watchers.remove(&watcher) else { return };
+        let Some(WatcherEntry { client, paths, bytes }) = self.watchers.remove(&watcher) else { return };
         if let Some(client) = client {
             self.budget.remove_connection(client, bytes);
         }
@@ -181,21 +181,21 @@ impl WatchTable {
 
     /// Triggers the watches for a created znode: its data watches and its ancestors' recursive watches, and then its
     /// parent's child watches.
-    pub fn created(&mut self, path: &str, deliver: &mut dyn FnMut(&[WatcherId], WatchEvent<'_>)) {
+    pub fn created(&mut self, path: &str, deliver: &mut dyn FnMut(&[WatcherId], TriggeredWatchEvent<'_>)) {
         self.fire_data(WatchEventType::NodeCreated, path, deliver);
         self.fire_children(WatchEventType::NodeChildrenChanged, path::parent(path), &[], deliver);
     }
 
     /// Triggers the watches for a deleted znode: its data watches and its ancestors' recursive watches, its child
     /// watches, and then its parent's child watches. Each watcher receives `NodeDeleted` only once.
-    pub fn deleted(&mut self, path: &str, deliver: &mut dyn FnMut(&[WatcherId], WatchEvent<'_>)) {
+    pub fn deleted(&mut self, path: &str, deliver: &mut dyn FnMut(&[WatcherId], TriggeredWatchEvent<'_>)) {
         let notified = self.fire_data(WatchEventType::NodeDeleted, path, deliver);
         self.fire_children(WatchEventType::NodeDeleted, path, &notified, deliver);
         self.fire_children(WatchEventType::NodeChildrenChanged, path::parent(path), &[], deliver);
     }
 
     /// Triggers the watches for a znode whose data was set: its data watches and its ancestors' recursive watches.
-    pub fn data_changed(&mut self, path: &str, deliver: &mut dyn FnMut(&[WatcherId], WatchEvent<'_>)) {
+    pub fn data_changed(&mut self, path: &str, deliver: &mut dyn FnMut(&[WatcherId], TriggeredWatchEvent<'_>)) {
         self.fire_data(WatchEventType::NodeDataChanged, path, deliver);
     }
 
@@ -297,7 +297,7 @@ impl WatchTable {
         &mut self,
         kind: WatchEventType,
         path: &str,
-        deliver: &mut dyn FnMut(&[WatcherId], WatchEvent<'_>),
+        deliver: &mut dyn FnMut(&[WatcherId], TriggeredWatchEvent<'_>),
     ) -> Vec<WatcherId> {
         let mut notified = self.trigger(path, DATA_MODES);
         if self.recursive > 0 {
@@ -308,7 +308,7 @@ impl WatchTable {
             notified.dedup();
         }
         if !notified.is_empty() {
-            deliver(&notified, WatchEvent { kind, path });
+            deliver(&notified, TriggeredWatchEvent { kind, path });
         }
         notified
     }
@@ -318,12 +318,12 @@ impl WatchTable {
         kind: WatchEventType,
         path: &str,
         except: &[WatcherId],
-        deliver: &mut dyn FnMut(&[WatcherId], WatchEvent<'_>),
+        deliver: &mut dyn FnMut(&[WatcherId], TriggeredWatchEvent<'_>),
     ) {
         let mut notified = self.trigger(path, CHILD_MODES);
         notified.retain(|watcher| except.binary_search(watcher).is_err());
         if !notified.is_empty() {
-            deliver(&notified, WatchEvent { kind, path });
+            deliver(&notified, TriggeredWatchEvent { kind, path });
         }
     }
 
@@ -350,7 +350,7 @@ impl WatchTable {
 
 /// Removes the path from the watcher's own path set, and releases the budget charged for it.
 fn unlink_path(
-    watchers: &mut BTreeMap<WatcherId, WatcherPathsAndUsage>,
+    watchers: &mut BTreeMap<WatcherId, WatcherEntry>,
     budget: &mut WatchBudget,
     key: HashedWatchPath<'_>,
     watcher: WatcherId,
@@ -396,7 +396,7 @@ mod tests {
 
     type DeliveredEvents = Vec<(Vec<WatcherId>, WatchEventType, String)>;
 
-    fn record(notified: &mut DeliveredEvents) -> impl FnMut(&[WatcherId], WatchEvent<'_>) {
+    fn record(notified: &mut DeliveredEvents) -> impl FnMut(&[WatcherId], TriggeredWatchEvent<'_>) {
         |watchers, event| notified.push((watchers.to_vec(), event.kind, event.path.to_owned()))
     }
 

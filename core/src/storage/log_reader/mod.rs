@@ -19,7 +19,7 @@ use bytes::{Bytes, BytesMut};
 use super::error::unreasonable_length;
 use super::file_names::log_files;
 use super::log_format::{FILE_HEADER_BYTES, RECORD_END, RECORD_HEADER_BYTES, header, parse_record_header, zxid_of};
-use super::record_scan::{self, NextValidRecordSearchResult};
+use super::record_scan::{self, LogTailScanResult};
 use super::{Disk, Error, checksum};
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::txn::{Txn, TxnRecord};
@@ -268,7 +268,7 @@ impl LogReader {
     /// # Errors
     /// Returns [`Error::Io`] if the file cannot be read.
     pub fn skip_corruption(&mut self) -> Result<Option<u64>, Error> {
-        let NextValidRecordSearchResult::RecordAt(next) = self.search(self.offset + 1)? else {
+        let LogTailScanResult::RecordAt(next) = self.search(self.offset + 1)? else {
             self.end = Some(LogFileEndState::Clean);
             return Ok(None);
         };
@@ -415,7 +415,7 @@ impl LogReader {
         // A crash just after the file was created can leave it empty, or with a prefix of the header followed by zeros.
         let same = head.iter().zip(&expected).take_while(|(found, expected)| found == expected).count();
         if head[same..].iter().all(|byte| *byte == 0) {
-            if let NextValidRecordSearchResult::RecordAt(offset) = self.search(0)? {
+            if let LogTailScanResult::RecordAt(offset) = self.search(0)? {
                 let reason = format!("the file header is missing, but there is a transaction at byte {offset}");
                 return Err(Error::corrupt(&self.path, 0, reason));
             }
@@ -477,17 +477,17 @@ impl LogReader {
             InvalidLogRecordReason::MaybeTorn(reason) => (reason, LogFileEndState::Torn { offset, reason }),
         };
         match self.search(offset + 1)? {
-            NextValidRecordSearchResult::RecordAt(next) => {
+            LogTailScanResult::RecordAt(next) => {
                 let reason = format!("{reason}, yet a transaction follows at byte {next}");
                 Err(Error::corrupt(&self.path, offset, reason))
             }
-            NextValidRecordSearchResult::Garbage if end == LogFileEndState::Clean => {
+            LogTailScanResult::Garbage if end == LogFileEndState::Clean => {
                 Ok(LogFileEndState::Torn { offset, reason: "invalid data follows the zero padding" })
             }
-            NextValidRecordSearchResult::Garbage if self.is_complete_record()? => {
+            LogTailScanResult::Garbage if self.is_complete_record()? => {
                 Err(Error::corrupt(&self.path, offset, format!("{reason}, yet the record was written completely")))
             }
-            NextValidRecordSearchResult::Garbage | NextValidRecordSearchResult::Zeros => Ok(end),
+            LogTailScanResult::Garbage | LogTailScanResult::Zeros => Ok(end),
         }
     }
 
@@ -500,7 +500,7 @@ impl LogReader {
         Ok(torn::was_written_completely(&bytes, self.offset))
     }
 
-    fn search(&self, from: u64) -> Result<NextValidRecordSearchResult, Error> {
+    fn search(&self, from: u64) -> Result<LogTailScanResult, Error> {
         record_scan::find_next_record(self.disk.as_ref(), &self.path, from, self.last, self.max_entry)
     }
 }

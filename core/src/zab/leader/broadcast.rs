@@ -177,7 +177,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests may panic")]
     use super::*;
     use crate::zab::ZabConfig;
-    use crate::zab::epoch::Epochs;
+    use crate::zab::epoch::ZabEpochState;
     use crate::zab::members::EnsembleMembership;
     use crate::zab::recent_log::InMemoryTxnLogTail;
 
@@ -188,7 +188,7 @@ mod tests {
         let config = ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2".parse().unwrap());
         let members = EnsembleMembership::new(1, config.ensemble.clone());
         let log = InMemoryTxnLogTail::new(Zxid::new(1, 0), Vec::new(), 9, 99);
-        let core = ZabPeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
+        let core = ZabPeerCore::new(config, members, ZabEpochState::new(1, 1).unwrap(), log);
         let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
         leader.epoch = 1;
         leader.synced_members.extend([1, 2]);

@@ -157,7 +157,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::zab::ZabConfig;
-    use crate::zab::epoch::Epochs;
+    use crate::zab::epoch::ZabEpochState;
     use crate::zab::leader::LeaderPhase;
     use crate::zab::members::EnsembleMembership;
     use crate::zab::recent_log::InMemoryTxnLogTail;
@@ -171,7 +171,7 @@ mod tests {
         let config = ZabConfig { compares_digests: true, ..ZabConfig::new(1, servers.parse().unwrap()) };
         let members = EnsembleMembership::new(1, config.ensemble.clone());
         let log = InMemoryTxnLogTail::new(ZXID, Vec::new(), 9, 99);
-        let core = ZabPeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
+        let core = ZabPeerCore::new(config, members, ZabEpochState::new(1, 1).unwrap(), log);
         let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
         leader.epoch = 1;
         leader.synced_members.extend([1, 2, 3]);

@@ -435,7 +435,7 @@ impl Leader {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests may panic")]
     use super::*;
-    use crate::zab::epoch::Epochs;
+    use crate::zab::epoch::ZabEpochState;
     use crate::zab::members::EnsembleMembership;
     use crate::zab::recent_log::InMemoryTxnLogTail;
     use crate::zab::{ProposeError, RecoveredZabState, ZabConfig, ZabPeer};
@@ -449,7 +449,7 @@ mod tests {
         let config = single_member_config();
         let members = EnsembleMembership::new(1, config.ensemble.clone());
         let log = InMemoryTxnLogTail::new(Zxid::new(1, u32::MAX - 1), Vec::new(), 9, 99);
-        let mut core = ZabPeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
+        let mut core = ZabPeerCore::new(config, members, ZabEpochState::new(1, 1).unwrap(), log);
         let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
         leader.epoch = 1;
         assert!(leader.is_counter_exhausted());
@@ -465,7 +465,7 @@ mod tests {
         let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 9, 99);
         let mut peer = ZabPeer::new(
             single_member_config(),
-            RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO },
+            RecoveredZabState { epochs: ZabEpochState::default(), log, oldest_snapshot: Zxid::ZERO },
             0,
         )
         .unwrap();

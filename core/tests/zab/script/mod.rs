@@ -11,7 +11,7 @@ use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{
-    Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ZabConfig, ZabInput, ZabOutput, ZabPeer,
+    InMemoryTxnLogTail, LogEntry, RecoveredZabState, ZabConfig, ZabEpochState, ZabInput, ZabOutput, ZabPeer,
 };
 use syntax::{ZabScriptLineTokens, input, zxid};
 
@@ -129,9 +129,9 @@ fn parse_member(line: &str) -> ZabPeer {
     let entries = log[1..].iter().map(entry).collect();
     let log = InMemoryTxnLogTail::new(log[0], entries, WINDOW, usize::MAX);
     let epochs = match history {
-        "data-lost" => Epochs::without_history(epochs[0]),
-        "unconfirmed" => Epochs::unconfirmed(),
-        _ => Epochs::new(epochs[0], epochs[1]).unwrap(),
+        "data-lost" => ZabEpochState::without_history(epochs[0]),
+        "unconfirmed" => ZabEpochState::unconfirmed(),
+        _ => ZabEpochState::new(epochs[0], epochs[1]).unwrap(),
     };
     let recovered = RecoveredZabState { epochs, log, oldest_snapshot };
     ZabPeer::new(config, recovered, 0).unwrap()

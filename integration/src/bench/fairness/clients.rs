@@ -198,13 +198,13 @@ fn body_bytes(header: [u8; 20]) -> io::Result<usize> {
 
 /// Sessions that each list [`DIRECTORY`] once, all at the same time.
 #[derive(Debug)]
-pub struct ConcurrentGetChildrenSessions(Vec<TcpStream>);
+pub struct GetChildrenBurst(Vec<TcpStream>);
 
-impl ConcurrentGetChildrenSessions {
+impl GetChildrenBurst {
     /// Opens `readers` sessions.
     pub fn connect(port: u16, readers: usize) -> io::Result<Self> {
         let open = |_| RawConnection::with_session(port, SESSION_TIMEOUT_MS)?.stream().try_clone();
-        (0..readers).map(open).collect::<io::Result<_>>().map(ConcurrentGetChildrenSessions)
+        (0..readers).map(open).collect::<io::Result<_>>().map(GetChildrenBurst)
     }
 
     /// Lists the directory on every session. Returns the body size of each reply in bytes, and leaves out the sessions

@@ -16,7 +16,7 @@ use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::harness::peer_proxy::QuorumPortProxy;
 use crate::harness::raw::RawConnection;
 use crate::harness::software::ServerSoftware;
-use clients::{ConcurrentGetChildrenSessions, GreedyClientKind, PoliteClientLatencies, SESSION_TIMEOUT_MS};
+use clients::{GetChildrenBurst, GreedyClientKind, PoliteClientLatencies, SESSION_TIMEOUT_MS};
 use cpu_limit::ServerCpuLimitGuard;
 
 /// The target for a polite client's p99 latency beside a greedy client, as a multiple of its p99 latency alone.
@@ -205,7 +205,7 @@ impl NoisyNeighborBenchEnsemble {
 
     fn herd_round(&mut self, options: &FairnessBenchOptions) -> TestResult<Vec<FairnessMeasurement>> {
         let (ports, epoch) = (self.ports()?, self.ensemble.latest_epoch());
-        let herd = ConcurrentGetChildrenSessions::connect(ports.0, options.readers)?;
+        let herd = GetChildrenBurst::connect(ports.0, options.readers)?;
         let leader = self.ensemble.wait_for_leader()?;
         let limit = ServerCpuLimitGuard::apply(self.ensemble.member(leader).pid().ok_or("the leader has exited")?)?;
         let (is_done, think_time) = (AtomicBool::new(false), Duration::from_millis(options.think_ms));

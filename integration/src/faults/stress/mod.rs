@@ -28,7 +28,7 @@ pub use report::StressReport;
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum StressScenario {
     /// Many sessions with ephemeral znodes end at once
-    Sessions(sessions::MassSessionEndStressOptions),
+    Sessions(sessions::MassSessionEndOptions),
     /// One client tries to exhaust the servers' memory, then disconnects
     Memory(memory::MemoryStressOptions),
     /// All disks hang for longer than the session timeout while 300 clients write and ping (needs root)

@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The options of the scenario in which many sessions end at once.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub struct MassSessionEndStressOptions {
+pub struct MassSessionEndOptions {
     /// The number of sessions
     #[arg(long, default_value_t = 20_000)]
     sessions: usize,
@@ -38,7 +38,7 @@ pub struct MassSessionEndStressOptions {
 
 /// Ends all sessions at once, and reports how long the deletion of their ephemeral znodes takes and how much it delays
 /// another client's writes.
-pub async fn run(target: &StressedServerSoftware, options: &MassSessionEndStressOptions) -> TestResult<StressReport> {
+pub async fn run(target: &StressedServerSoftware, options: &MassSessionEndOptions) -> TestResult<StressReport> {
     let mut ensemble = target.ensemble()?;
     let sessions = IdleSessionSpec { count: options.sessions, each: options.each, timeout_ms: SESSION_TIMEOUT_MS };
     let idle_sessions = tokio::task::block_in_place(|| IdleSessionProcesses::open(sessions, &ensemble))?;

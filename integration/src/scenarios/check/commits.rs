@@ -14,14 +14,14 @@ use crate::scenarios::history::RecipeHistoryEvent;
 pub const SESSION_SCOPED: [&str; 2] = ["/txn-witnesses/", "/schema-"];
 
 /// Everything that a simulated ensemble has committed.
-pub struct SimCommittedLogAndTree<'a> {
+pub struct SimCommittedState<'a> {
     /// The transactions, in zxid order.
     pub log: &'a [TxnRecord],
     /// The tree after the last transaction.
     pub tree: &'a DataTree,
 }
 
-impl SimCommittedLogAndTree<'_> {
+impl SimCommittedState<'_> {
     /// Calls `visit` with the tree after each transaction.
     pub fn replay(&self, mut visit: impl FnMut(&DataTree) -> ScenarioResult) -> ScenarioResult {
         let mut tree = DataTree::new();

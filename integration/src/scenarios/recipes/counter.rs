@@ -39,7 +39,7 @@ impl CounterScenario {
         if actor.simulated_one_in(4) { counter.without_receipts() } else { counter }
     }
 
-    fn committed_values(&self, commits: &SimCommittedLogAndTree<'_>, name: &str) -> ScenarioResult<Vec<i64>> {
+    fn committed_values(&self, commits: &SimCommittedState<'_>, name: &str) -> ScenarioResult<Vec<i64>> {
         commits.values(&format!("/{name}"), |data| match self.layout {
             CounterByteLayout::Int => data.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).into()),
             _ => data.try_into().ok().map(i64::from_be_bytes),
@@ -81,7 +81,7 @@ impl RecipeScenario for CounterScenario {
         calls::check_sum(history, COUNTER)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         let sums = self.committed_values(commits, COUNTER)?;
         let ids = sums.windows(2).flat_map(|pair| [0, 16, 32].map(|bit: u32| (pair[1] - pair[0]) & (0xffff << bit)));
         check_exactly_once(history, COUNTER, &ids.filter(|id| *id != 0).collect::<Vec<_>>())
@@ -119,7 +119,7 @@ impl RecipeScenario for IdAllocatorScenario {
         calls::check_unique(history, IDS)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         let reserved = self.0.committed_values(commits, IDS)?.pop().unwrap_or(0);
         let highest = calls::of(history, IDS).values().filter_map(|call| Some(call.done?.1)).max();
         ensure!(highest < Some(reserved), "{highest:?} was allocated, but only ids below {reserved} are reserved");

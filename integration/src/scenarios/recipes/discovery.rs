@@ -79,7 +79,7 @@ impl RecipeScenario for DiscoveryScenario {
 
     /// Checks that no session recreates a znode that it created and deleted. A session registers each instance id only
     /// once.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         let (mut creators, mut deleted) = (BTreeMap::new(), BTreeSet::new());
         for record in commits.log {
             let (session, txn) = (record.header.client_id, &record.txn);

@@ -87,7 +87,7 @@ impl RecipeScenario for DoubleBarrierScenario {
     }
 
     /// Checks that the znode of each actor that entered existed at the same time as that of another.
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         let mut alone: BTreeSet<&str> = history.facts(ENTERED).collect();
         commits.replay(|tree| {
             alone.retain(|path| {

@@ -151,7 +151,7 @@ impl RecipeScenario for MasterWorkerScenario {
     }
 
     /// Checks that an outcome was stored for every submitted task, and that no task was retried after its last attempt.
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         // The tokens of each task's fenced writes must never decrease.
         let field = |index: usize| commits.values(ROOT, |data| decimal(data.split(|byte| *byte == b' ').nth(index)?));
         let mut tokens = BTreeMap::new();

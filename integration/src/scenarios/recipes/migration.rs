@@ -44,7 +44,7 @@ impl RecipeScenario for VersionedMigrationScenario {
     }
 
     /// Checks that the recorded steps are always a prefix of all steps, and match the steps' own writes.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         commits.check_childless("/migration/0-lock")?;
         commits.replay(|tree| {
             let mut recorded = children(tree, "/migration/0");

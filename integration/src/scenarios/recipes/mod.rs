@@ -31,7 +31,7 @@ mod prelude {
     pub(super) use menagerie_recipes::Error;
 
     pub(super) use crate::scenarios::actor::{POLL_INTERVAL, RecipeScenarioActor, fence_path};
-    pub(super) use crate::scenarios::check::commits::{SimCommittedLogAndTree, check_exactly_once, children, decimal};
+    pub(super) use crate::scenarios::check::commits::{SimCommittedState, check_exactly_once, children, decimal};
     #[cfg(test)]
     pub(super) use crate::scenarios::check::tests::history_of;
     pub(super) use crate::scenarios::check::{RecipeHistory, RecipeViolation, calls, holders};

@@ -92,7 +92,7 @@ impl RecipeScenario for PartitionRecipeScenario {
     }
 
     /// Checks the order of all fenced writes, including writes whose reply was lost.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         for name in children(commits.tree, "/").iter().filter(|name| name.starts_with("fence-")) {
             let tokens = commits.values(&format!("/{name}"), decimal)?;
             ensure!(tokens.is_sorted(), "/{name} was written with the tokens {tokens:?}");

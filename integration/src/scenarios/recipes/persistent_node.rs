@@ -27,7 +27,7 @@ pub struct PersistentNodeScenario {
 }
 
 /// A `PersistentNode` and the data that was last passed to it.
-struct PersistentNodeAndExpectedData {
+struct TrackedPersistentNode {
     node: PersistentNode,
     data: String,
 }
@@ -70,7 +70,7 @@ impl RecipeScenario for PersistentNodeScenario {
         remove_and_verify(actor, tracked).await
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         let written: BTreeSet<String> = commits.log.iter().filter_map(|record| describe_write(&record.txn)).collect();
         for confirmed in history.facts(NAME) {
             ensure!(written.contains(confirmed), "the write `{confirmed}` was confirmed, but never committed");
@@ -90,7 +90,7 @@ impl RecipeScenario for PersistentNodeScenario {
 }
 
 /// Returns the stashed `PersistentNode`, or starts one at a path that is never used again.
-async fn unstash_or_start(actor: &RecipeScenarioActor) -> ScenarioResult<PersistentNodeAndExpectedData> {
+async fn unstash_or_start(actor: &RecipeScenarioActor) -> ScenarioResult<TrackedPersistentNode> {
     if let Some(tracked) = actor.unstash() {
         return Ok(tracked);
     }
@@ -105,11 +105,11 @@ async fn unstash_or_start(actor: &RecipeScenarioActor) -> ScenarioResult<Persist
     let create = PersistentNode::start(format!("{PATH}/{id}"), kind, id.to_string()).on(&actor.client).into_future();
     let node = actor.maybe_cancel(300, actor.record_call(NAME, (id, 0), create, |_| Some(0))).await?;
     actor.journal.record_fact(NAME, format!("{} {id}", node.path()));
-    Ok(PersistentNodeAndExpectedData { node, data: id.to_string() })
+    Ok(TrackedPersistentNode { node, data: id.to_string() })
 }
 
 /// Sets new data on the node. The data must reach the znode even if the call is cancelled or times out.
-async fn update(actor: &RecipeScenarioActor, tracked: &mut PersistentNodeAndExpectedData) -> ScenarioResult {
+async fn update(actor: &RecipeScenarioActor, tracked: &mut TrackedPersistentNode) -> ScenarioResult {
     tracked.data = actor.journal.id().to_string();
     let set = async { require_unless_timed_out(tracked.node.set(tracked.data.clone()).await) };
     if tolerate(actor.maybe_cancel(60, set).await)?.is_some() {
@@ -131,14 +131,14 @@ async fn interfere(actor: &RecipeScenarioActor) {
     }
 }
 
-async fn wait_for_data(actor: &RecipeScenarioActor, tracked: &PersistentNodeAndExpectedData) -> ScenarioResult {
+async fn wait_for_data(actor: &RecipeScenarioActor, tracked: &TrackedPersistentNode) -> ScenarioResult {
     while read(actor, tracked.node.path()).await?.is_none_or(|data| data != tracked.data) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-async fn remove_and_verify(actor: &RecipeScenarioActor, tracked: PersistentNodeAndExpectedData) -> ScenarioResult {
+async fn remove_and_verify(actor: &RecipeScenarioActor, tracked: TrackedPersistentNode) -> ScenarioResult {
     let path = tracked.node.path().to_owned();
     actor.maybe_cancel(60, async { require_unless_timed_out(tracked.node.remove().await) }).await?;
     let data = read(actor, &path).await?;

@@ -115,7 +115,7 @@ impl RecipeScenario for QueueScenario {
         calls::check_unique(history, ACK)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         let Some(observations) = self.observations.as_deref().map(lock) else { return Ok(()) };
         // Other items may remain, because a cancelled put can take effect after the queue was drained.
         let left = observations.items.values().find(|path| commits.tree.node(path).is_some());

@@ -103,7 +103,7 @@ impl RecipeScenario for SemaphoreScenario {
 
     /// Checks that permits go to the first waiter, and that the limit allowed them at some point since that waiter
     /// became first. After the limit falls, existing leases may exceed it, but no lease may be added.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         let (mut first, mut leases, mut limit) = (None, 0, 0);
         commits.replay(|tree| {
             let (before, waiters) = (leases, children(tree, "/semaphore/locks"));

@@ -31,7 +31,7 @@ impl RecipeScenario for SequenceScenario {
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         let mut creators = BTreeMap::new();
         for record in commits.log {
             let Some(number) = sequence_number(&record.txn) else { continue };

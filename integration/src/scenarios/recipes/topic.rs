@@ -75,7 +75,7 @@ impl RecipeScenario for TopicScenario {
         Ok(read.len())
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         let (directory, mut messages) = (format!("{TRIMMED}/messages"), BTreeMap::new());
         commits.replay(|tree| {
             let read =

@@ -111,7 +111,7 @@ impl RecipeScenario for TwoPhaseScenario {
         Ok(decisions.len())
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         let mut states = BTreeMap::new();
         commits.replay(|tree| {
             let is_acknowledged = |id: &str, name: &str| may_have_acknowledged(history, id, name, tree.last_zxid().0);

@@ -39,7 +39,7 @@ impl RecipeScenario for OptimisticTxnScenario {
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
         check_exactly_once(history, NAME, &commits.values(LAST, decimal)?)
     }
 

@@ -20,7 +20,7 @@ use super::planted::BuggyLockScenario;
 use super::transport::{SimClientNetwork, SimClientStreamState};
 use crate::scenarios::actor::{FAULTS_OVER, POLL_INTERVAL, RecipeScenarioActor};
 use crate::scenarios::check::RecipeHistory;
-use crate::scenarios::check::commits::SimCommittedLogAndTree;
+use crate::scenarios::check::commits::SimCommittedState;
 use crate::scenarios::failure::{ScenarioResult, require, tolerate};
 use crate::scenarios::history::{RecipeHistoryLine, RecipeHistoryRecorder, SESSION_ENDED};
 use crate::scenarios::recipes;
@@ -223,7 +223,7 @@ impl RecipeSimRun {
         let may_remain = [scenario.required_paths(options.actors), scenario.lasting_paths()].concat();
         self.eventually(RECIPE_INVARIANT, || {
             let world = self.world();
-            let commits = SimCommittedLogAndTree { log: world.oracle.records(), tree: world.oracle.tree() };
+            let commits = SimCommittedState { log: world.oracle.records(), tree: world.oracle.tree() };
             let checked = commits.check_no_leftovers(&may_remain);
             checked.and_then(|()| scenario.check_commits(&history, &commits)).map_err(|failure| failure.to_string())
         })

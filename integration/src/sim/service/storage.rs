@@ -16,7 +16,7 @@ use menagerie_core::storage::{
     RecoveredData, RecoveredStorage, StorageRecoveryOptions, StorageStartOptions, TxnLogOptions, WATERMARKS_FILE,
 };
 use menagerie_core::wire::Zxid;
-use menagerie_core::zab::{self, Epochs, InMemoryTxnLogTail, LogEntry, ZabDiskWrite};
+use menagerie_core::zab::{self, InMemoryTxnLogTail, LogEntry, ZabDiskWrite, ZabEpochState};
 
 use super::file_damage::{self, FileDamageKind};
 use super::options::{ServerSimBug, ServerSimOptions};
@@ -118,13 +118,13 @@ impl SimMemberDataDir {
         let epochs = match (history, self.planted_bug) {
             (LocalHistoryIntegrity::Intact { accepted, current }, _)
             | (LocalHistoryIntegrity::Lost { accepted, current, .. }, Some(ServerSimBug::DamagedMemberVotes)) => {
-                Epochs::new(accepted, current)?
+                ZabEpochState::new(accepted, current)?
             }
             (LocalHistoryIntegrity::Lost { accepted, current, .. }, _) => {
-                Epochs::new(accepted, current)?.with_history_lost()
+                ZabEpochState::new(accepted, current)?.with_history_lost()
             }
-            (LocalHistoryIntegrity::Unconfirmed, Some(ServerSimBug::EmptyMemberTrusted)) => Epochs::default(),
-            (LocalHistoryIntegrity::Unconfirmed, _) => Epochs::unconfirmed(),
+            (LocalHistoryIntegrity::Unconfirmed, Some(ServerSimBug::EmptyMemberTrusted)) => ZabEpochState::default(),
+            (LocalHistoryIntegrity::Unconfirmed, _) => ZabEpochState::unconfirmed(),
         };
         let (last, limit) = (data.last_zxid, self.options.store.recover.max_entry_bytes);
         let recent =

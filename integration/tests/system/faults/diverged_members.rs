@@ -12,7 +12,7 @@ use menagerie_core::wire::CreateMode;
 use menagerie_core::wire::txn::{Txn, TxnHeader};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder, rejoin};
-use menagerie_integration::harness::mixed::{MenagerieAndZooKeeperSoftware, MixedEnsembleLayout};
+use menagerie_integration::harness::mixed::{MixedEnsembleLayout, MixedEnsembleSoftware};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::wait;
 
@@ -78,7 +78,7 @@ async fn disputed_leader_sends_no_snapshot() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_member_is_no_witness() -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let layout = MixedEnsembleLayout { voters: "too", observers: "", leader: 'o' };
     let mut ensemble = start(layout.builder(&pair)?).await?;
     let leader = layout.ensure_leader(&mut ensemble)?;

@@ -9,7 +9,7 @@ use menagerie_core::wire::proto::{MultiOp, MultiRequest, PathVersionRequest, Wat
 use menagerie_integration::TestResult;
 use menagerie_integration::bench::fairness::add_distance;
 use menagerie_integration::bench::fairness::clients::{
-    self, ConcurrentGetChildrenSessions, PoliteClientLatencies, SESSION_TIMEOUT_MS,
+    self, GetChildrenBurst, PoliteClientLatencies, SESSION_TIMEOUT_MS,
 };
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::raw::{RawConnection, create_request, request_frame, set_data_request};
@@ -39,7 +39,7 @@ fn beside_a_polite_client<T>(port: u16, work: impl FnOnce() -> TestResult<T>) ->
 fn every_reader_of_a_herd_gets_the_whole_listing() -> TestResult {
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &SETTINGS)?;
     clients::create_znodes(server.port(), 5_000)?;
-    let herd = ConcurrentGetChildrenSessions::connect(server.port(), 100)?;
+    let herd = GetChildrenBurst::connect(server.port(), 100)?;
     let sizes = beside_a_polite_client(server.port(), || Ok(herd.list()?))?;
     assert_eq!(sizes, [4 + 5_000 * (4 + "child-0000000".len()); 100]);
     Ok(())

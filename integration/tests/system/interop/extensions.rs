@@ -15,7 +15,7 @@ use menagerie_core::wire::proto::{
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms, Stat};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
+use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
 use menagerie_integration::harness::raw::{RawConnection, RawRequestBody, create_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -174,7 +174,7 @@ fn recursive_delete_finds_uncommitted_children_of_many_parents() -> TestResult {
 
 #[test]
 fn extensions_are_not_announced_in_a_mixed_ensemble() -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("zoo")?.set_all(FLAGS).start()?;
     ensemble.wait_until_all_serve()?;
     for id in [2, 3] {

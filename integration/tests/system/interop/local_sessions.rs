@@ -11,7 +11,7 @@ use menagerie_core::wire::proto::{
 use menagerie_core::wire::{ErrorCode, OpCode};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MenagerieAndZooKeeperSoftware, MixedEnsembleLayout};
+use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, MixedEnsembleSoftware};
 use menagerie_integration::harness::raw::{EmptyBody, RawConnection, connect_request, create_request, request_frame};
 use menagerie_integration::harness::software::ServerSoftware;
 
@@ -39,7 +39,7 @@ fn local_sessions_work_under_a_zookeeper_leader() -> TestResult {
 }
 
 fn check_mixed(layout: &MixedEnsembleLayout) -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     for upgrading in [true, false] {
         let mut ensemble = layout.start(with_local_sessions(layout.builder(&pair)?, upgrading))?;
         check_every_member(&mut ensemble, upgrading)?;

@@ -21,7 +21,7 @@ use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
-use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
+use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{four_letter, offline, process, wait};
 use menagerie_integration::{LONG_SESSION, TestResult, port};
@@ -29,7 +29,7 @@ use tokio::task::{JoinSet, block_in_place};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let host = block_in_place(|| ScriptManagedEnsemble::start(&pair))?;
     let hosts = host.ensemble.connect_string();
     let client = Client::builder().hosts(&hosts).session_timeout(LONG_SESSION).connect().await?;
@@ -198,7 +198,7 @@ struct ScriptManagedEnsemble {
 }
 
 impl ScriptManagedEnsemble {
-    fn start(pair: &MenagerieAndZooKeeperSoftware) -> TestResult<Self> {
+    fn start(pair: &MixedEnsembleSoftware) -> TestResult<Self> {
         let builder = ProcessEnsembleBuilder::three(&pair.zookeeper)?;
         let ensemble = builder.prepare()?;
         let scripts = ensemble.members()[0].home().with_file_name("scripts");

@@ -9,9 +9,7 @@ use std::time::Duration;
 use menagerie_core::client::{Client, Version};
 use menagerie_integration::harness::ensemble::ProcessEnsemble;
 use menagerie_integration::harness::ensemble::client::write_past_digest;
-use menagerie_integration::harness::mixed::{
-    MIXED_LAYOUTS, MenagerieAndZooKeeperSoftware, MixedEnsembleLayout, letter,
-};
+use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, MixedEnsembleSoftware, letter};
 use menagerie_integration::interop::differential::compare::{self, DifferentialTranscript};
 use menagerie_integration::interop::differential::parse;
 use menagerie_integration::interop::differential::step::{DifferentialScript, DifferentialScriptStep};
@@ -95,7 +93,7 @@ async fn zookeeper_observer_of_a_menagerie_ensemble_with_local_sessions() -> Tes
 }
 
 fn compare_with_zookeeper_only(layout: &MixedEnsembleLayout, local_sessions: bool) -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let scripts = scripts()?;
     let settings: Vec<_> = SETTINGS.into_iter().chain(LOCAL_SESSIONS.into_iter().filter(|_| local_sessions)).collect();
     let first_entry = if local_sessions { 2 } else { 0 };
@@ -151,7 +149,7 @@ fn compare_with_zookeeper_only(layout: &MixedEnsembleLayout, local_sessions: boo
 /// Runs the scripts on an ensemble of ZooKeeper only, through the non-leader with the highest id, and returns the
 /// transcripts.
 fn record_zookeeper_baseline(
-    pair: &MenagerieAndZooKeeperSoftware,
+    pair: &MixedEnsembleSoftware,
     zookeeper_only: &MixedEnsembleLayout,
     settings: &[(&str, &str)],
     scripts: &[(PathBuf, DifferentialScript)],

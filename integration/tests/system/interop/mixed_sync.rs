@@ -11,9 +11,7 @@ use menagerie_integration::harness::ensemble::logs::MergedTxnLog;
 use menagerie_integration::harness::ensemble::{
     MemberProcess, MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder, TestMemberSpec, WAIT_TIMEOUT,
 };
-use menagerie_integration::harness::mixed::{
-    MIXED_LAYOUTS, MenagerieAndZooKeeperSoftware, MixedEnsembleLayout, letter,
-};
+use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, MixedEnsembleSoftware, letter};
 use menagerie_integration::harness::offline;
 use menagerie_integration::{LONG_SESSION, TestResult};
 use tokio::sync::Semaphore;
@@ -63,7 +61,7 @@ async fn menagerie_leader_commits_with_acks_from_a_zookeeper_follower() -> TestR
 /// Checks that a mixed ensemble still commits after one follower is killed, when every commit needs an acknowledgement
 /// from the other implementation.
 async fn commits_with_one_follower(layout: &MixedEnsembleLayout) -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
     let (leader, follower) = (ensemble.wait_for_leader()?, layout.client_member(&ensemble)?);
@@ -88,7 +86,7 @@ async fn commits_with_one_follower(layout: &MixedEnsembleLayout) -> TestResult {
 
 /// Checks that a learner gets a DIFF after a short absence, and a SNAP after its data directory was wiped.
 async fn check_diff_and_snap_sync(layout: &MixedEnsembleLayout) -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
     let learner = layout.client_member(&ensemble)?;
@@ -120,7 +118,7 @@ async fn check_diff_and_snap_sync(layout: &MixedEnsembleLayout) -> TestResult {
 /// its quorum.
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_follower_stays_connected_after_acking_an_earlier_epoch() -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     let layout = &MIXED_LAYOUTS[0];
     let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
@@ -151,7 +149,7 @@ async fn zookeeper_follower_stays_connected_after_acking_an_earlier_epoch() -> T
 /// keeps in memory, but too few to make a snapshot cheaper.
 #[tokio::test(flavor = "multi_thread")]
 async fn lagging_zookeeper_learner_syncs_from_the_on_disk_log() -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     let layout = &MIXED_LAYOUTS[0];
     let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?.set("snapshotSizeFactor", "100000")))?;
@@ -174,7 +172,7 @@ async fn lagging_zookeeper_learner_syncs_from_the_on_disk_log() -> TestResult {
 /// Checks TRUNC sync. The leader logs a proposal that no follower receives, and is killed. After the others have
 /// elected a new leader, the old one must truncate that proposal.
 async fn check_trunc_sync(layout: &MixedEnsembleLayout) -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     // A long `syncLimit` keeps the leader from stepping down while its followers are paused.
     let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?.set("syncLimit", "100")))?;
@@ -249,7 +247,7 @@ fn restart_and_sync(ensemble: &mut ProcessEnsemble, id: i64) -> TestResult<Learn
 
 #[tokio::test(flavor = "multi_thread")]
 async fn session_moves_between_implementations() -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     for layout in [MIXED_LAYOUTS[0], MIXED_LAYOUTS[3]] {
         let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
@@ -282,7 +280,7 @@ async fn session_moves_between_implementations() -> TestResult {
 /// A session and its ephemeral znode survive the loss of a Menagerie leader or a ZooKeeper leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn session_survives_the_loss_of_either_kind_of_leader() -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     for layout in [MIXED_LAYOUTS[2], MIXED_LAYOUTS[1]] {
         let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
@@ -309,7 +307,7 @@ async fn session_survives_the_loss_of_either_kind_of_leader() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reconfig_replaces_zookeeper_members_with_menagerie() -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     let builder = ProcessEnsembleBuilder::three(&pair.zookeeper)?.dynamic();
     let mut ensemble = block_in_place(|| builder.start())?;
@@ -347,7 +345,7 @@ async fn reconfig_replaces_zookeeper_members_with_menagerie() -> TestResult {
 /// follower of the other implementation.
 #[tokio::test(flavor = "multi_thread")]
 async fn reconfig_and_reaping_work_through_a_mixed_follower() -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     for layout in [MIXED_LAYOUTS[0], MIXED_LAYOUTS[3]] {
         let builder = layout.builder(&pair)?.dynamic().set("extendedTypesEnabled", "true");

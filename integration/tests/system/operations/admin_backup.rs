@@ -35,7 +35,7 @@ async fn backup_under_load_is_consistent_and_its_restore_survives_kill_9() -> Te
     old.kill_members(&[1, 2, 3])?;
     // A member's log has the tree digest after each successful transaction.
     let log = offline::run_json(&["log", "dump"], &[&old.member(3).data_dir()])?;
-    for VerifiableTestBackup { zxid, digest, .. } in &backups[..] {
+    for TestBackup { zxid, digest, .. } in &backups[..] {
         let logged = log.iter().rev().skip_while(|txn| txn["zxid"] != *zxid).find_map(|txn| txn["digest"].as_str());
         assert_eq!(logged.ok_or("no such transaction")?, digest.as_str());
         println!("backup at {zxid}: digest {digest} matches the log, which ends at {last}");
@@ -393,13 +393,13 @@ fn snapshots_are_rate_limited_and_a_failed_backup_keeps_the_old_file() -> TestRe
 }
 
 /// A backup file, with the zxid and digest that `menagerie backup` reported for it.
-struct VerifiableTestBackup {
+struct TestBackup {
     file: PathBuf,
     zxid: String,
     digest: String,
 }
 
-fn backup(http: AdminHttpClient, home: &tempfile::TempDir) -> TestResult<VerifiableTestBackup> {
+fn backup(http: AdminHttpClient, home: &tempfile::TempDir) -> TestResult<TestBackup> {
     let (auth, file) =
         (home.path().join("auth"), home.path().join(format!("backup-{}", home.path().read_dir()?.count())));
     std::fs::write(&auth, format!("{SUPER_USER}\n"))?;
@@ -407,7 +407,7 @@ fn backup(http: AdminHttpClient, home: &tempfile::TempDir) -> TestResult<Verifia
         offline::run(&["backup", "--server", &format!("http://127.0.0.1:{}", http.0), "--auth-file"], &[&auth, &file])?;
     assert_eq!(output.code, 0, "{output:?}");
     let after = |word| output.stdout.split([' ', ',']).skip_while(|it| *it != word).nth(1).ok_or(word);
-    Ok(VerifiableTestBackup { file, zxid: after("zxid")?.to_owned(), digest: after("digest")?.to_owned() })
+    Ok(TestBackup { file, zxid: after("zxid")?.to_owned(), digest: after("digest")?.to_owned() })
 }
 
 fn restore(file: &Path, member: &MemberProcess, options: &[&str]) -> std::io::Result<OfflineToolRunResult> {

@@ -8,7 +8,7 @@ use menagerie_integration::TestResult;
 use menagerie_integration::faults::incident::{InjectedSlowdownKind, SlowEnsembleFixture};
 use menagerie_integration::harness::binary::{CargoProfile, binary};
 use menagerie_integration::harness::ensemble::{ProcessEnsembleBuilder, WAIT_TIMEOUT};
-use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
+use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{http, offline};
 use serde_json::Value;
@@ -152,7 +152,7 @@ fn top_and_status_report_a_dead_member_and_a_lost_quorum() -> TestResult {
 
 #[test]
 fn top_finds_the_members_through_a_zookeeper_member() -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let software = [pair.zookeeper, pair.menagerie.clone(), pair.menagerie];
     let ensemble = ProcessEnsembleBuilder::new(&software)?.dynamic().start()?;
     let top = anonymous_top(&ensemble.connect_string_of(&[1]))?;

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::inspect::activity::{
-    LatencyBreakdown, MemberReport, PathActivity, ReportRedactionPolicy, WATCH_EVENT_OP,
+    LatencyBreakdown, MemberReport, PathTrafficReport, ReportRedactionPolicy, WATCH_EVENT_OP,
 };
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Id, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::http::{self, SUPER_USER};
-use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
+use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{four_letter, process};
 
@@ -205,7 +205,7 @@ async fn report_has_rates_but_no_rankings_if_tracking_is_off() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn in_a_mixed_ensemble_only_zookeeper_refuses_the_report_and_keeps_the_connection() -> TestResult {
-    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("zoo")?.set_all(LONG_TIMEOUTS).start()?;
     ensemble.wait_until_all_serve()?;
     assert_eq!(report(&connect(&ensemble.connect_string_of(&[2]), None).await?).await?.id, Some(2));
@@ -231,7 +231,7 @@ fn session(client: &Client) -> String {
     format!("{:#x}", client.session_id())
 }
 
-fn entry<'a>(report: &'a MemberReport, path: &str) -> Option<&'a PathActivity> {
+fn entry<'a>(report: &'a MemberReport, path: &str) -> Option<&'a PathTrafficReport> {
     report.long.paths.iter().find(|entry| entry.path == path)
 }
 

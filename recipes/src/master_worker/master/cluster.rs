@@ -17,7 +17,7 @@ use super::ready::{AssignableTaskQueues, PoisonTaskSuspicion, ReadyTaskSortKey, 
 use crate::master_worker::batch::MasterWorkerMultiOp;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
-use crate::master_worker::transition::{EndAssignmentOps, TaskAssignment, is_finished};
+use crate::master_worker::transition::{PreparedAssignmentEnd, TaskAssignment, is_finished};
 
 /// The tasks, workers and assignments of a cluster.
 #[derive(Debug)]
@@ -89,7 +89,7 @@ pub(super) enum TaskAssignmentLiveness {
 /// A cleanup write for one task: it ends an obsolete or orphaned assignment, or deletes the expired task.
 #[derive(Debug)]
 pub(super) enum TaskCleanupWrite {
-    EndAssignment(Box<EndAssignmentOps>),
+    EndAssignment(Box<PreparedAssignmentEnd>),
     /// Deletes a task whose result has expired.
     Expire(Vec<MasterWorkerMultiOp>),
 }
@@ -302,7 +302,7 @@ impl MasterSchedulingState {
 
     fn unassign(&mut self, task: &TaskName, holders: &[WorkerName]) {
         if let Some(worker) = holders.first() {
-            let mut transition = EndAssignmentOps::unassign(&self.paths, worker, task);
+            let mut transition = PreparedAssignmentEnd::unassign(&self.paths, worker, task);
             // This task may already have crashed the worker, which stays registered until its session expires. Record
             // that the worker had several tasks, so that the crash is not blamed on the one task left in its inbox.
             if self.workers.get(worker).is_some_and(|entry| entry.assigned.len() > 1) {
@@ -330,7 +330,7 @@ impl MasterSchedulingState {
         let Some((worker, was_alone, czxid)) = orphaned else { return };
         // An assignment that is older than the task was made for an earlier task with the same idempotency key.
         let transition = if czxid < stat.czxid {
-            let mut transition = EndAssignmentOps::unassign(&self.paths, worker, task);
+            let mut transition = PreparedAssignmentEnd::unassign(&self.paths, worker, task);
             if !was_alone {
                 transition.mark_inbox_shared(&self.paths);
             }

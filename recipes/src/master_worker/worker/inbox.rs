@@ -36,7 +36,7 @@ use crate::master_worker::event::WorkerEvent;
 use crate::master_worker::hidden_children::HiddenChildrenCheck;
 use crate::master_worker::paths::{ensure_directory, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord, encode_progress};
-use crate::master_worker::transition::{EndAssignmentOps, TaskAssignment, is_finished, is_obsolete};
+use crate::master_worker::transition::{PreparedAssignmentEnd, TaskAssignment, is_finished, is_obsolete};
 
 /// The minimum time between two writes of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -85,7 +85,7 @@ struct AssignmentInboxEntry {
 enum TaskAssignmentPhase {
     /// The handler is running or waiting for a slot.
     Active(ActiveTaskAttempt),
-    Ending(Box<EndAssignmentOps>),
+    Ending(Box<PreparedAssignmentEnd>),
 }
 
 /// An attempt whose handler is running or waiting for a slot. Dropping it cancels the handler.
@@ -327,7 +327,7 @@ impl<'a> WorkerInboxLoop<'a> {
         self.drop_entry(task);
         let (worker, task) = (self.worker.name.clone(), task.to_owned());
         let Some((record, stat)) = unfinished else {
-            let phase = TaskAssignmentPhase::Ending(Box::new(EndAssignmentOps::unassign(
+            let phase = TaskAssignmentPhase::Ending(Box::new(PreparedAssignmentEnd::unassign(
                 &self.registration.paths,
                 &worker,
                 &task,

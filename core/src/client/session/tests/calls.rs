@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::harness::SessionHarness;
+use super::harness::ClientSessionHarness;
 use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
 use crate::wire::proto::xid;
@@ -10,7 +10,7 @@ use crate::wire::{ErrorCode, OpCode};
 
 #[test]
 fn replies_complete_calls_in_order() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (read, write) = (harness.read(), harness.write());
     let xids: Vec<i32> = harness.sent().into_iter().map(|request| request.xid).collect();
     assert_eq!(xids, [1, 2]);
@@ -22,7 +22,7 @@ fn replies_complete_calls_in_order() {
 
 #[test]
 fn connection_loss_fails_sent_requests_and_keeps_queued_ones() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (read, write) = (harness.read(), harness.write());
     harness.sent();
     let queued = harness.write();
@@ -38,7 +38,7 @@ fn connection_loss_fails_sent_requests_and_keeps_queued_ones() {
 
 #[test]
 fn a_reply_out_of_order_ends_the_connection() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (read, write) = (harness.read(), harness.write());
     harness.sent();
     harness.reply(2, 3, 0);
@@ -48,7 +48,7 @@ fn a_reply_out_of_order_ends_the_connection() {
 
 #[test]
 fn an_abandoned_call_is_not_sent_or_its_reply_is_ignored() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (sent, queued, other) = (harness.read(), harness.read(), harness.read());
     queued.abandon();
     assert_eq!(harness.sent().len(), 2);
@@ -61,7 +61,7 @@ fn an_abandoned_call_is_not_sent_or_its_reply_is_ignored() {
 
 #[test]
 fn calls_made_before_there_is_a_session_wait_for_it() {
-    let mut harness = SessionHarness::new(1);
+    let mut harness = ClientSessionHarness::new(1);
     let call = harness.read();
     assert_eq!(harness.open().session_id, 0);
     assert_eq!(harness.ops(), [], "only the connect request is sent before the response");
@@ -72,7 +72,8 @@ fn calls_made_before_there_is_a_session_wait_for_it() {
 
 #[test]
 fn credentials_are_sent_first_on_every_connection() {
-    let mut harness = SessionHarness::with(1, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
+    let mut harness =
+        ClientSessionHarness::with(1, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
     harness.accept();
     harness.read();
     let later = harness.auth();
@@ -98,7 +99,7 @@ fn credentials_are_sent_first_on_every_connection() {
 /// Regression test: every `add_auth` with the same credentials added a request to each later reconnect.
 #[test]
 fn repeated_credentials_are_resent_once() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let first = harness.auth();
     harness.sent();
     harness.reply(xid::AUTH, 0, 0);
@@ -116,7 +117,7 @@ fn repeated_credentials_are_resent_once() {
 /// sessions used them. The client's identity then changed at the next expiry.
 #[test]
 fn dropped_auth_call_is_still_sent() {
-    let mut harness = SessionHarness::new(1);
+    let mut harness = ClientSessionHarness::new(1);
     harness.auth().abandon();
     harness.read();
     harness.accept();
@@ -125,7 +126,7 @@ fn dropped_auth_call_is_still_sent() {
 
 #[test]
 fn refused_credentials_end_the_session() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (auth, read, write) = (harness.auth(), harness.read(), harness.write());
     harness.sent();
     harness.reply(xid::AUTH, 0, -115);
@@ -137,7 +138,7 @@ fn refused_credentials_end_the_session() {
 
 #[test]
 fn queued_requests_are_sent_in_one_batch() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     for _ in 0..100 {
         harness.read();
     }
@@ -149,7 +150,7 @@ fn queued_requests_are_sent_in_one_batch() {
 
 #[test]
 fn malformed_reply_drops_the_connection() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let read = harness.read();
     harness.sent();
     harness.receive(&7_i32);
@@ -160,7 +161,7 @@ fn malformed_reply_drops_the_connection() {
 /// Regression test: cancelled calls stayed in the queue for as long as a connected server did not read from its socket.
 #[test]
 fn cancelled_calls_do_not_accumulate_while_the_server_does_not_read() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     harness.read();
     for _ in 0..1000 {
         harness.write().abandon();

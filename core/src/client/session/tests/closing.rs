@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::harness::{ID, SessionHarness, TIMEOUT};
+use super::harness::{ClientSessionHarness, ID, TIMEOUT};
 use crate::client::error::ClientErrorCause;
 use crate::client::event::WatchedEventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
@@ -12,7 +12,7 @@ use crate::wire::{ErrorCode, OpCode, Zxid};
 
 #[test]
 fn close_completes_earlier_calls_and_rejects_later_ones() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let before = harness.read();
     let close = harness.close();
     let again = harness.close();
@@ -29,7 +29,7 @@ fn close_completes_earlier_calls_and_rejects_later_ones() {
 
 #[test]
 fn close_while_disconnected_returns_after_one_round() {
-    let mut harness = SessionHarness::connected(2);
+    let mut harness = ClientSessionHarness::connected(2);
     harness.fail_connection();
     let close = harness.close();
     harness.accept();
@@ -54,7 +54,7 @@ fn close_while_disconnected_returns_after_one_round() {
 #[test]
 fn close_waits_for_a_slow_single_host() {
     for closes_first in [true, false] {
-        let mut harness = SessionHarness::connected(1);
+        let mut harness = ClientSessionHarness::connected(1);
         let early_close = closes_first.then(|| harness.close());
         harness.fail_connection();
         harness.advance_until_connecting();
@@ -71,7 +71,7 @@ fn close_waits_for_a_slow_single_host() {
 /// ephemeral znodes until the session expired.
 #[test]
 fn close_is_retried_in_the_background() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (_, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 1, 0);
@@ -102,7 +102,8 @@ fn close_is_retried_in_the_background() {
 /// authentication then refused the close, and kept the ephemeral znodes until the session expired.
 #[test]
 fn background_close_sends_the_credentials() {
-    let mut harness = SessionHarness::with(1, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
+    let mut harness =
+        ClientSessionHarness::with(1, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
     harness.accept();
     harness.fail_connection();
     let close = harness.close();
@@ -114,7 +115,7 @@ fn background_close_sends_the_credentials() {
 
 #[test]
 fn background_close_stops_after_the_session_timeout() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     harness.fail_connection();
     harness.fail_connection();
     let close = harness.close();
@@ -132,7 +133,7 @@ fn background_close_stops_after_the_session_timeout() {
 /// Regression test: a session granted just as its client was closed was left to expire.
 #[test]
 fn close_during_first_handshake_closes_the_granted_session() {
-    let mut harness = SessionHarness::new(1);
+    let mut harness = ClientSessionHarness::new(1);
     let call = harness.read();
     harness.open();
     call.abandon();
@@ -146,7 +147,7 @@ fn close_during_first_handshake_closes_the_granted_session() {
 
 #[test]
 fn a_first_handshake_that_fails_leaves_nothing_to_close() {
-    let mut harness = SessionHarness::new(3);
+    let mut harness = ClientSessionHarness::new(3);
     harness.open();
     let close = harness.close();
     harness.log();
@@ -157,7 +158,7 @@ fn a_first_handshake_that_fails_leaves_nothing_to_close() {
 
 #[test]
 fn read_only_session_is_not_closed_on_another_server() {
-    let mut harness = SessionHarness::with(2, |config| config.read_only = true);
+    let mut harness = ClientSessionHarness::with(2, |config| config.read_only = true);
     harness.open();
     harness.grant(TIMEOUT, true);
     let close = harness.close();
@@ -170,7 +171,7 @@ fn read_only_session_is_not_closed_on_another_server() {
 
 #[test]
 fn closing_ends_with_the_timeout_at_the_latest() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let close = harness.close();
     harness.sent();
     harness.advance(TIMEOUT * 2);
@@ -179,7 +180,7 @@ fn closing_ends_with_the_timeout_at_the_latest() {
 
 #[test]
 fn close_before_connecting_succeeds_immediately() {
-    let mut harness = SessionHarness::new(1);
+    let mut harness = ClientSessionHarness::new(1);
     let call = harness.read();
     assert!(harness.close().is_ok());
     assert!(matches!(call.cause(), ClientErrorCause::Closed));
@@ -187,7 +188,7 @@ fn close_before_connecting_succeeds_immediately() {
 
 #[test]
 fn a_session_that_expired_while_closing_is_closed() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     harness.fail_connection();
     let close = harness.close();
     harness.advance(Duration::from_millis(500));
@@ -203,7 +204,7 @@ fn a_session_that_expired_while_closing_is_closed() {
 fn drop_before_resume_leaves_the_session_open() {
     let resume = SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) };
     for opens in [false, true] {
-        let mut harness = SessionHarness::with(2, |config| config.resume = Some(resume));
+        let mut harness = ClientSessionHarness::with(2, |config| config.resume = Some(resume));
         if opens {
             harness.open();
         }
@@ -211,7 +212,7 @@ fn drop_before_resume_leaves_the_session_open() {
         assert!(harness.session.is_ended());
         assert_eq!(harness.connects(), 1, "only the initial attempt");
     }
-    let mut harness = SessionHarness::with(2, |config| config.resume = Some(resume));
+    let mut harness = ClientSessionHarness::with(2, |config| config.resume = Some(resume));
     let close = harness.close();
     harness.accept();
     assert_eq!(harness.ops(), [OpCode::CloseSession], "an explicit close still closes the session");
@@ -223,7 +224,7 @@ fn drop_before_resume_leaves_the_session_open() {
 #[test]
 fn drop_before_resume_ignores_cancelled_calls() {
     let resume = SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) };
-    let mut harness = SessionHarness::with(2, |config| config.resume = Some(resume));
+    let mut harness = ClientSessionHarness::with(2, |config| config.resume = Some(resume));
     harness.read().abandon();
     harness.command(SessionCommand::Close(None));
     assert!(harness.session.is_ended());
@@ -233,7 +234,7 @@ fn drop_before_resume_ignores_cancelled_calls() {
 /// back.
 #[test]
 fn detach_ends_the_client_but_not_the_session() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let read = harness.read();
     harness.sent();
     harness.command(SessionCommand::Detach(None));
@@ -246,7 +247,7 @@ fn detach_ends_the_client_but_not_the_session() {
 /// Regression test: `detach` returned credentials for a session that was being closed.
 #[test]
 fn detach_fails_while_closing() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let close = harness.close();
     let detach = harness.detach();
     assert!(matches!(detach.cause(), ClientErrorCause::Closed), "detach fails while closing");
@@ -262,7 +263,7 @@ fn detach_fails_while_closing() {
 #[test]
 fn close_fails_if_the_server_refuses_it() {
     let close_with = |reply: ErrorCode| {
-        let mut harness = SessionHarness::connected(1);
+        let mut harness = ClientSessionHarness::connected(1);
         let close = harness.close();
         harness.sent();
         harness.reply(1, 0, reply.code());
@@ -278,7 +279,7 @@ fn close_fails_if_the_server_refuses_it() {
 /// reconnected without backoff for the whole session timeout, and the session was renewed instead of closed.
 #[test]
 fn close_succeeds_although_the_server_refuses_the_watches() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (_, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 1, 0);
@@ -300,7 +301,7 @@ fn close_succeeds_although_the_server_refuses_the_watches() {
 /// reconnected without backoff for the whole session timeout.
 #[test]
 fn closing_session_reconnects_with_backoff() {
-    let mut harness = SessionHarness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
+    let mut harness = ClientSessionHarness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
     harness.open();
     let close = harness.close();
     for _ in 0..6 {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::harness::{ID, SessionHarness, TIMEOUT};
+use super::harness::{ClientSessionHarness, ID, TIMEOUT};
 use crate::client::error::ClientErrorCause;
 use crate::client::session::request::WatchKind;
 use crate::client::{ConnectFailure, SessionCredentials, SessionState};
@@ -16,7 +16,7 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 
 #[test]
 fn new_session_sends_zero_id_zxid_and_password() {
-    let mut harness = SessionHarness::new(1);
+    let mut harness = ClientSessionHarness::new(1);
     assert_eq!(harness.log(), ["connect 1"]);
     let connect_request = harness.accept();
     assert_eq!(
@@ -33,7 +33,7 @@ fn new_session_sends_zero_id_zxid_and_password() {
 
 #[test]
 fn a_ping_goes_out_after_a_third_of_the_timeout_without_requests() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     harness.advance(TIMEOUT / 3 - MILLISECOND);
     assert_eq!(harness.ops(), []);
     harness.advance(MILLISECOND);
@@ -49,7 +49,7 @@ fn a_ping_goes_out_after_a_third_of_the_timeout_without_requests() {
 
 #[test]
 fn reconnects_after_two_thirds_of_the_timeout_without_data() {
-    let mut harness = SessionHarness::connected(2);
+    let mut harness = ClientSessionHarness::connected(2);
     harness.advance(TIMEOUT * 2 / 3 - MILLISECOND);
     assert_eq!(harness.log(), Vec::<String>::new());
     harness.advance(MILLISECOND);
@@ -61,7 +61,7 @@ fn reconnects_after_two_thirds_of_the_timeout_without_data() {
 
 #[test]
 fn pings_use_the_negotiated_timeout() {
-    let mut harness = SessionHarness::new(1);
+    let mut harness = ClientSessionHarness::new(1);
     harness.open();
     harness.grant(Duration::from_secs(30), false);
     harness.advance(Duration::from_secs(10) - MILLISECOND);
@@ -72,7 +72,7 @@ fn pings_use_the_negotiated_timeout() {
 
 #[test]
 fn reconnect_sends_session_id_password_and_last_zxid() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     harness.read();
     harness.sent();
     harness.reply(1, 0x77, 0);
@@ -86,7 +86,7 @@ fn reconnect_sends_session_id_password_and_last_zxid() {
 #[test]
 fn resume_sends_the_given_credentials() {
     let resume = SessionCredentials { id: 0x99, password: [3; 16], last_zxid: Zxid(4) };
-    let mut harness = SessionHarness::with(1, |config| config.resume = Some(resume));
+    let mut harness = ClientSessionHarness::with(1, |config| config.resume = Some(resume));
     let connect_request = harness.open();
     assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (0x99, Zxid(4)));
     harness.grant(Duration::ZERO, false);
@@ -98,7 +98,7 @@ fn resume_sends_the_given_credentials() {
 #[test]
 fn resume_without_credentials_leaves_the_first_request_to_the_application() {
     let resume = SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) };
-    let mut harness = SessionHarness::with(1, |config| config.resume = Some(resume));
+    let mut harness = ClientSessionHarness::with(1, |config| config.resume = Some(resume));
     harness.accept();
     assert_eq!((harness.ops(), harness.valid_until()), (vec![], None));
     let _auth = harness.auth();
@@ -109,7 +109,7 @@ fn resume_without_credentials_leaves_the_first_request_to_the_application() {
 /// renews the session only once it has the credentials.
 #[test]
 fn resume_with_credentials_is_valid_only_after_a_ping_reply() {
-    let mut harness = SessionHarness::with(1, |config| {
+    let mut harness = ClientSessionHarness::with(1, |config| {
         config.resume = Some(SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) });
         config.auths = vec![("digest".into(), "bob:secret".into())];
     });
@@ -126,7 +126,7 @@ fn resume_with_credentials_is_valid_only_after_a_ping_reply() {
 #[test]
 fn refused_resume_does_not_extend_validity() {
     for auths in [vec![], vec![("digest".into(), "bob:wrong".into())]] {
-        let mut harness = SessionHarness::with(2, |config| config.auths.clone_from(&auths));
+        let mut harness = ClientSessionHarness::with(2, |config| config.auths.clone_from(&auths));
         harness.accept();
         harness.advance(TIMEOUT / 10);
         harness.fail_connection();
@@ -143,7 +143,7 @@ fn refused_resume_does_not_extend_validity() {
 
 #[test]
 fn reconnect_with_a_queued_auth_request_confirms_the_session_behind_it() {
-    let mut harness = SessionHarness::connected(2);
+    let mut harness = ClientSessionHarness::connected(2);
     harness.advance(TIMEOUT / 10);
     harness.fail_connection();
     let _auth = harness.auth();
@@ -157,7 +157,7 @@ fn reconnect_with_a_queued_auth_request_confirms_the_session_behind_it() {
 /// Regression test: an auth request counted as a heartbeat, although ZooKeeper does not renew the session for it.
 #[test]
 fn auth_request_is_not_a_heartbeat() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     harness.advance(TIMEOUT / 4);
     let auth = harness.auth();
     assert_eq!(harness.ops(), [OpCode::Auth]);
@@ -172,7 +172,8 @@ fn auth_request_is_not_a_heartbeat() {
 /// ZooKeeper applies the shorter timeout at once, so a lock holder could outlast its session.
 #[test]
 fn shorter_timeout_on_a_reconnect_shortens_validity() {
-    let mut harness = SessionHarness::with(2, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
+    let mut harness =
+        ClientSessionHarness::with(2, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
     harness.accept();
     assert_eq!(harness.valid_until(), Some(TIMEOUT));
     harness.fail_connection();
@@ -190,7 +191,7 @@ fn shorter_timeout_on_a_reconnect_shortens_validity() {
 #[test]
 fn different_session_id_in_response_means_expiry() {
     let resume = SessionCredentials { id: ID + 1, password: [3; 16], last_zxid: Zxid(4) };
-    let mut harness = SessionHarness::with(1, |config| config.resume = Some(resume));
+    let mut harness = ClientSessionHarness::with(1, |config| config.resume = Some(resume));
     let call = harness.read();
     harness.accept();
     assert_eq!(harness.log()[1..], ["Expired", "disconnect"]);
@@ -200,7 +201,7 @@ fn different_session_id_in_response_means_expiry() {
 
 #[test]
 fn only_a_server_expires_a_session() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let call = harness.read();
     for _ in 0..100 {
         harness.fail_connection();
@@ -219,7 +220,7 @@ fn only_a_server_expires_a_session() {
 
 #[test]
 fn a_round_goes_through_all_hosts_before_any_delay() {
-    let mut harness = SessionHarness::new(3);
+    let mut harness = ClientSessionHarness::new(3);
     let mut ports = harness.log();
     for _ in 0..2 {
         harness.fail_connection();
@@ -247,7 +248,7 @@ fn a_round_goes_through_all_hosts_before_any_delay() {
 fn a_delay_is_no_longer_than_a_third_of_the_session_timeout() {
     let granted = Duration::from_secs(2);
     for seed in 0..20 {
-        let mut harness = SessionHarness::with(1, |config| config.seed = seed);
+        let mut harness = ClientSessionHarness::with(1, |config| config.seed = seed);
         harness.open();
         harness.grant(granted, false);
         let mut longest = Duration::ZERO;
@@ -264,12 +265,12 @@ fn a_delay_is_no_longer_than_a_third_of_the_session_timeout() {
 /// the shell's whole 10 s timeout.
 #[test]
 fn hung_host_leaves_time_for_the_others() {
-    let next = |harness: &mut SessionHarness| {
+    let next = |harness: &mut ClientSessionHarness| {
         let due = harness.session.poll_timeout().unwrap() - harness.now;
         harness.advance(due);
         due
     };
-    let long = |hosts| SessionHarness::with(hosts, |config| config.session_timeout = Duration::from_secs(90));
+    let long = |hosts| ClientSessionHarness::with(hosts, |config| config.session_timeout = Duration::from_secs(90));
     let mut harness = long(3);
     assert_eq!(next(&mut harness), Duration::from_millis(250), "the first connection attempt is slow");
     harness.open();
@@ -290,8 +291,8 @@ fn hung_host_leaves_time_for_the_others() {
 /// Regression test: the client did not record why hosts failed, so every error suggested that no server was running.
 #[test]
 fn most_informative_host_failure_is_reported() {
-    let mut harness = SessionHarness::new(3);
-    let failure = |harness: &SessionHarness| harness.session.snapshot().connect_failure;
+    let mut harness = ClientSessionHarness::new(3);
+    let failure = |harness: &ClientSessionHarness| harness.session.snapshot().connect_failure;
     assert_eq!(failure(&harness), None);
     harness.fail_connection_with(ErrorKind::NotFound);
     assert_eq!(failure(&harness), Some(ConnectFailure::UnknownHost));
@@ -317,7 +318,7 @@ fn most_informative_host_failure_is_reported() {
 
 #[test]
 fn handshake_alone_does_not_reset_the_backoff() {
-    let mut harness = SessionHarness::new(1);
+    let mut harness = ClientSessionHarness::new(1);
     harness.accept();
     harness.log();
     harness.fail_connection();
@@ -337,7 +338,7 @@ fn handshake_alone_does_not_reset_the_backoff() {
 #[test]
 fn auth_and_set_watches_replies_do_not_reset_the_backoff() {
     for (op, reply_xid) in [(OpCode::Auth, xid::AUTH), (OpCode::SetWatches, xid::SET_WATCHES)] {
-        let mut harness = SessionHarness::connected(1);
+        let mut harness = ClientSessionHarness::connected(1);
         let call = if op == OpCode::Auth { harness.auth() } else { harness.watch(WatchKind::Data).0 };
         let sent = harness.sent();
         harness.reply(sent[0].xid, 1, 0);
@@ -367,7 +368,7 @@ fn auth_and_set_watches_replies_do_not_reset_the_backoff() {
 /// second failover, as in a rolling restart.
 #[test]
 fn stable_connection_resets_the_backoff_before_the_first_ping() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     for _ in 0..7 {
         harness.fail_connection();
         harness.advance_until_connecting();
@@ -385,7 +386,7 @@ fn stable_connection_resets_the_backoff_before_the_first_ping() {
 
 #[test]
 fn read_only_session_is_replaced_on_reconnect() {
-    let mut harness = SessionHarness::with(1, |config| config.read_only = true);
+    let mut harness = ClientSessionHarness::with(1, |config| config.read_only = true);
     assert_eq!(harness.open().read_only, Some(true));
     harness.grant(TIMEOUT, true);
     assert_eq!(harness.state(), SessionState::ConnectedReadOnly);
@@ -400,7 +401,7 @@ fn read_only_session_is_replaced_on_reconnect() {
 /// expired its session.
 #[test]
 fn read_only_server_does_not_extend_validity() {
-    let mut harness = SessionHarness::with(1, |config| config.read_only = true);
+    let mut harness = ClientSessionHarness::with(1, |config| config.read_only = true);
     harness.accept();
     harness.advance(Duration::from_secs(1));
     harness.fail_connection();
@@ -421,7 +422,7 @@ fn read_only_server_does_not_extend_validity() {
 
 #[test]
 fn session_is_valid_for_one_timeout_after_the_last_acknowledged_request() {
-    let mut harness = SessionHarness::new(1);
+    let mut harness = ClientSessionHarness::new(1);
     assert_eq!(harness.valid_until(), None);
     harness.accept();
     assert_eq!(harness.valid_until(), Some(TIMEOUT));
@@ -445,7 +446,7 @@ fn session_is_valid_for_one_timeout_after_the_last_acknowledged_request() {
 /// the next failover, one hung host could then use up the session timeout.
 #[test]
 fn handshake_timeout_is_reset_after_a_connection_between_two_rounds() {
-    let mut harness = SessionHarness::connected(3);
+    let mut harness = ClientSessionHarness::connected(3);
     harness.read();
     harness.sent();
     harness.reply(1, 1, 0);

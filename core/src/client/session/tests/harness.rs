@@ -104,7 +104,7 @@ pub(super) struct HarnessDecodedRequest {
     pub(super) record: Bytes,
 }
 
-pub(super) struct SessionHarness {
+pub(super) struct ClientSessionHarness {
     pub(super) session: ClientSessionStateMachine<RecordingCallResponder, RecordingWatchSink>,
     pub(super) now: TimeSinceSessionStart,
     /// Creates the SASL exchange for each connection.
@@ -118,7 +118,7 @@ pub(super) struct SessionHarness {
     serial: u64,
 }
 
-impl SessionHarness {
+impl ClientSessionHarness {
     pub(super) fn new(hosts: u16) -> Self {
         Self::with(hosts, |_| {})
     }
@@ -137,7 +137,7 @@ impl SessionHarness {
             seed: 1,
         };
         change(&mut config);
-        let mut harness = SessionHarness {
+        let mut harness = ClientSessionHarness {
             session: ClientSessionStateMachine::new(config, TimeSinceSessionStart::ZERO),
             now: TimeSinceSessionStart::ZERO,
             new_sasl_exchange: || None,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::harness::SessionHarness;
+use super::harness::ClientSessionHarness;
 use crate::client::net::login::SaslExchange;
 use crate::client::session::request::SessionCommand;
 use crate::client::{ConnectFailure, SessionState};
@@ -34,20 +34,20 @@ impl Encode for FakeSaslReply {
     }
 }
 
-fn harness(hosts: u16) -> SessionHarness {
-    let mut harness = SessionHarness::with(hosts, |_| {});
+fn harness(hosts: u16) -> ClientSessionHarness {
+    let mut harness = ClientSessionHarness::with(hosts, |_| {});
     harness.new_sasl_exchange = || Some(Box::new(FakeSaslExchange));
     harness
 }
 
 /// Asserts that exactly one SASL request was sent, and returns its token.
-fn token(harness: &mut SessionHarness) -> Secret {
+fn token(harness: &mut ClientSessionHarness) -> Secret {
     let sent = harness.sent();
     assert_eq!(sent.iter().map(|request| request.op).collect::<Vec<_>>(), [OpCode::Sasl]);
     SaslToken::from_bytes(&sent[0].record).unwrap().token.unwrap()
 }
 
-fn log_in(harness: &mut SessionHarness) {
+fn log_in(harness: &mut ClientSessionHarness) {
     assert_eq!(*token(harness), b"hello"[..]);
     harness.receive(&FakeSaslReply(0, Some("who?")));
     assert_eq!(*token(harness), b"bob"[..]);

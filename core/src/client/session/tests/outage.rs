@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use super::harness::{SessionHarness, TIMEOUT};
+use super::harness::{ClientSessionHarness, TIMEOUT};
 use crate::client::net::four_letter::SrvrServingState;
 use crate::client::{ConnectFailure, SessionState};
 use crate::wire::Zxid;
@@ -24,7 +24,7 @@ enum FakeServerBehavior {
 }
 
 /// Simulates `hosts` for `time`, or until the session connects. Returns the number of connection attempts.
-fn simulate(harness: &mut SessionHarness, hosts: &[FakeServerBehavior], time: Duration) -> usize {
+fn simulate(harness: &mut ClientSessionHarness, hosts: &[FakeServerBehavior], time: Duration) -> usize {
     let (end, mut connects) = (harness.now + time, 0);
     loop {
         let log = harness.log();
@@ -69,7 +69,7 @@ fn restarted_host_is_found_within_a_second() {
         for (seed, outage_ms) in (0..40).zip([0, 150, 900, 4000, 61_000].into_iter().cycle()) {
             let mut hosts = vec![kind; 1];
             hosts.extend(&others);
-            let mut harness = SessionHarness::with(hosts.len() as u16, |config| config.seed = seed);
+            let mut harness = ClientSessionHarness::with(hosts.len() as u16, |config| config.seed = seed);
             harness.accept();
             harness.fail_connection();
             simulate(&mut harness, &hosts, Duration::from_millis(outage_ms));
@@ -94,7 +94,7 @@ fn a_minority_that_hangs_costs_less_than_a_second() {
             vec![Unreachable, Hangs, Serves, Serves, Serves],
             vec![Hangs, Hangs, Hangs, Serves, Serves, Serves, Serves],
         ] {
-            let mut harness = SessionHarness::with(hosts.len() as u16, |config| config.seed = seed);
+            let mut harness = ClientSessionHarness::with(hosts.len() as u16, |config| config.seed = seed);
             harness.accept();
             harness.fail_connection();
             simulate(&mut harness, &hosts, SECOND * 10);
@@ -108,7 +108,7 @@ fn a_minority_that_hangs_costs_less_than_a_second() {
 /// timeout, so the session expired before another server was tried.
 #[test]
 fn single_host_is_retried_before_the_session_expires() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     // The read timeout leaves a third of the session timeout.
     let connects = simulate(&mut harness, &[FakeServerBehavior::Hangs], TIMEOUT);
     assert_eq!(connects, 3);
@@ -125,7 +125,7 @@ fn single_host_is_retried_before_the_session_expires() {
 fn long_outage_makes_one_or_two_attempts_per_host_per_second() {
     for kind in [FakeServerBehavior::Refuses, FakeServerBehavior::Closes, FakeServerBehavior::Unreachable] {
         for hosts in [1, 3, 7] {
-            let mut harness = SessionHarness::with(hosts, |config| config.seed = 3);
+            let mut harness = ClientSessionHarness::with(hosts, |config| config.seed = 3);
             harness.accept();
             harness.fail_connection();
             simulate(&mut harness, &vec![kind; hosts.into()], SECOND * 10);
@@ -140,7 +140,7 @@ fn long_outage_makes_one_or_two_attempts_per_host_per_second() {
 /// ensemble whose servers are all overloaded.
 #[test]
 fn handshake_timeout_grows_when_all_hosts_are_slow() {
-    let mut harness = SessionHarness::new(3);
+    let mut harness = ClientSessionHarness::new(3);
     harness.accept();
     harness.fail_connection();
     simulate(&mut harness, &[FakeServerBehavior::Hangs; 3], SECOND * 8);
@@ -155,7 +155,7 @@ fn handshake_timeout_grows_when_all_hosts_are_slow() {
 
 #[test]
 fn slow_connection_attempt_can_still_win() {
-    let mut harness = SessionHarness::new(3);
+    let mut harness = ClientSessionHarness::new(3);
     let first = harness.session.host.clone().unwrap();
     harness.advance(Duration::from_millis(600));
     assert_eq!(harness.connects(), 3, "the other hosts are tried in parallel");
@@ -169,7 +169,7 @@ fn slow_connection_attempt_can_still_win() {
 /// two. If that host had no quorum, the next round started with it again, so the client never reached the others.
 #[test]
 fn hosts_whose_attempts_were_cancelled_are_tried_next() {
-    let mut harness = SessionHarness::new(3);
+    let mut harness = ClientSessionHarness::new(3);
     let mut ports = Vec::new();
     for _ in 0..3 {
         let first = harness.session.host.clone().unwrap();
@@ -187,7 +187,7 @@ fn hosts_whose_attempts_were_cancelled_are_tried_next() {
 
 #[test]
 fn long_outage_emits_warnings_and_a_recovery() {
-    let mut harness = SessionHarness::connected(2);
+    let mut harness = ClientSessionHarness::connected(2);
     harness.advance(SECOND);
     harness.fail_connection();
     let hosts = [FakeServerBehavior::Refuses, FakeServerBehavior::Unreachable];
@@ -212,7 +212,7 @@ fn long_outage_emits_warnings_and_a_recovery() {
 
 #[test]
 fn short_outage_emits_no_warning() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     harness.fail_connection();
     simulate(&mut harness, &[FakeServerBehavior::Refuses], TIMEOUT / 2);
     simulate(&mut harness, &[FakeServerBehavior::Serves], SECOND);
@@ -223,7 +223,7 @@ fn short_outage_emits_no_warning() {
 /// Regression test: an ensemble restored from a backup refused a client forever, and the client reported no reason.
 #[test]
 fn host_that_closes_connections_is_probed() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     harness.read();
     harness.sent();
     harness.reply(1, 0x57, 0);
@@ -234,7 +234,7 @@ fn host_that_closes_connections_is_probed() {
     harness.fail_connection_with(ErrorKind::UnexpectedEof);
     simulate(&mut harness, &[FakeServerBehavior::Closes], SECOND * 3);
     assert_eq!(harness.outage_log, ["probe 1"]);
-    let failure = |harness: &SessionHarness| harness.failures[0].failure;
+    let failure = |harness: &ClientSessionHarness| harness.failures[0].failure;
     assert_eq!(failure(&harness), ConnectFailure::Closed);
     harness.complete_state_probe(Some(SrvrServingState::Serving(Zxid(0x5))));
     assert_eq!(failure(&harness), ConnectFailure::Behind(Zxid(0x5)));
@@ -257,7 +257,7 @@ fn host_that_closes_connections_is_probed() {
 #[test]
 fn host_is_probed_before_the_first_warning() {
     for (idle, down) in [(SECOND * 5 / 2, Duration::ZERO), (Duration::ZERO, SECOND * 3)] {
-        let mut harness = SessionHarness::connected(1);
+        let mut harness = ClientSessionHarness::connected(1);
         harness.advance(idle);
         harness.fail_connection();
         harness.advance(Duration::ZERO);
@@ -271,7 +271,7 @@ fn host_is_probed_before_the_first_warning() {
 #[test]
 fn early_expiry_is_distinguished_from_a_timeout() {
     for (away, is_early) in [(TIMEOUT / 3, true), (TIMEOUT * 2, false)] {
-        let mut harness = SessionHarness::connected(1);
+        let mut harness = ClientSessionHarness::connected(1);
         harness.fail_connection();
         simulate(&mut harness, &[FakeServerBehavior::Refuses], away);
         harness.advance_until_connecting();

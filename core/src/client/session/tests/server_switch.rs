@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::harness::{SessionHarness, TIMEOUT};
+use super::harness::{ClientSessionHarness, TIMEOUT};
 use crate::client::SessionState;
 use crate::client::event::WatchedEventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
@@ -12,8 +12,8 @@ const SECOND: Duration = Duration::from_secs(1);
 const MILLISECOND: Duration = Duration::from_millis(1);
 
 /// Returns a session connected to a read-only server.
-fn read_only(hosts: u16) -> SessionHarness {
-    let mut harness = SessionHarness::with(hosts, |config| config.read_only = true);
+fn read_only(hosts: u16) -> ClientSessionHarness {
+    let mut harness = ClientSessionHarness::with(hosts, |config| config.read_only = true);
     harness.open();
     harness.grant(TIMEOUT, true);
     harness.log();
@@ -22,9 +22,9 @@ fn read_only(hosts: u16) -> SessionHarness {
 
 /// Advances the clock while answering pings. Returns each log line with the second in which it appeared.
 fn advance(
-    harness: &mut SessionHarness,
+    harness: &mut ClientSessionHarness,
     time: Duration,
-    mut on_each: impl FnMut(&mut SessionHarness),
+    mut on_each: impl FnMut(&mut ClientSessionHarness),
 ) -> Vec<(u64, String)> {
     let (began, mut lines) = (harness.now, Vec::new());
     while harness.now < began + time {
@@ -151,7 +151,7 @@ fn stale_probe_result_is_ignored() {
 
 #[test]
 fn a_client_whose_server_was_removed_moves_and_no_call_fails() {
-    let mut harness = SessionHarness::new(1);
+    let mut harness = ClientSessionHarness::new(1);
     harness.accept();
     harness.log();
     let call = harness.read();
@@ -171,7 +171,7 @@ fn a_client_whose_server_was_removed_moves_and_no_call_fails() {
 
 #[test]
 fn client_stays_when_other_servers_are_removed() {
-    let mut harness = SessionHarness::new(3);
+    let mut harness = ClientSessionHarness::new(3);
     let port: u16 = harness.log()[0].strip_prefix("connect ").unwrap().parse().unwrap();
     harness.accept();
     harness.log();
@@ -186,7 +186,7 @@ fn client_stays_when_other_servers_are_removed() {
 
 #[test]
 fn attempt_to_a_removed_host_is_cancelled() {
-    let mut harness = SessionHarness::new(1);
+    let mut harness = ClientSessionHarness::new(1);
     harness.log();
     harness.command(SessionCommand::SetHosts(hosts(&[9])));
     assert_eq!(harness.log(), ["disconnect", "connect 9"]);
@@ -201,7 +201,7 @@ fn attempt_to_a_removed_host_is_cancelled() {
 /// list was refreshed often could not connect to distant servers.
 #[test]
 fn unchanged_host_list_cancels_no_attempt() {
-    let mut harness = SessionHarness::new(2);
+    let mut harness = ClientSessionHarness::new(2);
     harness.log();
     for ports in [[1, 2], [2, 1]] {
         harness.command(SessionCommand::SetHosts(hosts(&ports)));
@@ -212,7 +212,7 @@ fn unchanged_host_list_cancels_no_attempt() {
 /// Regression test: after `set_hosts`, the unavailable reason kept listing the failures of the old hosts.
 #[test]
 fn new_host_list_clears_the_published_failures() {
-    let mut harness = SessionHarness::new(1);
+    let mut harness = ClientSessionHarness::new(1);
     harness.fail_connection();
     assert_eq!(harness.failures.len(), 1);
     harness.command(SessionCommand::SetHosts(hosts(&[9])));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::harness::{HarnessDecodedRequest, SessionHarness};
+use super::harness::{ClientSessionHarness, HarnessDecodedRequest};
 use crate::client::event::WatchedEventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
 use crate::wire::jute::Decode;
@@ -13,7 +13,7 @@ const CREATED: i32 = 1;
 const DELETED: i32 = 2;
 const CHANGED: i32 = 3;
 
-fn reconnect(harness: &mut SessionHarness) -> Vec<HarnessDecodedRequest> {
+fn reconnect(harness: &mut ClientSessionHarness) -> Vec<HarnessDecodedRequest> {
     harness.fail_connection();
     harness.advance(Duration::from_secs(1));
     harness.accept();
@@ -21,13 +21,13 @@ fn reconnect(harness: &mut SessionHarness) -> Vec<HarnessDecodedRequest> {
 }
 
 /// Like [`reconnect`], but returns only the opcodes. A client without watches sends a ping.
-fn reconnect_ops(harness: &mut SessionHarness) -> Vec<OpCode> {
+fn reconnect_ops(harness: &mut ClientSessionHarness) -> Vec<OpCode> {
     reconnect(harness).iter().map(|request| request.op).collect()
 }
 
 #[test]
 fn watch_is_set_only_by_a_successful_reply() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (_, set, _) = harness.watch(WatchKind::Data);
     let (_, failed, _) = harness.watch(WatchKind::Child);
     let (_, missing, _) = harness.watch(WatchKind::Exist);
@@ -45,7 +45,7 @@ fn watch_is_set_only_by_a_successful_reply() {
 
 #[test]
 fn watches_are_restored_from_the_last_reply_zxid() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (_, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 0x50, 0);
@@ -64,7 +64,7 @@ fn watches_are_restored_from_the_last_reply_zxid() {
 /// first reply advanced `last_zxid`, so earlier changes to paths in the second request were never reported.
 #[test]
 fn last_zxid_does_not_advance_until_all_watches_are_restored() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let watched: Vec<_> = (0..200).map(|n| harness.watch_at(&format!("/{n:0>1000}"), WatchKind::Data).1).collect();
     for xid in harness.sent().into_iter().map(|request| request.xid) {
         harness.reply(xid, 0x50, 0);
@@ -92,7 +92,7 @@ fn last_zxid_does_not_advance_until_all_watches_are_restored() {
 /// Regression test: after an event, the client could move to a server that did not have the change yet.
 #[test]
 fn next_server_must_have_the_change_that_an_event_reported() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let _watched = ["/a", "/b"].map(|path| harness.watch_at(path, WatchKind::Data));
     for xid in harness.sent().into_iter().map(|request| request.xid) {
         harness.reply(xid, 0x50, 0);
@@ -108,7 +108,7 @@ fn next_server_must_have_the_change_that_an_event_reported() {
 /// Regression test: the client stayed with a server that failed `setWatches`, so its watches never fired.
 #[test]
 fn failed_set_watches_reconnects_with_backoff() {
-    let mut harness = SessionHarness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
+    let mut harness = ClientSessionHarness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
     harness.accept();
     let (_, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
@@ -129,7 +129,7 @@ fn failed_set_watches_reconnects_with_backoff() {
 
 #[test]
 fn watches_come_after_credentials_and_before_calls() {
-    let mut harness = SessionHarness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
+    let mut harness = ClientSessionHarness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
     harness.accept();
     harness.watch(WatchKind::Data);
     harness.sent();
@@ -142,7 +142,7 @@ fn watches_come_after_credentials_and_before_calls() {
 
 #[test]
 fn persistent_watches_get_resynced_after_a_reconnect() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (_, watched, _) = harness.watch(WatchKind::PersistentRecursive);
     harness.sent();
     harness.reply(1, 1, 0);
@@ -162,7 +162,7 @@ fn persistent_watches_get_resynced_after_a_reconnect() {
 #[test]
 fn persistent_watch_ignores_the_events_of_restored_one_shot_watches() {
     // With this limit, each watch needs its own `setWatches` request.
-    let mut harness = SessionHarness::with(1, |config| config.max_request_bytes = 1);
+    let mut harness = ClientSessionHarness::with(1, |config| config.max_request_bytes = 1);
     harness.accept();
     let one_shot = [WatchKind::Data, WatchKind::Child].map(|kind| harness.watch(kind).1);
     let persistent = [WatchKind::Persistent, WatchKind::PersistentRecursive].map(|kind| harness.watch(kind).1);
@@ -186,7 +186,7 @@ fn persistent_watch_ignores_the_events_of_restored_one_shot_watches() {
 
 #[test]
 fn a_watch_whose_reply_was_lost_is_not_set_again() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (call, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
     assert_eq!(reconnect_ops(&mut harness), [OpCode::Ping]);
@@ -197,7 +197,7 @@ fn a_watch_whose_reply_was_lost_is_not_set_again() {
 
 #[test]
 fn the_last_watch_dropped_is_removed_from_the_server() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (_, first, first_id) = harness.watch(WatchKind::Data);
     let (_, _second, second_id) = harness.watch(WatchKind::Exist);
     harness.sent();
@@ -220,7 +220,7 @@ fn the_last_watch_dropped_is_removed_from_the_server() {
 
 #[test]
 fn watch_dropped_before_its_reply_is_removed_after_the_reply() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (call, watched, id) = harness.watch(WatchKind::Child);
     harness.sent();
     call.abandon();
@@ -233,7 +233,7 @@ fn watch_dropped_before_its_reply_is_removed_after_the_reply() {
 
 #[test]
 fn watch_dropped_while_disconnected_sends_no_request() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (_, watched, id) = harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 1, 0);
@@ -246,7 +246,7 @@ fn watch_dropped_while_disconnected_sends_no_request() {
 
 #[test]
 fn a_removal_does_not_outlive_its_connection() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let (_, _watched, id) = harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 1, 0);
@@ -257,7 +257,7 @@ fn a_removal_does_not_outlive_its_connection() {
 #[test]
 fn every_watch_is_notified_when_the_session_ends() {
     for (state, kind) in [("expired", WatchedEventKind::SessionExpired), ("closed", WatchedEventKind::Closed)] {
-        let mut harness = SessionHarness::connected(1);
+        let mut harness = ClientSessionHarness::connected(1);
         let (_, one_shot, _) = harness.watch(WatchKind::Data);
         let (_, persistent, _) = harness.watch(WatchKind::Persistent);
         harness.sent();
@@ -282,7 +282,7 @@ fn every_watch_is_notified_when_the_session_ends() {
 #[test]
 fn missed_event_is_delivered_only_once_its_zxid_is_known() {
     // With this limit, each path needs its own `setWatches` request.
-    let mut harness = SessionHarness::with(1, |config| config.max_request_bytes = 1);
+    let mut harness = ClientSessionHarness::with(1, |config| config.max_request_bytes = 1);
     harness.accept();
     let (_, watched, _) = harness.watch(WatchKind::Data);
     harness.watch_at("/b", WatchKind::Data);
@@ -307,7 +307,7 @@ fn missed_event_is_delivered_only_once_its_zxid_is_known() {
 /// a limit while a `setWatches` reply was outstanding.
 #[test]
 fn deferred_events_are_bounded_and_keep_their_order() {
-    let mut harness = SessionHarness::connected(1);
+    let mut harness = ClientSessionHarness::connected(1);
     let [early, late] = ["/a", "/b"].map(|path| harness.watch_at(path, WatchKind::Data).1);
     harness.sent();
     harness.reply(1, 0x50, 0);

@@ -39,14 +39,14 @@ pub(super) struct TreeScanResult {
     /// Detected recipes by path, each with the number of znodes in its subtree.
     pub(super) recipes: BTreeMap<String, (RecipeKind, u64)>,
     pub(super) quotas: BTreeSet<String>,
-    pub(super) by_znodes: LargestSubtrees,
-    pub(super) by_bytes: LargestSubtrees,
-    pub(super) by_children: LargestSubtrees,
+    pub(super) by_znodes: ZnodeRanking,
+    pub(super) by_bytes: ZnodeRanking,
+    pub(super) by_children: ZnodeRanking,
 }
 
 /// The largest values with their paths, in ascending order.
 #[derive(Default)]
-pub(super) struct LargestSubtrees(pub(super) BTreeSet<(u64, String)>);
+pub(super) struct ZnodeRanking(pub(super) BTreeSet<(u64, String)>);
 
 impl TreeScanCache {
     /// Returns the cached scan, or blocks to run a new one if it has expired.
@@ -148,7 +148,7 @@ impl ConsoleTreeScanner {
     }
 }
 
-impl LargestSubtrees {
+impl ZnodeRanking {
     fn insert(&mut self, value: u64, path: &str) {
         let smallest = self.0.first().filter(|_| self.0.len() == MAX_RANKED).map_or(0, |(smallest, _)| *smallest);
         if value > smallest && path.len() <= MAX_PATH_BYTES {

@@ -83,14 +83,14 @@ impl IdentityRateLimitTable {
 
 /// The limits that apply to one connection.
 #[derive(Debug, Default)]
-pub(crate) struct ClientRequestRateLimits {
+pub(crate) struct ConnectionRateLimits {
     generation: u64,
     schedules: Vec<Arc<IdentityRateLimiter>>,
     /// The time of the slot that is reserved for the next request, in nanoseconds.
     reserved_ns: Option<u64>,
 }
 
-impl ClientRequestRateLimits {
+impl ConnectionRateLimits {
     /// Reloads `table` from the tree if that is due, and selects this connection's limits again if they have changed.
     /// The caller must not hold the tree's lock.
     pub(crate) fn refresh(
@@ -159,7 +159,7 @@ impl ClientRequestRateLimits {
     }
 }
 
-impl Drop for ClientRequestRateLimits {
+impl Drop for ConnectionRateLimits {
     fn drop(&mut self) {
         self.release_slot();
     }
@@ -200,8 +200,8 @@ mod tests {
         table
     }
 
-    fn connection(table: &IdentityRateLimitTable, ids: &[(&str, &str)]) -> ClientRequestRateLimits {
-        let mut limits = ClientRequestRateLimits::default();
+    fn connection(table: &IdentityRateLimitTable, ids: &[(&str, &str)]) -> ConnectionRateLimits {
+        let mut limits = ConnectionRateLimits::default();
         limits.select(table, &ids.iter().map(|(scheme, id)| Id::new(*scheme, *id)).collect::<Vec<_>>());
         limits
     }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use tokio::net::TcpStream;
 
-use super::{ClientPortTlsMode, PostTlsClientConnection};
+use super::{ClientPortTlsMode, OpenedClientConnection};
 use crate::security::tls::TlsConfigError;
 use crate::server::{ServerConfig, ServerContext, ServerError};
 
@@ -36,7 +36,7 @@ impl ClientTlsAcceptor {
         _: TcpStream,
         _: SocketAddr,
         _: ClientPortTlsMode,
-    ) -> Option<PostTlsClientConnection> {
+    ) -> Option<OpenedClientConnection> {
         match self.0 {}
     }
 }

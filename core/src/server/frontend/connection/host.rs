@@ -16,9 +16,7 @@ use crate::replica::{ConnId, RequestHandlerKind, route};
 use crate::server::ServerContext;
 use crate::server::context::connection_stats::{CompletedRequestSample, OP_NONE, op_abbreviation};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
-use crate::server::context::throttle::{
-    InflightWritePermit, LargeRequestPermit, QueuedWriteThrottleDecision, WritePermitWaiter,
-};
+use crate::server::context::throttle::{InflightWritePermit, LargeRequestPermit, QueuedWriteAction, WritePermitWaiter};
 use crate::server::monitor::report;
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
 use crate::server::telemetry::metrics::{
@@ -306,9 +304,9 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         let timeout_ms = self.handle.timeout_ms.load(Ordering::Relaxed);
         metrics.throttle_time.add(waited_ms);
         match self.context.write_throttle.decide(waited_ms, timeout_ms, op != OpCode::CloseSession) {
-            QueuedWriteThrottleDecision::Execute => {}
-            QueuedWriteThrottleDecision::Stale => metrics.stale_requests.add(1),
-            QueuedWriteThrottleDecision::DropStale => {
+            QueuedWriteAction::Execute => {}
+            QueuedWriteAction::Stale => metrics.stale_requests.add(1),
+            QueuedWriteAction::DropStale => {
                 metrics.stale_requests.add(1);
                 metrics.stale_requests_dropped.add(1);
                 tracing::warn!(
@@ -318,7 +316,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
                 );
                 return WriteThrottleDecision::Close;
             }
-            QueuedWriteThrottleDecision::Refuse => {
+            QueuedWriteAction::Refuse => {
                 metrics.throttled_ops.add(1);
                 return WriteThrottleDecision::Throttle;
             }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::zab::{
-    Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole,
+    InMemoryTxnLogTail, LogEntry, RecoveredZabState, ZabConfig, ZabEpochState, ZabInput, ZabOutput, ZabPeer, ZabRole,
 };
 
 enum QuorumTestMemberInput {
@@ -42,16 +42,14 @@ impl TestMember {
         let config =
             ZabConfig { tick_ms: 500, init_limit: 60, sync_limit: 40, ..ZabConfig::new(server_id, members.clone()) };
         let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::<LogEntry>::new(), usize::MAX, usize::MAX);
-        let peer =
-            ZabPeer::new(config, RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO }, 0)
-                .unwrap();
-        let member_loop = TestZabPeerEventLoop {
-            peer,
-            quorum,
-            started: Instant::now(),
-            view: Arc::clone(&view),
-            local: VecDeque::new(),
-        };
+        let peer = ZabPeer::new(
+            config,
+            RecoveredZabState { epochs: ZabEpochState::default(), log, oldest_snapshot: Zxid::ZERO },
+            0,
+        )
+        .unwrap();
+        let member_loop =
+            TestPeerLoop { peer, quorum, started: Instant::now(), view: Arc::clone(&view), local: VecDeque::new() };
         let thread = std::thread::Builder::new().spawn(move || member_loop.run(&receiver)).unwrap();
         TestMember { events, view, thread: Some(thread) }
     }
@@ -75,7 +73,7 @@ impl Drop for TestMember {
     }
 }
 
-struct TestZabPeerEventLoop {
+struct TestPeerLoop {
     peer: ZabPeer,
     quorum: QuorumTransport,
     started: Instant,
@@ -83,7 +81,7 @@ struct TestZabPeerEventLoop {
     local: VecDeque<ZabInput>,
 }
 
-impl TestZabPeerEventLoop {
+impl TestPeerLoop {
     fn run(mut self, events: &mpsc::Receiver<QuorumTestMemberInput>) {
         loop {
             self.dispatch_outputs();

@@ -39,7 +39,7 @@ pub(crate) const MAX_NAME_CHARS: usize = 128;
 #[derive(Debug, Default)]
 pub(crate) struct RequestActivityMetrics {
     settings: ActivitySamplingSettings,
-    buffer: Mutex<RequestAndWatchSampleBuffer>,
+    buffer: Mutex<ActivitySampleBuffer>,
     counts: [CounterMetric; OPERATIONS],
     latencies_ms: [CounterMetric; OPERATIONS],
     pub(crate) slow_requests: CounterMetric,
@@ -59,13 +59,13 @@ struct ActivitySamplingSettings {
     slow_threshold_ms: u64,
     /// For each class, one in `2^shift` small messages is sampled.
     shifts: [AtomicU32; CLASSES],
-    /// The latency of [`RequestAndWatchSampleBuffer::slowest`], or 0.
+    /// The latency of [`ActivitySampleBuffer::slowest`], or 0.
     slowest_ms: AtomicU64,
 }
 
 /// The samples since the last call to [`RequestActivityMetrics::take_samples`].
 #[derive(Debug, Default)]
-pub(crate) struct RequestAndWatchSampleBuffer {
+pub(crate) struct ActivitySampleBuffer {
     pub(crate) messages: Vec<SampledRequestOrWatchEvent>,
     pub(crate) triggers: Vec<WatchTriggerSample>,
     pub(crate) slowest: Option<SlowRequestSample>,
@@ -172,7 +172,7 @@ impl RequestActivityMetrics {
     }
 
     /// Takes the buffered samples, and adapts the sampling rates to their number. Call this once per second.
-    pub(crate) fn take_samples(&self) -> RequestAndWatchSampleBuffer {
+    pub(crate) fn take_samples(&self) -> ActivitySampleBuffer {
         let mut buffer = self.buffer();
         for (shift, (_, unsampled)) in self.settings.shifts.iter().zip(buffer.taken) {
             let period = unsampled.div_ceil(TARGET_SAMPLES).next_power_of_two();
@@ -206,7 +206,7 @@ impl RequestActivityMetrics {
     }
 
     /// Counts a sample of `class`, and returns the buffer unless it is full.
-    fn admit(&self, class: TrafficSamplingCategory) -> Option<MutexGuard<'_, RequestAndWatchSampleBuffer>> {
+    fn admit(&self, class: TrafficSamplingCategory) -> Option<MutexGuard<'_, ActivitySampleBuffer>> {
         let mut buffer = self.buffer();
         let shift = &self.settings.shifts[class as usize];
         let current = shift.load(Ordering::Relaxed);
@@ -246,7 +246,7 @@ impl RequestActivityMetrics {
         }
     }
 
-    fn buffer(&self) -> MutexGuard<'_, RequestAndWatchSampleBuffer> {
+    fn buffer(&self) -> MutexGuard<'_, ActivitySampleBuffer> {
         self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -353,7 +353,7 @@ mod tests {
     }
 
     /// Returns the number of samples of `op`, and their total weight.
-    fn totals(samples: &RequestAndWatchSampleBuffer, op: OpCodeMetricGroup) -> (usize, u64) {
+    fn totals(samples: &ActivitySampleBuffer, op: OpCodeMetricGroup) -> (usize, u64) {
         let of_op = || samples.messages.iter().filter(|sample| sample.op == op);
         (of_op().count(), of_op().map(|sample| sample.weight).sum())
     }

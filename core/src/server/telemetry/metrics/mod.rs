@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use crate::wire::WatchEventType;
 
 pub(crate) use activity::{
-    ConnectionActivityCounts, MAX_NAME_CHARS, RequestActivityMetrics, RequestAndWatchSampleBuffer,
-    SampledClientIdentity, SampledRequestOrWatchEvent, SentMessageMetricsInput, SlowRequestSample,
+    ActivitySampleBuffer, ConnectionActivityCounts, MAX_NAME_CHARS, RequestActivityMetrics, SampledClientIdentity,
+    SampledRequestOrWatchEvent, SentMessageMetricsInput, SlowRequestSample,
 };
 pub(crate) use batch::ReplyBatchMetrics;
 pub(crate) use ensemble::{EnsembleMetrics, ZabMetricsRecorder, ZabMetricsSample};

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::effect::{self, NewZnodeContents, TreeNodeHandleAndPath, TreeOpEffect, TxnApplyTarget};
+use super::effect::{self, NewZnodeContents, NodeWithPath, TreeOpEffect, TxnApplyTarget};
 use super::{DataTree, NodeRef, TreeChange, TxnOutcome};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{Acl, ErrorCode, Stat, StatPersisted, Zxid};
@@ -40,7 +40,7 @@ impl DataTree {
             Err(code) => return TxnOutcome::Failed(code),
         };
         match effect {
-            TreeOpEffect::Created { at: TreeNodeHandleAndPath { handle, path }, parent } => {
+            TreeOpEffect::Created { at: NodeWithPath { handle, path }, parent } => {
                 let path = client_path(path);
                 let (acl, parent_acl) = (self.acl(handle), self.acl(parent));
                 changes.push(TreeChange::Created { path: path.clone(), acl, parent_acl });
@@ -53,11 +53,11 @@ impl DataTree {
                 self.remove_and_record(at.handle, changes);
                 TxnOutcome::Deleted
             }
-            TreeOpEffect::DataSet(TreeNodeHandleAndPath { handle, path }) => {
+            TreeOpEffect::DataSet(NodeWithPath { handle, path }) => {
                 changes.push(TreeChange::DataChanged { path: client_path(path), acl: self.acl(handle) });
                 TxnOutcome::DataSet { stat: self.stat(handle) }
             }
-            TreeOpEffect::AclSet(TreeNodeHandleAndPath { handle, path }) => {
+            TreeOpEffect::AclSet(NodeWithPath { handle, path }) => {
                 changes.push(TreeChange::AclChanged { path: client_path(path) });
                 TxnOutcome::AclSet { stat: self.stat(handle) }
             }
@@ -128,20 +128,15 @@ impl TxnApplyTarget for DataTree {
         self.insert(new)
     }
 
-    fn update_stat(&mut self, at: TreeNodeHandleAndPath<'_, u32>, change: impl FnOnce(&mut StatPersisted)) {
+    fn update_stat(&mut self, at: NodeWithPath<'_, u32>, change: impl FnOnce(&mut StatPersisted)) {
         self.update_stat(at.handle, change);
     }
 
-    fn set_data(
-        &mut self,
-        at: TreeNodeHandleAndPath<'_, u32>,
-        data: Option<&[u8]>,
-        change: impl FnOnce(&mut StatPersisted),
-    ) {
+    fn set_data(&mut self, at: NodeWithPath<'_, u32>, data: Option<&[u8]>, change: impl FnOnce(&mut StatPersisted)) {
         self.set_data(at, data, change);
     }
 
-    fn set_acl(&mut self, at: TreeNodeHandleAndPath<'_, u32>, acl: &[Acl]) {
+    fn set_acl(&mut self, at: NodeWithPath<'_, u32>, acl: &[Acl]) {
         self.set_acl(at.handle, acl);
     }
 }

@@ -14,7 +14,7 @@ use hashbrown::HashTable;
 use slab::Slab;
 
 use super::acl_table::AclTableIndex;
-use super::effect::{self, NewZnodeContents, TreeNodeHandleAndPath, TreeOpEffect, TxnApplyTarget, internal_path};
+use super::effect::{self, NewZnodeContents, NodeWithPath, TreeOpEffect, TxnApplyTarget, internal_path};
 use super::node::{NodeKind, StoredNode};
 use super::{DataTree, digest};
 use crate::wire::txn::{Txn, TxnHeader};
@@ -312,7 +312,7 @@ struct PendingTreeOverlayWriter<'a> {
 
 /// A reference to a znode in the overlay or in the underlying tree.
 #[derive(Debug, Clone, Copy)]
-enum OverlayOrTreeNodeRef {
+enum OverlayNodeRef {
     /// The key of an overlay entry.
     Changed(usize),
     /// A slot in the tree. The znode may have been copied into the overlay since the lookup.
@@ -322,16 +322,16 @@ enum OverlayOrTreeNodeRef {
 impl PendingTreeOverlayWriter<'_> {
     /// Returns the key of the overlay entry for a znode that is about to change, copying the znode from the tree if
     /// needed.
-    fn entry_for_update(&mut self, at: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>) -> Option<usize> {
+    fn entry_for_update(&mut self, at: NodeWithPath<'_, OverlayNodeRef>) -> Option<usize> {
         let found = match at.handle {
-            OverlayOrTreeNodeRef::Changed(key) => Some(key),
-            OverlayOrTreeNodeRef::Applied(_) => self.pending.find(at.path),
+            OverlayNodeRef::Changed(key) => Some(key),
+            OverlayNodeRef::Applied(_) => self.pending.find(at.path),
         };
         if let Some(key) = found {
             self.pending.touch(key, self.zxid);
             return found;
         }
-        let OverlayOrTreeNodeRef::Applied(slot) = at.handle else { return None };
+        let OverlayNodeRef::Applied(slot) = at.handle else { return None };
         let arena = &self.tree.arena;
         let node = arena.get(slot)?;
         let key = self.pending.add(at.path, self.zxid);
@@ -343,11 +343,7 @@ impl PendingTreeOverlayWriter<'_> {
         Some(key)
     }
 
-    fn change(
-        &mut self,
-        at: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>,
-        change: impl FnOnce(&mut PendingZnodeWithDigest),
-    ) {
+    fn change(&mut self, at: NodeWithPath<'_, OverlayNodeRef>, change: impl FnOnce(&mut PendingZnodeWithDigest)) {
         let Some(entry) = self.entry_for_update(at).and_then(|key| self.pending.entries.get_mut(key)) else { return };
         let Some(node) = &mut entry.node else { return };
         let before = node.digest;
@@ -356,7 +352,7 @@ impl PendingTreeOverlayWriter<'_> {
         self.pending.digest = self.pending.digest.wrapping_sub(before).wrapping_add(node.digest);
     }
 
-    fn remove(&mut self, at: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>) {
+    fn remove(&mut self, at: NodeWithPath<'_, OverlayNodeRef>) {
         let Some(key) = self.entry_for_update(at) else { return };
         if let Some(node) = self.pending.put(key, None) {
             self.pending.digest = self.pending.digest.wrapping_sub(node.digest);
@@ -366,7 +362,7 @@ impl PendingTreeOverlayWriter<'_> {
         if let Some((path, _)) = path::split(at.path)
             && let Some(handle) = self.find(path)
         {
-            self.count_children(TreeNodeHandleAndPath { handle, path }, |children| children.saturating_sub(1));
+            self.count_children(NodeWithPath { handle, path }, |children| children.saturating_sub(1));
         }
     }
 
@@ -381,11 +377,7 @@ impl PendingTreeOverlayWriter<'_> {
     }
 
     /// Updates a parent's child count. The count is not part of the digest.
-    fn count_children(
-        &mut self,
-        parent: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>,
-        count: impl FnOnce(u32) -> u32,
-    ) {
+    fn count_children(&mut self, parent: NodeWithPath<'_, OverlayNodeRef>, count: impl FnOnce(u32) -> u32) {
         if let Some(parent) = self.entry_for_update(parent)
             && let Some(PendingPathState { node: Some(parent), .. }) = self.pending.entries.get_mut(parent)
         {
@@ -395,19 +387,19 @@ impl PendingTreeOverlayWriter<'_> {
 }
 
 impl TxnApplyTarget for PendingTreeOverlayWriter<'_> {
-    type NodeHandle = OverlayOrTreeNodeRef;
+    type NodeHandle = OverlayNodeRef;
 
-    fn find(&self, path: &str) -> Option<OverlayOrTreeNodeRef> {
+    fn find(&self, path: &str) -> Option<OverlayNodeRef> {
         match self.pending.find(path) {
-            Some(key) => self.pending.entries.get(key)?.node.as_ref().map(|_| OverlayOrTreeNodeRef::Changed(key)),
-            None => self.tree.arena.find(path).map(OverlayOrTreeNodeRef::Applied),
+            Some(key) => self.pending.entries.get(key)?.node.as_ref().map(|_| OverlayNodeRef::Changed(key)),
+            None => self.tree.arena.find(path).map(OverlayNodeRef::Applied),
         }
     }
 
-    fn insert(&mut self, new: NewZnodeContents<'_, OverlayOrTreeNodeRef>) -> OverlayOrTreeNodeRef {
+    fn insert(&mut self, new: NewZnodeContents<'_, OverlayNodeRef>) -> OverlayNodeRef {
         let NewZnodeContents { path, parent, data, acl, stat } = new;
         let parent_path = path::split(path).map_or("", |(parent, _)| parent);
-        self.count_children(TreeNodeHandleAndPath { handle: parent, path: parent_path }, |children| children + 1);
+        self.count_children(NodeWithPath { handle: parent, path: parent_path }, |children| children + 1);
         let key = match self.pending.find(path) {
             Some(key) => {
                 self.pending.touch(key, self.zxid);
@@ -424,20 +416,16 @@ impl TxnApplyTarget for PendingTreeOverlayWriter<'_> {
         self.pending.put(key, Some(PendingZnodeWithDigest { state, body_crc, digest }));
         self.pending.digest = self.pending.digest.wrapping_add(digest);
         self.count_created(path, data);
-        OverlayOrTreeNodeRef::Changed(key)
+        OverlayNodeRef::Changed(key)
     }
 
-    fn update_stat(
-        &mut self,
-        at: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>,
-        change: impl FnOnce(&mut StatPersisted),
-    ) {
+    fn update_stat(&mut self, at: NodeWithPath<'_, OverlayNodeRef>, change: impl FnOnce(&mut StatPersisted)) {
         self.change(at, |node| change(&mut node.state.stat));
     }
 
     fn set_data(
         &mut self,
-        at: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>,
+        at: NodeWithPath<'_, OverlayNodeRef>,
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
@@ -452,7 +440,7 @@ impl TxnApplyTarget for PendingTreeOverlayWriter<'_> {
         self.count_data_change(at.path, before, data);
     }
 
-    fn set_acl(&mut self, at: TreeNodeHandleAndPath<'_, OverlayOrTreeNodeRef>, acl: &[Acl]) {
+    fn set_acl(&mut self, at: NodeWithPath<'_, OverlayNodeRef>, acl: &[Acl]) {
         self.change(at, |node| node.state.acl = acl.into());
     }
 }

@@ -8,7 +8,7 @@ use super::operator::button;
 use crate::inspect::diagnosis::{
     DiagnosticFinding, DiagnosticFindingKind, MemberDiagnosisInput, MemberQueryOutcome, diagnose,
 };
-use crate::inspect::split::SplitBrainCheckServerStatus;
+use crate::inspect::split::SplitBrainCheckInput;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::members::MemberStatusQueryResult;
 use crate::server::admin::console::params::link;
@@ -49,25 +49,19 @@ pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) ->
 
 /// Returns one sentence that shows that two members are not in the same ensemble, if there are such members.
 fn conflict(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Option<String> {
-    let servers: Vec<SplitBrainCheckServerStatus<'_>> = members.iter().filter_map(compared).collect();
+    let servers: Vec<SplitBrainCheckInput<'_>> = members.iter().filter_map(compared).collect();
     let mut pairs = (0..servers.len()).flat_map(|b| (0..b).map(move |a| (a, b)));
     let confirmed = request.console.members.confirm_disagreement(&request.context, &servers);
     pairs.find_map(|(a, b)| servers[a].contradiction(&servers[b])).or(confirmed)
 }
 
 /// Returns the input of the split-brain check for `member`, or `None` if it has sent no report and is not serving.
-fn compared(member: &MemberDisplayStatus) -> Option<SplitBrainCheckServerStatus<'_>> {
+fn compared(member: &MemberDisplayStatus) -> Option<SplitBrainCheckInput<'_>> {
     let report = member.report();
     let role = report.map(|report| report.role.as_str()).or(member.mode())?;
     // With `has_listed_address: false`, the check does not take a `srvr` reply as proof that `member.id` is the leader.
     // If the member's listed client address is a loopback address, the reply may have come from this server.
-    Some(SplitBrainCheckServerStatus {
-        name: member.label(),
-        id: Some(member.id),
-        role,
-        report,
-        has_listed_address: false,
-    })
+    Some(SplitBrainCheckInput { name: member.label(), id: Some(member.id), role, report, has_listed_address: false })
 }
 
 fn observation(member: &MemberDisplayStatus, reports_damage: bool) -> Option<MemberDiagnosisInput<'_>> {

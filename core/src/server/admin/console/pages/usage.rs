@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use super::components::{ago, badge, filter, number, paged, path_link, size, table};
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::error::ConsoleError;
-use crate::server::admin::console::scan::LargestSubtrees;
+use crate::server::admin::console::scan::ZnodeRanking;
 use crate::wire::quota::{Quota, QuotaNodeKind};
 
 /// Rows shown per ranking.
@@ -42,7 +42,7 @@ fn ranking(
     request: &ConsoleRequest,
     top: &str,
     title: &str,
-    ranking: &LargestSubtrees,
+    ranking: &ZnodeRanking,
     unit: fn(u64) -> String,
 ) -> Markup {
     let rows: Vec<_> =
