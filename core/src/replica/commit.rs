@@ -10,13 +10,13 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::extension_writes;
 use super::io::FatalTxnApplyError;
 use super::read::{self, ReadRequestContext};
 use super::reply::{DeferredReply, ReplyBatch, accept_response, event_frame, put_reply, sync_reply};
 use super::{
     PendingTxn, Replica, ReplicaClientRequest, ReplicaOutput, SessionOwner, SharedReplicaState, TxnOrigin, work,
 };
+use super::{extension_writes, fairness};
 use crate::state::auth::AclVerdictCache;
 use crate::state::session::{RELEASE_MARKER_SESSION, password};
 use crate::state::tree::{DataTree, NodeKind, TreeChange, TxnOutcome};
@@ -34,11 +34,14 @@ const MAX_IDLE_CAPACITY: usize = 256;
 /// applied, so small batches limit how far their events can exceed an iteration's budget.
 const MAX_BATCH_WORK: u64 = 64;
 
-/// Buffers that every batch of commits reuses, to avoid two allocations. They are empty between batches.
+/// Buffers that every batch of commits reuses, to avoid allocations. They are empty between iterations.
 #[derive(Debug, Default)]
 pub(super) struct CommitScratchBuffers {
     batch: Vec<PendingTxn>,
     changes: Vec<TreeChange>,
+    /// The session and the cost of each write that this iteration has applied. They are recorded together, because the
+    /// fairness throttle measures runs of consecutive writes, which can span batches.
+    writes: Vec<(i64, u64)>,
 }
 
 impl Replica {
@@ -49,7 +52,7 @@ impl Replica {
     fn commit(&mut self, mut batch: Vec<PendingTxn>) {
         let Some(last) = batch.last().map(|proposal| proposal.record.header.zxid) else { return };
         let shared = std::sync::Arc::clone(&self.shared);
-        shared.load().record_commits(batch.iter().map(|txn| &txn.record), self.now.monotonic_ms);
+        self.commit_buffers.writes.extend(batch.iter().filter_map(|txn| fairness::committed_write(&txn.record)));
         let mut tree = shared.tree_mut();
         let mut changes = std::mem::take(&mut self.commit_buffers.changes);
         for PendingTxn { record, origin, deferred } in batch.drain(..) {
@@ -75,7 +78,7 @@ impl Replica {
         self.leading.close_queue.applied(last);
         batch.shrink_to(MAX_IDLE_CAPACITY);
         changes.shrink_to(MAX_IDLE_CAPACITY);
-        self.commit_buffers = CommitScratchBuffers { batch, changes };
+        (self.commit_buffers.batch, self.commit_buffers.changes) = (batch, changes);
     }
 
     /// If `record` is the failed result of a recursive delete by a client of this member, adds the size of the subtrees
@@ -303,6 +306,10 @@ impl Replica {
         while self.can_process_backlog() && self.work.total() < until && self.process_next(until) {
             // Processing an entry may have made Zab produce more outputs.
             self.dispatch_outputs();
+        }
+        if !self.commit_buffers.writes.is_empty() {
+            self.shared.load().record_writes(self.commit_buffers.writes.drain(..), self.now.monotonic_ms);
+            self.commit_buffers.writes.shrink_to(MAX_IDLE_CAPACITY);
         }
         self.close_queued_sessions();
         self.update_session_protection();

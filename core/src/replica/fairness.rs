@@ -189,16 +189,6 @@ impl SessionFairnessTracker {
         }
     }
 
-    /// Records a batch of committed transactions.
-    pub(super) fn record_commits<'a>(&self, records: impl Iterator<Item = &'a TxnRecord>, now_ms: u64) {
-        let is_request = |record: &&TxnRecord| {
-            record.header.client_id != 0 && !matches!(record.txn, Txn::CreateSession { .. } | Txn::CloseSession { .. })
-        };
-        let cost = |txn: &Txn| work::of_txn(txn) + (txn.length_hint() / WRITE_BYTES_PER_COST) as u64;
-        let writes = records.filter(is_request).map(|record| (record.header.client_id, cost(&record.txn)));
-        self.record_writes(writes, now_ms);
-    }
-
     /// Records a batch of committed writes, given as pairs of session and cost.
     pub fn record_writes(&self, writes: impl IntoIterator<Item = (i64, u64)>, now_ms: u64) {
         let (mut state, mut writes) = (self.lock(), writes.into_iter().peekable());
@@ -217,6 +207,13 @@ impl SessionFairnessTracker {
     fn lock(&self) -> MutexGuard<'_, SessionFairnessState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Returns the session and the cost of a committed transaction, or `None` if it is not a client's write.
+pub(super) fn committed_write(record: &TxnRecord) -> Option<(i64, u64)> {
+    let (session, txn) = (record.header.client_id, &record.txn);
+    let is_request = session != 0 && !matches!(txn, Txn::CreateSession { .. } | Txn::CloseSession { .. });
+    is_request.then(|| (session, work::of_txn(txn) + (txn.length_hint() / WRITE_BYTES_PER_COST) as u64))
 }
 
 impl SessionFairnessState {

@@ -17,6 +17,10 @@ use crate::wire::quorum::ForwardedRequest;
 use crate::wire::txn::{SessionPassword, Txn, TxnHeader};
 use crate::zab::{QuorumLinkId, ZabRole};
 
+/// The number of uncommitted sessions at which a leader refuses new ones. While the log is paused, each retry of a
+/// client adds one.
+const MAX_UNCOMMITTED_SESSIONS: usize = 10_000;
+
 /// Returns whether the client may have seen a transaction that a member in `role` has yet to apply after `applied`.
 ///
 /// A member with a leader has applied all committed transactions of earlier epochs. So it accepts two kinds of zxid
@@ -72,7 +76,9 @@ impl Replica {
             self.outputs.push_back(ReplicaOutput::Close { conn });
             return;
         }
-        if request.session_id == 0 {
+        if request.session_id == 0 && self.uncommitted_sessions() >= MAX_UNCOMMITTED_SESSIONS {
+            self.outputs.push_back(ReplicaOutput::Close { conn });
+        } else if request.session_id == 0 {
             let session = self.session_ids.next_id();
             self.attach_session(conn, session, timeout_ms);
             if self.config.local_sessions_enabled {
@@ -83,6 +89,11 @@ impl Replica {
         } else if self.check_password(conn, request, has_caught_up) {
             self.resume(now, conn, request, timeout_ms);
         }
+    }
+
+    /// Returns the number of sessions whose creation this leader has proposed but not yet applied.
+    fn uncommitted_sessions(&self) -> usize {
+        self.clients.sessions.len().saturating_sub(self.shared.session_table().len())
     }
 
     /// Proposes or forwards the transaction that opens a session of one of this member's clients.

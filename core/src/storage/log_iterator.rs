@@ -302,7 +302,7 @@ mod tests {
     /// Regression test: the previous log was read again for each repeated transaction.
     #[test]
     fn repeated_transactions_are_skipped_in_linear_time() {
-        let zxids = Vec::from_iter(1..=100);
+        let zxids: Vec<i64> = (1..=100).collect();
         let bytes_read = |repeats: usize| {
             let disk = MemDisk::new();
             assert_eq!(replay_on(&disk, &[&zxids, &zxids[zxids.len() - repeats..]], 1).unwrap(), zxids);

@@ -35,6 +35,8 @@ pub(super) struct ZabPeerCore {
     /// The time of the last input, in milliseconds.
     pub(super) now_ms: u64,
     touches: BTreeMap<i64, i32>,
+    /// The time at which `touches` was last emptied, in milliseconds.
+    touches_taken_ms: u64,
 }
 
 impl ZabPeerCore {
@@ -56,6 +58,7 @@ impl ZabPeerCore {
             disk: PendingDiskWrites::default(),
             now_ms: 0,
             touches: BTreeMap::new(),
+            touches_taken_ms: 0,
         }
     }
 
@@ -187,7 +190,13 @@ impl ZabPeerCore {
         self.touches.len() >= MAX_TOUCHES
     }
 
+    /// Returns whether the touches were last taken at least a tick ago. A leader sends two PINGs per tick.
+    pub(super) fn are_touches_overdue(&self) -> bool {
+        self.now_ms >= self.touches_taken_ms + self.config.tick_ms
+    }
+
     pub(super) fn take_touches(&mut self) -> Vec<SessionTouch> {
+        self.touches_taken_ms = self.now_ms;
         std::mem::take(&mut self.touches)
             .into_iter()
             .map(|(session, timeout_ms)| SessionTouch { session, timeout_ms })

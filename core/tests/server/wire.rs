@@ -407,7 +407,7 @@ async fn large_multi_does_not_disconnect_many_watchers() {
 }
 
 async fn check_watchers_receive_a_burst(is_one_multi: bool) {
-    // The events exceed the server's limit of 64 MiB in total, and its lower limit of 256 KiB for each connection.
+    // The events exceed the limits for a client that has stopped reading: 64 MiB in total, and 256 KiB for each.
     const WATCHERS: usize = 220;
     const WRITERS: usize = 20;
     const WRITES_PER_WRITER: usize = 20;

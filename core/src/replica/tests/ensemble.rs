@@ -333,6 +333,24 @@ fn resume_with_a_shorter_timeout_keeps_the_current_deadline() {
     }
 }
 
+/// Regression test: a learner that was far behind on the leader's packets, including its PINGs, reported no activity.
+/// The leader expired sessions whose pings that learner was still answering.
+#[test]
+fn lagging_learner_reports_active_sessions_without_a_ping() {
+    let mut ensemble = TestEnsemble::new();
+    let (leader, follower) = (ensemble.leader(), ensemble.follower());
+    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    ensemble.lagging = Some((follower, Vec::new()));
+    // Twice the session timeout, but less than `syncLimit`.
+    for _ in 0..80 {
+        ensemble.advance(100);
+        let now_ms = ensemble.now.monotonic_ms;
+        ensemble.input(follower, ReplicaInput::Touched(vec![(session, now_ms)]));
+    }
+    assert!(!ensemble.was_closed(follower, CONN));
+    assert!(ensemble.member(leader).shared.has_session(session));
+}
+
 /// Regression test: a learner reported at most 100,000 active sessions per PING and dropped the others, which expired
 /// although their pings were answered.
 #[test]

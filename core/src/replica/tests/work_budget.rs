@@ -333,3 +333,18 @@ fn watch_events_count_towards_the_work_budget() {
     member.run_until_idle();
     assert_eq!(member.shared.tree().len(), before + 300);
 }
+
+#[test]
+fn new_sessions_are_refused_while_too_many_wait_for_the_log() {
+    const MAX: usize = 10_000;
+    let mut member = TestReplica::new();
+    for conn in 0..MAX + 10 {
+        member
+            .replica
+            .handle(member.now, ReplicaInput::Connect { conn: conn as ConnId, request: ConnectRequest::default() });
+    }
+    assert_eq!(member.replica.outstanding(), MAX);
+    let refused = member.run_until_idle().into_iter().filter(|output| matches!(output, ReplicaOutput::Close { .. }));
+    assert_eq!(refused.count(), 10);
+    assert_ne!(member.connect(ConnId::MAX - 1, 0, None).session_id, 0);
+}

@@ -27,12 +27,14 @@ use crate::wire::{Acl, Id, Perms, WatchEventType, frame};
 /// Maximum bytes queued for one connection. Exceeding it closes the connection, which bounds the memory used by a
 /// client that stops reading.
 const MAX_QUEUED_BYTES: usize = 16 << 20;
-/// The reduced per-connection limit. It applies to a blocked socket while all connections together exceed
+/// The reduced per-connection limit. It applies to a stalled socket while all connections together exceed
 /// `MAX_TOTAL_QUEUED_BYTES`, and to every connection above `MAX_TOTAL_BURST_BYTES`.
 const MAX_QUEUED_BYTES_UNDER_PRESSURE: usize = 256 << 10;
 const MAX_TOTAL_QUEUED_BYTES: usize = 64 << 20;
 /// Leaves room for the events of one large transaction, which are all queued before any connection can send them.
 const MAX_TOTAL_BURST_BYTES: usize = 256 << 20;
+/// How long a blocked socket must accept nothing to count as stalled. Any socket blocks briefly during a large burst.
+const STALL_TIMEOUT_MS: u64 = 1_000;
 /// Estimated memory overhead per queued frame, in bytes.
 const FRAME_OVERHEAD: usize = 64;
 /// Maximum bytes of pending and partially received requests across all connections. Above it, a connection takes a new
@@ -75,6 +77,8 @@ pub(crate) struct ConnectionHandle {
     pub(crate) reading: AtomicBool,
     /// Whether the connection is blocked until the client reads its output.
     pub(crate) writing: AtomicBool,
+    /// While `writing` is set, the monotonic time in milliseconds at which the socket counts as stalled.
+    pub(crate) stall_deadline_ms: AtomicU64,
     /// The number and total size of requests that were read but not yet answered.
     pub(crate) pending_requests: AtomicUsize,
     pub(crate) pending_bytes: AtomicUsize,
@@ -130,6 +134,7 @@ impl ConnectionHandle {
             read_paused: AtomicBool::new(false),
             reading: AtomicBool::new(true),
             writing: AtomicBool::new(false),
+            stall_deadline_ms: AtomicU64::new(0),
             pending_requests: AtomicUsize::new(0),
             pending_bytes: AtomicUsize::new(0),
             input_bytes: AtomicUsize::new(0),
@@ -162,8 +167,8 @@ impl ConnectionHandle {
         let cost = outgoing.cost();
         self.queued.fetch_add(1, Ordering::Relaxed);
         self.total_queued.add(cost);
-        let is_reduced = self.is_under_memory_pressure()
-            && (self.writing.load(Ordering::Relaxed) || self.total_queued.used() > MAX_TOTAL_BURST_BYTES);
+        let is_reduced =
+            self.is_under_memory_pressure() && (self.is_stalled() || self.total_queued.used() > MAX_TOTAL_BURST_BYTES);
         let limit_bytes = if is_reduced { MAX_QUEUED_BYTES_UNDER_PRESSURE } else { MAX_QUEUED_BYTES };
         let before = self.queued_bytes.fetch_add(cost, Ordering::Relaxed);
         // An empty queue accepts a message of any size.
@@ -182,8 +187,18 @@ impl ConnectionHandle {
         self.outbox.push(outgoing);
     }
 
+    /// Restarts the time after which a blocked socket counts as stalled. Call this when it blocks or makes progress.
+    pub(crate) fn reset_stall_deadline(&self) {
+        self.stall_deadline_ms.store(self.clock.monotonic_ms() + STALL_TIMEOUT_MS, Ordering::Relaxed);
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.writing.load(Ordering::Relaxed)
+            && self.clock.monotonic_ms() >= self.stall_deadline_ms.load(Ordering::Relaxed)
+    }
+
     /// Returns whether the output queued on all connections exceeds the server-wide limit. If so, reads are not
-    /// dispatched to the replica, and blocked connections have a lower limit.
+    /// dispatched to the replica, and stalled connections have a lower limit.
     pub(crate) fn is_under_memory_pressure(&self) -> bool {
         self.total_queued.is_exceeded()
     }

@@ -72,8 +72,9 @@ impl Learner {
         }
     }
 
-    /// Buffers `touches` for the next PING reply. Sends them now if the buffer is full, or if reads are paused, so that
-    /// no PING arrives. The leader would otherwise expire the sessions of clients that this learner still serves.
+    /// Buffers `touches` for the next PING reply. Sends them now if the buffer is full, or if no PING arrives because
+    /// reads are paused or this learner is far behind. The leader would otherwise expire the sessions of clients that
+    /// this learner still serves.
     pub(in crate::zab) fn on_touched(&self, core: &mut ZabPeerCore, touches: &[SessionTouch]) {
         for touch in touches {
             core.touch(touch);
@@ -81,7 +82,7 @@ impl Learner {
                 self.send_touches(core);
             }
         }
-        if !self.is_reading {
+        if !self.is_reading || core.are_touches_overdue() {
             self.send_touches(core);
         }
     }

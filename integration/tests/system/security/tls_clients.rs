@@ -208,6 +208,31 @@ async fn start_with_stalled_handshakes(count: usize, timeout_ms: &str) -> TestRe
     Ok((secured, stalled_connections))
 }
 
+/// Regression test: the server did the expensive part of a handshake for a client that had given up while it waited.
+/// Retries could then keep the queue full of such handshakes.
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn handshake_is_skipped_if_its_client_has_given_up() -> TestResult {
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let config = rustls::ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(rustls::RootCertStore::empty());
+    let mut hello = Vec::new();
+    rustls::ClientConnection::new(Arc::new(config.with_no_client_auth()), "localhost".try_into()?)?
+        .write_tls(&mut hello)?;
+    let mut stream = TcpStream::connect(secured.address()).await?;
+    // `TCP_CORK` holds the `ClientHello` back until the shutdown, so that the server cannot see it before the EOF.
+    socket2::SockRef::from(&stream).set_tcp_cork(true)?;
+    stream.write_all(&hello).await?;
+    stream.shutdown().await?;
+    let mut answer = Vec::new();
+    // The server resets the connection if it has not read the `ClientHello`.
+    let _reset = stream.read_to_end(&mut answer).await;
+    assert_eq!(answer.len(), 0);
+    Ok(())
+}
+
 /// Hundreds of stalled TLS handshakes from one IP address must not block a client at another address.
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_handshakes_do_not_block_other_addresses() -> TestResult {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use rustls::pki_types::CertificateDer;
+use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
@@ -122,6 +123,14 @@ impl ClientTlsAcceptor {
         let permit = timeout_at(deadline, self.handshakes.acquire(remote.ip()))
             .await
             .map_err(|_| TlsHandshakeError::LimitExceeded)?;
+        // A client that gave up during the wait has probably retried, and signing for it would only lengthen the queue.
+        // `peek` cannot see an EOF behind the `ClientHello`.
+        if timeout_at(deadline, stream.ready(Interest::READABLE))
+            .await
+            .is_ok_and(|ready| ready.is_ok_and(Ready::is_read_closed))
+        {
+            return Err(TlsHandshakeError::Abandoned);
+        }
         let opened = tokio::select! {
             biased;
             accepted = timeout_at(deadline, self.accept(context, stream, remote)) => accepted.map_err(|_| TlsHandshakeError::Abandoned)?,

@@ -97,6 +97,7 @@ impl ClientConnection {
                     self.pipeline.output().advance(written);
                     if waited {
                         self.record_heartbeat();
+                        self.host.handle.reset_stall_deadline();
                         (deadline, silent_since) = (None, None);
                     }
                     continue;
@@ -105,6 +106,7 @@ impl ClientConnection {
                 Err(_) => return Err(ConnectionCloseInitiator::Client),
             }
             if !std::mem::replace(&mut waited, true) {
+                self.host.handle.reset_stall_deadline();
                 unsent_reply = self.host.scheduler.leave_read_gate(&self.host.context, output_bytes);
                 release_at = Some(Instant::now() + PERMIT_RELEASE_INTERVAL);
                 blocked = Some(BlockedRequestsGuard::new(self));

@@ -922,8 +922,13 @@ fn slow_readers_are_closed_when_total_queued_output_is_too_large() {
     handles[5].queue(event(1000));
     assert!(!handles.iter().any(|handle| is_closed(handle)));
     handles[0].queue(event(1));
-    assert!(!is_closed(&handles[0]), "its client may be reading");
-    handles.iter().for_each(|handle| handle.writing.store(true, Ordering::Relaxed));
+    for handle in &handles {
+        handle.writing.store(true, Ordering::Relaxed);
+    }
+    handles[0].stall_deadline_ms.store(u64::MAX, Ordering::Relaxed);
+    handles[0].queue(event(1));
+    assert!(!is_closed(&handles[0]), "its socket has not stalled yet");
+    handles[0].stall_deadline_ms.store(0, Ordering::Relaxed);
     handles[0].queue(event(1));
     let closed: Vec<bool> = handles.iter().map(|handle| is_closed(handle)).collect();
     assert_eq!(closed, [true, false, false, false, false, false]);
