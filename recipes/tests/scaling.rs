@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crate::support::task_cluster::MasterWorkerFixture;
 use crate::support::{
     FaultProxy, ProxyFault, TestResult, TestService, soon, start_with_client, start_with_proxy, total_requests,
 };
@@ -385,5 +386,52 @@ async fn assignments_are_listed_in_a_pipeline() -> TestResult {
     client.create(&service.path(&format!("jobs/assign/123/{}", task.name())), "", CreateMode::Persistent).await?;
     let listed = assert_pipelined(&client, tasks.list()).await??;
     assert_eq!(listed[0].1.to_string(), "assigned to 123, attempt 1");
+    Ok(())
+}
+
+/// Regression test: each of many concurrent publishers deleted all expired messages.
+#[tokio::test]
+async fn concurrent_publishers_share_the_deletes_of_expired_messages() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let topic = Topic::<usize>::at(service.path("topic")).on(&client).retention(TopicRetentionPolicy::Last(1));
+    topic.publish(&0).await?;
+    let messages: Vec<usize> = (0..SIZE).collect();
+    try_join_all(messages.iter().map(|message| topic.publish(message))).await?;
+    let deletes = proxy.request_count(OpCode::Delete);
+    assert!(deletes < 10 * SIZE, "{deletes} deletes");
+    assert_eq!(topic.len().await?, 1);
+    Ok(())
+}
+
+/// Regression test: while one take listed the queue, every other take on the same client listed it too.
+#[tokio::test]
+async fn concurrent_takes_share_the_listing_of_a_queue() -> TestResult {
+    const TAKES: usize = 64;
+    let (service, client, proxy) = start_with_proxy().await?;
+    let queue = Queue::<usize>::at(service.path("queue"));
+    queue.clone().on(&service.client().await?).put_all(&(0..SIZE).collect::<Vec<_>>()).await?;
+    client.sync("/").await?;
+    let queue = queue.on(&client);
+    try_join_all((0..TAKES).map(|_| queue.take())).await?;
+    // On a slow machine, one more take starts a listing every second.
+    assert!(listings(&proxy) < TAKES, "{} listings", listings(&proxy));
+    Ok(())
+}
+
+/// Regression test: the master reread all departed workers after each batch of their inboxes that it removed.
+#[tokio::test]
+async fn master_removes_the_inboxes_of_many_departed_workers_in_linear_time() -> TestResult {
+    const WORKERS: usize = 2 * PAGE_NAMES;
+    let cluster = MasterWorkerFixture::start().await?;
+    let client = cluster.service.client().await?;
+    cluster.service.create_znode(&cluster.root).await?;
+    cluster.service.create_znode(&cluster.path("assign")).await?;
+    client.sync("/").await?;
+    for _ in 0..WORKERS / PAGE_NAMES {
+        append_page(&client, &cluster.path("assign/worker-")).await?;
+    }
+    let master = cluster.master("master").await?;
+    cluster.wait_for_children("assign", 0).await?;
+    assert!(listings(&master.proxy) < 3 * WORKERS, "{} listings", listings(&master.proxy));
     Ok(())
 }

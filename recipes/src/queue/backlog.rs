@@ -34,6 +34,10 @@ const CONTENDED_TAKES: usize = 64;
 /// an item above the server's limit closes the connection.
 const OVERSIZED_TIMEOUT: Duration = Duration::from_mins(10);
 
+/// How long takes wait for another take to refresh the view, before one of them builds its own. The wait is limited
+/// because the refreshing future may no longer be polled.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// A session's caches of queue items, stored with [`Client::extension`]. All handles for one queue share a cache, so
 /// that concurrent `take` calls do not compete for the same item.
 type QueueBacklogCacheRegistry = WeakValueMap<QueueBacklogCacheKey, QueueBacklogCache>;
@@ -95,9 +99,10 @@ struct OversizedQueueItem {
 #[derive(Debug, Default)]
 struct QueueBacklogState {
     /// The cached items and locks. `None` before the first listing, after an invalidation, and while a take is
-    /// refreshing the view. Other takes then build their own view instead of waiting, because the refreshing future may
-    /// not be polled for a long time.
+    /// refreshing the view.
     view: Option<Box<CachedQueueView>>,
+    /// While a take is refreshing the view, the time until which other takes wait for it.
+    refresh_deadline: Option<Instant>,
     /// The items that takes in this process are currently claiming.
     claimed: BTreeSet<String>,
     /// The items that are skipped until the next listing, because they can be neither claimed nor moved.
@@ -167,6 +172,8 @@ impl Drop for QueueItemReservation {
 /// The input that must be fetched from the server before an item can be picked.
 enum QueueStateToFetch {
     Lists(Box<CachedQueueView>),
+    /// The lists that another take is fetching. Holds the time at which to stop waiting for them.
+    SharedLists(Instant),
     Time,
 }
 
@@ -221,10 +228,14 @@ impl QueueBacklogCache {
     ) -> Result<QueueItemSearchResult, Error> {
         let mut now_ms = None;
         loop {
+            let changed = self.changed();
             // An error drops the view and its watches, so wake the takes that depend on them.
             match self.try_pick(config, tried, now_ms).inspect_err(|_| self.notifier.0.notify_waiters())? {
                 Ok(pick) => return Ok(pick),
                 Err(QueueStateToFetch::Time) => now_ms = Some(config.now_ms(client).await?),
+                Err(QueueStateToFetch::SharedLists(deadline)) => {
+                    let _timed_out = Box::pin(tokio::time::timeout_at(deadline, changed)).await;
+                }
                 Err(QueueStateToFetch::Lists(view)) => {
                     let mut guard = QueueViewRefreshGuard { backlog: self, view: Some(view) };
                     if let Some(view) = &mut guard.view {
@@ -242,6 +253,11 @@ impl QueueBacklogCache {
         now_ms: Option<u64>,
     ) -> Result<Result<QueueItemSearchResult, QueueStateToFetch>, Error> {
         let mut state = self.state();
+        if let Some(deadline) =
+            state.refresh_deadline.filter(|deadline| state.view.is_none() && *deadline > Instant::now())
+        {
+            return Ok(Err(QueueStateToFetch::SharedLists(deadline)));
+        }
         let mut view = state.view.take().unwrap_or_else(|| Box::new(CachedQueueView::new(config)));
         let waker = Waker::from(Arc::clone(&self.notifier));
         let mut context = Context::from_waker(&waker);
@@ -249,7 +265,7 @@ impl QueueBacklogCache {
             // The directory may have been recreated, which restarts its sequence numbers. A skipped name could then
             // belong to a new item.
             state.skipped.clear();
-            return Ok(Err(QueueStateToFetch::Lists(view)));
+            return Ok(Err(state.start_refresh(view)));
         }
         if view.index.has_delayed() && now_ms.is_none() {
             state.view = Some(view);
@@ -259,7 +275,7 @@ impl QueueBacklogCache {
         let mut recheck_in = None;
         if view.index.has_due() {
             if !view.apply_lock_events(&mut context, &mut state.missed) {
-                return Ok(Err(QueueStateToFetch::Lists(view)));
+                return Ok(Err(state.start_refresh(view)));
             }
             recheck_in = view.hidden.recheck_in();
         }
@@ -290,6 +306,7 @@ impl Drop for QueueViewRefreshGuard<'_> {
         let mut state = self.backlog.state();
         // If another take installed its own view in the meantime, keep that one.
         state.view = state.view.take().or_else(|| self.view.take());
+        state.refresh_deadline = None;
         drop(state);
         // Wake the waiting takes: the view whose watches they rely on may have been dropped.
         self.backlog.notifier.0.notify_waiters();
@@ -297,6 +314,12 @@ impl Drop for QueueViewRefreshGuard<'_> {
 }
 
 impl QueueBacklogState {
+    /// Makes other takes wait while the caller refreshes `view`.
+    fn start_refresh(&mut self, view: Box<CachedQueueView>) -> QueueStateToFetch {
+        self.refresh_deadline = Some(Instant::now() + REFRESH_TIMEOUT);
+        QueueStateToFetch::Lists(view)
+    }
+
     fn choose(&mut self, index: &QueueItemIndex, tried: &BTreeSet<String>) -> Option<String> {
         if self.skipped_until.take_if(|until| *until <= Instant::now()).is_some() {
             self.skipped.clear();

@@ -319,16 +319,33 @@ async fn trim(
     }
     let mut old = sorted_messages(until_answered(|| client.get_children(messages)).await?);
     old.truncate(old.len().saturating_sub(count));
-    let paths = old.iter().map(|(_, name)| path::join(messages, name));
-    // Pipeline the deletes so that they share one round trip.
-    let removals: Vec<_> = paths.map(|path| client.delete(&path, Version::Any)).collect();
-    for removal in removals {
-        match removal.await {
-            Err(error) if !error.is_no_node() => return Err(error),
-            _ => {}
+    delete_expired(client, old.iter().rev().map(|(_, name)| path::join(messages, name))).await
+}
+
+/// Deletes the messages at `paths`, which are ordered newest first, in pipelined batches of doubling size.
+///
+/// Stops if another publisher has deleted the last message of a batch, because that publisher continues with the older
+/// ones. Otherwise each of many concurrent publishers would send a delete for every expired message.
+async fn delete_expired(client: &Client, mut paths: impl Iterator<Item = String>) -> Result<(), client::Error> {
+    let (mut batch_len, mut outcome) = (1, Ok(()));
+    loop {
+        let removals: Vec<_> = paths.by_ref().take(batch_len).map(|path| client.delete(&path, Version::Any)).collect();
+        let mut is_done = true;
+        for removal in removals {
+            let removed = removal.await;
+            is_done = removed.as_ref().is_err_and(client::Error::is_no_node);
+            match removed {
+                Err(error) if error.is_retryable() || is_session_over(&error) => return Err(error),
+                // A message that cannot be deleted must not protect the older ones.
+                Err(error) if !error.is_no_node() => outcome = outcome.and(Err(error)),
+                _ => {}
+            }
         }
+        if is_done {
+            return outcome;
+        }
+        batch_len *= 2;
     }
-    Ok(())
 }
 
 impl<T> Clone for Topic<T> {

@@ -382,8 +382,9 @@ impl<'a> MasterTaskScheduler<'a> {
         self.deferred.insert(Arc::clone(task));
     }
 
-    /// Chooses the changes for one multi. Repairs get at most half of its items, rounded up, so that they cannot delay
-    /// all assignments. A denied repair fails its whole multi, so the next one has no repairs if there is other work.
+    /// Chooses the changes for one multi. Repairs get at most half of its items and the inboxes of departed workers a
+    /// quarter, rounded up, so that they cannot delay all assignments. A denied repair fails its whole multi, so the
+    /// next one has no repairs if there is other work.
     fn plan(&mut self) -> Vec<PlannedMasterWrite> {
         if std::mem::take(&mut self.was_repair_denied) {
             let changes = self.plan_with_repairs(0);
@@ -401,7 +402,7 @@ impl<'a> MasterTaskScheduler<'a> {
         let departed = self.cluster.workers.iter().filter(|(name, worker)| {
             is_departed(worker) && worker.backoff_until.is_none() && !self.cluster.stale_workers.contains(*name)
         });
-        changes.extend(departed.map(|(worker, _)| PlannedMasterWrite::RemoveInbox {
+        changes.extend(departed.take(limit.div_ceil(4)).map(|(worker, _)| PlannedMasterWrite::RemoveInbox {
             worker: Arc::clone(worker),
             ops: [MasterWorkerMultiOp::Delete(paths.inbox(worker))],
         }));
@@ -446,7 +447,7 @@ impl<'a> MasterTaskScheduler<'a> {
                         self.cluster.mark_stale(Arc::clone(task));
                     }
                 }
-                PlannedMasterWrite::RemoveInbox { worker, .. } => {
+                PlannedMasterWrite::RemoveInbox { worker, .. } if index < sent => {
                     self.cluster.stale_workers.extend([Arc::clone(worker)]);
                 }
                 _ => {}

@@ -18,7 +18,7 @@ use crate::master_worker::paths::{MasterWorkerPaths, STATUS};
 use crate::master_worker::record::{TaskOutcomeRecord, is_keyed};
 use crate::reliable_write::acl::AclForZnodeCopy;
 
-/// A client's drivers, by the server path of the cluster's root.
+/// A client's batching tasks, by the server path of the cluster's root.
 type TaskBatcherRegistry = WeakValueMap<String, TaskBatcherHandle>;
 
 /// A handle to the background task that creates, reads and deletes tasks in batches. The background task ends when this
