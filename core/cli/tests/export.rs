@@ -410,7 +410,8 @@ async fn import_does_not_write_data_under_a_wider_acl() {
 }
 
 /// While `import -o` replaces a znode's data, readers that both ACLs allow must keep their access, or they miss their
-/// watch events. Writers must not be locked out either, and an interrupted import must be able to resume.
+/// watch events. The old ACL's writers keep their access until the final ACL is set, so that an interrupted import can
+/// resume.
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_overwrite_keeps_the_exported_readers_and_resumes() {
     let (server, home) = start_with_protected_znode().await;

@@ -53,6 +53,10 @@ impl Replica {
         let Some(last) = batch.last().map(|proposal| proposal.record.header.zxid) else { return };
         let shared = std::sync::Arc::clone(&self.shared);
         self.commit_buffers.writes.extend(batch.iter().filter_map(|txn| fairness::committed_write(&txn.record)));
+        // A connection decides whether to pause after a huge write as soon as it has the reply.
+        if self.commit_buffers.writes.iter().any(|(_, cost)| *cost > fairness::HUGE_COST) {
+            self.record_write_costs();
+        }
         let mut tree = shared.tree_mut();
         let mut changes = std::mem::take(&mut self.commit_buffers.changes);
         for PendingTxn { record, origin, deferred } in batch.drain(..) {
@@ -79,6 +83,14 @@ impl Replica {
         batch.shrink_to(MAX_IDLE_CAPACITY);
         changes.shrink_to(MAX_IDLE_CAPACITY);
         (self.commit_buffers.batch, self.commit_buffers.changes) = (batch, changes);
+    }
+
+    /// Passes the buffered costs of applied writes to the fairness throttle.
+    fn record_write_costs(&mut self) {
+        if !self.commit_buffers.writes.is_empty() {
+            self.shared.load().record_writes(self.commit_buffers.writes.drain(..), self.now.monotonic_ms);
+            self.commit_buffers.writes.shrink_to(MAX_IDLE_CAPACITY);
+        }
     }
 
     /// If `record` is the failed result of a recursive delete by a client of this member, adds the size of the subtrees
@@ -307,10 +319,7 @@ impl Replica {
             // Processing an entry may have made Zab produce more outputs.
             self.dispatch_outputs();
         }
-        if !self.commit_buffers.writes.is_empty() {
-            self.shared.load().record_writes(self.commit_buffers.writes.drain(..), self.now.monotonic_ms);
-            self.commit_buffers.writes.shrink_to(MAX_IDLE_CAPACITY);
-        }
+        self.record_write_costs();
         self.close_queued_sessions();
         self.update_session_protection();
         self.dispatch_outputs();

@@ -32,7 +32,7 @@ const WINDOW_COST: u64 = 128;
 const MAX_BURST_COST: u64 = 512;
 const BURST_COST_PER_MS: u64 = 8;
 /// The cost from which a single request is *huge*.
-const HUGE_COST: u64 = 2048;
+pub(super) const HUGE_COST: u64 = 2048;
 /// The cost above `HUGE_COST` for which a request delays its session's next huge request by one millisecond. The delay
 /// grows in proportion, up to `MAX_PAUSE_MS`, and applies only while a lighter session is writing.
 const COST_PER_PAUSE_MS: u64 = 3;

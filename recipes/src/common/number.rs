@@ -12,8 +12,8 @@ pub(crate) type SequenceNumber = u128;
 /// The value at which the server's sequence counter stops.
 const COUNTER_MAX: SequenceNumber = i32::MAX as SequenceNumber;
 
-/// Offset added to a zxid so that synthetic numbers have 24 digits and start with 9. They then sort after the server's
-/// 10-digit numbers even when compared as text.
+/// Offset added to a zxid so that synthetic numbers start with 9, and have 24 digits including their index. They then
+/// sort after the server's 10-digit numbers even when compared as text.
 const SYNTHETIC_BASE: u64 = 9_000_000_000_000_000_000;
 /// How many znodes can be numbered from one zxid. Such synthetic numbers replace the server's sequence numbers once its
 /// counter has overflowed.

@@ -186,7 +186,7 @@ impl TaskOutcomeRecord {
 
 /// The data of a worker's registration znode.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct WorkerRecord {
+pub(super) struct WorkerRegistrationData {
     /// The maximum number of tasks in the worker's inbox.
     pub(super) slots: usize,
     /// How many of the `slots` hold tasks that wait for a running handler to finish.
@@ -197,7 +197,7 @@ pub(super) struct WorkerRecord {
     pub(super) is_draining: bool,
 }
 
-impl WorkerRecord {
+impl WorkerRegistrationData {
     pub(super) fn encode(&self) -> Bytes {
         let kinds = self.kinds.as_ref().map(|kinds| kinds.iter().map(String::as_str).collect::<Vec<_>>().join(","));
         let mut line = MasterWorkerRecordEncoder::default();
@@ -210,7 +210,7 @@ impl WorkerRecord {
     }
 
     pub(super) fn decode(data: &Bytes) -> Self {
-        let mut record = WorkerRecord { slots: 1, prefetch: 0, kinds: None, is_draining: false };
+        let mut record = WorkerRegistrationData { slots: 1, prefetch: 0, kinds: None, is_draining: false };
         for field in String::from_utf8_lossy(&mark::strip(data)).split_ascii_whitespace() {
             match field.split_once('=') {
                 Some(("slots", slots)) => record.slots = slots.parse().unwrap_or(record.slots),
@@ -353,10 +353,14 @@ mod tests {
         let failed = TaskOutcomeRecord::Failed { worker: "w1".into(), attempts: 3, message: "no such file".into() };
         assert_eq!(failed.encode(), "attempts=3 failed w1 no such file");
         assert_eq!(TaskOutcomeRecord::decode(&failed.encode(), "/").unwrap(), failed);
-        let worker =
-            WorkerRecord { slots: 3, prefetch: 2, kinds: Some(["a".into(), "b".into()].into()), is_draining: true };
+        let worker = WorkerRegistrationData {
+            slots: 3,
+            prefetch: 2,
+            kinds: Some(["a".into(), "b".into()].into()),
+            is_draining: true,
+        };
         assert_eq!(worker.encode(), "slots=3 prefetch=2 kinds=a,b draining=true");
-        assert_eq!(WorkerRecord::decode(&worker.encode()), worker);
+        assert_eq!(WorkerRegistrationData::decode(&worker.encode()), worker);
         assert_eq!(decode_progress(&encode_progress(0.25)), Some(0.25));
     }
 
@@ -388,7 +392,7 @@ mod tests {
         assert_eq!((task.kind.as_str(), &task.payload[..]), ("resize", &b"cat.png"[..]));
         assert_eq!(task.invalid_fields, ["priority=high", "colour=red"]);
         assert_eq!(TaskRecord::decode(&task.encode()), task);
-        let worker = WorkerRecord::decode(&Bytes::from("idle"));
+        let worker = WorkerRegistrationData::decode(&Bytes::from("idle"));
         assert!(worker.slots == 1 && worker.supports("anything"));
         assert!(TaskOutcomeRecord::decode(&Bytes::from("64x64"), "/s").is_err());
     }

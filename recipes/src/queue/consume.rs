@@ -389,7 +389,11 @@ fn ignore_loss(settled: Result<(), Error>) -> Result<(), Error> {
         // The item is released. A later take delivers it again, moves it to the dead letters without the error message,
         // or skips it as too large.
         Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
-            warn!(%error, "queue item too large to requeue or to move to the dead letters; releasing it");
+            warn!(
+                %error,
+                "queue item too large to requeue or to move to the dead letters; it stays in the queue. Use smaller \
+                 items, or raise the request size limit"
+            );
             Ok(())
         }
         settled => settled,

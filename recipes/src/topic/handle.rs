@@ -319,14 +319,24 @@ async fn trim(
     }
     let mut old = sorted_messages(until_answered(|| client.get_children(messages)).await?);
     old.truncate(old.len().saturating_sub(count));
-    delete_expired(client, old.iter().rev().map(|(_, name)| path::join(messages, name))).await
+    delete_expired(client, old.iter().map(|(_, name)| path::join(messages, name))).await
 }
 
-/// Deletes the messages at `paths`, which are ordered newest first, in pipelined batches of doubling size.
+/// Deletes the messages at `paths`, which are ordered oldest first, except for the ranges that other publishers are
+/// deleting. Otherwise each of many concurrent publishers would send a delete for every expired message.
 ///
-/// Stops if another publisher has deleted the last message of a batch, because that publisher continues with the older
-/// ones. Otherwise each of many concurrent publishers would send a delete for every expired message.
-async fn delete_expired(client: &Client, mut paths: impl Iterator<Item = String>) -> Result<(), client::Error> {
+/// Works from both ends. Other publishers may not have listed the newest messages, and a publisher that does not list
+/// the directory cannot find the oldest ones.
+async fn delete_expired(
+    client: &Client,
+    mut paths: impl DoubleEndedIterator<Item = String>,
+) -> Result<(), client::Error> {
+    delete_until_missing(client, paths.by_ref().rev()).await?;
+    delete_until_missing(client, paths).await
+}
+
+/// Deletes `paths` in pipelined batches of doubling size, until the last message of a batch is already gone.
+async fn delete_until_missing(client: &Client, mut paths: impl Iterator<Item = String>) -> Result<(), client::Error> {
     let (mut batch_len, mut outcome) = (1, Ok(()));
     loop {
         let removals: Vec<_> = paths.by_ref().take(batch_len).map(|path| client.delete(&path, Version::Any)).collect();
@@ -336,7 +346,7 @@ async fn delete_expired(client: &Client, mut paths: impl Iterator<Item = String>
             is_done = removed.as_ref().is_err_and(client::Error::is_no_node);
             match removed {
                 Err(error) if error.is_retryable() || is_session_over(&error) => return Err(error),
-                // A message that cannot be deleted must not protect the older ones.
+                // A message that cannot be deleted must not protect the others.
                 Err(error) if !error.is_no_node() => outcome = outcome.and(Err(error)),
                 _ => {}
             }
@@ -364,5 +374,27 @@ impl<T> Clone for Topic<T> {
 impl<T> fmt::Debug for Topic<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Topic").field("path", &self.path).field("retention", &self.retention).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use menagerie_core::embedded::Server;
+    use menagerie_core::wire::CreateMode;
+
+    use super::*;
+
+    /// A publisher that computes the expired names stops at the first missing one, so it never reaches a backlog.
+    #[tokio::test]
+    async fn backlog_behind_a_deleted_message_is_deleted() -> Result<(), Box<dyn std::error::Error>> {
+        let server = Server::start().await?;
+        let client = Client::builder().hosts(server.connect_string()).connect().await?;
+        let paths: Vec<String> = (0..20).map(|number| format!("/{number:02}")).collect();
+        for path in &paths[..19] {
+            client.create(path, "", CreateMode::Persistent).await?;
+        }
+        delete_expired(&client, paths.into_iter()).await?;
+        assert_eq!(client.get_children("/").await?, ["zookeeper"]);
+        Ok(())
     }
 }

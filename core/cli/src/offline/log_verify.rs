@@ -287,7 +287,7 @@ impl TxnLogFileVerifyReport {
             None if is_at_start && history.snapshot.is_some() && history.is_needed_before(entry.zxid) => {
                 self.add_problem(entry.offset, missing(), history.snapshot);
             }
-            // Watermarks show that this is the server's `dataDir`, so the snapshots are not merely elsewhere.
+            // `required_end` comes from the `watermarks` file, so this is `dataDir` and the snapshots are missing.
             None if is_at_start && history.snapshot.is_none() && history.required_end.is_some() && !is_first => {
                 self.add_problem(entry.offset, format!("{}, and no snapshot is intact", missing()), None);
             }

@@ -117,8 +117,8 @@ impl Learner {
                     tracing::warn!(
                         snapshot = %zxid,
                         last_logged = %core.log.last(),
-                        "the leader's snapshot is older than this member's log; keeping the intact files in \
-                         damaged.<zxid>, and not voting until the sync has finished"
+                        "the leader's snapshot is older than this member's log; installing it, moving the current \
+                         files to damaged.<zxid>, and not voting until the sync has finished"
                     );
                     core.lose_history(
                         "it replaced its log with an older snapshot, and has not finished syncing".into(),

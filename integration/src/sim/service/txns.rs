@@ -21,7 +21,7 @@ pub struct SimTreeSnapshot {
 }
 
 impl SimTreeSnapshot {
-    /// Serializes `tree`, which reflects at least `txns`, from `cursor` or from the start. Returns `None` if the cursor
+    /// Serializes `tree`, which has applied all `txns`, from `cursor` or from the start. Returns `None` if the cursor
     /// belongs to another tree.
     pub fn new(
         tree: &DataTree,

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::ready::{AssignableTaskQueues, PoisonTaskSuspicion, ReadyTaskSortKey, TaskKindName, TaskName, WorkerName};
 use crate::master_worker::batch::MasterWorkerMultiOp;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS, relative};
-use crate::master_worker::record::{TaskRecord, WorkerRecord};
+use crate::master_worker::record::{TaskRecord, WorkerRegistrationData};
 use crate::master_worker::transition::{PreparedAssignmentEnd, TaskAssignment, is_finished};
 
 /// The tasks, workers and assignments of a cluster.
@@ -60,7 +60,7 @@ pub(super) struct TaskSchedulingState {
 
 #[derive(Debug, Default)]
 pub(super) struct WorkerSchedulingState {
-    pub(super) registration: Option<(WorkerRecord, Stat)>,
+    pub(super) registration: Option<(WorkerRegistrationData, Stat)>,
     /// Whether the inbox exists and the master can read it.
     pub(super) has_inbox: bool,
     pub(super) assigned: BTreeMap<TaskName, TaskAssignmentLiveness>,
@@ -347,7 +347,7 @@ impl MasterSchedulingState {
     pub(super) fn on_worker_read(
         &mut self,
         worker: &WorkerName,
-        registration: Option<(WorkerRecord, Stat)>,
+        registration: Option<(WorkerRegistrationData, Stat)>,
         inbox: Option<BTreeMap<TaskName, TaskAssignmentLiveness>>,
     ) {
         let entry = self.workers.entry(Arc::clone(worker)).or_default();

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::cluster::{MasterSchedulingState, WorkerSchedulingState};
 use super::ready::{PoisonTaskSuspicion, TaskName, WorkerName};
-use crate::master_worker::record::WorkerRecord;
+use crate::master_worker::record::WorkerRegistrationData;
 
 /// At most one in this many workers (rounded up) is reserved for isolated tasks.
 ///
@@ -139,7 +139,11 @@ impl<'a> TaskAssignmentBatch<'a> {
     }
 
     /// Returns the worker's record if it can be given tasks.
-    fn available<'w>(&self, name: &WorkerName, worker: &'w WorkerSchedulingState) -> Option<&'w WorkerRecord> {
+    fn available<'w>(
+        &self,
+        name: &WorkerName,
+        worker: &'w WorkerSchedulingState,
+    ) -> Option<&'w WorkerRegistrationData> {
         let (record, _) = worker.registration.as_ref()?;
         let is_writable = worker.has_inbox && worker.backoff_until.is_none_or(|until| until <= self.now);
         (is_writable && record.slots > 0 && !self.cluster.stale_workers.contains(name)).then_some(record)
@@ -199,7 +203,7 @@ mod tests {
         fn new(workers: &[&'static str]) -> Self {
             let mut cluster = MasterSchedulingState::new(MasterWorkerPaths::new("/"), Duration::ZERO);
             for (name, record) in ('a'..).zip(workers) {
-                let registration = (WorkerRecord::decode(&(*record).into()), Stat::default());
+                let registration = (WorkerRegistrationData::decode(&(*record).into()), Stat::default());
                 cluster.on_worker_read(&name.to_string().into(), Some(registration), Some(BTreeMap::new()));
             }
             TaskDispatchFixture { cluster, turn: 0, now: Instant::now() }

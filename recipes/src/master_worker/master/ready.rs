@@ -9,7 +9,7 @@ use menagerie_core::wire::Zxid;
 use tokio::time::Instant;
 
 use crate::common::metrics;
-use crate::master_worker::record::{TaskAttemptHistory, WorkerRecord};
+use crate::master_worker::record::{TaskAttemptHistory, WorkerRegistrationData};
 
 /// The name of a task's znode under `/tasks`. It is reference-counted because several indexes contain it.
 pub(super) type TaskName = Arc<str>;
@@ -73,7 +73,7 @@ impl AssignableTaskQueues {
     }
 
     /// Returns the first task that `worker` can execute and that has one of the `risks`.
-    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[PoisonTaskSuspicion]) -> Option<TaskName> {
+    pub(super) fn first(&self, worker: &WorkerRegistrationData, risks: &[PoisonTaskSuspicion]) -> Option<TaskName> {
         let supported = self.0.iter().filter(|(kind, _)| worker.supports(kind));
         let queues = supported.flat_map(|(_, queues)| risks.iter().map(move |risk| &queues[*risk as usize]));
         queues.filter_map(|queue| queue.keys().next()).min().map(|rank| Arc::clone(&rank.task))

@@ -30,7 +30,7 @@ use crate::master_worker::batch::{
 };
 use crate::master_worker::event::{MasterEvent, MasterWorkerEventCallback};
 use crate::master_worker::hidden_children::HiddenChildrenCheck;
-use crate::master_worker::record::{TaskRecord, WorkerRecord};
+use crate::master_worker::record::{TaskRecord, WorkerRegistrationData};
 use crate::master_worker::transition::{is_finished, is_obsolete, repair_id};
 
 /// The interval between metric reports, and between retries of requests that an ACL or a quota has rejected. The
@@ -240,7 +240,7 @@ impl<'a> MasterTaskScheduler<'a> {
         let MasterTerm { client, paths, .. } = self.term;
         let was_unreadable = self.unreadable_workers.remove(worker);
         let registration = match optional(until_answered(|| client.get_data(&paths.worker(worker))).await) {
-            Ok(read) => read.map(|(data, stat)| (WorkerRecord::decode(&data), stat)),
+            Ok(read) => read.map(|(data, stat)| (WorkerRegistrationData::decode(&data), stat)),
             Err(error) if is_session_over(&error) => return Err(error),
             // The worker is alive and keeps its tasks, but its capacity is unknown.
             Err(error) => {
@@ -248,7 +248,10 @@ impl<'a> MasterTaskScheduler<'a> {
                     warn!(%worker, %error, "cannot read worker znode; assigning no new tasks to it");
                 }
                 self.unreadable_workers.insert(Arc::clone(worker));
-                Some((WorkerRecord { slots: 0, prefetch: 0, kinds: None, is_draining: false }, Stat::default()))
+                Some((
+                    WorkerRegistrationData { slots: 0, prefetch: 0, kinds: None, is_draining: false },
+                    Stat::default(),
+                ))
             }
         };
         let registered = registration.as_ref().map(|(_, stat)| stat.czxid);

@@ -44,14 +44,14 @@ mod tests {
     use super::super::cluster::FetchedTaskZnode;
     use super::*;
     use crate::master_worker::paths::MasterWorkerPaths;
-    use crate::master_worker::record::WorkerRecord;
+    use crate::master_worker::record::WorkerRegistrationData;
 
     /// Regression test: a task with a misspelled kind waited forever without a warning.
     #[test]
     fn kind_without_a_worker_is_reported_at_intervals() {
         let (mut cluster, start) =
             (MasterSchedulingState::new(MasterWorkerPaths::new("/"), Duration::ZERO), Instant::now());
-        let registration = (WorkerRecord::decode(&"kinds=resize".into()), Stat::default());
+        let registration = (WorkerRegistrationData::decode(&"kinds=resize".into()), Stat::default());
         cluster.on_worker_read(&"w1".into(), Some(registration), Some(BTreeMap::new()));
         for kind in ["resize", "rezise"] {
             let read = FetchedTaskZnode { data: kind.into(), stat: Stat::default(), status: None };

@@ -17,7 +17,9 @@ use crate::common::pipeline::pipelined;
 use crate::common::retry::{await_or_retry, children_or_empty, is_watch_limit, until_answered};
 use crate::master_worker::batch::{ZnodeBatchReader, optional};
 use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths};
-use crate::master_worker::record::{TaskAttemptHistory, TaskOutcomeRecord, TaskRecord, WorkerRecord, decode_progress};
+use crate::master_worker::record::{
+    TaskAttemptHistory, TaskOutcomeRecord, TaskRecord, WorkerRegistrationData, decode_progress,
+};
 use crate::master_worker::transition::is_finished;
 
 /// The status of a task. `Display` describes it in words, such as `assigned to worker1, attempt 2, 50 %`.
@@ -127,7 +129,7 @@ pub(super) async fn has_worker(client: &Client, paths: &MasterWorkerPaths, kind:
     let names = children_or_empty(client, &paths.workers).await?;
     let workers: Vec<_> = names.iter().map(|name| paths.worker(name)).collect();
     let reads = ZnodeBatchReader::new().read_all(client, &workers).await?;
-    Ok(reads.iter().flatten().flatten().any(|(data, _)| WorkerRecord::decode(data).supports(kind)))
+    Ok(reads.iter().flatten().flatten().any(|(data, _)| WorkerRegistrationData::decode(data).supports(kind)))
 }
 
 /// Returns the name, kind and status of every task, in submission order. An unreadable task comes first, with an empty

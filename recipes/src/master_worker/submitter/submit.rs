@@ -25,7 +25,7 @@ use crate::reliable_write::acl::AclForZnodeCopy;
 const MAX_PENDING_SUBMITS: usize = 2 * MAX_WRITE_ITEMS;
 
 /// The encoded inputs of a bulk submit.
-pub(super) type EncodedTaskInputs<'a> = Box<dyn Iterator<Item = Result<Bytes, CodecError>> + Send + 'a>;
+pub(super) type BulkSubmitInputIter<'a> = Box<dyn Iterator<Item = Result<Bytes, CodecError>> + Send + 'a>;
 
 /// A task that is about to be submitted. Set its options, and await it to get a [`TaskHandle`].
 ///
@@ -82,7 +82,7 @@ pub struct SubmitTaskBuilder<O> {
 #[must_use = "no task is submitted until this is awaited"]
 pub struct SubmitAllTasksBuilder<'a, O> {
     settings: SharedTaskSubmitSettings<O>,
-    payloads: EncodedTaskInputs<'a>,
+    payloads: BulkSubmitInputIter<'a>,
 }
 
 /// The parts of a submit that all its tasks share: the client, the kind, the options and the output decoder.
@@ -177,7 +177,7 @@ impl<O> SharedTaskSubmitSettings<O> {
         SubmitTaskBuilder { settings: self, payload, key: None }
     }
 
-    pub(super) fn many(self, payloads: EncodedTaskInputs<'_>) -> SubmitAllTasksBuilder<'_, O> {
+    pub(super) fn many(self, payloads: BulkSubmitInputIter<'_>) -> SubmitAllTasksBuilder<'_, O> {
         SubmitAllTasksBuilder { settings: self, payloads }
     }
 

@@ -35,7 +35,7 @@ use crate::master_worker::batch::{
 use crate::master_worker::event::WorkerEvent;
 use crate::master_worker::hidden_children::HiddenChildrenCheck;
 use crate::master_worker::paths::{ensure_directory, relative};
-use crate::master_worker::record::{TaskRecord, WorkerRecord, encode_progress};
+use crate::master_worker::record::{TaskRecord, WorkerRegistrationData, encode_progress};
 use crate::master_worker::transition::{PreparedAssignmentEnd, TaskAssignment, is_finished, is_obsolete};
 
 /// The minimum time between two writes of progress.
@@ -173,7 +173,7 @@ impl<'a> WorkerInboxLoop<'a> {
         worker: &'a Worker,
         registration: SharedWorkerState,
         lost: GuardLossSignal,
-        record: &WorkerRecord,
+        record: &WorkerRegistrationData,
         slots: &'a TaskHandlerLimiter,
     ) -> Self {
         WorkerInboxLoop {

@@ -24,7 +24,7 @@ use super::event::{MasterWorkerEventCallback, WorkerEvent};
 #[cfg(feature = "json")]
 use super::kind::{self, TaskKind};
 use super::paths::MasterWorkerPaths;
-use super::record::{WorkerRecord, check_word, default_name};
+use super::record::{WorkerRegistrationData, check_word, default_name};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::{Backoff, until_within_quota};
 use crate::common::shutdown::ShutdownSignal;
@@ -314,7 +314,7 @@ impl Worker {
         &self,
         client: &Client,
         paths: &MasterWorkerPaths,
-        record: &WorkerRecord,
+        record: &WorkerRegistrationData,
     ) -> Result<HeldResource, Error> {
         let claim = EphemeralNodeClaimParams {
             client: client.clone(),
@@ -352,9 +352,9 @@ impl Worker {
         }
     }
 
-    fn record(&self, slots: usize, is_draining: bool) -> WorkerRecord {
+    fn record(&self, slots: usize, is_draining: bool) -> WorkerRegistrationData {
         let prefetch = self.prefetch.min(slots);
-        WorkerRecord { slots, prefetch, kinds: Some(self.handlers.keys().cloned().collect()), is_draining }
+        WorkerRegistrationData { slots, prefetch, kinds: Some(self.handlers.keys().cloned().collect()), is_draining }
     }
 }
 

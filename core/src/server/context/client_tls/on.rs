@@ -125,9 +125,10 @@ impl ClientTlsAcceptor {
             .map_err(|_| TlsHandshakeError::LimitExceeded)?;
         // A client that gave up during the wait has probably retried, and signing for it would only lengthen the queue.
         // `peek` cannot see an EOF behind the `ClientHello`.
-        if timeout_at(deadline, stream.ready(Interest::READABLE))
-            .await
-            .is_ok_and(|ready| ready.is_ok_and(Ready::is_read_closed))
+        if starts_with_tls
+            && timeout_at(deadline, stream.ready(Interest::READABLE))
+                .await
+                .is_ok_and(|ready| ready.is_ok_and(Ready::is_read_closed))
         {
             return Err(TlsHandshakeError::Abandoned);
         }
