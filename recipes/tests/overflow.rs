@@ -389,3 +389,18 @@ async fn message_is_renumbered_in_the_next_session() -> TestResult {
     assert_eq!(soon("a message arrives", payloads.try_next()).await??, Some(1));
     Ok(())
 }
+
+#[tokio::test]
+async fn message_with_a_lost_reply_is_renumbered_after_overflow() -> TestResult {
+    let directories =
+        [PreloadedZnode::directory("/news", 0), PreloadedZnode::directory("/news/messages", CREATES_BEFORE_OVERFLOW)];
+    let preloaded = PreloadedZnode::start(directories).await?;
+    let (client, proxy) = preloaded.service.client_with_proxy().await?;
+    let topic = Topic::<u32>::at("/news").on(&client);
+    topic.publish(&0).await?;
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
+    soon("the message is published", topic.publish(&1)).await??;
+    let names = client.get_children("/news/messages").await?;
+    assert!(names.len() == 2 && !names.iter().any(|name| name.ends_with("2147483647")), "{names:?}");
+    Ok(())
+}

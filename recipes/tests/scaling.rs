@@ -435,3 +435,17 @@ async fn master_removes_the_inboxes_of_many_departed_workers_in_linear_time() ->
     assert!(listings(&master.proxy) < 3 * WORKERS, "{} listings", listings(&master.proxy));
     Ok(())
 }
+
+/// Regression test: each put whose reply was lost listed the whole queue, to look for overflowed sequence numbers.
+#[tokio::test]
+async fn put_with_a_lost_reply_does_not_list_the_queue() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let queue = Queue::<usize>::at(service.path("queue")).on(&client);
+    queue.put(&0).await?;
+    let before = listings(&proxy);
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
+    soon("the put returns", queue.put(&1).into_future()).await??;
+    assert!(!proxy.is_armed());
+    assert_eq!(listings(&proxy), before);
+    Ok(())
+}

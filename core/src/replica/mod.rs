@@ -525,7 +525,11 @@ impl Replica {
             self.learning.touch_timer = SessionTouchTimer::new(now, &self.config);
             return;
         }
-        for session in self.clients.sessions.take_expired(now.monotonic_ms) {
+        // The learners' session reports may be waiting behind the backlog. A learner answers its clients' pings for at
+        // most `syncLimit` without a reply from this leader, so a longer grace period would not help.
+        let is_behind = self.is_overloaded() || self.backlog.has_barrier();
+        let grace_ms = if is_behind { self.peer.sync_limit_ms() } else { 0 };
+        for session in self.clients.sessions.take_expired(now.monotonic_ms.saturating_sub(grace_ms)) {
             self.expire_session(session);
         }
         self.reap(now);

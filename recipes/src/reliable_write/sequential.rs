@@ -13,7 +13,9 @@ use tracing::debug;
 
 use super::acl::AclForZnodeCopy;
 use crate::common::error::{Error, is_session_over};
-use crate::common::number::{SequenceNumber, is_overflowed, strip_overflowed_suffix, synthetic_number};
+use crate::common::number::{
+    SequenceNumber, children_created, is_from_counter, is_overflowed, strip_overflowed_suffix, synthetic_number,
+};
 use crate::common::request_size;
 use crate::common::retry::{children_or_empty, pause_after, until_answered};
 
@@ -92,6 +94,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
     pub(crate) async fn renumber_all(&self, created: Option<Vec<MultiOpOutcome>>) -> Result<(), Error> {
         let names = match created {
             Some(outcomes) => outcomes.into_iter().filter_map(created_name).collect(),
+            None if self.is_before_overflow().await => return Ok(()),
             None => match children_or_empty(self.client, self.directory).await {
                 Err(error) if is_session_over(&error) => return Err(Error::SessionExpired),
                 // The append has been applied, so it must not fail only because this client cannot list the directory.
@@ -108,6 +111,12 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
             self.renumber(&name).await?;
         }
         Ok(())
+    }
+
+    /// Returns `true` if the parent's counter is known not to have overflowed. This is much cheaper than a listing.
+    async fn is_before_overflow(&self) -> bool {
+        let parent = until_answered(|| self.client.exists(self.directory)).await;
+        matches!(parent, Ok(Some(stat)) if is_from_counter(children_created(&stat)))
     }
 
     fn options(&self, mode: CreateMode, acl: &AclForZnodeCopy) -> CreateOptions {

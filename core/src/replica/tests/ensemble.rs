@@ -351,6 +351,33 @@ fn lagging_learner_reports_active_sessions_without_a_ping() {
     assert!(ensemble.member(leader).shared.has_session(session));
 }
 
+/// Regression test: an overloaded leader takes no packets, but it expired the sessions that those packets reported.
+#[test]
+fn overloaded_leader_defers_session_expiry() {
+    let mut ensemble = TestEnsemble::new();
+    let (leader, follower) = (ensemble.leader(), ensemble.follower());
+    let holder = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let writer = ensemble.connect(follower, CONN + 1, 0).unwrap().session_id;
+    ensemble.lagging = Some((leader, Vec::new()));
+    for _ in 0..10_001 {
+        ensemble.member(follower).send(CONN + 1, writer, OpCode::Create, &create("/a", 0));
+    }
+    ensemble.run_until_idle();
+    let (mut now, (_, withheld)) = (ensemble.now, ensemble.lagging.take().unwrap());
+    let replica = &mut ensemble.member(leader).replica;
+    replica.enqueue(now, withheld.into_iter().map(ReplicaInput::Zab));
+    // Twice the session timeout, but less than `syncLimit`.
+    for _ in 0..16 {
+        assert!(replica.is_overloaded());
+        now.monotonic_ms += 500;
+        replica.enqueue(now, [ReplicaInput::Tick]);
+    }
+    assert!(replica.clients.sessions.check(holder).is_ok());
+    replica.run_pending();
+    replica.enqueue(now, [ReplicaInput::Tick]);
+    assert!(replica.clients.sessions.check(holder).is_err(), "no report has arrived, so the session must expire now");
+}
+
 /// Regression test: a learner reported at most 100,000 active sessions per PING and dropped the others, which expired
 /// although their pings were answered.
 #[test]
