@@ -351,7 +351,7 @@ fn lagging_learner_reports_active_sessions_without_a_ping() {
     assert!(ensemble.member(leader).shared.has_session(session));
 }
 
-/// Regression test: an overloaded leader takes no packets, but it expired the sessions that those packets reported.
+/// Regression test: an overloaded leader takes no packets, but it expired sessions that the waiting packets reported.
 #[test]
 fn overloaded_leader_defers_session_expiry() {
     let mut ensemble = TestEnsemble::new();
