@@ -167,6 +167,13 @@ fn corrupt_trees_are_outvoted_and_digest_bugs_are_found() -> TestResult {
         (ServerSimBug::CopyCounted, "correct trees are kept"),
         (ServerSimBug::VerdictIgnored, "corrupt trees are replaced"),
     ] {
+        // Only a learner that gets a snapshot can serve a fuzzy tree. This raises the share of seeds that find the bug
+        // from 4 % to 18 %.
+        let options = |seed| {
+            let options = options(seed);
+            let forces_snapshots = options.forces_snapshots || bug == ServerSimBug::FuzzyTreeServed;
+            ServerSimOptions { forces_snapshots, ..options }
+        };
         let seed = first_seed_that_violates(invariant, bug, options)?;
         outvoted += service::run(&options(seed)).map_err(|violation| format!("seed {seed}: {violation}"))?.outvoted;
     }
