@@ -346,7 +346,7 @@ async fn delete_until_missing(client: &Client, mut paths: impl Iterator<Item = S
             is_done = removed.as_ref().is_err_and(client::Error::is_no_node);
             match removed {
                 Err(error) if error.is_retryable() || is_session_over(&error) => return Err(error),
-                // A message that cannot be deleted must not protect the others.
+                // Continue with the other messages, and report the first refusal at the end.
                 Err(error) if !error.is_no_node() => outcome = outcome.and(Err(error)),
                 _ => {}
             }
@@ -384,7 +384,7 @@ mod tests {
 
     use super::*;
 
-    /// A publisher that computes the expired names stops at the first missing one, so it never reaches a backlog.
+    /// The newest expired message is missing, as if another publisher had deleted it. The rest must be deleted too.
     #[tokio::test]
     async fn backlog_behind_a_deleted_message_is_deleted() -> Result<(), Box<dyn std::error::Error>> {
         let server = Server::start().await?;
