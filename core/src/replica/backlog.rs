@@ -16,6 +16,10 @@ const MAX_BYTES: usize = 16 << 20;
 pub(super) struct ZabOutputBacklog {
     entries: VecDeque<zab::ZabOutput>,
     bytes: usize,
+    /// The entries and bytes that do not count towards the limits: the smallest size that the queue has had since a
+    /// leader or learner role began. A sync queues all its commits at once, and the member must keep taking packets
+    /// while it applies them, or it and its leader would time each other out.
+    exempt: (usize, usize),
     /// Number of queued entries per link. A link is listed from the time a snapshot for it is queued until all its
     /// entries are processed, so that later packets cannot overtake the snapshot.
     queued_per_link: BTreeMap<QuorumLinkId, usize>,
@@ -49,6 +53,10 @@ impl ZabOutputBacklog {
     pub(super) fn push(&mut self, output: zab::ZabOutput) {
         self.bytes += payload_bytes(&output);
         self.role_changes += usize::from(matches!(output, zab::ZabOutput::RoleChanged(_)));
+        if let zab::ZabOutput::RoleChanged(role) = output {
+            // Without a role, nothing is exempt. The queue would otherwise grow with each sync of a slow member.
+            self.exempt = if role == zab::ZabRole::Looking { (0, 0) } else { (self.entries.len(), self.bytes) };
+        }
         if let Some(link) = link_of(&output) {
             *self.queued_per_link.entry(link).or_default() += 1;
         }
@@ -63,6 +71,7 @@ impl ZabOutputBacklog {
     pub(super) fn pop_if(&mut self, predicate: impl FnOnce(&zab::ZabOutput) -> bool) -> Option<zab::ZabOutput> {
         let output = self.entries.pop_front_if(|output| predicate(output))?;
         self.bytes -= payload_bytes(&output);
+        self.exempt = (self.exempt.0.min(self.entries.len()), self.exempt.1.min(self.bytes));
         self.role_changes -= usize::from(matches!(output, zab::ZabOutput::RoleChanged(_)));
         if let Some(link) = link_of(&output)
             && let Some(waiting) = self.queued_per_link.get_mut(&link)
@@ -100,9 +109,9 @@ impl ZabOutputBacklog {
         self.role_changes > 0
     }
 
-    /// Returns whether the backlog exceeds `MAX_ENTRIES` or `MAX_BYTES`.
+    /// Returns whether the backlog exceeds `MAX_ENTRIES` or `MAX_BYTES`, apart from the exempt entries.
     pub(super) fn is_over_limit(&self) -> bool {
-        self.entries.len() > MAX_ENTRIES || self.bytes > MAX_BYTES
+        self.entries.len() > self.exempt.0 + MAX_ENTRIES || self.bytes > self.exempt.1 + MAX_BYTES
     }
 }
 
@@ -156,5 +165,24 @@ mod tests {
         assert!(backlog.has_barrier() && backlog.take_barrier().is_none());
         backlog.pop();
         assert_eq!((backlog.take_barrier(), backlog.has_barrier()), (Some(zab::ZabOutput::Resigned), false));
+    }
+
+    #[test]
+    fn entries_of_a_sync_are_exempt_until_they_are_applied_or_the_role_ends() {
+        let fill =
+            |backlog: &mut ZabOutputBacklog| (0..=MAX_ENTRIES).for_each(|_| backlog.push(zab::ZabOutput::Synced));
+        for is_applied in [true, false] {
+            let mut backlog = ZabOutputBacklog::default();
+            fill(&mut backlog);
+            backlog.push(zab::ZabOutput::RoleChanged(zab::ZabRole::Following { leader: 1, epoch: 1 }));
+            assert!(!backlog.is_over_limit());
+            if is_applied {
+                while backlog.pop().is_some() {}
+                fill(&mut backlog);
+            } else {
+                backlog.push(zab::ZabOutput::RoleChanged(zab::ZabRole::Looking));
+            }
+            assert!(backlog.is_over_limit(), "{is_applied}");
+        }
     }
 }

@@ -9,6 +9,7 @@
 use std::collections::VecDeque;
 
 use super::{ConnId, Replica, ReplicaOutput};
+use crate::wire::Zxid;
 use crate::zab::{ZabInput, ZabRole};
 
 /// How far a member lags. All times are in monotonic milliseconds.
@@ -25,6 +26,11 @@ pub(super) struct ReplicaStalenessTracker {
     /// The shortest round-trip time of a probe in this role. It starts as the duration of the synchronization with the
     /// leader.
     min_round_trip_ms: u64,
+    /// The last time at which this member was seen to apply commits or to have work queued, and its last applied zxid
+    /// at that time.
+    last_busy: (u64, Zxid),
+    /// The last time at which this member had not been busy for half of `syncLimit`.
+    last_idle_ms: u64,
     /// Whether this member has left its leader because it kept falling behind.
     has_fallen_behind: bool,
     /// The earliest time at which to start serving. Set after this member has left a leader because it fell behind.
@@ -112,7 +118,8 @@ impl Replica {
     }
 
     /// Sends a staleness probe to the leader, whose answer retries the postponed connect request of `waiting`. Sends
-    /// nothing if a role change is queued, or if the oldest probe is overdue, which is reported to Zab instead.
+    /// nothing if a role change is queued, or if the oldest probe is overdue. Reports the latter to Zab, unless this
+    /// member has been idle.
     pub(super) fn probe_for(&mut self, waiting: Option<ConnId>) {
         let now_ms = self.now.monotonic_ms;
         self.freshness.next_probe_ms = now_ms + (self.config.tick_ms / 2).max(1);
@@ -122,12 +129,25 @@ impl Replica {
         // Round trips get shorter while a learner catches up. If they grow instead, it is falling behind, and a new
         // synchronization with a snapshot may be faster.
         let limit_ms = self.freshness.min_round_trip_ms + self.peer.init_limit_ms().max(self.peer.sync_limit_ms());
-        if self.freshness.probes.front().is_some_and(|(sent_ms, _)| now_ms > sent_ms + limit_ms) {
+        self.track_idleness();
+        if self.freshness.probes.front().is_none_or(|(sent_ms, _)| now_ms <= sent_ms + limit_ms) {
+            self.freshness.probes.push_back((now_ms, waiting));
+            self.peer.handle(now_ms, ZabInput::Probe);
+        } else if now_ms > self.freshness.last_idle_ms + limit_ms {
             self.freshness.has_fallen_behind = !self.is_leader();
-            return self.peer.handle(now_ms, ZabInput::FallenBehind);
+            self.peer.handle(now_ms, ZabInput::FallenBehind);
         }
-        self.freshness.probes.push_back((now_ms, waiting));
-        self.peer.handle(now_ms, ZabInput::Probe);
+    }
+
+    /// Records when this member is idle. An idle member is not behind, even if its probes are overdue. Its leader lacks
+    /// a quorum until another follower has synced, and would abandon that sync if this member left.
+    fn track_idleness(&mut self) {
+        let (now_ms, (busy_ms, applied)) = (self.now.monotonic_ms, self.freshness.last_busy);
+        if self.applied != applied || !self.backlog.is_empty() || self.peer.has_disk_backlog() {
+            self.freshness.last_busy = (now_ms, self.applied);
+        } else if now_ms >= busy_ms + self.peer.sync_limit_ms() / 2 {
+            self.freshness.last_idle_ms = now_ms;
+        }
     }
 
     pub(super) fn on_probe_answered(&mut self) {

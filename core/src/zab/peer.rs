@@ -223,6 +223,11 @@ impl ZabPeer {
         }
     }
 
+    /// Returns whether any proposal is waiting for the local disk.
+    pub fn has_disk_backlog(&self) -> bool {
+        self.core.disk.waiting_bytes() > 0
+    }
+
     /// Returns the learner statistics, or `None` if this member is in an election or is a learner. The leader need not
     /// be established yet.
     pub fn learner_stats(&self) -> Option<AggregateLearnerStats> {

@@ -4,16 +4,18 @@ use super::*;
 use crate::replica::pipeline::tests::TestPipelineHost;
 use crate::replica::pipeline::{LazyTreeReadGuard, RequestPipeline};
 use crate::wire::proto::{RequestHeader, WatchableReadRequest};
-use crate::wire::quorum::{ForwardedRequest, SessionTouch, ZabPacket};
+use crate::wire::quorum::{ForwardedRequest, PROBE_SESSION, SessionTouch, ZabPacket};
 use crate::zab::{InMemoryTxnLogTail, QuorumLinkId, ZabDiskWrite, ZabEpochState};
 
 pub(super) struct TestEnsemble {
     pub(super) members: BTreeMap<i64, TestReplica>,
     /// The server ids of the learner and the leader on each link.
-    links: BTreeMap<QuorumLinkId, (i64, i64)>,
+    pub(super) links: BTreeMap<QuorumLinkId, (i64, i64)>,
     pub(super) outputs: Vec<(i64, ReplicaOutput)>,
     /// Whether COMMIT packets are dropped.
     drop_commits: bool,
+    /// Whether the answers to lag probes are dropped.
+    pub(super) drop_probe_answers: bool,
     /// Whether removed servers echo every election notification, as if they agreed with the vote.
     pub(super) echo_votes: bool,
     /// A member that receives nothing from the others, and the inputs that are withheld from it.
@@ -49,7 +51,7 @@ impl TestEnsemble {
             let parse_reconfig: fn(&Bytes) -> _ = decode_reconfig;
             let parse_reconfig = config.reconfig_enabled.then_some(parse_reconfig);
             let zab_config = zab::ZabConfig { parse_reconfig, ..zab::ZabConfig::new(id, text.parse().unwrap()) };
-            let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 500, 1 << 20);
+            let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 20_000, 4 << 20);
             let recovered = RecoveredZabState { epochs: ZabEpochState::default(), log, oldest_snapshot: Zxid::ZERO };
             let replica = Replica::new_member(config, zab_config, recovered, Arc::clone(&shared), now);
             (id, TestReplica { replica: replica.unwrap(), shared, recorded, now, xid: 0 })
@@ -60,6 +62,7 @@ impl TestEnsemble {
             links: BTreeMap::new(),
             outputs: Vec::new(),
             drop_commits: false,
+            drop_probe_answers: false,
             echo_votes: false,
             lagging: None,
             now,
@@ -151,6 +154,10 @@ impl TestEnsemble {
                 self.zab_input(id, zab::ZabInput::ConnectFailed { leader });
             }
             ReplicaOutput::Zab(zab::ZabOutput::Send { packet: ZabPacket::Commit { .. }, .. }) if self.drop_commits => {}
+            ReplicaOutput::Zab(zab::ZabOutput::Send {
+                packet: ZabPacket::Revalidated { session: PROBE_SESSION, .. },
+                ..
+            }) if self.drop_probe_answers => {}
             ReplicaOutput::Zab(zab::ZabOutput::Send { link, packet }) => {
                 if let Some(to) = other(&self.links, link) {
                     self.zab_input(to, zab::ZabInput::Packet { link, packet });

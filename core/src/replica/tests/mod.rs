@@ -4,6 +4,7 @@
 mod data_limit;
 mod digests;
 mod ensemble;
+mod lag;
 mod local_sessions;
 mod mixed_ensemble;
 mod nulls;
