@@ -38,8 +38,11 @@ const WARN_INTERVAL: Duration = Duration::from_mins(1);
 const REFUSAL_WINDOW: Duration = Duration::from_secs(10);
 /// Number of consecutive connections that a member must close before this server logs that it is being refused.
 const REFUSALS_BEFORE_WARNING: u32 = 4;
-/// Maximum number of peers that are not members, such as servers waiting to join.
-const MAX_NON_MEMBERS: usize = 32;
+/// How long a non-member's request to connect back is remembered while connecting fails. This covers its next greeting,
+/// whose connection is then kept.
+const NON_MEMBER_DIAL_BACK_WINDOW: Duration = Duration::from_secs(3);
+/// Maximum number of peers that are neither members nor in `quorum.allowedObservers`, such as servers waiting to join.
+const MAX_UNLISTED_PEERS: usize = 32;
 /// The wildcard id sent by observers of old ZooKeeper versions. Each such peer is assigned a unique negative id.
 const WILDCARD_OBSERVER_ID: ServerId = ServerId::MAX;
 
@@ -254,23 +257,7 @@ impl ElectionPeerTable {
                 self.count_refusal(peer);
                 self.retry(peer, DIAL_BACK_TIMEOUT);
             }
-            ElectionPortEvent::DialFailed { peer, error } => {
-                self.clear_dialling(peer);
-                if self.peers.get(&peer).is_some_and(|state| state.connection.is_some()) {
-                    return;
-                }
-                if error.kind() == io::ErrorKind::ConnectionRefused {
-                    // The peer is down, which explains the connections that it closed.
-                    self.peers.entry(peer).and_modify(|state| state.refusals = 0);
-                }
-                self.report_link_state(peer, false);
-                if self.shared.addresses.is_member(peer) {
-                    self.warn(peer, &error);
-                    self.retry_later(peer);
-                } else {
-                    self.peers.remove(&peer);
-                }
-            }
+            ElectionPortEvent::DialFailed { peer, error } => self.on_dial_failed(peer, &error),
             ElectionPortEvent::Closed { peer, connection } => self.on_closed(peer, connection),
             ElectionPortEvent::Retry { peer } => self.dial(peer),
             ElectionPortEvent::MembersChanged => {
@@ -285,6 +272,28 @@ impl ElectionPeerTable {
                     self.peers.remove(&peer);
                 }
             }
+        }
+    }
+
+    fn on_dial_failed(&mut self, peer: ServerId, error: &io::Error) {
+        self.clear_dialling(peer);
+        let state = self.peers.get(&peer);
+        if state.is_some_and(|state| state.connection.is_some()) {
+            return;
+        }
+        let dial_back_requested = state.and_then(|state| state.dial_back_requested);
+        if error.kind() == io::ErrorKind::ConnectionRefused {
+            // The peer is down, which explains the connections that it closed.
+            self.peers.entry(peer).and_modify(|state| state.refusals = 0);
+        }
+        self.report_link_state(peer, false);
+        if self.shared.addresses.is_member(peer) {
+            self.warn(peer, error);
+            self.retry_later(peer);
+        } else if dial_back_requested.is_some_and(|requested| requested.elapsed() < NON_MEMBER_DIAL_BACK_WINDOW) {
+            self.retry(peer, DIAL_BACK_TIMEOUT);
+        } else {
+            self.peers.remove(&peer);
         }
     }
 
@@ -305,12 +314,14 @@ impl ElectionPeerTable {
             );
             return;
         }
-        let non_members = || self.peers.keys().filter(|peer| !self.shared.addresses.is_member(**peer)).count();
-        let new = !self.shared.addresses.is_member(server_id) && !self.peers.contains_key(&server_id);
-        if new && non_members() >= MAX_NON_MEMBERS {
+        let is_unlisted = |peer: ServerId| self.shared.addresses.hosts_of(peer).is_empty();
+        let new = is_unlisted(server_id) && !self.peers.contains_key(&server_id);
+        if new && self.peers.keys().filter(|peer| is_unlisted(**peer)).count() >= MAX_UNLISTED_PEERS {
             tracing::warn!(
                 peer = server_id,
-                "too many non-member servers on the election port; closing the new connection"
+                limit = MAX_UNLISTED_PEERS,
+                "too many non-member servers on the election port; closing the new connection. Add observers to the \
+                 member list or to quorum.allowedObservers"
             );
             return;
         }

@@ -157,8 +157,22 @@ async fn expanded_ipv6_wildcard_in_a_greeting_is_not_dialled() {
 #[tokio::test]
 async fn vote_of_an_observer_reaches_a_voter_that_cannot_connect_back() {
     let network = network();
-    let mut voter = QuorumTransportFixture::start(settings(2, &ensemble(&network, 2))).await;
-    // Server 1 advertises a wildcard, and nothing listens at the address that server 2 has for it.
+    exchange_votes_without_dial_back(&network, &ensemble(&network, 2)).await;
+}
+
+/// Regression test: if connecting back to a non-member failed at once, the voter forgot that it had tried. It closed
+/// each later connection too, so that server never found the leader.
+#[tokio::test]
+async fn vote_of_a_non_member_reaches_a_voter_that_cannot_connect_back() {
+    let network = network();
+    let members = format!("server.2={network}.2:{QUORUM_PORT}:{ELECTION_PORT}");
+    exchange_votes_without_dial_back(&network, &members.parse().unwrap()).await;
+}
+
+/// Starts the voter 2 with `members` and the observer 1, and waits until each has received the other's vote.
+async fn exchange_votes_without_dial_back(network: &str, members: &EnsembleConfig) {
+    let mut voter = QuorumTransportFixture::start(settings(2, members)).await;
+    // Server 1 advertises a wildcard, and nothing listens at any address that server 2 has for it.
     let unused = [(); 2].map(|()| std::net::TcpListener::bind("0.0.0.0:0").unwrap());
     let ports = unused.map(|listener| listener.local_addr().unwrap().port().to_string()).join(":");
     let own = format!("server.1=0.0.0.0:{ports}:observer\nserver.2={network}.2:{QUORUM_PORT}:{ELECTION_PORT}");
@@ -167,4 +181,20 @@ async fn vote_of_an_observer_reaches_a_voter_that_cannot_connect_back() {
     voter.until_input(ZabInput::Notification { from: 1, notification: vote(1, 1) }).await;
     voter.quorum.notify(1, &vote(2, 1));
     observer.until_input(ZabInput::Notification { from: 2, notification: vote(2, 1) }).await;
+}
+
+/// Regression test: the servers in `quorum.allowedObservers` counted towards the limit of 32 non-members.
+#[tokio::test]
+async fn any_number_of_allowed_observers_can_connect() {
+    let (network, mut connections) = (network(), Vec::new());
+    let mut settings = settings(1, &ensemble(&network, 1));
+    settings.allowed_observers = (10..50).map(|id| (id, format!("{network}.{id}"))).collect();
+    let mut voter = QuorumTransportFixture::start(settings).await;
+    // The last server is not an allowed observer.
+    for peer in 10..=50 {
+        let mut connection = dial(&network, 1).await;
+        connection.write_all(&greeting(&network, peer)).await.unwrap();
+        voter.until_input(ZabInput::ElectionLinkUp { peer }).await;
+        connections.push(connection);
+    }
 }
