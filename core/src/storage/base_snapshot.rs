@@ -1,12 +1,16 @@
 //! Selects the snapshot from which the state is rebuilt after a log truncation, and the snapshots that must be removed.
 
+use std::collections::HashSet;
+use std::hash::BuildHasher;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use foldhash::fast::FixedState;
+
 use super::file_names::snapshot_files;
-use super::snapshot::{self, LoadedSnapshotImage, SnapshotItem, SnapshotReader};
+use super::snapshot::{self, SnapshotItem, SnapshotReader};
 use super::{Disk, Error, LogIterator, SnapshotFile};
-use crate::state::tree::CONFIG_PATH;
+use crate::state::tree::{CONFIG_PATH, TreeLoadError};
 use crate::wire::Zxid;
 
 /// The snapshot to recover from after a truncation, and the snapshots that the truncation must remove.
@@ -46,11 +50,9 @@ pub fn base_snapshot(
             continue;
         }
         on_read(&file.path);
-        let image = snapshot::read(disk, &file, limit, 0)
-            .and_then(|image| snapshot::check_name(&file, image.digest.map(|digest| digest.zxid)).map(|()| image));
-        match image {
-            Ok(image) if has_later_changes(disk, &file, &image, to, limit)? => later.push(file.path),
-            Ok(_) => return Ok(TruncationBaseSnapshot { zxid: file.zxid, later, oversized }),
+        match has_later_changes(disk, &file, to, limit) {
+            Ok(true) => later.push(file.path),
+            Ok(false) => return Ok(TruncationBaseSnapshot { zxid: file.zxid, later, oversized }),
             Err(error) if error.exceeds_limit() => oversized = Some(file.path),
             // Ignore a corrupt snapshot; recovery skips it too.
             Err(error) if error.is_corruption() => {}
@@ -60,33 +62,30 @@ pub fn base_snapshot(
     Err(Error::CannotTruncate { to, dir: dir.to_owned() })
 }
 
-/// Returns whether `image`, which was loaded from `file`, shows a transaction after `to`.
-fn has_later_changes(
-    disk: &dyn Disk,
-    file: &SnapshotFile,
-    image: &LoadedSnapshotImage,
-    to: Zxid,
-    limit: usize,
-) -> Result<bool, Error> {
-    // ZooKeeper's digest can be one transaction behind the znodes, so a digest at exactly `to` is not conclusive.
-    if let Some(digest) = image.digest.filter(|digest| digest.zxid != to) {
-        return Ok(digest.zxid > to);
-    }
-    if image.max_node_zxid <= to {
-        return Ok(false);
-    }
-    // `max_node_zxid` includes the config znode, whose `mzxid` is a config version that a leader may set without a
-    // transaction. Look for another znode.
+/// Returns whether the snapshot in `file` shows a transaction after `to`. Fails if recovery would reject the file.
+///
+/// Does not build the snapshot's tree, because a running server may lack the memory for a second one.
+fn has_later_changes(disk: &dyn Disk, file: &SnapshotFile, to: Zxid, limit: usize) -> Result<bool, Error> {
     let mut reader = SnapshotReader::open(disk, file, limit)?;
+    let hash = |path: &str| FixedState::default().hash_one(path);
+    let (mut path_hashes, mut has_later_znode) = (HashSet::with_hasher(FixedState::default()), false);
     while let Some(item) = reader.next_item()? {
-        if let SnapshotItem::Node { path, stat, .. } = item
-            && path != CONFIG_PATH
-            && stat.mzxid.max(stat.pzxid) > to
-        {
-            return Ok(true);
+        let SnapshotItem::Node { path, stat, .. } = item else { continue };
+        // The root has an empty path.
+        if !path.is_empty() && !path.rsplit_once('/').is_some_and(|(parent, _)| path_hashes.contains(&hash(parent))) {
+            return Err(Error::corrupt(&file.path, reader.offset(), TreeLoadError::NoParent { path }.to_string()));
         }
+        path_hashes.insert(hash(&path));
+        // The `mzxid` of the config znode is a config version, which a leader may set without a transaction.
+        has_later_znode |= path != CONFIG_PATH && stat.mzxid.max(stat.pzxid) > to;
     }
-    Ok(false)
+    if path_hashes.is_empty() {
+        return Err(Error::corrupt(&file.path, reader.offset(), "it has no znodes"));
+    }
+    let digest_zxid = reader.digest().map(|digest| digest.zxid);
+    snapshot::check_name(file, digest_zxid)?;
+    // ZooKeeper's digest can be one transaction behind the znodes, so a digest at exactly `to` is not conclusive.
+    Ok(digest_zxid.filter(|zxid| *zxid != to).map_or(has_later_znode, |zxid| zxid > to))
 }
 
 /// Returns the zxid of the oldest snapshot in `dir` that appears complete, or `None` if there is none. The log cannot

@@ -400,6 +400,25 @@ fn snapshot_with_a_lagging_digest_is_not_a_truncation_base() {
     assert_eq!((base.zxid, base.later), (Zxid::ZERO, vec![dir.join("snapshot.1")]));
 }
 
+/// The base is chosen without building its tree, but recovery must be able to build it.
+#[test]
+fn snapshot_with_a_missing_parent_is_not_a_truncation_base() {
+    let (disk, dir, mut history) = (MemDisk::new(), Path::new(SNAP), TxnGenerator::new());
+    disk.create_dir_all(dir).unwrap();
+    history.write_snapshot(&disk, SNAP);
+    history.step(&step(1));
+    history.write_snapshot(&disk, SNAP);
+    let (path, base) = (dir.join("snapshot.1"), || base_snapshot(&disk, dir, Zxid(1), 1 << 20, |_| {}).unwrap().zxid);
+    assert_eq!(base(), Zxid(1));
+    // Rename the parent of `/zookeeper/quota`. Adding 1, -2 and 1 to consecutive bytes keeps the Adler-32 checksum.
+    let mut bytes = disk.contents(&path).unwrap();
+    let name = bytes.windows(9).position(|name| name == b"zookeeper").unwrap();
+    bytes[name..name + 9].copy_from_slice(b"zpmleeper");
+    disk.insert_file(&path, &bytes);
+    snapshot::verify(&disk, &snapshot_files(&disk, dir).unwrap()[1], 1 << 20).unwrap();
+    assert_eq!(base(), Zxid::ZERO);
+}
+
 /// If the files cannot reproduce the target zxid, truncation must fail and the member must still be able to install a
 /// snapshot.
 #[test]

@@ -68,6 +68,14 @@ struct DiskSpaceReclaimJob {
     failures: AtomicU32,
 }
 
+/// The free space for snapshots and for logs, of which at least one is low.
+struct LowDiskSpace<'a> {
+    snapshots: FreeAndReservedSpace<'a>,
+    logs: FreeAndReservedSpace<'a>,
+    is_snapshot_low: bool,
+    is_log_low: bool,
+}
+
 /// An estimate of whether a snapshot and a purge can help while disk space is low.
 struct DiskReclaimFeasibility {
     /// Whether a snapshot and a purge would free enough space to be worth their cost.
@@ -127,6 +135,10 @@ impl DiskSpaceReclaimer {
         self.logged_bytes = 0;
         if now >= self.estimate.1 {
             self.estimate = (self.job.snapshot_bytes(), now + ESTIMATE_TTL);
+        }
+        // Purging is off, and the warning was logged. Skip measuring the old files, which may be very many.
+        if self.has_warned && self.job.low_space(self.estimate.0).is_some() {
+            return false;
         }
         let Some(shortage) = self.job.shortage(self.estimate.0) else {
             self.has_warned = false;
@@ -342,7 +354,7 @@ impl DiskSpaceReclaimJob {
 
     /// Measures the free space of the data directories. Returns `None` if there is enough, if the check is disabled, or
     /// if a file system reports no size.
-    fn shortage(&self, snapshot_bytes: u64) -> Option<DiskReclaimFeasibility> {
+    fn low_space(&self, snapshot_bytes: u64) -> Option<LowDiskSpace<'_>> {
         let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &self.gauge;
         let (snapshots, logs) = (self.gauge.measure(snapshot_dir)?, self.gauge.measure(log_dir)?);
         // Count the log entries that wait for space too, because a sync with the leader can queue more bytes at once
@@ -354,9 +366,13 @@ impl DiskSpaceReclaimJob {
         };
         let is_log_low = logs.usable() < waiting_bytes + margin(&logs);
         let is_snapshot_low = snapshots.usable() < 2 * snapshot_bytes + margin(&snapshots);
-        if !is_log_low && !is_snapshot_low {
-            return None;
-        }
+        (is_log_low || is_snapshot_low).then_some(LowDiskSpace { snapshots, logs, is_snapshot_low, is_log_low })
+    }
+
+    /// Measures the old files if space is [low](Self::low_space), and otherwise returns `None`.
+    fn shortage(&self, snapshot_bytes: u64) -> Option<DiskReclaimFeasibility> {
+        let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &self.gauge;
+        let LowDiskSpace { snapshots, logs, is_snapshot_low, is_log_low } = self.low_space(snapshot_bytes)?;
         let superseded = |dir: &Path| -> u64 {
             storage::superseded_directories(dir).iter().flat_map(|dir| file_sizes(dir, "")).sum()
         };

@@ -4,6 +4,7 @@
 //! Reading takes no lock, so it never delays the disk thread. A finding is discarded if files were purged, truncated or
 //! replaced meanwhile.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -103,8 +104,16 @@ impl DiskScrubber {
     /// Verifies the files once, and repairs any damage. Returns whether the files are now known to be intact.
     fn scrub(&self) -> bool {
         let (snapshotter, metrics) = (&self.server.snapshotter, &self.server.metrics.scrub);
-        let version = snapshotter.files_version();
-        let pass = || self.files.scrub(&self.files.durable_zxids(snapshotter.durable()), &mut self.pacer());
+        let mut version = 0;
+        let mut pass = || loop {
+            version = snapshotter.files_version();
+            let mut pacer = self.pacer();
+            let found = self.files.scrub(&self.files.durable_zxids(snapshotter.durable()), &mut pacer);
+            // A pass that ended early has no result. Start again with the new snapshot.
+            if !pacer.has_lost_snapshot {
+                break found;
+            }
+        };
         // Read twice before reporting damage, so that a transient read error raises no alarm.
         let found = pass().or_else(|_| pass());
         if !self.sleep(Duration::ZERO) || (found.is_err() && snapshotter.files_version() != version) {
@@ -213,19 +222,24 @@ impl DiskScrubber {
     }
 
     fn pacer(&self) -> ScrubRateLimiter<'_> {
-        ScrubRateLimiter { scrubber: self, unpaid_bytes: 0 }
+        ScrubRateLimiter { scrubber: self, unpaid_bytes: 0, snapshot: None, has_lost_snapshot: false }
     }
 }
 
-/// Limits a pass to `scrub.rateInKb`.
+/// Limits a pass to `scrub.rateInKb`. Ends the pass if its snapshot is purged or replaced, because a deleted file keeps
+/// its disk space for as long as it is open.
 struct ScrubRateLimiter<'a> {
     scrubber: &'a DiskScrubber,
     /// The bytes read since the last sleep.
     unpaid_bytes: u64,
+    /// The path and the inode number of the first file of the pass, which is its snapshot.
+    snapshot: Option<(PathBuf, Option<u64>)>,
+    has_lost_snapshot: bool,
 }
 
 impl ScrubPacer for ScrubRateLimiter<'_> {
     fn before_file(&mut self, path: &Path) {
+        self.snapshot.get_or_insert_with(|| (path.to_owned(), inode(path)));
         RealDisk::evict_from_page_cache(path);
     }
 
@@ -237,12 +251,49 @@ impl ScrubPacer for ScrubRateLimiter<'_> {
             return true;
         }
         self.unpaid_bytes = 0;
-        self.scrubber.sleep(owed)
+        if !self.scrubber.sleep(owed) {
+            return false;
+        }
+        self.has_lost_snapshot = self.snapshot.as_ref().is_some_and(|(path, opened)| inode(path) != *opened);
+        !self.has_lost_snapshot
     }
+}
+
+fn inode(path: &Path) -> Option<u64> {
+    std::fs::metadata(path).ok().map(|metadata| metadata.ino())
 }
 
 /// Returns whether `error` is a lack of memory or file descriptors, which says nothing about the file.
 fn is_resource_shortage(error: &storage::Error) -> bool {
     let storage::Error::Io { source, .. } = error else { return false };
     matches!(Errno::from_io_error(source), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use crate::server::mailbox;
+
+    /// Regression test: a pass kept a purged snapshot open until it had read all of it. For minutes, the purge freed
+    /// no space.
+    #[test]
+    fn pass_ends_when_its_snapshot_is_purged() {
+        let home = tempfile::tempdir().unwrap();
+        let (data_dir, data_log_dir) = (home.path().to_owned(), home.path().to_owned());
+        let config = ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() };
+        let (shared, metrics) = (Arc::new(SharedReplicaState::for_tests()), Arc::default());
+        let snapshotter = Arc::new(Snapshotter::new(&config, None, Arc::clone(&shared), Arc::clone(&metrics)));
+        let (roles, events, (_running, stop)) =
+            (watch::channel(ZabRole::Looking).1, mailbox::open().0, mpsc::channel());
+        let context = DiskScrubberContext { shared, snapshotter, metrics, roles, events, stop };
+        let scrubber = DiskScrubber::new(&config, context).unwrap();
+        let snapshot = home.path().join("snapshot.1");
+        std::fs::write(&snapshot, "znodes").unwrap();
+        let mut pacer = scrubber.pacer();
+        pacer.before_file(&snapshot);
+        assert!(pacer.after_read(100_000));
+        std::fs::remove_file(snapshot).unwrap();
+        assert!(!pacer.after_read(100_000));
+    }
 }

@@ -126,7 +126,7 @@ impl Snapshotter {
         let spawned = std::thread::Builder::new().name("menagerie-snapshot".to_owned()).spawn(move || job(&busy.0));
         match spawned {
             Ok(thread) => *lock(&self.writing) = Some(thread),
-            Err(error) => tracing::error!(%error, "cannot start the snapshot thread"),
+            Err(error) => tracing::error!(%error, "cannot start the snapshot thread; skipping this snapshot"),
         }
     }
 

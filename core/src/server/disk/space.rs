@@ -21,6 +21,9 @@ const ALERT_FREE_PERCENT: u64 = 20;
 /// How long a free-space measurement stays valid. Other programs may write to the same disk.
 pub(super) const MEASUREMENT_TTL: Duration = Duration::from_millis(50);
 
+/// An allowance so large that a snapshot's progress need not be measured to enlarge it.
+const AMPLE_ALLOWANCE: u64 = 1 << 30;
+
 type FileSystemStatsFn = fn(&Path) -> Option<[u64; 3]>;
 
 /// The disk thread's cached view of the free disk space.
@@ -188,13 +191,10 @@ impl DiskSpaceMonitor {
         let FreeDiskSpaceProbe { snapshot_dir, log_dir, running_snapshot_bytes, .. } = &self.gauge;
         let mut snapshots = self.gauge.measure(snapshot_dir);
         if let (Some(space), expected @ 1..) = (&mut snapshots, running_snapshot_bytes.load(Ordering::Relaxed)) {
-            let written = file_sizes(snapshot_dir, "tmp.snapshot.").sum();
-            // Count the unwritten part of the running snapshot as used space, unless the snapshot is complete and has
-            // been renamed. Check for the rename after measuring `written`: in the opposite order, a rename in between
-            // would make the whole snapshot count as unwritten.
-            if self.gauge.newest_snapshot_inode() == self.gauge.previous_snapshot_inode.load(Ordering::Relaxed) {
-                space.free = space.free.saturating_sub(expected.saturating_sub(written));
-            }
+            // Measuring the snapshot's progress lists its directory, which delays the log if there are many files.
+            let is_ample = space.allowance(was_full) > expected.saturating_add(AMPLE_ALLOWANCE);
+            let unwritten = if is_ample { expected } else { self.gauge.unwritten_snapshot_bytes(expected) };
+            space.free = space.free.saturating_sub(unwritten);
         }
         self.gauge.measure(log_dir).into_iter().chain(snapshots).min_by_key(|space| space.allowance(was_full))
     }
@@ -229,6 +229,15 @@ impl FreeDiskSpaceProbe {
         let default_reserve = DEFAULT_RESERVE.min(size / 20);
         let reserve = self.reserve.unwrap_or(default_reserve);
         (reserve > 0).then_some(FreeAndReservedSpace { directory, free, reserve, default_reserve, free_inodes })
+    }
+
+    /// Returns how many of the `expected` bytes the running snapshot has yet to write, or 0 if it has been renamed.
+    fn unwritten_snapshot_bytes(&self, expected: u64) -> u64 {
+        let written = file_sizes(&self.snapshot_dir, "tmp.snapshot.").sum();
+        // Check for the rename after measuring `written`: in the opposite order, a rename in between would make the
+        // whole snapshot count as unwritten.
+        let is_renamed = self.newest_snapshot_inode() != self.previous_snapshot_inode.load(Ordering::Relaxed);
+        if is_renamed { 0 } else { expected.saturating_sub(written) }
     }
 
     fn newest_snapshot(&self) -> Option<std::fs::Metadata> {
@@ -412,6 +421,23 @@ mod tests {
             std::fs::rename(temporary, directory.join(name)).unwrap();
             assert!(space.admit(2_000, || ()), "{name}");
         }
+    }
+
+    /// Regression test: during each snapshot, the log writer listed the data directory twice every 50 ms.
+    #[test]
+    fn snapshot_progress_is_measured_only_if_space_is_short() {
+        let stats: [FileSystemStatsFn; 2] = [|_| Some([1 << 30, 1 << 40, 100]), |_| Some([1 << 40, 1 << 40, 100])];
+        let notices_progress = stats.map(|stats| {
+            let home = tempfile::tempdir().unwrap();
+            std::fs::create_dir(version_dir(home.path())).unwrap();
+            let mut space = monitor(home.path(), stats);
+            let _reservation = space.reserve_for_snapshot(3_000);
+            let free = || space.fullest(false).unwrap().free;
+            let before = free();
+            std::fs::write(version_dir(home.path()).join("snapshot.1"), [1; 3_000]).unwrap();
+            free() > before
+        });
+        assert_eq!(notices_progress, [true, false]);
     }
 
     /// Regression test: a snapshot was assumed to be as large as the previous one. If that size did not fit on the
