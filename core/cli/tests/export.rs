@@ -41,9 +41,29 @@ async fn proxy(listener: TcpListener, server: String, op: OpCode, nth: usize, re
 
 /// Runs `menagerie cli` with `args` in `directory`, and drops its connection at `op` request number `nth`.
 async fn interrupted_output(server: &Server, directory: &Path, args: &str, op: OpCode, nth: usize) -> Output {
+    proxied_output(directory, args, |listener| proxy(listener, server.connect_string(), op, nth, None)).await
+}
+
+/// Runs `menagerie cli` with `args` in `directory`. Runs `change` just before the first `op` request for `path`.
+async fn raced_output(
+    server: &Server,
+    directory: &Path,
+    args: &str,
+    (op, path): (OpCode, &'static str),
+    change: impl Future<Output = ()> + Send + 'static,
+) -> Output {
+    let proxy = |listener| crate::delete_all::proxy(listener, server.connect_string(), op, path, change);
+    proxied_output(directory, args, proxy).await
+}
+
+/// Runs `menagerie cli` with `args` in `directory`, and lets `proxy` serve the port that it connects to.
+async fn proxied_output<F>(directory: &Path, args: &str, proxy: impl FnOnce(TcpListener) -> F) -> Output
+where
+    F: Future<Output = ()> + Send + 'static,
+{
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    tokio::spawn(proxy(listener, server.connect_string(), op, nth, None));
+    tokio::spawn(proxy(listener));
     let mut command = menagerie();
     command.current_dir(directory).args(["cli", "--server", &address]).args(args.split(' '));
     tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap()
@@ -106,15 +126,36 @@ async fn export_of_a_deleted_root_keeps_the_previous_file() {
     client.create("/a", "", CreateMode::Persistent).await.unwrap();
     let file = home.path().join("a.jsonl");
     std::fs::write(&file, "previous").unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
     let delete = async move { client.delete("/a", -1).await.unwrap() };
-    tokio::spawn(crate::delete_all::proxy(listener, server.connect_string(), OpCode::GetAcl, "/a", delete));
-    let mut command = menagerie();
-    command.args(["cli", "--server", &address, "export", "-f", "/a"]).arg(&file);
-    let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
+    let output = raced_output(&server, home.path(), "export -f /a a.jsonl", (OpCode::GetAcl, "/a"), delete).await;
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "previous");
+}
+
+/// Regression test: if the subtree was deleted during the walk, `export -f` replaced the previous export with the
+/// znodes that it had read so far, and reported success.
+#[tokio::test(flavor = "multi_thread")]
+async fn export_of_a_subtree_deleted_midway_keeps_the_previous_file() {
+    for is_recreated in [false, true] {
+        let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+        let client = Client::connect(server.connect_string()).await.unwrap();
+        for path in ["/a", "/a/x"] {
+            client.create(path, "", CreateMode::Persistent).await.unwrap();
+        }
+        std::fs::write(home.path().join("a.jsonl"), "previous").unwrap();
+        let delete = async move {
+            // Let the server answer the reads of the root, which were forwarded earlier.
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            client.multi().delete("/a/x", -1).delete("/a", -1).commit().await.unwrap();
+            if is_recreated {
+                client.create("/a", "", CreateMode::Persistent).await.unwrap();
+            }
+        };
+        let output =
+            raced_output(&server, home.path(), "export -f /a a.jsonl", (OpCode::GetData, "/a/x"), delete).await;
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert_eq!(std::fs::read_to_string(home.path().join("a.jsonl")).unwrap(), "previous");
+    }
 }
 
 /// Regression test: `import` wrote the masked digest `bob:x` into ACLs and reported success, which locked out `bob`.
@@ -631,6 +672,62 @@ async fn sequential_create_works_after_a_copy_or_a_move() {
         let output = checked_output(&server, home.path(), create, 0);
         assert!(format!("{output:?}").contains("item-0000000002"), "{output:?}");
     }
+}
+
+/// Regression test: the sequence counter of a copy was not restored if a child had been deleted during the walk, or if
+/// the command had failed after the copy was complete.
+#[tokio::test(flavor = "multi_thread")]
+async fn sequential_create_works_after_a_copy_of_a_busy_directory() {
+    const HEAD: &str = "/q/item-0000000000";
+    // The walk reads a znode with `getData`, and the final check reads it again with `exists`.
+    for (op, code) in [(OpCode::GetData, 0), (OpCode::Exists, 1)] {
+        let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+        let client = Client::connect(server.connect_string()).await.unwrap();
+        client.create("/q", "", CreateMode::Persistent).await.unwrap();
+        // The last item is so large that the creates take transactions of their own.
+        for bytes in [0, 0, 900_000] {
+            client.create("/q/item-", vec![0; bytes], CreateMode::PersistentSequential).await.unwrap();
+        }
+        if op == OpCode::Exists {
+            client.delete("/q/item-0000000001", -1).await.unwrap();
+        }
+        let consume = async move {
+            // Let the server answer the reads of the parent, which were forwarded earlier.
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            client.delete(HEAD, -1).await.unwrap();
+        };
+        let output = raced_output(&server, home.path(), "cp /q /copy", (op, HEAD), consume).await;
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert_exit_code(&server, home.path(), "create -s /copy/item-", 0);
+    }
+}
+
+/// Regression test: `import` waited for each `setACL` before it sent the next one.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_pipelines_its_acl_changes() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    for args in ["create /a data world:anyone:cr", "create /a/x data world:anyone:r", "export /a a.jsonl"] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    let upstream = server.connect_string();
+    let hold_first_until_second = async move |listener: TcpListener| {
+        let (mut from_client, mut to_client) = listener.accept().await.unwrap().0.into_split();
+        let (mut from_server, mut to_server) = TcpStream::connect(upstream).await.unwrap().into_split();
+        tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+        let (mut held, mut changes) = (Vec::new(), 0);
+        while let Ok(length) = from_client.read_u32().await {
+            let mut frame = vec![0; length as usize];
+            from_client.read_exact(&mut frame).await.unwrap();
+            changes += usize::from(frame[4..8] == OpCode::SetAcl.code().to_be_bytes());
+            held.extend([&length.to_be_bytes()[..], &frame].concat());
+            if changes != 1 {
+                to_server.write_all(&std::mem::take(&mut held)).await.unwrap();
+            }
+        }
+    };
+    let output = proxied_output(home.path(), "import a.jsonl /b", |listener| hold_first_until_second(listener)).await;
+    assert!(output.status.success(), "{output:?}");
+    assert_exit_code(&server, home.path(), "set /b/x denied", 1);
 }
 
 /// Regression test: `import` gave no warning although sequential creates failed afterwards.

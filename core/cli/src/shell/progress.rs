@@ -11,9 +11,18 @@ const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Shows the totals so far after a label such as `exporting`, if an update is due.
 pub(super) fn show_totals(line: &ProgressBar, label: &str, znodes: u64, bytes: u64) {
+    show(line, || format!("{label} {}", amount(znodes, bytes)));
+}
+
+/// Like [`show_totals`], without a size.
+pub(super) fn show_count(line: &ProgressBar, label: &str, znodes: u64) {
+    show(line, || format!("{label} {}", count(znodes, "znode")));
+}
+
+fn show(line: &ProgressBar, message: impl FnOnce() -> String) {
     if line.elapsed() >= UPDATE_INTERVAL {
         line.reset_elapsed();
-        line.set_message(format!("{label} {}", amount(znodes, bytes)));
+        line.set_message(message());
     }
 }
 

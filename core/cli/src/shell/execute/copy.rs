@@ -5,6 +5,8 @@
 //! a delete (`mv`) of each source at the version that was read, children first. A source is therefore never deleted
 //! before the copy is complete, nor after its data has changed or it has got a new child.
 
+use std::collections::BTreeMap;
+
 use menagerie_core::client::{Client, CreateOptions, Error, MultiBuilder, Version};
 use menagerie_core::wire::quota::LIMITS_NODE;
 use menagerie_core::wire::{ErrorCode, Stat, path};
@@ -21,6 +23,9 @@ use crate::shell::error::{PERMISSION_HINT, ShellError, describe, is_session_gone
 /// Maximum request size of one transaction, in bytes. Well below the default `jute.maxbuffer`. A larger znode is
 /// created in a transaction of its own.
 const MAX_BATCH_BYTES: usize = 512 << 10;
+/// Maximum request size of a transaction that checks or deletes sources, unless it is the only transaction. A busy
+/// server delays repeated multis of 64 KiB or more, which would widen the gap after the checks in `commit`.
+const MAX_FINISH_BATCH_BYTES: usize = 48 << 10;
 /// Upper bound on the encoded size of an operation or an ACL entry, besides its strings and data.
 const OVERHEAD_BYTES: usize = 32;
 /// Maximum size of a subtree that can be copied or moved, in bytes. The whole subtree is held in memory.
@@ -35,7 +40,6 @@ pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) ->
     let quotas = if is_move { paths_with_quotas(client, from).await } else { Vec::new() };
     let znodes = job.read().await?;
     job.write(&znodes).await?;
-    job.restore_counters(&znodes).await;
     for path in quotas {
         note!("warning: the quota of {path} was not moved; use `setquota` on the new path, and `delquota {path}`");
     }
@@ -118,33 +122,60 @@ impl SubtreeCopyJob<'_> {
     async fn write(&self, znodes: &[ZnodeContents]) -> Result<(), ShellExecutionError> {
         let steps: Vec<ZnodeCopyOp<'_>> =
             znodes.iter().map(ZnodeCopyOp::Create).chain(znodes.iter().rev().map(ZnodeCopyOp::Finish)).collect();
-        let mut done = 0;
-        while done < steps.len() {
-            let mut bytes = 0;
-            let fitting = steps[done..].iter().take_while(|step| {
-                bytes += self.size(**step);
-                bytes <= MAX_BATCH_BYTES
-            });
-            let batch = &steps[done..done + fitting.count().max(1)];
+        let (mut done, mut outcome) = (0, Ok(()));
+        for batch in self.batches(&steps) {
             let progress = self.progress(done, znodes.len());
-            match self.commit(batch).await {
-                Ok(None) => done += batch.len(),
-                Ok(Some(path)) => return Err(self.refused(&format!("another client changed {path}\n  {progress}"))),
-                Err(error) => return Err(self.failed(&error, batch, &progress)),
+            outcome = match self.commit(batch).await {
+                Ok(None) => Ok(()),
+                Ok(Some(path)) => Err(self.refused(&format!("another client changed {path}\n  {progress}"))),
+                Err(error) => Err(self.failed(&error, batch, &progress)),
+            };
+            if outcome.is_err() {
+                break;
             }
+            done += batch.len();
         }
-        Ok(())
+        // A complete copy remains after a failure, so it must be usable.
+        if done >= znodes.len() {
+            self.restore_counters(znodes).await;
+        }
+        outcome
+    }
+
+    /// Splits `steps` into transactions.
+    fn batches<'s, 'z>(&self, mut steps: &'s [ZnodeCopyOp<'z>]) -> Vec<&'s [ZnodeCopyOp<'z>]> {
+        if steps.iter().map(|step| self.size(*step)).sum::<usize>() <= MAX_BATCH_BYTES {
+            return vec![steps];
+        }
+        let mut batches = Vec::new();
+        while !steps.is_empty() {
+            let mut bytes = 0;
+            let fitting = steps.iter().take_while(|step| {
+                bytes += self.size(**step);
+                bytes <= if matches!(step, ZnodeCopyOp::Finish(_)) { MAX_FINISH_BATCH_BYTES } else { MAX_BATCH_BYTES }
+            });
+            let (batch, rest) = steps.split_at(fitting.count().max(1));
+            batches.push(batch);
+            steps = rest;
+        }
+        batches
     }
 
     /// Restores the sequence counters that would otherwise repeat the number of a copied child. A failure is only a
     /// warning, because the znodes have been copied.
     async fn restore_counters(&self, znodes: &[ZnodeContents]) {
+        // The source's Stat also counts children that were deleted during the walk, or created after the listing.
+        let mut copied_children: BTreeMap<&str, u32> = BTreeMap::new();
+        for znode in znodes {
+            *copied_children.entry(path::parent(&znode.path)).or_default() += 1;
+        }
         let mut collisions = SequenceCollisionFinder::default();
         for znode in znodes {
             let Stat { cversion, num_children, .. } = znode.stat;
             let target = self.target(znode);
             let parent = path::parent(&target);
-            if let Some(behind) = collisions.visit(&target, num_children as u32..counter(cversion, num_children))
+            let copied = copied_children.get(znode.path.as_str()).copied().unwrap_or(0);
+            if let Some(behind) = collisions.visit(&target, copied..counter(cversion, num_children))
                 && let Err(error) = advance(self.client, parent, behind, false).await
             {
                 let cause = describe(&error, parent);
@@ -313,5 +344,21 @@ mod tests {
         assert!(run(&client, "/b", "/c", true).await.is_ok());
         assert_eq!(client.get_data("/c/y").await.unwrap().0.len(), 900_000);
         assert!(client.exists("/b").await.unwrap().is_none() && client.exists("/a/y").await.unwrap().is_some());
+    }
+
+    /// Regression test: a busy server delayed each delete transaction of a large move by up to 2 s, after the shell had
+    /// checked its sources. A znode that was recreated meanwhile was deleted.
+    #[tokio::test]
+    async fn deletes_of_a_large_move_are_too_small_to_be_delayed() {
+        let server = Server::start().await.unwrap();
+        let client = client_with(&server, &[("/a", 1)]).await;
+        let job = SubtreeCopyJob { client: &client, from: "/a", to: "/b", is_move: true };
+        let znode = &job.read().await.ok().unwrap()[0];
+        let steps = [[ZnodeCopyOp::Create(znode)].repeat(20_000), [ZnodeCopyOp::Finish(znode)].repeat(20_000)].concat();
+        let batches = job.batches(&steps);
+        assert_eq!(batches.iter().map(|batch| batch.len()).sum::<usize>(), steps.len());
+        for batch in batches.into_iter().filter(|batch| matches!(batch.last(), Some(ZnodeCopyOp::Finish(_)))) {
+            assert!(batch.iter().map(|step| job.size(*step)).sum::<usize>() < 60 << 10);
+        }
     }
 }

@@ -6,6 +6,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
+use menagerie_core::client::Client;
 use rustix::fs::{AtFlags, CWD, linkat};
 use serde_json::json;
 use tempfile::{NamedTempFile, TempPath};
@@ -50,13 +51,13 @@ impl ShellCommandRunner<'_> {
         let first = contents.next().await?;
         let totals = match export.file.as_deref() {
             None | Some("-") => {
-                let totals = write_all(&export.path, first, contents, out).await?;
+                let totals = write_all(self.client, &export.path, first, contents, out).await?;
                 note!("exported {}", totals.summary());
                 totals
             }
             Some(name) => {
                 let mut file = create(name, export.replace)?;
-                let totals = write_all(&export.path, first, contents, &mut file.writer)
+                let totals = write_all(self.client, &export.path, first, contents, &mut file.writer)
                     .await
                     .map_err(|failure| with_file_name(name, failure))?;
                 if file.replacement.is_some()
@@ -186,6 +187,7 @@ fn link_unnamed(file: &File, directory: &Path) -> io::Result<TempPath> {
 }
 
 async fn write_all(
+    client: &Client,
     root: &str,
     first: Option<ZnodeWalkItem>,
     mut contents: ZnodeContentsWalk,
@@ -194,6 +196,7 @@ async fn write_all(
     let mut totals = ExportTotals::default();
     let progress = crate::progress::line();
     ShellOutputSettings::json(out, &ExportHeader::new(root))?;
+    let root_czxid = if let Some(ZnodeWalkItem::Znode(znode)) = &first { Some(znode.stat.czxid) } else { None };
     let mut next = first;
     while let Some(content) = next {
         match content {
@@ -208,6 +211,12 @@ async fn write_all(
         }
         show_totals(&progress, "exporting", totals.znodes, totals.bytes);
         next = contents.next().await?;
+    }
+    // The walk skips deleted znodes. If the whole subtree was deleted or moved, the export is an arbitrary fragment.
+    if root_czxid.is_some() && client.exists(root).await?.map(|stat| stat.czxid) != root_czxid {
+        return Err(ShellExecutionError::Refused(format!(
+            "{root} was deleted or moved during the export, so the export is incomplete"
+        )));
     }
     ShellOutputSettings::json(out, &ExportEndMarker::new(totals.znodes, totals.denied))?;
     Ok(totals)

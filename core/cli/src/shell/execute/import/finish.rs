@@ -7,13 +7,14 @@ use menagerie_core::wire::path::parent;
 use menagerie_core::wire::{Acl, Stat};
 
 use super::super::super::contents::{has_masked_digest, is_denied};
+use super::super::super::progress::show_count;
 use super::super::super::record::{ExportedZnode, counter};
 use super::super::counter::advance;
 use super::super::diff::{is_same_acl, may_differ_only_in_masked_digests};
 use super::{MAX_REPORTED, ShellExecutionError, SubtreeImport, ZnodeImportOutcome};
 use crate::shell::error::ShellError;
 
-/// Maximum number of requests in flight.
+/// Maximum number of reads in flight, and of writes.
 const MAX_INFLIGHT: usize = 64;
 
 struct PendingAclRead {
@@ -23,26 +24,40 @@ struct PendingAclRead {
     call: Call<(Vec<Acl>, Stat)>,
 }
 
+struct PendingAclWrite {
+    index: usize,
+    path: String,
+    /// Whether the ACLs differ only where the server showed a password hash as `x`.
+    may_match: bool,
+    call: Call<Stat>,
+}
+
 impl SubtreeImport<'_> {
     pub(super) async fn finish_all(&mut self) -> Result<(), ShellExecutionError> {
-        let mut reader = self.file.open()?;
-        let mut inflight: VecDeque<PendingAclRead> = VecDeque::new();
+        let (mut reader, progress) = (self.file.open()?, crate::progress::line());
+        let (mut reads, mut writes) = (VecDeque::new(), VecDeque::new());
         let mut index = 0;
         while let Some((record, path)) = self.next_record(&mut reader)? {
-            if inflight.len() >= MAX_INFLIGHT {
-                self.finish_one(inflight.pop_front()).await?;
+            if reads.len() >= MAX_INFLIGHT {
+                self.finish_one(reads.pop_front(), &mut writes).await?;
             }
             let call = self.client.get_acl(&path);
-            inflight.push_back(PendingAclRead { index, record, path, call });
+            reads.push_back(PendingAclRead { index, record, path, call });
             index += 1;
+            show_count(&progress, "checking the ACLs of", index as u64);
         }
-        while !inflight.is_empty() {
-            self.finish_one(inflight.pop_front()).await?;
+        while !reads.is_empty() {
+            self.finish_one(reads.pop_front(), &mut writes).await?;
         }
-        Ok(())
+        self.complete_acl_writes(&mut writes, 0).await
     }
 
-    async fn finish_one(&mut self, next: Option<PendingAclRead>) -> Result<(), ShellExecutionError> {
+    /// Restores a znode's counter, compares its ACL, and adds the request that changes the ACL to `writes`.
+    async fn finish_one(
+        &mut self,
+        next: Option<PendingAclRead>,
+        writes: &mut VecDeque<PendingAclWrite>,
+    ) -> Result<(), ShellExecutionError> {
         let Some(PendingAclRead { index, record, path, call }) = next else { return Ok(()) };
         let (existing, stat) = match call.await {
             Ok(answer) => answer,
@@ -89,19 +104,32 @@ impl SubtreeImport<'_> {
             self.fail(index, &format!("the ACL of {path} cannot be overwritten without admin permission"));
             return Ok(());
         }
-        if !self.options.dry_run
-            && let Err(error) = self.client.set_acl(&path, wanted, stat.aversion).await
-        {
-            // With `may_match`, the ACLs differ only where the server showed a password hash as `x`. If the write was
-            // denied, the hash was masked and the ACLs may be equal, so this is not a failure. The write is tried
-            // because a session with admin permission sees `x` only if it is really stored, and must then replace it.
-            if may_match && is_denied(&error) {
-                self.unverified_acls += 1;
-                return Ok(());
-            }
-            return self.record_failure(index, &path, error);
+        if self.options.dry_run {
+            self.count(index, ZnodeImportOutcome::Updated);
+            return Ok(());
         }
-        self.count(index, ZnodeImportOutcome::Updated);
+        let call = self.client.set_acl(&path, wanted, stat.aversion);
+        writes.push_back(PendingAclWrite { index, path, may_match, call });
+        self.complete_acl_writes(writes, MAX_INFLIGHT).await
+    }
+
+    /// Counts the results of the oldest `writes`, until at most `remaining` are left.
+    async fn complete_acl_writes(
+        &mut self,
+        writes: &mut VecDeque<PendingAclWrite>,
+        remaining: usize,
+    ) -> Result<(), ShellExecutionError> {
+        while writes.len() > remaining
+            && let Some(PendingAclWrite { index, path, may_match, call }) = writes.pop_front()
+        {
+            match call.await {
+                Ok(_) => self.count(index, ZnodeImportOutcome::Updated),
+                // The hash was masked and the ACLs may be equal, so this is not a failure. The write is tried because a
+                // session with admin permission sees `x` only if it is really stored, and must then replace it.
+                Err(error) if may_match && is_denied(&error) => self.unverified_acls += 1,
+                Err(error) => self.record_failure(index, &path, error)?,
+            }
+        }
         Ok(())
     }
 

@@ -114,7 +114,9 @@ impl ShellCommandRunner<'_> {
             Ok(()) => self.print_imported(&job, out)?,
             Err(ShellExecutionError::Client(error)) => {
                 self.print_imported(&job, out)?;
-                note!("import interrupted; run it again to resume");
+                // The temporary ACL admits only this session's address.
+                let place = if job.interim_acl.is_some() { " from the same IP address" } else { "" };
+                note!("import interrupted; run it again{place} to resume");
                 return Err(error.into());
             }
             Err(other) => return Err(other),
