@@ -18,7 +18,8 @@
 //! * **Fencing.** None: a latch has no owner.
 //! * **Layout.** The persistent znode `<path>` stores the remaining count in decimal. Each decrement also creates a
 //!   short-lived ephemeral child `_r_<uuid>`, which detects a repeated write. [`Latch::reset`] deletes the znode.
-//! * **Cost.** Concurrent decrements through one client share one sync, one read and two writes.
+//! * **Cost.** Concurrent decrements through one client share one sync, one read and two writes. Decrements from
+//!   different clients conflict and are retried, so `n` clients that count down together send up to `n`²/2 writes.
 //! * **Testing.** Tested with lost replies and disconnects.
 
 use std::pin::Pin;

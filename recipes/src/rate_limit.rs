@@ -70,7 +70,7 @@ use menagerie_core::wire::Stat;
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::until_answered;
-use crate::common::server_clock::ServerTimeEstimator;
+use crate::common::server_clock::{ServerTimeEstimator, connection_id};
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
@@ -231,7 +231,7 @@ impl RateLimit {
         let description = format!("acquiring a permit from {}", self.path);
         loop {
             // Sampling the clock writes the data back. On a lagging server, that data could be from a deleted znode.
-            let needs_sample = self.clock.now_ms(client).is_none();
+            let (needs_sample, connection) = (self.clock.now_ms(client).is_none(), connection_id(client));
             let Some((data, stat)) = if needs_sample { register.read_latest().await } else { register.read().await }?
             else {
                 register.create_if_missing(&encode(Duration::ZERO)).await?;
@@ -242,7 +242,7 @@ impl RateLimit {
             let Some(now) = self.now(client, &stat) else {
                 // If the sample has expired during the read, read again with a `sync`.
                 if needs_sample {
-                    self.sample_clock(client, &data, &stat).await?;
+                    self.sample_clock(client, connection, &data, &stat).await?;
                 }
                 continue;
             };
@@ -277,11 +277,26 @@ impl RateLimit {
         Some(Duration::from_millis(now_ms))
     }
 
-    /// Samples the server's clock by writing `data` back, unless the znode has changed. This makes `stat` stale.
-    async fn sample_clock(&self, client: &Client, data: &Bytes, stat: &Stat) -> Result<(), Error> {
+    /// Samples the server's clock by writing `data` back, unless the znode has changed. This makes `stat` stale. `data`
+    /// and `stat` must have been read after a `sync`, and `connection` must have been current before that.
+    async fn sample_clock(
+        &self,
+        client: &Client,
+        connection: (i64, u64),
+        data: &Bytes,
+        stat: &Stat,
+    ) -> Result<(), Error> {
         match until_answered(|| client.set_data(&self.path, data.clone(), Version::Is(stat.version))).await {
             Ok(written) => drop(self.clock.record_sample(client, &written)),
-            Err(error) if error.is_bad_version() || error.is_no_node() => {}
+            // Another client has written since the `sync`, so its write is a recent sample too. After a reconnect, that
+            // write could be much older, or have the time of another leader.
+            Err(error) if error.is_bad_version() => {
+                let written = until_answered(|| client.exists(&self.path)).await?;
+                if let Some(written) = written.filter(|_| connection_id(client) == connection) {
+                    self.clock.record_sample(client, &written);
+                }
+            }
+            Err(error) if error.is_no_node() => {}
             Err(error) => return Err(error.into()),
         }
         Ok(())

@@ -4,16 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::support::{
-    ProxyFault, TestResult, soon, start_with_client, start_with_proxy, total_requests, wait_for_fault,
-    wait_for_requests,
+    FaultProxy, ProxyFault, TestResult, soon, start_with_client, start_with_follower_proxy, start_with_proxy,
+    total_requests, wait_for_fault, wait_for_requests,
 };
 use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use futures_util::{FutureExt, poll};
+use futures_util::{FutureExt, TryFutureExt, poll};
+use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::counter::{CounterUpdate, IdAllocator};
-use menagerie_recipes::{Counter, Error, Latch, OptimisticTxnRunner, Queue, RateLimit, SharedValue};
+use menagerie_recipes::{Counter, Error, Latch, OptimisticTxnRunner, Queue, RateLimit, Sequence, SharedValue};
 
 const CALLERS: usize = 60;
 
@@ -218,5 +219,92 @@ async fn paused_id_request_does_not_block_other_callers() -> TestResult {
     proxy.heal();
     let other = soon("the other caller gets an id", ids.next()).await??;
     assert_eq!(BTreeSet::from([paused.await?, other]), BTreeSet::from([0, 1]));
+    Ok(())
+}
+
+/// Regression test: a reservation was cancelled together with its oldest caller. If calls with a timeout arrived
+/// steadily, the oldest one never had enough time left, so after one stall all calls kept timing out.
+#[tokio::test]
+async fn id_reservation_continues_after_its_first_caller_leaves() -> TestResult {
+    let (service, follower, proxy) = start_with_follower_proxy().await?;
+    let (client, counter) = (proxy.client().await?, Counter::at(service.path("ids")));
+    counter.clone().on(&service.client().await?).set(1).await?;
+    client.sync("/").await?;
+    let ids = IdAllocator::of(counter.on(&client), 10);
+    service.lag(follower).await?;
+    let [mut first, mut second] = [(); 2].map(|()| ids.next().boxed());
+    assert!(poll!(&mut first).is_pending() && poll!(&mut second).is_pending());
+    wait_for_requests(&proxy, OpCode::Multi, 1).await?;
+    drop(first);
+    tokio::task::yield_now().await;
+    service.catch_up();
+    assert!(soon("the second caller gets an id", second).await?? <= 10, "the first chunk was abandoned");
+    Ok(())
+}
+
+/// Regression test: a compare-and-set that did not match was repeated until the counter stayed the same for a whole
+/// `sync`, which a busy counter never does.
+#[tokio::test]
+async fn mismatched_compare_and_set_does_not_wait_for_writers_to_pause() -> TestResult {
+    let (service, follower, proxy) = start_with_follower_proxy().await?;
+    let leader = service.members().ok_or("no ensemble")?.leader().await;
+    let counter = Counter::at(service.path("count")).on(&proxy.client().await?);
+    let on_leader = counter.clone().on(&service.client_at(leader).await?);
+    on_leader.set(1).await?;
+    counter.get().await?;
+    service.lag(follower).await?;
+    on_leader.set(2).await?;
+    let syncs = proxy.request_count(OpCode::Sync);
+    let mut mismatch = counter.compare_and_set(99, 100).boxed();
+    assert!(poll!(&mut mismatch).is_pending());
+    wait_for_requests(&proxy, OpCode::Sync, syncs + 1).await?;
+    service.catch_up();
+    assert_eq!((mismatch.await?, proxy.request_count(OpCode::Sync)), (None, syncs + 1));
+    Ok(())
+}
+
+/// Runs `call` once, and then `CALLERS` times concurrently while the replies to their `op` requests are lost. Returns
+/// the proxy that counted the requests.
+async fn lose_concurrent_replies<F>(op: OpCode, call: impl Fn(&Client, String) -> F) -> TestResult<FaultProxy>
+where
+    F: Future<Output = Result<(), Error>>,
+{
+    let (service, follower, proxy) = start_with_follower_proxy().await?;
+    let (client, path) = (proxy.client().await?, service.path("directory"));
+    call(&client, path.clone()).await?;
+    let sent = proxy.request_count(op);
+    service.lag(follower).await?;
+    let lose_replies = async {
+        wait_for_requests(&proxy, op, sent + CALLERS).await?;
+        proxy.cut();
+        service.catch_up();
+        TestResult::Ok(())
+    };
+    let (called, lost) = tokio::join!(try_join_all((0..CALLERS).map(|_| call(&client, path.clone()))), lose_replies);
+    called?;
+    lost.map(|()| proxy)
+}
+
+/// Regression test: after a lost connection, each pending call listed the whole directory to find its znode.
+#[tokio::test]
+async fn creates_with_lost_replies_share_a_listing() -> TestResult {
+    let next = |client: &Client, path| Sequence::next(path).on(client).into_future().map_ok(drop);
+    let proxy = lose_concurrent_replies(OpCode::Create2, next).await?;
+    // The first call also creates the parents.
+    assert!(proxy.request_count(OpCode::Create2) < CALLERS + 10, "a call did not find its znode");
+    let listings = proxy.request_count(OpCode::GetChildren);
+    assert!(listings < CALLERS / 4, "{listings} listings");
+    Ok(())
+}
+
+/// Regression test: after a lost connection, each pending write above 4 KiB tested the server's request size limit with
+/// two more writes, one caller at a time.
+#[tokio::test]
+async fn large_writes_with_lost_replies_share_a_size_probe() -> TestResult {
+    let put = |client: &Client, path| Queue::<String>::at(path).on(client).put(&"x".repeat(5_000)).into_future();
+    let proxy = lose_concurrent_replies(OpCode::Multi, put).await?;
+    // Each put is sent twice.
+    let multis = proxy.request_count(OpCode::Multi);
+    assert!(multis < 2 * CALLERS + CALLERS / 2, "{multis} multis");
     Ok(())
 }

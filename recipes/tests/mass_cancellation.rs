@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use crate::support::{FaultProxy, TestResult, TestService, eventually, wait_for_requests};
+use crate::support::{FaultProxy, TestResult, TestService, eventually, start_with_follower_proxy, wait_for_requests};
 use futures_util::FutureExt;
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
@@ -44,14 +44,10 @@ struct MassAcquireCancelFixture {
 
 impl MassAcquireCancelFixture {
     async fn start() -> TestResult<Self> {
-        let service = TestService::ensemble(3).await?;
+        let (service, slow, proxy) = start_with_follower_proxy().await?;
         for name in ["lock", "rw", "semaphore", "semaphore/locks"] {
             service.create_znode(&service.path(name)).await?;
         }
-        let members = service.members().ok_or("no ensemble")?;
-        let leader = members.leader().await;
-        let slow = members.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
-        let proxy = FaultProxy::start(&members.address(slow).ok_or("no address")?.to_string()).await?;
         let client = proxy.client().await?;
         client.sync("/").await?;
         service.lag(slow).await?;

@@ -7,6 +7,7 @@ use crate::support::{
     PausedClockGuard, ProxyFault, TestResult, TestService, poll_once, soon, spawn, start_with_client,
     start_with_follower, start_with_proxy, wait_for_children, wait_for_requests,
 };
+use futures_util::future::try_join_all;
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::{Error, RateLimit};
@@ -224,5 +225,20 @@ async fn client_of_a_lagging_server_does_not_undo_a_reset() -> TestResult {
     assert!(tokio::time::timeout(Duration::from_millis(500), &mut attempt).await.is_err());
     service.catch_up();
     assert!(soon("`try_acquire` returns", attempt).await??);
+    Ok(())
+}
+
+/// Regression test: a client could sample the server's clock only by winning a compare-and-set. After an election, `n`
+/// clients sent up to `n * n / 2` writes, and a slow client of a busy limit never got a sample.
+#[tokio::test]
+async fn conflicting_clock_sample_is_not_repeated() -> TestResult {
+    const CLIENTS: usize = 20;
+    let (service, client, proxy) = start_with_proxy().await?;
+    let limit = |client| RateLimit::at(service.path("limit"), 1, HOUR).on(&client);
+    limit(client).acquire().await?;
+    let limits = Vec::from_iter(try_join_all((0..CLIENTS).map(|_| proxy.client())).await?.into_iter().map(limit));
+    let before = proxy.request_count(OpCode::SetData);
+    assert_eq!(try_join_all(limits.iter().map(RateLimit::try_acquire)).await?, [false; CLIENTS]);
+    assert_eq!(proxy.request_count(OpCode::SetData) - before, CLIENTS);
     Ok(())
 }

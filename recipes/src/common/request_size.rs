@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 
 use super::error::Error;
 use super::retry::until_answered;
+use super::server_clock::connection_id;
 
 /// How many probes in a row must fail before a request counts as too large. A probe is a multi of about the same size
 /// as the request that changes no znode.
@@ -24,7 +25,15 @@ const PROBE_LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serializes the probes of a session. An oversized probe would otherwise make a concurrent smaller one fail too.
 #[derive(Default)]
-struct RequestSizeProbeMutex(Mutex<()>);
+struct RequestSizeProbeMutex(Mutex<AcceptedRequestSize>);
+
+/// The size of the last probe that a server answered, and the connection that it was sent on. One lost connection can
+/// fail thousands of writes, which then need no probes of their own.
+#[derive(Default)]
+struct AcceptedRequestSize {
+    connection: (i64, u64),
+    bytes: usize,
+}
 
 /// Fails with [`Error::Indeterminate`] if the write that failed with `error` seems too large to be retried.
 pub(crate) async fn check_retry(client: &Client, error: &client::Error) -> Result<(), Error> {
@@ -43,7 +52,8 @@ pub(crate) async fn probe(client: &Client, error: &client::Error) -> Result<(), 
     let padding = error.request_bytes().saturating_sub(PROBE_OVERHEAD_BYTES + 3 * client.complete_path("/").len());
     let pad = move |multi: MultiBuilder| multi.set_data("/", vec![0_u8; padding], Version::Any);
     // Box this rare path, so that it does not enlarge the future of every write.
-    if Box::pin(exceeds_server_limit(client, pad)).await { Err(error.to_too_large()) } else { Ok(()) }
+    let is_too_large = Box::pin(send_probes(client, Some(error.request_bytes()), pad)).await;
+    if is_too_large { Err(error.to_too_large()) } else { Ok(()) }
 }
 
 /// Tests whether the server closes the connection on a multi with the operations that `add_ops` adds. Changes no znode.
@@ -51,13 +61,26 @@ pub(crate) async fn probe(client: &Client, error: &client::Error) -> Result<(), 
 /// Sends the multi up to `SIZE_PROBES` times, and returns `false` as soon as the server accepts its size. Before each
 /// try, waits for the reply to a small multi, so that an outage is not mistaken for a size limit.
 pub(crate) async fn exceeds_server_limit(client: &Client, add_ops: impl Fn(MultiBuilder) -> MultiBuilder) -> bool {
+    send_probes(client, None, add_ops).await
+}
+
+/// Implements [`exceeds_server_limit`]. If the size of the multi is known as `bytes`, sends nothing on a connection
+/// that has already accepted a probe of that size.
+async fn send_probes(client: &Client, bytes: Option<usize>, add_ops: impl Fn(MultiBuilder) -> MultiBuilder) -> bool {
     let lock = client.extension(RequestSizeProbeMutex::default);
-    let Ok(_guard) = tokio::time::timeout(PROBE_LOCK_TIMEOUT, lock.0.lock()).await else { return false };
+    let Ok(mut accepted) = tokio::time::timeout(PROBE_LOCK_TIMEOUT, lock.0.lock()).await else { return false };
+    if accepted.connection == connection_id(client) && bytes.is_some_and(|bytes| bytes <= accepted.bytes) {
+        return false;
+    }
     // The two checks contradict each other, so the server applies nothing.
     let rejected = || client.multi().check("/", Version::Is(0)).check("/", Version::Is(1));
     for _ in 0..SIZE_PROBES {
         let _answer = until_answered(|| rejected().commit()).await;
+        let connection = connection_id(client);
         let outcome = add_ops(rejected()).commit().await;
+        if let Some(bytes) = bytes.filter(|_| outcome.as_ref().is_err_and(|error| error.multi_failure().is_some())) {
+            *accepted = AcceptedRequestSize { connection, bytes };
+        }
         // The two extra checks can take the multi over the client's own size limit. The client then refuses to send it,
         // which `is_too_large` detects. That counts the same as a closed connection.
         if !outcome.is_err_and(|error| error.may_have_applied() || is_too_large(&error)) {

@@ -53,7 +53,7 @@ pub(crate) fn created_at(stat: &Stat) -> SystemTime {
 }
 
 /// Returns the session id and the session's connection count, which together identify the client's latest connection.
-fn connection_id(client: &Client) -> (i64, u64) {
+pub(crate) fn connection_id(client: &Client) -> (i64, u64) {
     let status = client.status();
     (status.session_id, status.connections)
 }

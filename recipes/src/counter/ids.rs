@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tracing::{Instrument, debug};
 
 use super::Counter;
@@ -47,6 +47,8 @@ struct IdAllocatorChunk {
     unused: Mutex<Range<i64>>,
     /// Held while a chunk is being reserved.
     reserving: tokio::sync::Mutex<()>,
+    /// Has one receiver for each caller that waits for a reservation.
+    callers: watch::Sender<()>,
 }
 
 impl IdAllocator {
@@ -72,20 +74,30 @@ impl IdAllocator {
         let client = self.counter.client().await?;
         let (counter, chunk, reserved) = (self.counter.clone().on(&client), self.chunk, Arc::clone(&self.reserved));
         let (mut sender, receiver) = oneshot::channel();
+        let _waiting = self.reserved.callers.subscribe();
         // Use a task, because the caller may stop polling this future while other callers wait for the reservation.
         let task = async move {
-            let id = tokio::select! {
+            let _reserving = tokio::select! {
                 biased;
                 () = sender.closed() => return,
-                id = reserved.take_or_reserve(&counter, chunk) => id,
+                reserving = reserved.reserving.lock() => reserving,
             };
-            drop(sender.send(id));
+            // Continue while any caller waits. The oldest caller is the next to time out, so if its timeout cancelled
+            // the reservation, a steady stream of callers could prevent every reservation from finishing.
+            tokio::select! {
+                biased;
+                () = reserved.callers.closed() => {}
+                id = reserved.take_or_reserve(&counter, chunk) => drop(sender.send(id)),
+            }
         };
         client.spawn(task.in_current_span());
         match receiver.await {
             Ok(id) => id,
             // The task is dropped when the client ends. Another attempt returns the client's error.
-            Err(_) => self.reserved.take_or_reserve(&self.counter.clone().on(&client), chunk).await,
+            Err(_) => {
+                let _reserving = self.reserved.reserving.lock().await;
+                self.reserved.take_or_reserve(&self.counter.clone().on(&client), chunk).await
+            }
         }
     }
 }
@@ -100,8 +112,8 @@ impl IdAllocatorChunk {
         self.unused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns an unused ID, or the first ID of a new chunk. The caller must hold `reserving`.
     async fn take_or_reserve(&self, counter: &Counter, chunk: u32) -> Result<i64, Error> {
-        let _reserving = self.reserving.lock().await;
         if let Some(id) = self.take() {
             return Ok(id);
         }

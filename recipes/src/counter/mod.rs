@@ -19,7 +19,7 @@
 //!
 //! An update costs one read and two writes. Concurrent updates through one client share these requests, even if they
 //! use separate handles, and each caller still gets its own result. Updates from different clients can conflict, and
-//! are then retried.
+//! are then retried at once. Each round has one winner, so `n` clients that update together send up to `n`²/2 writes.
 //!
 //! # Failure handling
 //!

@@ -107,8 +107,7 @@ async fn commit_batch(
         // Each attempt includes new callers before `batch_end`, and leaves out cancelled ones.
         let updates: Vec<_> = callers.waiting().into_iter().take_while(|(id, _)| *id < batch_end).collect();
         let Some((creator, first)) = updates.first() else { return Ok(()) };
-        let value = current.as_ref().map_or(&first.initial, |(data, _)| data);
-        let CasBatchResult { inputs, writers, data } = plan(value.clone(), &updates);
+        let CasBatchResult { mut inputs, writers, data } = plan(current.as_ref(), first, &updates);
         *batch = updates.iter().map(|(id, _)| *id).collect();
         let is_done = match (writers.last().copied(), &current) {
             (Some((writer, _)), Some((_, stat))) => match register.compare_and_set("", stat, &data).await {
@@ -146,9 +145,11 @@ async fn commit_batch(
                 }
             },
             (None, _) => {
-                // A lagging server may have returned a stale value. Sync and reread before reporting that value.
-                let last_write = |(_, stat): &(Bytes, Stat)| stat.mzxid;
-                register.read_latest().await?.as_ref().map(last_write) == current.as_ref().map(last_write)
+                // A lagging server may have returned a stale value, so plan again after a sync. All these callers were
+                // waiting before the sync, which makes that read current for each of them.
+                let latest = plan(register.read_latest().await?.as_ref(), first, &updates);
+                inputs = latest.inputs;
+                latest.writers.is_empty()
             }
         };
         if is_done {
@@ -176,7 +177,13 @@ fn is_too_large(error: &Error) -> bool {
     error.is_quota_exceeded() || matches!(error, Error::Client(error) if error.code() == Some(ErrorCode::BadArguments))
 }
 
-fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CasUpdate)]) -> CasBatchResult {
+/// Applies `updates` to the `current` value, or to the initial value of `first` if the znode is missing.
+fn plan(
+    current: Option<&(Bytes, Stat)>,
+    first: &CasUpdate,
+    updates: &[(CombinerCallerId, CasUpdate)],
+) -> CasBatchResult {
+    let mut value = current.map_or(&first.initial, |(data, _)| data).clone();
     let (mut inputs, mut writers) = (Vec::with_capacity(updates.len()), Vec::new());
     for (id, update) in updates {
         inputs.push((*id, value.clone()));

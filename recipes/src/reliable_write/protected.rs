@@ -1,13 +1,19 @@
 //! Naming schemes for protected znodes. Each name contains a GUID that is unique to one attempt, so the znode can be
 //! found again if the reply to its create is lost.
 
+use std::convert::Infallible;
+use std::sync::Arc;
+
 use menagerie_core::client::{self, Call, Client, WeakClient};
 use menagerie_core::wire::{Stat, path};
 use uuid::Uuid;
 
 use super::parents::MissingParentPolicy;
+use crate::common::error::Error;
 use crate::common::number::{self, SequenceNumber};
 use crate::common::paths::is_receipt;
+use crate::common::retry::{children_or_empty, until_answered};
+use crate::session::combiner::{self, CallCombinerReceiver};
 
 /// The naming scheme for a lock's znodes.
 ///
@@ -145,30 +151,48 @@ pub(crate) async fn call_weak<T>(
 }
 
 /// Finds the znode that a create with `prefix` may have left in `directory`. The znode must be non-ephemeral or owned
-/// by this session.
+/// by this session, to which `client` must be bound.
 ///
-/// Syncs first, because a lagging server may not have the znode yet. Also returns `None` if the client has been
-/// dropped.
-pub(crate) async fn find(
-    client: &WeakClient,
-    directory: &str,
-    prefix: &str,
-) -> Result<Option<(String, Stat)>, client::Error> {
-    let Some(synced) = call_weak(client, |client| client.sync(directory)).await else { return Ok(None) };
-    synced?;
-    let names = match call_weak(client, |client| client.get_children(directory)).await {
-        Some(Ok(names)) => names,
-        Some(Err(error)) if !error.is_no_node() => return Err(error),
-        _ => return Ok(None),
+/// Concurrent calls for one directory share their listings.
+pub(crate) async fn find(client: &Client, directory: &str, prefix: &str) -> Result<Option<(String, Stat)>, Error> {
+    let start = |callers| serve_listings(client.clone(), directory.to_owned(), callers);
+    let names = match combiner::call(client, directory, String::new(), (), start).await {
+        // The client ended during the listing, which writes nothing.
+        Err(Error::Indeterminate { source, .. }) => return Err(source.into()),
+        names => names?,
     };
-    for name in names.iter().filter(|name| name.starts_with(prefix)) {
+    let first = names.partition_point(|name| name.as_str() < prefix);
+    for name in names[first..].iter().take_while(|name| name.starts_with(prefix)) {
         let found = path::join(directory, name);
-        let Some(stat) = call_weak(client, |client| client.exists(&found)).await else { return Ok(None) };
-        if let Some(stat) = stat?.filter(|stat| stat.ephemeral_owner == 0 || is_owner(client, stat)) {
+        let stat = until_answered(|| client.exists(&found)).await?;
+        if let Some(stat) = stat.filter(|stat| stat.ephemeral_owner == 0 || is_owner(&client.downgrade(), stat)) {
             return Ok(Some((found, stat)));
         }
     }
     Ok(None)
+}
+
+/// Replies to each caller with the sorted names in `directory`, as of some time after its call.
+async fn serve_listings(
+    client: Client,
+    directory: String,
+    callers: CallCombinerReceiver<(), Arc<[String]>>,
+) -> Infallible {
+    loop {
+        callers.oldest().await;
+        // A lagging server is only known to be current as of the `sync`, so later callers need another listing.
+        let batch = callers.oldest_ids(usize::MAX);
+        let list = async {
+            until_answered(|| client.sync(&directory)).await?;
+            let mut names = children_or_empty(&client, &directory).await?;
+            names.sort_unstable();
+            Ok(Arc::from(names))
+        };
+        let names = list.await;
+        for id in batch {
+            callers.reply(id, names.clone());
+        }
+    }
 }
 
 /// Returns `true` if the znode is an ephemeral znode of this client's session.

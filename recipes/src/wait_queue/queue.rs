@@ -12,9 +12,7 @@ use crate::common::error::{Error, GuardLossReason};
 use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
 use crate::common::paths::check_name;
 use crate::common::request_size;
-use crate::common::retry::{
-    self, await_or_retry, children_or_empty, has_cleanup_backlog, until_answered, until_writable,
-};
+use crate::common::retry::{await_or_retry, children_or_empty, has_cleanup_backlog, until_answered, until_writable};
 use crate::common::{metrics, random};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node_lazily};
@@ -148,26 +146,15 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
         cleanup: &mut ZnodeCleanupGuard,
     ) -> Result<CreatedZnodeId, Error> {
         let path_prefix = path::join(&self.directory, prefix);
-        let mut may_exist = false;
         loop {
-            if may_exist {
-                // Do not create again until the outcome of the last create is known, however often the connection
-                // drops.
-                match find(&self.client.downgrade(), &self.directory, prefix).await {
-                    Ok(Some((path, stat))) => return Ok(CreatedZnodeId { path, czxid: stat.czxid }),
-                    Ok(None) => may_exist = false,
-                    Err(error) if error.is_retryable() => {
-                        retry::pause_after(&error).await;
-                        continue;
-                    }
-                    Err(error) => return Err(error.into()),
-                }
-            }
             match cleanup.track_create(self.client.create(&path_prefix, self.payload.clone(), mode)).await {
                 Ok(created) => return Ok(CreatedZnodeId { path: created.path, czxid: created.stat.czxid }),
                 Err(error) if error.may_have_applied() => {
                     request_size::check_retry(&self.client, &error).await?;
-                    may_exist = true;
+                    // Do not create again until the outcome of this create is known.
+                    if let Some((path, stat)) = find(&self.client, &self.directory, prefix).await? {
+                        return Ok(CreatedZnodeId { path, czxid: stat.czxid });
+                    }
                 }
                 Err(error) => parents::prepare_create_retry(&self.client, &self.directory, self.parents, error).await?,
             }

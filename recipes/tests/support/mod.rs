@@ -61,6 +61,16 @@ pub(crate) async fn start_with_follower() -> TestResult<(TestService, ServerId, 
     Ok((service, follower, on_leader, on_follower))
 }
 
+/// Starts a three-member ensemble, and a proxy to one of its followers. Also returns that follower's id.
+pub(crate) async fn start_with_follower_proxy() -> TestResult<(TestService, ServerId, FaultProxy)> {
+    let service = TestService::ensemble(3).await?;
+    let ensemble = service.members().ok_or("no ensemble")?;
+    let leader = ensemble.leader().await;
+    let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
+    let proxy = FaultProxy::start(&ensemble.address(follower).ok_or("no address")?.to_string()).await?;
+    Ok((service, follower, proxy))
+}
+
 /// Starts a server that allows all clients together `limit_kb` KiB of watches, and connects a client. Also returns the
 /// server's data directory.
 pub(crate) async fn start_with_watch_limit(limit_kb: u64) -> TestResult<(tempfile::TempDir, Server, Client)> {
