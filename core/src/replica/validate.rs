@@ -344,7 +344,11 @@ impl WriteValidator<'_> {
             _ if [path, path::parent(path)].iter().any(|path| RESERVED_PATHS.contains(path)) => return Ok(()),
             Ok(Some(quota)) => quota,
             Err(error) if self.config.enforce_quota => {
-                tracing::warn!(path, %error, "invalid zookeeper_limits znode; rejecting writes under this quota");
+                tracing::warn!(
+                    write_path = path,
+                    %error,
+                    "invalid zookeeper_limits znode; rejecting writes under this quota. Set the quota again, or delete it"
+                );
                 return Err(ErrorCode::MarshallingError);
             }
             Err(_) => return Ok(()),

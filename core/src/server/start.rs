@@ -260,7 +260,7 @@ fn open_http(
 ) -> Result<impl FnOnce(&Arc<ServerContext>, Option<PeerDiagnosticsExchange>) -> Option<SocketAddr> + use<>, ServerError>
 {
     if config.admin.address.or(config.admin.metrics_address).is_some() {
-        tracing::warn!("running without the HTTP port: build this program with the feature `admin` to have it");
+        tracing::warn!("running without the HTTP port, because this build lacks the `admin` feature");
     }
     Ok(|_: &Arc<ServerContext>, _| None)
 }

@@ -210,7 +210,7 @@ async fn axum_example_logs_an_invalid_configuration_value() -> Result {
     let mut web = AxumExampleProcess::start(service.hosts()).await?;
     let mut log = BufReader::new(web.child.stderr.take().ok_or("no log")?).lines();
     service.client().await?.set_data("/web/greeting", "not JSON", Version::Any).await?;
-    while !soon("a warning", log.next_line()).await??.ok_or("no warning")?.contains("cannot read shared value") {}
+    while !soon("a warning", log.next_line()).await??.ok_or("no warning")?.contains("cannot decode shared value") {}
     web.wait_for_response("/", "hello").await
 }
 

@@ -196,7 +196,12 @@ impl QueueBacklogCache {
         version_and_len: (i32, usize),
         error: &client::Error,
     ) {
-        warn!(path = config.root, item = name, %error, "queue item too large to claim; skipping it");
+        warn!(
+            path = config.root,
+            item = name,
+            %error,
+            "queue item too large to claim; skipping it for now. Raise the request size limit, or delete the item"
+        );
         let retry_at = Instant::now() + OVERSIZED_TIMEOUT;
         self.oversized().insert(path::join(&self.directory, name), OversizedQueueItem { version_and_len, retry_at });
         self.skip(name, retry_at);

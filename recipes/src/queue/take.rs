@@ -165,7 +165,11 @@ impl<T> QueueItemTaker<T> {
             }
             // The item's ACL cannot be copied to its dead letter.
             Err(error @ Error::Invalid(_)) => {
-                warn!(item = path, %error, "cannot move queue item to dead letters; skipping it");
+                warn!(
+                    item = path,
+                    %error,
+                    "cannot copy the queue item's ACL to its dead letter; skipping the item. Change its ACL, or delete it"
+                );
                 reserved.backlog.skip(&reserved.name, Instant::now() + MAX_WAIT);
                 Ok(QueueTakeOutcome::Missed)
             }

@@ -230,7 +230,8 @@ impl Schedule {
                 old_zone = status.time_zone.as_deref(),
                 new = self.expression,
                 new_zone = time_zone.as_deref(),
-                "the schedule's expression or time zone changed"
+                "the schedule's expression or time zone changed; storing this runner's settings. All runners must use \
+                 the same ones"
             );
             self.miss_ticks_of_old_settings(status, now);
             // The new settings do not apply to the past.
@@ -264,8 +265,9 @@ impl Schedule {
         self.apply_settings(status, now)?;
         let mut restarts = Vec::new();
         for record in status.history.iter_mut().filter(|record| record.outcome == ScheduleTickOutcome::Running) {
-            warn!(path = self.path, tick = %record.scheduled, runner = record.runner, "scheduled run was interrupted");
-            if self.retry_interrupted && record.attempts < MAX_ATTEMPTS {
+            let (tick, will_retry) = (record.scheduled, self.retry_interrupted && record.attempts < MAX_ATTEMPTS);
+            warn!(path = self.path, %tick, runner = record.runner, will_retry, "scheduled run was interrupted");
+            if will_retry {
                 restarts.push(record.clone());
                 record.runner.clone_from(&self.id);
                 record.attempts += 1;

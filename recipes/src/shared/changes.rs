@@ -204,8 +204,12 @@ pub(super) async fn forward_to_channel<T>(
             Some(Ok(ValueChange::Deleted)) => {
                 warn!(path = watcher.path, "shared value was deleted; keeping the last value");
             }
+            Some(Err(error)) if !watcher.is_finished => {
+                warn!(path = watcher.path, %error, "cannot decode shared value; keeping the last value");
+            }
+            Some(Err(error)) if error.is_session_over() => {}
             Some(Err(error)) => {
-                warn!(path = watcher.path, %error, "cannot read shared value; keeping the last value");
+                warn!(path = watcher.path, %error, "cannot read shared value; watch it again to get further updates");
             }
             None => return,
         }

@@ -228,7 +228,7 @@ impl QuorumLinks {
         let advice = match cause {
             Some(storage::Error::Io { .. }) => "Check the disk of dataDir and its free space",
             Some(error) if error.exceeds_limit() => "Check that all members have the same jute.maxbuffer",
-            Some(_) => "It is invalid; check the leader's log and the network",
+            Some(_) => "The snapshot is invalid; check the leader's log and the network",
             None => {
                 self.failed_saves.store(0, Ordering::Relaxed);
                 return;
@@ -236,7 +236,7 @@ impl QuorumLinks {
         };
         let factor = 2_u32.saturating_pow(self.failed_saves.fetch_add(1, Ordering::Relaxed));
         let backoff = MIN_SNAPSHOT_BACKOFF.saturating_mul(factor).min(self.shared.settings.init_timeout / 2);
-        tracing::warn!(?backoff, "cannot save the leader's snapshot; backing off. {advice}");
+        tracing::warn!(?backoff, advice, "cannot save the leader's snapshot; backing off");
         tokio::time::sleep(backoff).await;
     }
 

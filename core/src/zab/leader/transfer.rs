@@ -75,10 +75,12 @@ impl Leader {
     pub(in crate::zab) fn advance_transfer(&mut self, core: &ZabPeerCore) -> LeadershipTransferDecision {
         if let Some(LeadershipTransfer::Checking { to, mark, until_ms }) = self.transfer {
             if core.now_ms >= until_ms || core.members.is_reconfig_pending() {
-                tracing::warn!(
-                    ?to,
-                    "leadership transfer abandoned: the successor or the quorum is behind, or a reconfig is pending"
-                );
+                let reason = if core.members.is_reconfig_pending() {
+                    "a reconfig is pending"
+                } else {
+                    "the successor or the quorum did not catch up in time"
+                };
+                tracing::warn!(?to, reason, "leadership transfer abandoned; this member remains the leader");
                 self.transfer = None;
             } else if let Some(successor) = self.find_successor(core, to, mark)
                 && self.has_acking_quorum(core, mark)

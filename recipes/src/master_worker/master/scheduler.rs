@@ -186,7 +186,7 @@ impl<'a> MasterTaskScheduler<'a> {
             self.next_tick = now + TICK;
             self.cluster.ready.report(now);
             for kind in self.unhandled.due(&self.cluster, now) {
-                warn!(%kind, "tasks are waiting, but no worker handles their kind");
+                warn!(%kind, "tasks are waiting, but no worker handles their kind; start a worker with a handler");
             }
             // Retry the tasks whose requests were denied only when no repairs (writes that end an assignment or delete
             // an expired task) are pending. Repairs are sent in task name order, so retries that take longer than a
@@ -470,7 +470,7 @@ impl<'a> MasterTaskScheduler<'a> {
                     transition.shrink(&self.term.paths, &limit);
                 } else {
                     warn!(
-                        limit,
+                        reason = limit,
                         "the master's write failed, probably because it is too large; retrying. If this repeats, raise \
                          jute.maxbuffer on the servers and the request size limit of the master's client"
                     );

@@ -96,7 +96,7 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
             MasterWorkerMultiOutcome::TooLarge(limit) => {
                 warn!(
                     directory,
-                    limit,
+                    reason = limit,
                     "the multi that deletes an expired znode is probably too large for jute.maxbuffer or the client's \
                      request limit; the znode stays until the next sweep. If this repeats, raise the limit"
                 );

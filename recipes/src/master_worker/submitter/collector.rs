@@ -89,7 +89,7 @@ async fn delete_batch(
             if let Some((_, TaskDeleteRequest { task, .. })) = &queue.pop_front() {
                 warn!(
                     task,
-                    limit,
+                    reason = limit,
                     "the multi that deletes a finished task is probably too large for jute.maxbuffer or the client's \
                      request limit; the task remains until it expires. If this repeats, raise the limit"
                 );

@@ -60,7 +60,8 @@ impl ClientConnection {
         let Some(config) = &self.host.context.config.sasl else {
             tracing::warn!(
                 %remote,
-                "client tried SASL, which is not configured here; set java.security.auth.login.config to a JAAS file"
+                "SASL login failed, because this server has no SASL configuration; set java.security.auth.login.config \
+                 to a JAAS file, or turn off SASL on the client"
             );
             return self.reply_with_token(xid, None);
         };
