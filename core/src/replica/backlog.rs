@@ -16,10 +16,12 @@ const MAX_BYTES: usize = 16 << 20;
 pub(super) struct ZabOutputBacklog {
     entries: VecDeque<zab::ZabOutput>,
     bytes: usize,
-    /// The entries and bytes that do not count towards the limits: the smallest size that the queue has had since a
-    /// leader or learner role began. A sync queues all its commits at once, and the member must keep taking packets
-    /// while it applies them, or it and its leader would time each other out.
-    exempt: (usize, usize),
+    /// Twice the number of entries and of bytes that do not count towards the limits.
+    ///
+    /// A sync queues all its commits at once. The member must keep taking packets while it applies them, or it and its
+    /// leader would time each other out. The exemption starts as the size of the queue when a role begins, and shrinks
+    /// by half of each processed entry, so that the queue drains even under sustained writes.
+    twice_exempt: (usize, usize),
     /// Number of queued entries per link. A link is listed from the time a snapshot for it is queued until all its
     /// entries are processed, so that later packets cannot overtake the snapshot.
     queued_per_link: BTreeMap<QuorumLinkId, usize>,
@@ -55,7 +57,8 @@ impl ZabOutputBacklog {
         self.role_changes += usize::from(matches!(output, zab::ZabOutput::RoleChanged(_)));
         if let zab::ZabOutput::RoleChanged(role) = output {
             // Without a role, nothing is exempt. The queue would otherwise grow with each sync of a slow member.
-            self.exempt = if role == zab::ZabRole::Looking { (0, 0) } else { (self.entries.len(), self.bytes) };
+            let has_role = role != zab::ZabRole::Looking;
+            self.twice_exempt = if has_role { (2 * self.entries.len(), 2 * self.bytes) } else { (0, 0) };
         }
         if let Some(link) = link_of(&output) {
             *self.queued_per_link.entry(link).or_default() += 1;
@@ -70,8 +73,12 @@ impl ZabOutputBacklog {
     /// Removes and returns the oldest entry if it satisfies `predicate`.
     pub(super) fn pop_if(&mut self, predicate: impl FnOnce(&zab::ZabOutput) -> bool) -> Option<zab::ZabOutput> {
         let output = self.entries.pop_front_if(|output| predicate(output))?;
-        self.bytes -= payload_bytes(&output);
-        self.exempt = (self.exempt.0.min(self.entries.len()), self.exempt.1.min(self.bytes));
+        let (popped_bytes, (entries, bytes)) = (payload_bytes(&output), self.twice_exempt);
+        self.bytes -= popped_bytes;
+        self.twice_exempt = (
+            entries.saturating_sub(1).min(2 * self.entries.len()),
+            bytes.saturating_sub(popped_bytes).min(2 * self.bytes),
+        );
         self.role_changes -= usize::from(matches!(output, zab::ZabOutput::RoleChanged(_)));
         if let Some(link) = link_of(&output)
             && let Some(waiting) = self.queued_per_link.get_mut(&link)
@@ -111,7 +118,7 @@ impl ZabOutputBacklog {
 
     /// Returns whether the backlog exceeds `MAX_ENTRIES` or `MAX_BYTES`, apart from the exempt entries.
     pub(super) fn is_over_limit(&self) -> bool {
-        self.entries.len() > self.exempt.0 + MAX_ENTRIES || self.bytes > self.exempt.1 + MAX_BYTES
+        self.entries.len() > self.twice_exempt.0 / 2 + MAX_ENTRIES || self.bytes > self.twice_exempt.1 / 2 + MAX_BYTES
     }
 }
 
@@ -168,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_a_sync_are_exempt_until_they_are_applied_or_the_role_ends() {
+    fn exemption_of_a_sync_ends_with_an_empty_queue_or_with_the_role() {
         let fill =
             |backlog: &mut ZabOutputBacklog| (0..=MAX_ENTRIES).for_each(|_| backlog.push(zab::ZabOutput::Synced));
         for is_applied in [true, false] {
@@ -184,5 +191,23 @@ mod tests {
             }
             assert!(backlog.is_over_limit(), "{is_applied}");
         }
+    }
+
+    /// Regression test: under sustained writes, later commits inherited the exemption, so the queue never got shorter.
+    #[test]
+    fn queue_drains_after_a_sync_even_if_inputs_are_always_waiting() {
+        let mut backlog = ZabOutputBacklog::default();
+        (0..3 * MAX_ENTRIES).for_each(|_| backlog.push(zab::ZabOutput::Synced));
+        backlog.push(zab::ZabOutput::RoleChanged(zab::ZabRole::Following { leader: 1, epoch: 1 }));
+        let mut taken = 0;
+        for _ in 0..6 * MAX_ENTRIES {
+            backlog.pop();
+            while !backlog.is_over_limit() {
+                backlog.push(zab::ZabOutput::Synced);
+                taken += 1;
+            }
+        }
+        assert_eq!(backlog.entries.len(), MAX_ENTRIES + 1);
+        assert!(taken >= 3 * MAX_ENTRIES, "only {taken} inputs were taken meanwhile");
     }
 }

@@ -139,11 +139,11 @@ impl Replica {
         }
     }
 
-    /// Records when this member is idle. An idle member is not behind, even if its probes are overdue. Its leader lacks
-    /// a quorum until another follower has synced, and would abandon that sync if this member left.
+    /// Records when this member is idle. An idle member stays with its leader even if its probes are overdue. The
+    /// leader may lack a quorum until another follower has synced, and would abandon that sync if this member left.
     fn track_idleness(&mut self) {
         let (now_ms, (busy_ms, applied)) = (self.now.monotonic_ms, self.freshness.last_busy);
-        if self.applied != applied || !self.backlog.is_empty() || self.peer.has_disk_backlog() {
+        if self.applied != applied || !self.backlog.is_empty() || self.peer.has_paused_reading() {
             self.freshness.last_busy = (now_ms, self.applied);
         } else if now_ms >= busy_ms + self.peer.sync_limit_ms() / 2 {
             self.freshness.last_idle_ms = now_ms;

@@ -223,9 +223,9 @@ impl ZabPeer {
         }
     }
 
-    /// Returns whether any proposal is waiting for the local disk.
-    pub fn has_disk_backlog(&self) -> bool {
-        self.core.disk.waiting_bytes() > 0
+    /// Returns whether this member is a learner that has stopped reading from its leader until its disk catches up.
+    pub fn has_paused_reading(&self) -> bool {
+        matches!(&self.state, ZabRoleState::Learning(learner) if !learner.is_reading())
     }
 
     /// Returns the learner statistics, or `None` if this member is in an election or is a learner. The leader need not

@@ -46,7 +46,6 @@ scenarios! {
     follower_acks_only_durable_writes
     follower_installs_a_snapshot
     follower_pauses_reads_when_disk_backlog_is_full
-    paused_reads_do_not_count_as_leader_silence
     follower_resigns_immediately
     follower_switches_to_the_designated_leader
     follower_times_out_a_silent_leader
@@ -55,16 +54,16 @@ scenarios! {
     force_snapshot_sync_applies_to_up_to_date_learners
     forced_snapshot_keeps_possibly_acked_entries
     former_standalone_server_refuses_an_empty_leader
-    gap_in_a_diff_requests_a_snapshot
     gap_after_a_requested_snapshot_closes_the_link
+    gap_in_a_diff_requests_a_snapshot
     gap_in_proposals_ends_following
     implausible_epoch_is_rejected
     lagging_learner_syncs_from_disk_log_then_window
-    slow_log_search_falls_back_to_snapshot
     lagging_learner_without_probes_is_disconnected
     leader_commits_in_order_on_quorum_ack
     leader_handles_learner_requests
     leader_is_established_once_a_quorum_has_synced
+    leader_keeps_synced_follower_while_it_waits_for_a_snapshot
     leader_limits_inflight_bytes_per_learner
     leader_pauses_commits_when_disk_backlog_is_full
     leader_rejects_learner_with_more_recent_history
@@ -91,6 +90,7 @@ scenarios! {
     observer_receives_commits_by_inform
     out_of_order_commit_ends_following
     paused_follower_still_reports_active_sessions
+    paused_reads_do_not_count_as_leader_silence
     pending_voter_counts_before_it_sees_the_reconfig
     promoted_observer_reconnects_as_follower
     proposal_from_a_later_epoch_is_rejected
@@ -105,6 +105,7 @@ scenarios! {
     same_zxid_with_another_transaction_is_refused
     second_reconfig_activates_the_first
     single_member_elects_itself
+    slow_log_search_falls_back_to_snapshot
     slow_observer_sync_does_not_extend_init_limit
     snapshot_after_a_lazy_trunc_suspends_voting
     snapshot_behind_the_shared_log_suspends_voting
@@ -131,6 +132,7 @@ scenarios! {
     vote_is_resent_when_a_peer_starts_looking
     vote_received_before_the_election_is_replayed
     voter_that_rejoins_after_a_later_round_counts_again
+    window_keeps_commits_that_the_leader_has_not_written
 }
 
 /// Regression test: a member with intact files logged only `moved damaged data aside`, which suggests a faulty disk.

@@ -2,7 +2,7 @@
 //! to leave most CPU and disk time to clients.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -40,6 +40,8 @@ pub(crate) struct Snapshotter {
     unsaved_changes: AtomicUsize,
     /// Number of pending state reloads. No snapshot starts while this is nonzero.
     pending_reloads: AtomicUsize,
+    /// The zxid after which some learner has not been sent the log yet, or `i64::MAX`.
+    sent_to_learners: AtomicI64,
     /// Held while files are purged, truncated or replaced. The value changes whenever that may have happened.
     files: Mutex<u64>,
     writing: Mutex<Option<JoinHandle<()>>>,
@@ -94,6 +96,7 @@ impl Snapshotter {
             busy: AtomicBool::new(false),
             unsaved_changes: AtomicUsize::new(0),
             pending_reloads: AtomicUsize::new(0),
+            sent_to_learners: AtomicI64::new(i64::MAX),
             files: Mutex::new(0),
             writing: Mutex::new(None),
             log,
@@ -149,6 +152,11 @@ impl Snapshotter {
     /// Undoes one call to `suspend`.
     pub(crate) fn resume(&self) {
         self.pending_reloads.fetch_sub(1, Ordering::AcqRel);
+    }
+
+    /// Makes the periodic purge keep the log after `sent`, which a learner still needs. `None` lifts that restriction.
+    pub(crate) fn keep_log_after(&self, sent: Option<Zxid>) {
+        self.sent_to_learners.store(sent.map_or(i64::MAX, |sent| sent.0), Ordering::Relaxed);
     }
 
     /// Records that the transaction log is durable through `last`.
@@ -355,6 +363,13 @@ impl Snapshotter {
     fn purge_unless(&self, is_stopped: impl FnOnce() -> bool) {
         // This can take long, so it runs without the lock, which a sync with the leader needs.
         let count = self.checker.retain_count(&self.snapshot_dir, self.retain, true);
+        // A learner that is receiving a snapshot needs the log from the start of that transfer. Keep one snapshot that
+        // is no newer, and with it the log.
+        let sent = Zxid(self.sent_to_learners.load(Ordering::Relaxed));
+        let count = count.and_then(|count| {
+            let snapshots = storage::snapshot_files(disk().as_ref(), &self.snapshot_dir)?;
+            Ok(count.max(1 + snapshots.iter().filter(|file| file.zxid > sent).count()))
+        });
         self.purge_retaining(count, is_stopped);
     }
 
@@ -496,6 +511,27 @@ mod tests {
             assert!(path(0).exists(), "the disk thread's purge has read a snapshot");
             snapshotter.purge_unless(|| false);
             assert_eq!([0, 1, 2, 3].map(|zxid| path(zxid).exists()), [false, true, true, true], "{format:?}");
+        }
+    }
+
+    /// Regression test: the periodic purge deleted the log that a learner needed after its snapshot, so the whole
+    /// transfer was repeated.
+    #[test]
+    fn periodic_purge_keeps_the_log_that_a_learner_needs() {
+        let home = tempfile::tempdir().unwrap();
+        let (data_dir, data_log_dir, dir) = (home.path().to_owned(), home.path().to_owned(), version_dir(home.path()));
+        let config = ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() };
+        std::fs::create_dir(&dir).unwrap();
+        let snapshotter = Snapshotter::new(&config, None, Arc::new(SharedReplicaState::for_tests()), Arc::default());
+        snapshotter.write().unwrap();
+        for number in 1..=6 {
+            std::fs::copy(dir.join("snapshot.0"), dir.join(format!("snapshot.{number}0"))).unwrap();
+            std::fs::write(dir.join(format!("log.{number}0")), "transactions").unwrap();
+        }
+        for (sent, oldest_log) in [(Some(Zxid(0x25)), 0x20), (None, 0x40)] {
+            snapshotter.keep_log_after(sent);
+            snapshotter.purge_unless(|| false);
+            assert_eq!(storage::log_files(disk().as_ref(), &dir).unwrap()[0].0, Zxid(oldest_log));
         }
     }
 

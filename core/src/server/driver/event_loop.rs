@@ -124,6 +124,9 @@ impl EventLoop {
     fn record_progress(&mut self, now_ms: u64) {
         if self.peers.is_some() {
             self.damage.update(self.replica.peer(), self.replica.role());
+            // The cursor of a learner is zero until its sync begins.
+            let cursors = self.replica.peer().learner_progress().map(|learner| learner.sent);
+            self.snapshotter.keep_log_after(cursors.filter(|sent| sent.0 > 0).min());
             self.meter.record(
                 ZabMetricsSample::sample(self.replica.peer(), self.replica.role()),
                 now_ms,

@@ -143,10 +143,12 @@ impl Leader {
         confirmed + self.reads.unconfirmed_forwarded_syncs()
     }
 
-    /// Asks the log window to retain the entries that some learner has not been sent yet.
+    /// Asks the log window to retain the entries that some learner has not been sent yet. Also retains the entries that
+    /// the followers have committed ahead of the leader's disk, because a DIFF could not read them from the log.
     pub(super) fn retain_unsent_entries(&self, core: &mut ZabPeerCore) {
         let fed = self.learners.values().filter(|learner| learner.is_fed());
-        core.log.keep_after(fed.map(|learner| learner.feed.sent).min());
+        let sent = fed.map(|learner| learner.feed.sent).min();
+        core.log.keep_after(sent.map(|sent| sent.min(self.broadcast.acked(core.config.server_id))));
     }
 }
 

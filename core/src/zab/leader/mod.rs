@@ -387,6 +387,12 @@ impl Leader {
             let timeout_at_ms = learner.timeout_at_ms;
             if matches!(self.phase, LeaderPhase::Synchronization) && self.has_syncing_quorum(core) {
                 self.phase_deadline_ms = timeout_at_ms;
+                // A ZooKeeper learner that has synced is silent until UPTODATE, however long the others take.
+                for learner in self.learners.values_mut() {
+                    if learner.stage == LearnerHandlerStage::Synced && !learner.runs_menagerie {
+                        learner.timeout_at_ms = timeout_at_ms;
+                    }
+                }
             }
         }
     }

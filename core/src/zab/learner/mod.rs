@@ -375,6 +375,10 @@ impl Learner {
         }
     }
 
+    pub(super) fn is_reading(&self) -> bool {
+        self.is_reading
+    }
+
     /// Returns whether a stalled disk ends the role in the current stage. Sync stages are exempt because their writes
     /// can take a long time.
     pub(super) fn requires_disk_progress(&self) -> bool {
