@@ -1,7 +1,7 @@
 //! The `cp` and `mv` commands.
 //!
 //! Both read the whole subtree first, so that a subtree that cannot be copied is rejected before the first write. The
-//! steps are then sent in as few transactions as possible: first all creates, parents first, and then a check (`cp`) or
+//! steps are then sent in one transaction, or in several: first all creates, parents first, and then a check (`cp`) or
 //! a delete (`mv`) of each source at the version that was read, children first. A source is therefore never deleted
 //! before the copy is complete, nor after its data has changed or it has got a new child.
 
@@ -137,7 +137,8 @@ impl SubtreeCopyJob<'_> {
         }
         // A complete copy remains after a failure, so it must be usable.
         if done >= znodes.len() {
-            self.restore_counters(znodes).await;
+            let is_connected = matches!(outcome, Ok(()) | Err(ShellExecutionError::Refused(_)));
+            self.restore_counters(znodes, is_connected).await;
         }
         outcome
     }
@@ -162,8 +163,9 @@ impl SubtreeCopyJob<'_> {
     }
 
     /// Restores the sequence counters that would otherwise repeat the number of a copied child. A failure is only a
-    /// warning, because the znodes have been copied.
-    async fn restore_counters(&self, znodes: &[ZnodeContents]) {
+    /// warning, because the znodes have been copied. Unless `is_connected` is set, only warns, because waiting for a
+    /// server would hold back the error that describes the state of the tree.
+    async fn restore_counters(&self, znodes: &[ZnodeContents], is_connected: bool) {
         // The source's Stat also counts children that were deleted during the walk, or created after the listing.
         let mut copied_children: BTreeMap<&str, u32> = BTreeMap::new();
         for znode in znodes {
@@ -175,14 +177,14 @@ impl SubtreeCopyJob<'_> {
             let target = self.target(znode);
             let parent = path::parent(&target);
             let copied = copied_children.get(znode.path.as_str()).copied().unwrap_or(0);
-            if let Some(behind) = collisions.visit(&target, copied..counter(cversion, num_children))
-                && let Err(error) = advance(self.client, parent, behind, false).await
-            {
-                let cause = describe(&error, parent);
-                note!(
-                    "warning: sequential creates in {parent} can fail, because its counter was not restored: {cause}"
-                );
-            }
+            let Some(behind) = collisions.visit(&target, copied..counter(cversion, num_children)) else { continue };
+            let cause = if is_connected {
+                let Err(error) = advance(self.client, parent, behind, false).await else { continue };
+                describe(&error, parent)
+            } else {
+                "the connection was lost".to_owned()
+            };
+            note!("warning: sequential creates in {parent} can fail, because its counter was not restored: {cause}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use futures_util::FutureExt;
 use menagerie_core::client::{Call, Error};
 use menagerie_core::wire::path::parent;
 use menagerie_core::wire::{Acl, Stat};
@@ -34,12 +35,23 @@ struct PendingAclWrite {
 
 impl SubtreeImport<'_> {
     pub(super) async fn finish_all(&mut self) -> Result<(), ShellExecutionError> {
+        let mut writes = VecDeque::new();
+        let outcome = self.finish_records(&mut writes).await;
+        // After an error, count the changes that were already confirmed. Do not wait, because the server may be gone.
+        for PendingAclWrite { index, call, .. } in writes {
+            if let Some(Ok(_)) = call.now_or_never() {
+                self.count(index, ZnodeImportOutcome::Updated);
+            }
+        }
+        outcome
+    }
+
+    async fn finish_records(&mut self, writes: &mut VecDeque<PendingAclWrite>) -> Result<(), ShellExecutionError> {
         let (mut reader, progress) = (self.file.open()?, crate::progress::line());
-        let (mut reads, mut writes) = (VecDeque::new(), VecDeque::new());
-        let mut index = 0;
+        let (mut reads, mut index) = (VecDeque::new(), 0);
         while let Some((record, path)) = self.next_record(&mut reader)? {
             if reads.len() >= MAX_INFLIGHT {
-                self.finish_one(reads.pop_front(), &mut writes).await?;
+                self.finish_one(reads.pop_front(), writes).await?;
             }
             let call = self.client.get_acl(&path);
             reads.push_back(PendingAclRead { index, record, path, call });
@@ -47,9 +59,9 @@ impl SubtreeImport<'_> {
             show_count(&progress, "checking the ACLs of", index as u64);
         }
         while !reads.is_empty() {
-            self.finish_one(reads.pop_front(), &mut writes).await?;
+            self.finish_one(reads.pop_front(), writes).await?;
         }
-        self.complete_acl_writes(&mut writes, 0).await
+        self.complete_acl_writes(writes, 0).await
     }
 
     /// Restores a znode's counter, compares its ACL, and adds the request that changes the ACL to `writes`.
