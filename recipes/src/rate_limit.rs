@@ -19,9 +19,9 @@
 //! A permit counts at the time when its write was first sent. If a disconnect delays that write or its reply, the
 //! caller gets the permit later, possibly together with the next burst.
 //!
-//! The client estimates that time from its last sample of the server's clock. The estimate lags by the latency of that
-//! sample, and by any suspend of the client's machine since then. A lag of `d` can allow `count * d / per` extra
-//! permits once, but at most one extra burst.
+//! The client estimates that time from its last sample of the server's clock. The estimate lags by up to three round
+//! trips of that sample, and by any suspend of the client's machine since then. A lag of `d` can allow
+//! `count * d / per` extra permits once, but at most one extra burst.
 //!
 //! The interval between permits, `per / count`, is rounded up to whole microseconds. This does not change the burst,
 //! and lowers a rate of up to 10,000 permits per second by less than 1%.
@@ -44,9 +44,9 @@
 //! # Cost
 //!
 //! Without contention, taking permits costs one read and two writes. Sampling the server's clock adds one `sync`, one
-//! write and one read, on a handle's first use on each connection and then at most once a minute. Concurrent callers on
-//! one client share these requests, even if they use separate handles. While no permit is available, each waiting
-//! client reads once per permit. After the server's clock was set back, it reads once a second, or once per
+//! write and one or two reads, on a handle's first use on each connection and then at most once a minute. Concurrent
+//! callers on one client share these requests, even if they use separate handles. While no permit is available, each
+//! waiting client reads once per permit. After the server's clock was set back, it reads once a second, or once per
 //! `per / count` if that is longer.
 //!
 //! # Znode layout

@@ -263,6 +263,25 @@ async fn mismatched_compare_and_set_does_not_wait_for_writers_to_pause() -> Test
     Ok(())
 }
 
+/// Regression test: `set` was a compare-and-set, so it never finished if another client wrote once per round trip.
+#[tokio::test]
+async fn shared_value_set_does_not_conflict_with_other_writers() -> TestResult {
+    let (service, follower, proxy) = start_with_follower_proxy().await?;
+    let leader = service.members().ok_or("no ensemble")?.leader().await;
+    let on_leader = SharedValue::open(service.path("value"), 0).on(&service.client_at(leader).await?).await?;
+    let on_follower = SharedValue::open(service.path("value"), 0).on(&proxy.client().await?).await?;
+    service.lag(follower).await?;
+    on_leader.set(&1).await?;
+    let multis = proxy.request_count(OpCode::Multi);
+    let mut set = on_follower.set(&2).boxed();
+    assert!(poll!(&mut set).is_pending());
+    wait_for_requests(&proxy, OpCode::Multi, multis + 1).await?;
+    service.catch_up();
+    set.await?;
+    assert_eq!((on_follower.get().await?.value, proxy.request_count(OpCode::Multi)), (2, multis + 1));
+    Ok(())
+}
+
 /// Runs `call` once, and then `CALLERS` times concurrently while the replies to their `op` requests are lost. Returns
 /// the proxy that counted the requests.
 async fn lose_concurrent_replies<F>(op: OpCode, call: impl Fn(&Client, String) -> F) -> TestResult<FaultProxy>

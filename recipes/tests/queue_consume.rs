@@ -236,8 +236,20 @@ async fn session_expiry_cancels_the_handler_and_the_consumer_continues() -> Test
 /// as long as the queue had other items.
 #[tokio::test]
 async fn last_delivery_is_not_starved_by_prefetched_items() -> TestResult {
+    check_last_delivery_starts_after_its_wait(1, &[]).await
+}
+
+/// Regression test: an urgent item that arrived during that wait started first too. With a stream of urgent items, the
+/// consumer kept waiting for its handlers, and never delivered the returned item or any item behind it.
+#[tokio::test]
+async fn last_delivery_is_not_starved_by_urgent_items() -> TestResult {
+    check_last_delivery_starts_after_its_wait(0, &["urgent"]).await
+}
+
+/// Puts the `urgent` items while a consumer waits to run a last delivery alone, and checks that this delivery is next.
+async fn check_last_delivery_starts_after_its_wait(prefetch: usize, urgent: &[&str]) -> TestResult {
     let (service, client) = start_with_client().await?;
-    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).max_deliveries(2).prefetch(1);
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).max_deliveries(2).prefetch(prefetch);
     put(&queue, &["suspect"]).await?;
     let suspect = queue.take().await?;
     let item = suspect.item().to_owned();
@@ -256,6 +268,9 @@ async fn last_delivery_is_not_starved_by_prefetched_items() -> TestResult {
     let running = spawn(consumer.run());
     assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
     eventually("the item is handed back", czxid, |czxid: &Option<Zxid>| *czxid != created).await?;
+    for job in urgent {
+        queue.put(&(*job).to_owned()).priority(-1).await?;
+    }
     gate.add_permits(1);
     assert_eq!(soon("the next handler starts", starts.recv()).await?.as_deref(), Some("suspect"));
     running.abort();

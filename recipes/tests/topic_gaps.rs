@@ -1,9 +1,19 @@
 //! Tests that a `Topic` subscriber learns of every message that it did not receive.
 
-use crate::support::{PreloadedZnode, TestResult, start_with_client, start_with_proxy, wait_for_requests};
+use std::io;
+use std::sync::Arc;
+use std::task::Poll;
+
+use crate::support::{
+    PreloadedZnode, TestResult, TestService, spawn, start_with_client, start_with_proxy, wait_for_requests,
+};
 use crate::topic::next;
+use futures_util::{StreamExt, poll};
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::topic::{Topic, TopicRetentionPolicy, TopicStartPosition};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Mutex;
 
 async fn publish_all(topic: &Topic<i32>, numbers: std::ops::Range<i32>) -> TestResult {
     for number in numbers {
@@ -143,4 +153,43 @@ async fn gap_after_a_restore_is_reported() -> TestResult {
         assert_eq!((message.payload, message.missed, message.is_missed_exact), expected);
     }
     Ok(())
+}
+
+/// Relays one connection to `upstream`, and holds its requests back while `gate` is locked.
+async fn relay(listener: TcpListener, upstream: String, gate: Arc<Mutex<()>>) -> io::Result<()> {
+    let (mut requests, mut to_client) = listener.accept().await?.0.into_split();
+    let (mut replies, mut to_server) = TcpStream::connect(upstream).await?.into_split();
+    spawn(async move { tokio::io::copy(&mut replies, &mut to_client).await });
+    let mut buffer = vec![0; 1 << 16];
+    while let length @ 1.. = requests.read(&mut buffer).await? {
+        let _open = gate.lock().await;
+        to_server.write_all(&buffer[..length]).await?;
+    }
+    Ok(())
+}
+
+/// Regression test: a subscriber requested the 32 oldest messages per round trip. If retention deleted more than that
+/// in the same time, all reads missed, and the subscriber received neither messages nor a report of the gap.
+#[tokio::test]
+async fn subscriber_at_the_retention_limit_still_receives_messages() -> TestResult {
+    let service = TestService::server().await?;
+    let topic = Topic::<i32>::at(service.path("topic")).retention(TopicRetentionPolicy::Last(100));
+    let publisher = topic.clone().on(&service.client().await?);
+    publish_all(&publisher, 0..100).await?;
+    let (listener, gate) = (TcpListener::bind("127.0.0.1:0").await?, Arc::new(Mutex::new(())));
+    let distant = TestService::external(listener.local_addr()?.to_string());
+    spawn(relay(listener, service.hosts().to_owned(), Arc::clone(&gate)));
+    let client = distant.client().await?;
+    let mut subscription = topic.on(&client).subscribe(TopicStartPosition::Beginning).await?;
+    for _ in 0..6 {
+        let in_transit = gate.lock().await;
+        if let Poll::Ready(message) = poll!(tokio::task::unconstrained(subscription.next())) {
+            assert!(message.ok_or("the subscription ended")??.missed > 0);
+            return Ok(());
+        }
+        publish_all(&publisher, 0..40).await?;
+        drop(in_transit);
+        client.sync("/").await?;
+    }
+    Err("the subscriber received nothing".into())
 }

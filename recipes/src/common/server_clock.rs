@@ -26,8 +26,8 @@ struct ServerTimeSample {
 impl ServerTimeEstimator {
     /// Returns the server's time in Unix milliseconds, or `None` if the client's connection has no recent sample.
     ///
-    /// Apart from clock drift, the estimate is never ahead of the server, and lags by at most the latency of the reply
-    /// that provided the sample. A suspend of the machine adds to the lag, because it stops the monotonic clock. A long
+    /// Apart from clock drift, the estimate is never ahead of the server, and lags by at most the time that taking the
+    /// sample took. A suspend of the machine adds to the lag, because it stops the monotonic clock. A long
     /// suspend also ends the session, so a sample from another session is not used. Neither is a sample from an earlier
     /// connection: an election disconnects every client, and the new leader's clock may differ.
     pub(crate) fn now_ms(&self, client: &Client) -> Option<u64> {
@@ -37,8 +37,8 @@ impl ServerTimeEstimator {
             .then(|| sample.unix_ms + age.as_millis() as u64)
     }
 
-    /// Records a sample from a write that has just completed, or whose `mtime` is ahead of the estimate. Returns the
-    /// write's time in Unix milliseconds.
+    /// Records a sample from any client's write that has just completed, or whose `mtime` is ahead of the estimate.
+    /// Returns the write's time in Unix milliseconds.
     pub(crate) fn record_sample(&self, client: &Client, written: &Stat) -> u64 {
         let unix_ms = written.mtime.unsigned_abs();
         let sample = ServerTimeSample { unix_ms, at: Instant::now(), connection: connection_id(client) };

@@ -6,7 +6,7 @@ use menagerie_core::client::Client;
 use super::CounterByteLayout;
 use super::layout::overflow_error;
 use crate::common::error::Error;
-use crate::reliable_write::combined::BatchingCasRegister;
+use crate::reliable_write::combined::{BatchingCasRegister, CasBatchMode};
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
@@ -147,8 +147,13 @@ impl Counter {
     ) -> Result<Option<CounterUpdate>, Error> {
         let client = self.client().await?;
         let Counter { layout, without_receipts, parents, .. } = *self;
-        let register =
-            BatchingCasRegister { client, path: self.path.clone(), without_receipts, parents, sync_first: false };
+        let register = BatchingCasRegister {
+            client,
+            path: self.path.clone(),
+            without_receipts,
+            parents,
+            mode: CasBatchMode::Versioned,
+        };
         // A decode or overflow error only skips the write here. The last two lines repeat the computation and report
         // the error with the path.
         let apply = move |data: &Bytes| layout.encode("", next(layout.decode("", data).ok()?)?).ok();

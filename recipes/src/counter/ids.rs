@@ -59,7 +59,7 @@ impl IdAllocator {
 
     /// Returns the next ID, reserving a new chunk if necessary.
     ///
-    /// Concurrent callers wait for the same reservation.
+    /// Concurrent callers wait for the same reservation, which uses the client of the first one.
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the chunk size is 0.

@@ -114,6 +114,8 @@ struct QueueBacklogState {
     missed: BTreeSet<String>,
     /// The number of remaining takes for which contention is assumed.
     contended_takes: usize,
+    /// The item that the next pick returns if it is free, whatever its position.
+    preferred: Option<String>,
 }
 
 #[derive(Debug)]
@@ -181,6 +183,11 @@ impl QueueBacklogCache {
     /// Returns a future that resolves when the backlog may have changed. Create it before calling `pick`.
     pub(super) fn changed(&self) -> Notified<'_> {
         self.notifier.0.notified()
+    }
+
+    /// Makes the next pick return the item `name`, if it is free.
+    pub(super) fn prefer(&self, name: String) {
+        self.state().preferred = Some(name);
     }
 
     /// Discards the cached view, so the next `pick` lists the directories again.
@@ -330,9 +337,13 @@ impl QueueBacklogState {
             self.skipped.clear();
         }
         let excluded = [&self.claimed, &self.skipped, tried];
-        let mut free = index.free().filter(|key| excluded.iter().all(|names| !names.contains(key.name())));
-        let first = free.next()?;
-        let name = if self.contended_takes == 0 { first } else { pick_random(first, free) }.name().to_owned();
+        let is_allowed = |name: &str| excluded.iter().all(|names| !names.contains(name));
+        let preferred = self.preferred.take().filter(|name| index.is_free(name) && is_allowed(name));
+        let name = preferred.or_else(|| {
+            let mut free = index.free().filter(|key| is_allowed(key.name()));
+            let first = free.next()?;
+            Some(if self.contended_takes == 0 { first } else { pick_random(first, free) }.name().to_owned())
+        })?;
         self.contended_takes = self.contended_takes.saturating_sub(1);
         self.claimed.insert(name.clone());
         Some(name)

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use menagerie_core::wire::ErrorCode;
+use menagerie_core::wire::{ErrorCode, path};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::task::coop::unconstrained;
@@ -299,8 +299,9 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
             if has_waited {
                 return Ok(Some((delivery, slot)));
             }
-            // Prefetched items would otherwise start first after the wait, and this item would never get to run alone.
-            prefetcher.release_prefetched();
+            // Prefetched or urgent items would otherwise start first after the wait, and this item would never get to
+            // run alone.
+            prefetcher.restart_at(path::name(delivery.item()));
             // Do not hold the item while the other handlers finish, because one of them may crash.
             let kept = delivery.hand_back_or_keep().await.or_else(|error| ignore_loss(Err(error)).map(|()| None))?;
             let others = tokio::time::timeout(ISOLATION_TIMEOUT, self.acquire_slots(self.concurrency - 1)).await;

@@ -24,11 +24,13 @@ pub(super) struct QueueItemPrefetcher<T> {
     consumer: QueueItemTaker<T>,
     /// The pending claims, in queue order.
     claims: VecDeque<PendingQueueItemClaim<T>>,
+    /// The name of the item to deliver next, if it is free.
+    preferred: Option<String>,
 }
 
 impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
     pub(super) fn new(consumer: QueueItemTaker<T>) -> Self {
-        QueueItemPrefetcher { consumer, claims: VecDeque::new() }
+        QueueItemPrefetcher { consumer, claims: VecDeque::new(), preferred: None }
     }
 
     /// Waits for the next delivery. An item whose lock was lost in the meantime is released and skipped.
@@ -49,15 +51,20 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
         }
     }
 
-    /// Releases the prefetched items in the background, so that the next delivery is the first free item again.
-    pub(super) fn release_prefetched(&mut self) {
+    /// Releases the prefetched items in the background, and makes the item `name` the next delivery if it is free by
+    /// then.
+    pub(super) fn restart_at(&mut self, name: &str) {
         self.claims.clear();
+        self.preferred = Some(name.to_owned());
     }
 
     async fn next_in(&mut self, client: Client, stop: &ShutdownSignal) -> Result<Option<QueueDelivery<T>>, Error> {
         let consumer = self.consumer.clone();
         let _wait_label = wait_label(&client, "queue", &consumer.config.root);
         let backlog = consumer.shared_backlog.get_or_create(&consumer.config, &client);
+        if let Some(name) = self.preferred.take() {
+            backlog.prefer(name);
+        }
         while !stop.is_requested() {
             let mut changed = pin!(backlog.changed());
             changed.as_mut().enable();

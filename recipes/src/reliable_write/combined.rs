@@ -20,9 +20,19 @@ pub(crate) struct BatchingCasRegister {
     pub(crate) path: String,
     pub(crate) without_receipts: bool,
     pub(crate) parents: MissingParentPolicy,
-    /// Whether each batch begins with a sync. A recreated znode starts again at version 0, so the version check does
-    /// not always reject a deleted value that a lagging server returned.
-    pub(crate) sync_first: bool,
+    pub(crate) mode: CasBatchMode,
+}
+
+/// How the updates of a register depend on its current value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CasBatchMode {
+    /// A batch is written only if the version is unchanged.
+    Versioned,
+    /// Like `Versioned`, but each batch begins with a sync. A recreated znode starts again at version 0, so the version
+    /// check does not always reject a deleted value that a lagging server returned.
+    SyncFirst,
+    /// The updates ignore the current value, so they do not conflict with other clients' writes.
+    Overwrite,
 }
 
 #[derive(Clone)]
@@ -67,7 +77,7 @@ impl BatchingCasRegister {
     ) -> Result<Bytes, Error> {
         let update = &CasUpdate { initial, apply: Arc::new(apply) };
         let update_in = |session: Client| async move {
-            let options = format!("{} {:?}", self.without_receipts, self.parents);
+            let options = format!("{} {:?} {:?}", self.without_receipts, self.parents, self.mode);
             let start = |callers| BatchingCasRegister { client: session.clone(), ..self.clone() }.serve(callers);
             combiner::call(&session, &self.path, options, update.clone(), start).await
         };
@@ -83,8 +93,9 @@ impl BatchingCasRegister {
             // Use a new register for each batch. Unless `without_receipts` is set, a register detects a retry by a
             // marker znode that its write creates, so it would mistake a second write for a retry of the first.
             let mut register = ZnodeCasRegister::new(&self.client, &self.path, self.without_receipts, self.parents);
-            let mut batch = vec![oldest];
-            if let Err(error) = commit_batch(&mut register, &callers, &mut batch, self.sync_first).await {
+            register.ignores_version = self.mode == CasBatchMode::Overwrite;
+            let (mut batch, sync_first) = (vec![oldest], self.mode == CasBatchMode::SyncFirst);
+            if let Err(error) = commit_batch(&mut register, &callers, &mut batch, sync_first).await {
                 for id in batch {
                     callers.reply(id, Err(error.clone()));
                 }

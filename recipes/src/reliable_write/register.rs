@@ -20,6 +20,9 @@ pub(crate) struct ZnodeCasRegister<'a> {
     /// Makes each write exactly-once by creating a receipt child. `None` if receipts are disabled, in which case only
     /// the znode itself is written.
     once: Option<ExactlyOnceWrite<'a>>,
+    /// Whether a write replaces any version. This has no effect without receipts, because only the version then shows
+    /// whether a write with a lost reply may be repeated.
+    pub(crate) ignores_version: bool,
 }
 
 /// The outcome of a write whose reply was lost.
@@ -35,7 +38,7 @@ enum UnconfirmedCasOutcome {
 impl<'a> ZnodeCasRegister<'a> {
     pub(crate) fn new(client: &'a Client, path: &'a str, without_receipts: bool, parents: MissingParentPolicy) -> Self {
         let once = (!without_receipts).then(|| ExactlyOnceWrite::new(client, path));
-        ZnodeCasRegister { client, path, parents, once }
+        ZnodeCasRegister { client, path, parents, once, ignores_version: false }
     }
 
     /// Reads the value from the connected server, which may lag behind the leader. Returns `None` if the znode is
@@ -171,7 +174,8 @@ impl<'a> ZnodeCasRegister<'a> {
         let Some(once) = &mut self.once else {
             return self.compare_and_set_without_receipt(description, seen, data).await;
         };
-        match once.commit(description, |multi| multi.set_data(path, data.clone(), Version::Is(seen.version))).await {
+        let version = if self.ignores_version { Version::Any } else { Version::Is(seen.version) };
+        match once.commit(description, |multi| multi.set_data(path, data.clone(), version)).await {
             Ok(_) => Ok(true),
             Err(Error::Client(error)) if is_conflict(&error) => Ok(false),
             Err(error) => Err(error),

@@ -207,7 +207,7 @@ pub(super) async fn forward_to_channel<T>(
             Some(Err(error)) if !watcher.is_finished => {
                 warn!(path = watcher.path, %error, "cannot decode shared value; keeping the last value");
             }
-            Some(Err(error)) if error.is_session_over() => {}
+            Some(Err(Error::Client(error))) if error.is_closed() => {}
             Some(Err(error)) => {
                 warn!(path = watcher.path, %error, "cannot read shared value; watch it again to get further updates");
             }

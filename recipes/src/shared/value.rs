@@ -12,7 +12,7 @@ use super::versioned::{ValueRevision, VersionedValue, decode};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::reliable_write::combined::BatchingCasRegister;
+use crate::reliable_write::combined::{BatchingCasRegister, CasBatchMode};
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::binding::across_sessions;
@@ -77,7 +77,8 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
 
     /// Sets the value unconditionally, recreating the znode if it was deleted.
     ///
-    /// Concurrent calls through one client are combined, so that only the last value is written.
+    /// Concurrent calls through one client are combined, so that only the last value is written. Without receipts, the
+    /// write is a compare-and-set, which is retried for as long as other clients write first.
     ///
     /// # Errors
     /// Returns [`Error::Indeterminate`] if it is unknown whether the write was applied. See the [module
@@ -91,7 +92,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
             path: self.path.clone(),
             without_receipts,
             parents,
-            sync_first: false,
+            mode: CasBatchMode::Overwrite,
         };
         register.update(format!("setting {}", self.path), data.clone(), move |_| Some(data.clone())).await.map(drop)
     }

@@ -23,8 +23,11 @@ use crate::common::server_clock::created_at;
 use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::watch::child_tracker::{ChildChange, ChildZnodeTracker};
 
-/// The maximum number of message reads that are pipelined ahead of the subscriber.
+/// The number of message reads that are normally pipelined ahead of the subscriber.
 const READ_AHEAD: usize = 32;
+/// The limits up to which that number grows while retention deletes messages before they are read.
+const MAX_READ_AHEAD: usize = 1024;
+const MAX_READ_AHEAD_BYTES: usize = 32 << 20;
 
 /// A message received from a topic.
 ///
@@ -120,6 +123,10 @@ pub(super) struct TopicReader<T> {
     /// to the listed directory, and not to a recreated one.
     listed_at: Zxid,
     pending_reads: VecDeque<PendingTopicMessageRead>,
+    /// The number of reads that found their message deleted, since the reader was last up to date.
+    late_reads: usize,
+    /// The size of the largest message so far, in bytes.
+    max_message_bytes: usize,
     is_finished: bool,
 }
 
@@ -142,6 +149,8 @@ impl<T: Send + 'static> TopicReader<T> {
             next_created: 0,
             listed_at: Zxid(0),
             pending_reads: VecDeque::new(),
+            late_reads: 0,
+            max_message_bytes: 1,
             is_finished: false,
         };
         // Sync first, so that a lagging server cannot make an older message appear new.
@@ -184,7 +193,7 @@ impl<T: Send + 'static> TopicReader<T> {
 
     /// Reads the next known message, or else waits for a change. Returns `None` if there is nothing to deliver yet.
     async fn step(&mut self) -> Result<Option<Result<TopicMessage<T>, Error>>, client::Error> {
-        while self.pending_reads.len() < READ_AHEAD
+        while self.pending_reads.len() < self.read_ahead()
             && let Some((sequence, name)) = self.listed.pop_first()
         {
             if sequence >= self.next_read {
@@ -200,9 +209,14 @@ impl<T: Send + 'static> TopicReader<T> {
         if let Some(PendingTopicMessageRead { sequence, path, call }) = self.pending_reads.pop_front() {
             let (data, stat) = match await_or_retry(call, || self.client.get_data(&path)).await {
                 // The message was deleted before it was read. The next message reports it as missed.
-                Err(error) if error.is_no_node() => return Ok(None),
+                Err(error) if error.is_no_node() => {
+                    self.late_reads += 1;
+                    self.apply_events(&mut Context::from_waker(Waker::noop()));
+                    return Ok(None);
+                }
                 read => read?,
             };
+            self.max_message_bytes = self.max_message_bytes.max(data.len());
             // A watch event arrives before any reply that shows its change. If the message came from a recreated
             // directory, applying the events therefore makes the tracker stale.
             self.apply_events(&mut Context::from_waker(Waker::noop()));
@@ -212,7 +226,11 @@ impl<T: Send + 'static> TopicReader<T> {
         } else {
             poll_fn(|context| {
                 self.apply_events(context);
-                if self.names.is_stale() || !self.listed.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+                if self.names.is_stale() || !self.listed.is_empty() {
+                    return Poll::Ready(());
+                }
+                self.late_reads = 0;
+                Poll::Pending
             })
             .await;
         }
@@ -229,6 +247,13 @@ impl<T: Send + 'static> TopicReader<T> {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the number of reads to keep in flight. If retention deleted more messages than that per round trip,
+    /// every read would be too late, so the number grows with each such read.
+    fn read_ahead(&self) -> usize {
+        let limit = (MAX_READ_AHEAD_BYTES / self.max_message_bytes).clamp(READ_AHEAD, MAX_READ_AHEAD);
+        (READ_AHEAD + self.late_reads).min(limit)
     }
 
     fn apply_events(&mut self, context: &mut Context<'_>) {

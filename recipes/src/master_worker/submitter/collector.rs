@@ -34,6 +34,8 @@ pub(super) struct TaskDeleteRequest {
 pub(super) async fn read_statuses(client: &Client, mut requests: DrainOnDropReceiver<TaskOutcomeReadRequest>) {
     let (mut reader, mut batch) = (ZnodeBatchReader::new(), Vec::new());
     while requests.recv_many(&mut batch, MAX_READ_ITEMS).await > 0 {
+        // A caller that has timed out may be retrying further back in the channel.
+        batch.retain(|request| !request.reply.is_closed());
         let (paths, replies): (Vec<_>, Vec<_>) = batch.drain(..).map(|request| (request.path, request.reply)).unzip();
         let reads = reader.read_all(client, &paths).await.unwrap_or_else(|error| vec![Err(error); paths.len()]);
         for (reply, read) in replies.into_iter().zip(reads) {
@@ -111,4 +113,24 @@ async fn delete_batch(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::common::request_channel::request_channel;
+
+    /// Regression test: the outcome was still read for a caller that had timed out. Callers that retried then waited
+    /// behind their own abandoned reads, and timed out again.
+    #[tokio::test]
+    async fn outcome_is_not_read_for_a_cancelled_caller() {
+        let client = Client::builder().hosts("127.0.0.1:1").connect_lazily().unwrap();
+        let (sender, requests) = request_channel();
+        sender.send(TaskOutcomeReadRequest { path: "/status/a".to_owned(), reply: oneshot::channel().0 }).unwrap();
+        drop(sender);
+        assert!(read_statuses(&client, requests).now_or_never().is_some(), "a read is waiting for a server");
+    }
 }
