@@ -702,6 +702,16 @@ async fn sequential_create_works_after_a_copy_of_a_busy_directory() {
     }
 }
 
+/// Regression test: if the outcome of a copy was unknown, nothing said that its sequence counter was not restored.
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_copy_warns_about_its_sequence_counter() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    create_queue_without_its_head(&server, home.path());
+    let output = interrupted_output(&server, home.path(), "cp /q /copy", OpCode::Multi, 1).await;
+    let messages = ["sequential creates in /copy can fail", "may or may not have been applied"];
+    assert!(messages.iter().all(|message| stderr(&output).contains(message)), "{output:?}");
+}
+
 /// Regression test: `import` waited for each `setACL` before it sent the next one.
 #[tokio::test(flavor = "multi_thread")]
 async fn import_pipelines_its_acl_changes() {

@@ -91,14 +91,12 @@ impl IdAllocator {
             }
         };
         client.spawn(task.in_current_span());
-        match receiver.await {
-            Ok(id) => id,
-            // The task is dropped when the client ends. Another attempt returns the client's error.
-            Err(_) => {
-                let _reserving = self.reserved.reserving.lock().await;
-                self.reserved.take_or_reserve(&self.counter.clone().on(&client), chunk).await
-            }
+        if let Ok(id) = receiver.await {
+            return id;
         }
+        // The task is dropped when the client ends. Another attempt returns the client's error.
+        let _reserving = self.reserved.reserving.lock().await;
+        self.reserved.take_or_reserve(&self.counter.clone().on(&client), chunk).await
     }
 }
 

@@ -114,7 +114,7 @@ struct QueueBacklogState {
     missed: BTreeSet<String>,
     /// The number of remaining takes for which contention is assumed.
     contended_takes: usize,
-    /// The item that the next pick returns if it is free, whatever its position.
+    /// The item that the next pick returns if it is free, even if other items come before it.
     preferred: Option<String>,
 }
 

@@ -25,7 +25,8 @@ use crate::watch::child_tracker::{ChildChange, ChildZnodeTracker};
 
 /// The number of message reads that are normally pipelined ahead of the subscriber.
 const READ_AHEAD: usize = 32;
-/// The limits up to which that number grows while retention deletes messages before they are read.
+/// The limits up to which that number grows while retention deletes messages before they are read. The byte limit
+/// assumes that the next messages are as large as recent ones.
 const MAX_READ_AHEAD: usize = 1024;
 const MAX_READ_AHEAD_BYTES: usize = 32 << 20;
 
@@ -123,9 +124,9 @@ pub(super) struct TopicReader<T> {
     /// to the listed directory, and not to a recreated one.
     listed_at: Zxid,
     pending_reads: VecDeque<PendingTopicMessageRead>,
-    /// The number of reads that found their message deleted, since the reader was last up to date.
+    /// By how many the reads that found their message deleted outnumber the later successful ones.
     late_reads: usize,
-    /// The size of the largest message so far, in bytes.
+    /// The size in bytes of the largest recent message. It decays with each read.
     max_message_bytes: usize,
     is_finished: bool,
 }
@@ -207,6 +208,7 @@ impl<T: Send + 'static> TopicReader<T> {
             }
         }
         if let Some(PendingTopicMessageRead { sequence, path, call }) = self.pending_reads.pop_front() {
+            self.max_message_bytes -= self.max_message_bytes / 16;
             let (data, stat) = match await_or_retry(call, || self.client.get_data(&path)).await {
                 // The message was deleted before it was read. The next message reports it as missed.
                 Err(error) if error.is_no_node() => {
@@ -216,6 +218,7 @@ impl<T: Send + 'static> TopicReader<T> {
                 }
                 read => read?,
             };
+            self.late_reads = self.late_reads.saturating_sub(1);
             self.max_message_bytes = self.max_message_bytes.max(data.len());
             // A watch event arrives before any reply that shows its change. If the message came from a recreated
             // directory, applying the events therefore makes the tracker stale.
@@ -226,11 +229,7 @@ impl<T: Send + 'static> TopicReader<T> {
         } else {
             poll_fn(|context| {
                 self.apply_events(context);
-                if self.names.is_stale() || !self.listed.is_empty() {
-                    return Poll::Ready(());
-                }
-                self.late_reads = 0;
-                Poll::Pending
+                if self.names.is_stale() || !self.listed.is_empty() { Poll::Ready(()) } else { Poll::Pending }
             })
             .await;
         }

@@ -6,6 +6,7 @@
 //! before the copy is complete, nor after its data has changed or it has got a new child.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use menagerie_core::client::{Client, CreateOptions, Error, MultiBuilder, Version};
 use menagerie_core::wire::quota::LIMITS_NODE;
@@ -30,6 +31,8 @@ const MAX_FINISH_BATCH_BYTES: usize = 48 << 10;
 const OVERHEAD_BYTES: usize = 32;
 /// Maximum size of a subtree that can be copied or moved, in bytes. The whole subtree is held in memory.
 const MAX_SUBTREE_BYTES: usize = 256 << 20;
+/// How long a failed command waits for a server to restore the copy's counters. This delays its error message.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Copies the subtree at `from` to `to`, and deletes the source if `is_move` is set.
 pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) -> Result<(), ShellExecutionError> {
@@ -122,25 +125,28 @@ impl SubtreeCopyJob<'_> {
     async fn write(&self, znodes: &[ZnodeContents]) -> Result<(), ShellExecutionError> {
         let steps: Vec<ZnodeCopyOp<'_>> =
             znodes.iter().map(ZnodeCopyOp::Create).chain(znodes.iter().rev().map(ZnodeCopyOp::Finish)).collect();
-        let (mut done, mut outcome) = (0, Ok(()));
+        let mut done = 0;
         for batch in self.batches(&steps) {
             let progress = self.progress(done, znodes.len());
-            outcome = match self.commit(batch).await {
-                Ok(None) => Ok(()),
-                Ok(Some(path)) => Err(self.refused(&format!("another client changed {path}\n  {progress}"))),
-                Err(error) => Err(self.failed(&error, batch, &progress)),
+            let (failure, may_have_applied) = match self.commit(batch).await {
+                Ok(None) => {
+                    done += batch.len();
+                    continue;
+                }
+                Ok(Some(path)) => (self.refused(&format!("another client changed {path}\n  {progress}")), false),
+                Err(error) => (self.failed(&error, batch, &progress), error.may_have_applied()),
             };
-            if outcome.is_err() {
-                break;
+            // A complete copy remains after a failure, so it must be usable.
+            if done >= znodes.len() {
+                let synced = tokio::time::timeout(RECONNECT_TIMEOUT, self.client.sync(self.to)).await;
+                self.restore_counters(znodes, matches!(synced, Ok(Ok(())))).await;
+            } else if may_have_applied && done + batch.len() >= znodes.len() {
+                self.restore_counters(znodes, false).await;
             }
-            done += batch.len();
+            return Err(failure);
         }
-        // A complete copy remains after a failure, so it must be usable.
-        if done >= znodes.len() {
-            let is_connected = matches!(outcome, Ok(()) | Err(ShellExecutionError::Refused(_)));
-            self.restore_counters(znodes, is_connected).await;
-        }
-        outcome
+        self.restore_counters(znodes, true).await;
+        Ok(())
     }
 
     /// Splits `steps` into transactions.
@@ -163,8 +169,7 @@ impl SubtreeCopyJob<'_> {
     }
 
     /// Restores the sequence counters that would otherwise repeat the number of a copied child. A failure is only a
-    /// warning, because the znodes have been copied. Unless `is_connected` is set, only warns, because waiting for a
-    /// server would hold back the error that describes the state of the tree.
+    /// warning, because the znodes have been copied. Unless `is_connected` is set, only warns.
     async fn restore_counters(&self, znodes: &[ZnodeContents], is_connected: bool) {
         // The source's Stat also counts children that were deleted during the walk, or created after the listing.
         let mut copied_children: BTreeMap<&str, u32> = BTreeMap::new();
