@@ -236,7 +236,7 @@ async fn conflicting_clock_sample_is_not_repeated() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let limit = |client| RateLimit::at(service.path("limit"), 1, HOUR).on(&client);
     limit(client).acquire().await?;
-    let limits = Vec::from_iter(try_join_all((0..CLIENTS).map(|_| proxy.client())).await?.into_iter().map(limit));
+    let limits: Vec<_> = try_join_all((0..CLIENTS).map(|_| proxy.client())).await?.into_iter().map(limit).collect();
     let before = proxy.request_count(OpCode::SetData);
     assert_eq!(try_join_all(limits.iter().map(RateLimit::try_acquire)).await?, [false; CLIENTS]);
     assert_eq!(proxy.request_count(OpCode::SetData) - before, CLIENTS);
