@@ -735,7 +735,7 @@ async fn import_pipelines_its_acl_changes() {
             }
         }
     };
-    let output = proxied_output(home.path(), "import a.jsonl /b", |listener| hold_first_until_second(listener)).await;
+    let output = proxied_output(home.path(), "import a.jsonl /b", hold_first_until_second).await;
     assert!(output.status.success(), "{output:?}");
     assert_exit_code(&server, home.path(), "set /b/x denied", 1);
 }
