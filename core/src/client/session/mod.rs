@@ -364,8 +364,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
 
     /// Appends the next batch to `out`: control bytes first, then queued requests in order.
     pub(super) fn transmit(&mut self, now: TimeSinceSessionStart, out: &mut BytesMut) {
-        // A queued auth request does not set this flag, because ZooKeeper does not renew the session for it.
-        let mut is_heartbeat = !self.control.is_empty();
+        let has_control = !self.control.is_empty();
         out.extend_from_slice(&self.control);
         self.control.clear();
         if let ClientConnectionPhase::Up { last_sent, .. } = &mut self.connection_state {
@@ -381,7 +380,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
                     self.pending_control.auths.push_back(index);
                 } else {
                     self.pending.write(request, now, out);
-                    (is_heartbeat, self.pending_control.needs_confirmation) = (true, false);
+                    self.pending_control.needs_confirmation = false;
                 }
             }
             // This ping goes last, because a server that requires authentication refuses it ahead of the credentials.
@@ -389,9 +388,11 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
                 out.extend_from_slice(&encode_frame(xid::PING, OpCode::Ping, &EmptyRecord));
                 self.pending_control.pings.push_back(self.established_at);
             }
-            if is_heartbeat {
-                *last_sent = now;
-            }
+            // A request postpones the next ping only while no older one is unanswered. A server that delays requests
+            // answers pings ahead of them, and only a recent reply shows that the session is alive. Auth requests do
+            // not count, because ZooKeeper does not renew the session for them.
+            let heartbeat = if has_control { Some(now) } else { self.pending.oldest_sent_at() };
+            *last_sent = heartbeat.map_or(*last_sent, |sent_at| sent_at.max(*last_sent));
             self.release_unsent_watches(dropped);
         }
     }

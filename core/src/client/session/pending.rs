@@ -93,6 +93,11 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
         self.outstanding.push_back(OutstandingRequest { xid, sent_at: now, write, special, responder, watch });
     }
 
+    /// Returns when the oldest outstanding request was sent.
+    pub(crate) fn oldest_sent_at(&self) -> Option<TimeSinceSessionStart> {
+        self.outstanding.front().map(|request| request.sent_at)
+    }
+
     /// Pops the oldest outstanding request if it has this xid. `None` means that the reply is out of order.
     pub(crate) fn take_matching(&mut self, xid: i32) -> Option<OutstandingRequest<T, W>> {
         if self.outstanding.front()?.xid != xid {

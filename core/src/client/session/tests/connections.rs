@@ -47,6 +47,24 @@ fn a_ping_goes_out_after_a_third_of_the_timeout_without_requests() {
     assert_eq!(harness.ops(), []);
 }
 
+/// Regression test: a client that kept sending never pinged. If a rate limit delayed its requests by a session timeout,
+/// no reply proved that the session was alive, so its locks were reported as lost.
+#[test]
+fn busy_client_pings_only_while_its_requests_are_delayed() {
+    for is_delayed in [false, true] {
+        let (mut harness, mut pings) = (ClientSessionHarness::connected(1), 0);
+        for xid in 1..=5 {
+            harness.read();
+            pings += harness.ops().iter().filter(|op| **op == OpCode::Ping).count();
+            harness.advance(TIMEOUT / 8);
+            if !is_delayed {
+                harness.reply(xid, 1, ErrorCode::NoNode.code());
+            }
+        }
+        assert_eq!(pings, usize::from(is_delayed));
+    }
+}
+
 #[test]
 fn reconnects_after_two_thirds_of_the_timeout_without_data() {
     let mut harness = ClientSessionHarness::connected(2);

@@ -279,10 +279,13 @@ impl ClientConnection {
         // If this iteration has used up its budget, the next one may start without reading pings from the socket. So
         // count progress on the client's requests as a session heartbeat. Sending watch events does not count, because
         // it does not show that the client is alive.
-        if self.pipeline.must_yield() && backlog != (self.pipeline.pending_count(), self.host.input.len()) {
+        let has_progressed = backlog != (self.pipeline.pending_count(), self.host.input.len());
+        if self.pipeline.must_yield() && has_progressed {
             self.record_heartbeat();
         }
-        if self.host.scheduler.is_stalled(self.host.now_ms) {
+        // Watch events can use up every iteration's budget for a long time, and then no request is taken.
+        let is_sending_events = self.pipeline.must_yield() && !has_progressed && !self.pipeline.is_closing();
+        if self.host.scheduler.is_stalled(self.host.now_ms) || (is_sending_events && self.has_required_auth()) {
             self.answer_pings();
         }
         self.send_to_replica();

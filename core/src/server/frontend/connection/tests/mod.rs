@@ -587,6 +587,19 @@ pub(super) async fn wait_until(condition: impl Fn() -> bool) {
 
 /// Regression test: after a full queue dropped an event, later events and replies were still sent. The client then had
 /// a newer zxid, so `setWatches` did not report the missed change.
+/// Regression test: while watch events arrived as fast as the client read them, its pings were not answered, so it
+/// considered its locks lost.
+#[test]
+fn ping_is_answered_during_a_backlog_of_events() {
+    let (mut connection, handle, _events) = default_connection();
+    connection.host.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
+    for _ in 0..2 {
+        handle.queue(ConnectionOutboxMessage::Event(request(-1, OpCode::Ping, &vec![0; 256 << 10])));
+    }
+    connection.iterate(None);
+    assert_eq!(output_xids(&mut connection), [-1, -2]);
+}
+
 #[test]
 fn nothing_is_sent_after_a_dropped_event() {
     let (mut connection, handle, _events) = default_connection();
