@@ -12,7 +12,7 @@ const FEATURES: usize = 79;
 const COLUMNS: usize = 7;
 
 /// A row of the comparison table.
-struct BookComparisonTableRow {
+struct FeatureComparisonRow {
     number: usize,
     /// The answers for Curator, Kazoo, etcd and kezhuw: `Y`, `P`, `N` or `–`, or `None` if a cell has no answer.
     peers: Vec<Option<char>>,
@@ -98,7 +98,7 @@ fn after_something_else() {}
     assert_eq!(tests(text), BTreeSet::from(["plain", "of_tokio", "indented_and"].map(str::to_owned)));
 }
 
-fn rows(page: &str) -> Result<Vec<BookComparisonTableRow>> {
+fn rows(page: &str) -> Result<Vec<FeatureComparisonRow>> {
     let mut rows = Vec::new();
     for line in page.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |")) {
         let cells: Vec<_> = line.split(" | ").collect();
@@ -108,12 +108,7 @@ fn rows(page: &str) -> Result<Vec<BookComparisonTableRow>> {
         }
         let peers = cells[2..COLUMNS - 1].iter().map(|cell| answer(cell)).collect();
         let menagerie = cells[COLUMNS - 1];
-        rows.push(BookComparisonTableRow {
-            number,
-            peers,
-            menagerie: answer(menagerie),
-            tests: cited_tests(menagerie),
-        });
+        rows.push(FeatureComparisonRow { number, peers, menagerie: answer(menagerie), tests: cited_tests(menagerie) });
     }
     Ok(rows)
 }

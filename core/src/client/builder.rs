@@ -270,7 +270,7 @@ impl ClientBuilder {
     ///
     /// ```
     /// use std::sync::Arc;
-    /// use menagerie_core::client::{Client, Connect, ConnectFuture, Duplex};
+    /// use menagerie_core::client::{Client, Connect, OpenStreamFuture, Duplex};
     /// use menagerie_core::wire::HostPort;
     /// use tokio::net::TcpStream;
     ///
@@ -279,7 +279,7 @@ impl ClientBuilder {
     /// struct Proxy(String);
     ///
     /// impl Connect for Proxy {
-    ///     fn connect(&self, _host: HostPort) -> ConnectFuture {
+    ///     fn connect(&self, _host: HostPort) -> OpenStreamFuture {
     ///         let stream = TcpStream::connect(self.0.clone());
     ///         Box::pin(async { Ok(Box::new(stream.await?) as Box<dyn Duplex>) })
     ///     }

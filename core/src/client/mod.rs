@@ -64,7 +64,7 @@ pub use error::connect_failure::{ConnectFailure, HostConnectFailure};
 pub use error::unavailable::{ClientUnavailableReason, ClientWaitLabelGuard};
 pub use event::{WatchedEvent, WatchedEventKind};
 pub use handle::{Client, WeakClient};
-pub use net::connector::{Connect, ConnectFuture, Duplex};
+pub use net::connector::{Connect, Duplex, OpenStreamFuture};
 pub use net::hosts::{CONNECT_VARIABLE, DEFAULT_HOSTS};
 pub use ops::membership::ReconfigBuilder;
 pub use ops::multi::{MultiBuilder, MultiOpOutcome, MultiReadBuilder, MultiReadOutcome};

@@ -23,7 +23,7 @@ const MIN_HEAVY_RATE: f64 = 1000.0;
 const OUTLIER_FACTOR: f64 = 4.0;
 /// The minimum number of watch events per second about one path that can count as a storm.
 const MIN_STORM_RATE: f64 = 500.0;
-/// The number of watch events per write from which they can count as a storm.
+/// The minimum number of watch events per write that can count as a storm.
 const MIN_STORM_FAN_OUT: f64 = 10.0;
 /// The median fsync time from which a disk is slow if another member's disk is [`DISK_FACTOR`] times as fast, in
 /// milliseconds.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use menagerie_core::client::{
-    Client, Connect, ConnectFuture, Duplex, Error, SessionCredentials, SessionState, Version, WatchedEventKind,
+    Client, Connect, Duplex, Error, OpenStreamFuture, SessionCredentials, SessionState, Version, WatchedEventKind,
 };
 use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{AuthPacket, MultiResponse, MultiResult, WatchableReadRequest, WatcherEvent, xid};
@@ -213,7 +213,7 @@ async fn only_connect_fails_if_the_session_to_resume_has_expired() {
 struct InMemoryConnector(tokio::sync::mpsc::UnboundedSender<DuplexStream>);
 
 impl Connect for InMemoryConnector {
-    fn connect(&self, _host: HostPort) -> ConnectFuture {
+    fn connect(&self, _host: HostPort) -> OpenStreamFuture {
         let (client_end, server_end) = tokio::io::duplex(1 << 16);
         self.0.send(server_end).unwrap();
         Box::pin(async { Ok(Box::new(client_end) as Box<dyn Duplex>) })

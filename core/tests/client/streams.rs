@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use menagerie_core::client::{Client, Connect, ConnectFuture, Duplex};
+use menagerie_core::client::{Client, Connect, Duplex, OpenStreamFuture};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::jute::{Decode, JuteReader};
 use menagerie_core::wire::proto::{RequestHeader, xid};
@@ -36,7 +36,7 @@ struct BufferingStream {
 }
 
 impl Connect for BufferingConnector {
-    fn connect(&self, host: HostPort) -> ConnectFuture {
+    fn connect(&self, host: HostPort) -> OpenStreamFuture {
         self.attempts.lock().unwrap().push(host.to_string());
         let fails = self.fails.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
         let server = self.server;
@@ -106,7 +106,7 @@ async fn client_works_over_a_custom_connector() {
 struct SingleStreamConnector(Mutex<Option<DuplexStream>>);
 
 impl Connect for SingleStreamConnector {
-    fn connect(&self, _: HostPort) -> ConnectFuture {
+    fn connect(&self, _: HostPort) -> OpenStreamFuture {
         let stream = self.0.lock().unwrap().take().map(|stream| Box::new(stream) as Box<dyn Duplex>);
         Box::pin(std::future::ready(stream.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionRefused))))
     }

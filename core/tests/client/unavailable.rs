@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use menagerie_core::client::{
-    Client, ClientBuilder, ClientUnavailableReason, Connect, ConnectFailure, ConnectFuture, Duplex, SessionState,
+    Client, ClientBuilder, ClientUnavailableReason, Connect, ConnectFailure, Duplex, OpenStreamFuture, SessionState,
 };
 use menagerie_core::wire::jute::{Decode, JuteReader};
 use menagerie_core::wire::proto::{ConnectRequest, RequestHeader, StatResponse, xid};
@@ -46,7 +46,7 @@ const HEALTHY: FakeEnsembleState = FakeEnsembleState { is_up: true, zxid: 0x57, 
 struct FakeEnsembleConnector(watch::Sender<FakeEnsembleState>);
 
 impl Connect for FakeEnsembleConnector {
-    fn connect(&self, _host: HostPort) -> ConnectFuture {
+    fn connect(&self, _host: HostPort) -> OpenStreamFuture {
         let service = self.0.subscribe();
         Box::pin(async {
             if !service.borrow().is_up {
@@ -327,7 +327,7 @@ async fn longest_session_timeout_survives_an_outage() {
 struct SlowConnector(Arc<FakeEnsembleConnector>);
 
 impl Connect for SlowConnector {
-    fn connect(&self, host: HostPort) -> ConnectFuture {
+    fn connect(&self, host: HostPort) -> OpenStreamFuture {
         let opened = self.0.connect(host);
         Box::pin(async {
             tokio::time::sleep(Duration::from_secs(5)).await;
@@ -357,7 +357,7 @@ struct BrokenFirstHostConnector {
 }
 
 impl Connect for BrokenFirstHostConnector {
-    fn connect(&self, host: HostPort) -> ConnectFuture {
+    fn connect(&self, host: HostPort) -> OpenStreamFuture {
         let (is_broken, hangs, healthy) = (host.port == 1, self.hangs, self.servers.connect(host));
         Box::pin(async move {
             if !is_broken {

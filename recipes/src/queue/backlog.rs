@@ -129,7 +129,8 @@ struct CachedQueueView {
 /// The result of searching the backlog for a free item.
 pub(super) enum QueueItemSearchResult {
     Item(QueueItemReservation),
-    /// No item is free. Holds the time until a delayed item is due or the locks must be listed again, if either is.
+    /// No item is free. Holds the time until the next delayed item is due or the locks must be listed again, or `None`
+    /// if neither is pending.
     Nothing(Option<Duration>),
 }
 

@@ -48,7 +48,8 @@ enum QueueScanOutcome<T> {
     Item(Box<QueueDelivery<T>>),
     /// Some items appeared to be free, but none could be claimed.
     AllMissed,
-    /// No item is free. Holds the time until a delayed item is due or the locks must be listed again, if either is.
+    /// No item is free. Holds the time until the next delayed item is due or the locks must be listed again, or `None`
+    /// if neither is pending.
     Nothing(Option<Duration>),
 }
 

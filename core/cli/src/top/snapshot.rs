@@ -32,17 +32,17 @@ pub(super) struct EnsembleOverview<'a> {
     pub(super) notes: Vec<String>,
     pub(super) members: &'a [PolledMemberStatus],
     window: TrafficRankingPeriod,
-    pub(super) clients: Vec<MemberReportEntry<&'a SessionTrafficReport>>,
+    pub(super) clients: Vec<ReportItemWithMemberId<&'a SessionTrafficReport>>,
     pub(super) identities: Vec<IdentityTrafficReport>,
     pub(super) paths: Vec<PathTrafficReport>,
     /// The slow requests of all members, newest first.
-    pub(super) slow_requests: Vec<MemberReportEntry<&'a SlowRequest>>,
+    pub(super) slow_requests: Vec<ReportItemWithMemberId<&'a SlowRequest>>,
     pub(super) locks: Vec<ContendedLockReport>,
 }
 
 /// An entry of one member's report, such as a client or a slow request, with that member's id.
 #[derive(Debug, Serialize)]
-pub(super) struct MemberReportEntry<T> {
+pub(super) struct ReportItemWithMemberId<T> {
     pub(super) member: Option<i64>,
     #[serde(flatten)]
     pub(super) entry: T,
@@ -55,8 +55,8 @@ impl<'a> EnsembleOverview<'a> {
         for &report in &reports {
             let (member, ranking) =
                 (report.id, if window == TrafficRankingPeriod::Short { &report.short } else { &report.long });
-            clients.extend(ranking.clients.iter().map(|entry| MemberReportEntry { member, entry }));
-            slow_requests.extend(report.slow_requests.iter().map(|entry| MemberReportEntry { member, entry }));
+            clients.extend(ranking.clients.iter().map(|entry| ReportItemWithMemberId { member, entry }));
+            slow_requests.extend(report.slow_requests.iter().map(|entry| ReportItemWithMemberId { member, entry }));
             rankings.push(ranking);
         }
         clients.sort_by(|a, b| b.entry.rates.messages_per_s().total_cmp(&a.entry.rates.messages_per_s()));

@@ -34,7 +34,7 @@ pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 
 /// A future that opens a stream. Dropping it cancels the attempt.
-pub type ConnectFuture = Pin<Box<dyn Future<Output = io::Result<Box<dyn Duplex>>> + Send>>;
+pub type OpenStreamFuture = Pin<Box<dyn Future<Output = io::Result<Box<dyn Duplex>>> + Send>>;
 
 /// A custom transport that replaces TCP, such as a tunnel or a simulated network. See [`ClientBuilder::connector`].
 ///
@@ -47,7 +47,7 @@ pub trait Connect: fmt::Debug + Send + Sync {
     /// the next host in parallel and uses the first stream that opens. Attempts to other hosts continue until the
     /// session is established. Report a name that cannot be resolved as [`io::ErrorKind::NotFound`]. An attempt is
     /// cancelled after 30 seconds at the latest.
-    fn connect(&self, host: HostPort) -> ConnectFuture;
+    fn connect(&self, host: HostPort) -> OpenStreamFuture;
 }
 
 /// A client's transport, TLS and SASL configuration for opening connections.

@@ -1,8 +1,8 @@
 //! Decides whether a connecting peer may act as the server whose id it claims.
 //!
 //! A trusted certificate proves only that the CA knows the peer, and the same CA may sign the certificates of clients.
-//! So if members must authenticate, the id must also be listed. If client hostname verification is on, the certificate
-//! must also belong to that server's host.
+//! So if members must authenticate, the id must also be in the member list or in `quorum.allowedObservers`. If client
+//! hostname verification is on, the certificate must also belong to that server's host.
 
 use std::io;
 use std::net::IpAddr;

@@ -66,7 +66,8 @@ struct CommittedChildZnodeCounts {
 }
 
 impl LeaderSnapshotLineageCheck<'_> {
-    /// Compares two versions of one znode. Returns `None` if they conflict.
+    /// Compares this member's znode with the same znode in the leader's snapshot, and queues their shared children.
+    /// Returns the counts of the committed children of `own`, or `None` if the snapshot contradicts a committed change.
     fn compare(&mut self, own: &StoredNode, other: &StoredNode) -> Option<CommittedChildZnodeCounts> {
         let (own_stat, other_stat, committed) = (own.stat(), other.stat(), self.committed);
         let is_data_unchanged = own_stat.mzxid <= committed && other_stat.mzxid <= committed;

@@ -183,9 +183,9 @@ impl FailedElectionTracker {
 
     /// Ends a round that produced no leader. `vote` was its best vote, and `is_own` says whether it names this member.
     ///
-    /// The round counts as a failure of its candidate only if it lasted at least half of `min_turn_ms`, the time that a
-    /// candidate initially gets in a fallback election. A candidate that raised its rank fails even if it saw no
-    /// quorum, because members that it cannot see may have voted for it.
+    /// The candidate has failed only if its turn lasted at least half of `min_turn_ms`, the time that a candidate
+    /// initially gets in a fallback election. A turn normally starts when a quorum is LOOKING. A fallback vote starts
+    /// it without a quorum, because members that this one cannot see may have voted for the candidate.
     pub(super) fn abandon_round(&mut self, now_ms: u64, vote: &ElectionVote, is_own: bool) {
         self.looking.clear();
         self.quorum_since_ms = None;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use bytes::BytesMut;
-use menagerie_core::client::{Connect, ConnectFuture, Duplex};
+use menagerie_core::client::{Connect, Duplex, OpenStreamFuture};
 use menagerie_core::replica::ConnId;
 use menagerie_core::wire::HostPort;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -92,7 +92,7 @@ struct SimNetworkConnector {
 
 impl Connect for SimNetworkConnector {
     /// Connects to the member whose number, starting at 1, is the port.
-    fn connect(&self, host: HostPort) -> ConnectFuture {
+    fn connect(&self, host: HostPort) -> OpenStreamFuture {
         let (network, client, member) = (self.network.clone(), self.client, SimMemberIndex::from(host.port) - 1);
         Box::pin(async move {
             let id = {

@@ -127,7 +127,7 @@ pub enum ServerSimEvent {
 pub struct ServerSimState {
     pub(super) clients: SimClients,
     pub(super) operator: SimReconfigClient,
-    pub(super) trees: trees::SimTreeTransferState,
+    pub(super) trees: trees::SimSnapshotTransfersAndTreeFault,
     /// Number of expired sessions.
     pub(super) expired: usize,
     /// Number of times that a running member rebuilt its state from disk.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use menagerie_core::client::{Client, Connect, ConnectFuture, CreateOptions, Duplex, Error};
+use menagerie_core::client::{Client, Connect, CreateOptions, Duplex, Error, OpenStreamFuture};
 use menagerie_core::security::tls::TlsConfig;
 use menagerie_core::wire::{Acl, CreateMode, HostPort, Perms};
 use menagerie_integration::TestResult;
@@ -180,7 +180,7 @@ async fn kazoo_recipes_work_over_tls() -> TestResult {
 struct SourceAddressConnector(SocketAddr);
 
 impl Connect for SourceAddressConnector {
-    fn connect(&self, host: HostPort) -> ConnectFuture {
+    fn connect(&self, host: HostPort) -> OpenStreamFuture {
         let from = self.0;
         Box::pin(async move {
             let socket = TcpSocket::new_v4()?;

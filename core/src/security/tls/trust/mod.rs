@@ -140,7 +140,8 @@ impl TrustStore {
             .is_some_and(|first| named.any(|other| other.subject_public_key_info != first.subject_public_key_info))
     }
 
-    /// Fails if any list revokes a certificate in `path`. This is required in addition to the revocation options.
+    /// Fails if any revocation list revokes a certificate in `path`. The check in `webpki` is not enough, because it is
+    /// not given the lists of CAs that share a name.
     fn check_all_lists(&self, path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
         if self.is_revoked(path.end_entity()) || path.intermediate_certificates().any(|ca| self.is_revoked(ca)) {
             Err(webpki::Error::CertRevoked)
