@@ -181,15 +181,17 @@ async fn subscriber_at_the_retention_limit_still_receives_messages() -> TestResu
     spawn(relay(listener, service.hosts().to_owned(), Arc::clone(&gate)));
     let client = distant.client().await?;
     let mut subscription = topic.on(&client).subscribe(TopicStartPosition::Beginning).await?;
-    for _ in 0..6 {
+    let mut received = [0; 14];
+    for count in &mut received {
         let in_transit = gate.lock().await;
-        if let Poll::Ready(message) = poll!(tokio::task::unconstrained(subscription.next())) {
-            assert!(message.ok_or("the subscription ended")??.missed > 0);
-            return Ok(());
+        while let Poll::Ready(message) = poll!(tokio::task::unconstrained(subscription.next())) {
+            message.ok_or("the subscription ended")??;
+            *count += 1;
         }
         publish_all(&publisher, 0..40).await?;
         drop(in_transit);
         client.sync("/").await?;
     }
-    Err("the subscriber received nothing".into())
+    assert!(received[4..].iter().sum::<usize>() >= 360, "of 40 messages per round trip: {received:?}");
+    Ok(())
 }

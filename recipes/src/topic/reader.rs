@@ -124,9 +124,9 @@ pub(super) struct TopicReader<T> {
     /// to the listed directory, and not to a recreated one.
     listed_at: Zxid,
     pending_reads: VecDeque<PendingTopicMessageRead>,
-    /// By how many the reads that found their message deleted outnumber the later successful ones.
+    /// The number of reads that found their message deleted. It decreases while all known messages are requested.
     late_reads: usize,
-    /// The size in bytes of the largest recent message. It decays with each read.
+    /// The size in bytes of the largest recent message. It decays with each message.
     max_message_bytes: usize,
     is_finished: bool,
 }
@@ -208,18 +208,19 @@ impl<T: Send + 'static> TopicReader<T> {
             }
         }
         if let Some(PendingTopicMessageRead { sequence, path, call }) = self.pending_reads.pop_front() {
-            self.max_message_bytes -= self.max_message_bytes / 16;
             let (data, stat) = match await_or_retry(call, || self.client.get_data(&path)).await {
                 // The message was deleted before it was read. The next message reports it as missed.
                 Err(error) if error.is_no_node() => {
-                    self.late_reads += 1;
+                    self.late_reads = MAX_READ_AHEAD.min(self.late_reads + 1);
                     self.apply_events(&mut Context::from_waker(Waker::noop()));
                     return Ok(None);
                 }
                 read => read?,
             };
-            self.late_reads = self.late_reads.saturating_sub(1);
-            self.max_message_bytes = self.max_message_bytes.max(data.len());
+            if self.listed.is_empty() {
+                self.late_reads = self.late_reads.saturating_sub(1);
+            }
+            self.max_message_bytes = data.len().max(self.max_message_bytes - self.max_message_bytes / 16);
             // A watch event arrives before any reply that shows its change. If the message came from a recreated
             // directory, applying the events therefore makes the tracker stale.
             self.apply_events(&mut Context::from_waker(Waker::noop()));
