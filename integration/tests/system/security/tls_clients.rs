@@ -213,6 +213,8 @@ async fn start_with_stalled_handshakes(count: usize, timeout_ms: &str) -> TestRe
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn handshake_is_skipped_if_its_client_has_given_up() -> TestResult {
+    use menagerie_integration::harness::process;
+
     let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider)
@@ -221,11 +223,14 @@ async fn handshake_is_skipped_if_its_client_has_given_up() -> TestResult {
     let mut hello = Vec::new();
     rustls::ClientConnection::new(Arc::new(config.with_no_client_auth()), "localhost".try_into()?)?
         .write_tls(&mut hello)?;
+    // The server must not see the `ClientHello` before the EOF, so pause it. `TCP_CORK` sends both in one segment.
+    let pid = secured.server.pid().ok_or("the server has exited")?;
+    process::pause(pid)?;
     let mut stream = TcpStream::connect(secured.address()).await?;
-    // `TCP_CORK` holds the `ClientHello` back until the shutdown, so that the server cannot see it before the EOF.
     socket2::SockRef::from(&stream).set_tcp_cork(true)?;
     stream.write_all(&hello).await?;
     stream.shutdown().await?;
+    process::signal(pid, "CONT")?;
     let mut answer = Vec::new();
     // The server resets the connection if it has not read the `ClientHello`.
     let _reset = stream.read_to_end(&mut answer).await;
