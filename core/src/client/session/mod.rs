@@ -515,7 +515,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         matches!(self.connection_state, ClientConnectionPhase::Up { .. })
     }
 
-    /// Returns the idle time after which a ping is sent.
+    /// Returns how long the client may be idle, or wait for a reply, before it sends a ping.
     fn ping_interval(&self) -> Duration {
         self.timeout / 3
     }

@@ -138,8 +138,9 @@ impl SubtreeCopyJob<'_> {
             };
             // A complete copy remains after a failure, so it must be usable.
             if done >= znodes.len() {
-                let synced = tokio::time::timeout(RECONNECT_TIMEOUT, self.client.sync(self.to)).await;
-                self.restore_counters(znodes, matches!(synced, Ok(Ok(())))).await;
+                let is_connected = matches!(failure, ShellExecutionError::Refused(_))
+                    || matches!(tokio::time::timeout(RECONNECT_TIMEOUT, self.client.sync(self.to)).await, Ok(Ok(())));
+                self.restore_counters(znodes, is_connected).await;
             } else if may_have_applied && done + batch.len() >= znodes.len() {
                 self.restore_counters(znodes, false).await;
             }

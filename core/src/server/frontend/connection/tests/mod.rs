@@ -585,8 +585,6 @@ pub(super) async fn wait_until(condition: impl Fn() -> bool) {
     }
 }
 
-/// Regression test: after a full queue dropped an event, later events and replies were still sent. The client then had
-/// a newer zxid, so `setWatches` did not report the missed change.
 /// Regression test: while watch events arrived as fast as the client read them, its pings were not answered, so it
 /// considered its locks lost.
 #[test]
@@ -600,6 +598,8 @@ fn ping_is_answered_during_a_backlog_of_events() {
     assert_eq!(output_xids(&mut connection), [-1, -2]);
 }
 
+/// Regression test: after a full queue dropped an event, later events and replies were still sent. The client then had
+/// a newer zxid, so `setWatches` did not report the missed change.
 #[test]
 fn nothing_is_sent_after_a_dropped_event() {
     let (mut connection, handle, _events) = default_connection();
