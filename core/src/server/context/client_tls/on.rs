@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use rustls::pki_types::CertificateDer;
-use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
@@ -124,12 +123,7 @@ impl ClientTlsAcceptor {
             .await
             .map_err(|_| TlsHandshakeError::LimitExceeded)?;
         // A client that gave up during the wait has probably retried, and signing for it would only lengthen the queue.
-        // `peek` cannot see an EOF behind the `ClientHello`.
-        if starts_with_tls
-            && timeout_at(deadline, stream.ready(Interest::READABLE))
-                .await
-                .is_ok_and(|ready| ready.is_ok_and(Ready::is_read_closed))
-        {
+        if starts_with_tls && has_peer_closed(&stream) {
             return Err(TlsHandshakeError::Abandoned);
         }
         let opened = tokio::select! {
@@ -185,6 +179,20 @@ fn is_certificate_failure(failure: TlsHandshakeFailureReason) -> bool {
         failure,
         NoCertificate | OutOfDate | Revoked | UnknownIssuer | UnsupportedCertificate | WrongName | WrongPurpose
     )
+}
+
+/// Returns whether the peer has closed its side of the connection, even if data is still unread.
+///
+/// Asks the kernel. `peek` cannot see an EOF behind data, and tokio's readiness is only a guess right after `accept`.
+#[cfg(target_os = "linux")]
+fn has_peer_closed(stream: &TcpStream) -> bool {
+    use rustix::event::{PollFd, PollFlags, Timespec, poll};
+    poll(&mut [PollFd::new(stream, PollFlags::RDHUP)], Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn has_peer_closed(_: &TcpStream) -> bool {
+    false
 }
 
 async fn starts_with_tls(stream: &TcpStream) -> Result<bool, TlsHandshakeError> {
