@@ -46,7 +46,7 @@ impl WatchedTwoPhaseRecord {
 }
 
 /// The data and stat of each participant's znode, in the order of the transaction's participants. `None` if missing.
-type ParticipantZnodes = Vec<Option<(Bytes, Stat)>>;
+type TwoPhaseParticipantZnodeReads = Vec<Option<(Bytes, Stat)>>;
 
 /// The participants on whose behalf a decision is acknowledged.
 #[derive(Debug, Clone, Copy)]
@@ -152,7 +152,7 @@ impl TwoPhaseTxnZnode {
         &self,
         state: &mut WatchedTwoPhaseRecord,
         cache: &mut ChildrenCache,
-    ) -> Result<ParticipantZnodes, Error> {
+    ) -> Result<TwoPhaseParticipantZnodeReads, Error> {
         let names = &state.record.participants;
         if state.watch.is_some() {
             match cache.refresh().await {
@@ -222,7 +222,7 @@ impl TwoPhaseTxnZnode {
         Error::Malformed { path: self.path.clone(), detail: "expected a decision" }
     }
 
-    fn tally(&self, record: &TwoPhaseRecord, znodes: &ParticipantZnodes) -> TwoPhaseVoteTally {
+    fn tally(&self, record: &TwoPhaseRecord, znodes: &TwoPhaseParticipantZnodeReads) -> TwoPhaseVoteTally {
         let mut missing = Vec::new();
         for (name, znode) in record.participants.iter().zip(znodes) {
             let Some((data, stat)) = znode else {

@@ -20,7 +20,7 @@ pub type ShellEventPrintFn = Arc<dyn Fn(String) + Send + Sync>;
 
 /// The kind of change that a watch fires on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum WatchedChangeKind {
+pub(super) enum ShellWatchScope {
     /// Changes to the list of children.
     Children,
     /// Changes to the data, and creation or deletion of the znode.
@@ -76,13 +76,13 @@ impl ShellWatches {
     }
 
     /// Registers a one-shot watch and prints its event when it fires.
-    pub(super) fn add(&self, path: &str, target: WatchedChangeKind, watch: OneshotWatch) {
+    pub(super) fn add(&self, path: &str, target: ShellWatchScope, watch: OneshotWatch) {
         self.add_stream(path, target, stream::once(watch.changed()).boxed());
     }
 
     /// Registers a persistent watch and prints each of its events.
     pub(super) fn add_persistent(&self, path: &str, watch: PersistentWatch) {
-        self.add_stream(path, WatchedChangeKind::Both, watch.boxed());
+        self.add_stream(path, ShellWatchScope::Both, watch.boxed());
     }
 
     /// Waits until the events that the client has already received are passed to the [`ShellEventPrintFn`].
@@ -107,7 +107,7 @@ impl ShellWatches {
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, all).await;
     }
 
-    fn add_stream(&self, path: &str, target: WatchedChangeKind, events: BoxStream<'static, WatchedEvent>) {
+    fn add_stream(&self, path: &str, target: ShellWatchScope, events: BoxStream<'static, WatchedEvent>) {
         self.send(ShellWatchTaskMessage::Add(ShellWatch { path: path.to_owned(), target, events }));
     }
 
@@ -164,7 +164,7 @@ impl ShellWatchTask {
     }
 
     fn push(&mut self, watch: ShellWatch) {
-        self.persistent_count += usize::from(watch.target == WatchedChangeKind::Both);
+        self.persistent_count += usize::from(watch.target == ShellWatchScope::Both);
         self.watches.push(watch);
     }
 
@@ -188,9 +188,9 @@ impl ShellWatchTask {
         }
         for watch in &removed {
             let kind = match watch.target {
-                WatchedChangeKind::Children => "ChildWatchRemoved",
-                WatchedChangeKind::Data => "DataWatchRemoved",
-                WatchedChangeKind::Both => "PersistentWatchRemoved",
+                ShellWatchScope::Children => "ChildWatchRemoved",
+                ShellWatchScope::Data => "DataWatchRemoved",
+                ShellWatchScope::Both => "PersistentWatchRemoved",
             };
             self.output.print(&PrintableWatchEvent { state, kind, path: watch.path.clone() });
         }
@@ -201,7 +201,7 @@ impl ShellWatchTask {
 /// A one-shot or persistent watch, as a stream of its events. Dropping it removes the watch from the server.
 struct ShellWatch {
     path: String,
-    target: WatchedChangeKind,
+    target: ShellWatchScope,
     events: BoxStream<'static, WatchedEvent>,
 }
 
@@ -210,8 +210,8 @@ impl ShellWatch {
         self.path == path
             && match kinds {
                 RemoveWatchesFilter::All => true,
-                RemoveWatchesFilter::Children => self.target != WatchedChangeKind::Data,
-                RemoveWatchesFilter::Data => self.target != WatchedChangeKind::Children,
+                RemoveWatchesFilter::Children => self.target != ShellWatchScope::Data,
+                RemoveWatchesFilter::Data => self.target != ShellWatchScope::Children,
             }
     }
 }
@@ -260,7 +260,7 @@ mod tests {
         let watches = ShellWatches::new(Arc::new(move |line| print_event.send(line).unwrap()), false);
         let state = SessionState::Connected;
         let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state };
-        watches.add_stream("/w", WatchedChangeKind::Both, stream::iter([event]).chain(stream::pending()).boxed());
+        watches.add_stream("/w", ShellWatchScope::Both, stream::iter([event]).chain(stream::pending()).boxed());
         assert_eq!(watches.remove("/w", RemoveWatchesFilter::All, state).await, 1);
         let lines: Vec<String> = printed.try_iter().collect();
         assert!(
@@ -274,7 +274,7 @@ mod tests {
         let watches = ShellWatches::new(Arc::new(|_| {}), false);
         let state = SessionState::Connected;
         let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state };
-        watches.add_stream("/w", WatchedChangeKind::Data, stream::iter([event]).boxed());
+        watches.add_stream("/w", ShellWatchScope::Data, stream::iter([event]).boxed());
         assert_eq!(watches.remove("/w", RemoveWatchesFilter::All, state).await, 0);
     }
 
@@ -292,7 +292,7 @@ mod tests {
         for _ in 0..2 {
             // These streams never run out, so the test also checks that the flush ends.
             let events = stream::repeat(event.clone()).boxed();
-            task.push(ShellWatch { path: path.clone(), target: WatchedChangeKind::Both, events });
+            task.push(ShellWatch { path: path.clone(), target: ShellWatchScope::Both, events });
         }
         task.print_pending();
         assert!(printed.try_iter().count() >= 2 * MAX_BUFFERED_EVENTS);

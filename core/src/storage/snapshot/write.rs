@@ -274,12 +274,12 @@ mod tests {
 
     /// A fake file that tracks the current and the maximum number of unsynced bytes.
     #[derive(Debug, Default)]
-    struct FsyncTrackingFile {
+    struct UnsyncedByteCountingFakeFile {
         now: usize,
         max: usize,
     }
 
-    impl WritableFile for FsyncTrackingFile {
+    impl WritableFile for UnsyncedByteCountingFakeFile {
         fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
             self.now += bytes.len();
             self.max = self.max.max(self.now);
@@ -304,7 +304,7 @@ mod tests {
     /// to 250 ms.
     #[test]
     fn large_snapshot_is_fsynced_incrementally() {
-        let mut file = FsyncTrackingFile::default();
+        let mut file = UnsyncedByteCountingFakeFile::default();
         let mut out = ChecksumWriter::new(&mut file, Path::new("/snapshot.1"), None);
         for _ in 0..1000 {
             out.write(&[1; 10_000]).unwrap();

@@ -53,7 +53,7 @@ impl QueueScenarioClientResults {
 }
 
 /// The znode paths and the capacity of a queue.
-pub struct QueueScenarioLayout {
+pub struct QueuePathsAndCapacity {
     /// The directory of the items.
     pub items: String,
     /// The directory of the item locks.
@@ -83,7 +83,7 @@ impl CommittedQueueItemStates {
     /// # Errors
     /// A put was applied partially, the queue exceeded its capacity, or a session removed an item that it had not
     /// locked.
-    pub fn read(paths: &QueueScenarioLayout, committed: &[TxnRecord]) -> Result<Self, String> {
+    pub fn read(paths: &QueuePathsAndCapacity, committed: &[TxnRecord]) -> Result<Self, String> {
         let mut log = CommittedQueueItemStates::default();
         for record in committed {
             let put = log.apply(paths, record)?;
@@ -100,7 +100,7 @@ impl CommittedQueueItemStates {
     }
 
     /// Applies a transaction, and returns the items that it added.
-    fn apply(&mut self, paths: &QueueScenarioLayout, record: &TxnRecord) -> Result<Vec<QueueScenarioItemId>, String> {
+    fn apply(&mut self, paths: &QueuePathsAndCapacity, record: &TxnRecord) -> Result<Vec<QueueScenarioItemId>, String> {
         let session = record.header.client_id;
         let all = match &record.txn {
             Txn::Multi(all) if all.iter().any(|txn| matches!(txn, Txn::Error { .. })) => &[],

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::prelude::*;
 use crate::scenarios::check::queue_log::{
-    CommittedQueueItemStates, QueueScenarioClientResults, QueueScenarioItemId, QueueScenarioLayout,
+    CommittedQueueItemStates, QueuePathsAndCapacity, QueueScenarioClientResults, QueueScenarioItemId,
 };
 use crate::scenarios::history::lock;
 
@@ -126,7 +126,7 @@ impl RecipeScenario for QueueScenario {
     }
 
     fn lasting_paths(&self) -> Vec<String> {
-        let QueueScenarioLayout { items, locks, dead, .. } = self.paths();
+        let QueuePathsAndCapacity { items, locks, dead, .. } = self.paths();
         match self.observations {
             // The parent of the items remains, because it holds the sequence counter.
             None => vec![items],
@@ -168,13 +168,13 @@ impl QueueScenario {
         self.max_deliveries.into_iter().fold(queue, Queue::max_deliveries)
     }
 
-    fn paths(&self) -> QueueScenarioLayout {
+    fn paths(&self) -> QueuePathsAndCapacity {
         let (items, locks) = match self.layout {
             QueueLayout::Kazoo => (self.sibling("entries"), self.sibling("taken")),
             QueueLayout::Native => (self.sibling("items"), self.sibling("locks")),
             _ => (PATH.to_owned(), self.sibling("locks")),
         };
-        QueueScenarioLayout { items, locks, dead: self.sibling("dead"), limit: self.capacity }
+        QueuePathsAndCapacity { items, locks, dead: self.sibling("dead"), limit: self.capacity }
     }
 
     /// Returns the path of the queue's directory `name`: a child of `PATH` in the Kazoo and native layouts, and

@@ -24,8 +24,8 @@ use crate::master_worker::transition::{PreparedAssignmentEnd, TaskAssignment, is
 pub(super) struct MasterSchedulingState {
     paths: Arc<MasterWorkerPaths>,
     default_result_ttl: Duration,
-    pub(super) tasks: BTreeMap<TaskName, TaskSchedulingState>,
-    pub(super) workers: BTreeMap<WorkerName, WorkerSchedulingState>,
+    pub(super) tasks: BTreeMap<TaskName, MasterTaskSchedulingState>,
+    pub(super) workers: BTreeMap<WorkerName, MasterWorkerSchedulingState>,
     /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
     holders: BTreeMap<TaskName, Vec<WorkerName>>,
     /// The tasks that are suspected of crashing workers, so that their risk is not `Normal`. Usually empty.
@@ -46,7 +46,7 @@ pub(super) struct MasterSchedulingState {
 }
 
 #[derive(Debug)]
-pub(super) struct TaskSchedulingState {
+pub(super) struct MasterTaskSchedulingState {
     kind: TaskKindName,
     rank: ReadyTaskSortKey,
     risk: PoisonTaskSuspicion,
@@ -59,7 +59,7 @@ pub(super) struct TaskSchedulingState {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct WorkerSchedulingState {
+pub(super) struct MasterWorkerSchedulingState {
     pub(super) registration: Option<(WorkerRegistrationData, Stat)>,
     /// Whether the inbox exists and the master can read it.
     pub(super) has_inbox: bool,
@@ -264,7 +264,7 @@ impl MasterSchedulingState {
             Some(old) if server_ms.is_none() => old.ready_since,
             _ => now.checked_sub(age.saturating_sub(delay)).unwrap_or(now),
         };
-        let entry = TaskSchedulingState {
+        let entry = MasterTaskSchedulingState {
             kind: record.kind.as_str().into(),
             rank: ReadyTaskSortKey {
                 priority: Reverse(record.options.priority),

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
 use super::cluster::{
-    FetchedTaskZnode, MasterSchedulingState, TaskAssignmentLiveness, TaskCleanupWrite, WorkerSchedulingState,
+    FetchedTaskZnode, MasterSchedulingState, MasterWorkerSchedulingState, TaskAssignmentLiveness, TaskCleanupWrite,
 };
 use super::dispatch::TaskAssignmentBatch;
 use super::feed::MasterWatchFeed;
@@ -519,7 +519,7 @@ impl<'a> MasterTaskScheduler<'a> {
     }
 }
 
-fn is_departed(worker: &WorkerSchedulingState) -> bool {
+fn is_departed(worker: &MasterWorkerSchedulingState) -> bool {
     worker.registration.is_none() && worker.has_inbox && worker.assigned.is_empty()
 }
 

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::super::command::ReconfigArgs;
 use super::super::json::StatJson;
-use super::super::watches::WatchedChangeKind;
+use super::super::watches::ShellWatchScope;
 use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
 use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
@@ -30,7 +30,7 @@ impl ShellCommandRunner<'_> {
         let tree = self.client.whole_tree();
         let (data, node) = if watch {
             let (data, node, watch) = tree.get_data_and_watch(CONFIG_PATH).await?;
-            self.watches.add(CONFIG_PATH, WatchedChangeKind::Data, watch);
+            self.watches.add(CONFIG_PATH, ShellWatchScope::Data, watch);
             (data, node)
         } else {
             tree.get_data(CONFIG_PATH).await?

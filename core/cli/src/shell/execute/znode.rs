@@ -9,7 +9,7 @@ use serde_json::json;
 use super::super::command::{ShellCommand, ZnodeDataFormat};
 use super::super::format;
 use super::super::json::{self, StatJson, ZnodeDataJson, ZnodeJson};
-use super::super::watches::WatchedChangeKind;
+use super::super::watches::ShellWatchScope;
 use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
 
@@ -111,7 +111,7 @@ impl ShellCommandRunner<'_> {
             return self.client.get_children_with_stat(path).await;
         }
         let (names, stat, watch) = self.client.get_children_and_watch(path).await?;
-        self.watches.add(path, WatchedChangeKind::Children, watch);
+        self.watches.add(path, ShellWatchScope::Children, watch);
         Ok((names, stat))
     }
 
@@ -120,7 +120,7 @@ impl ShellCommandRunner<'_> {
             return self.client.get_data(path).await;
         }
         let (data, stat, watch) = self.client.get_data_and_watch(path).await?;
-        self.watches.add(path, WatchedChangeKind::Data, watch);
+        self.watches.add(path, ShellWatchScope::Data, watch);
         Ok((data, stat))
     }
 
@@ -128,7 +128,7 @@ impl ShellCommandRunner<'_> {
     async fn stat(&self, path: &str, watch: bool, out: ShellOutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let stat = if watch {
             let (stat, watch) = self.client.exists_and_watch(path).await?;
-            self.watches.add(path, WatchedChangeKind::Data, watch);
+            self.watches.add(path, ShellWatchScope::Data, watch);
             stat
         } else {
             self.client.exists(path).await?

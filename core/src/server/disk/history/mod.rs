@@ -97,7 +97,7 @@ struct LearnerLogReader {
 }
 
 /// The reason a learner cannot be synced from the log.
-enum LearnerLogSyncError {
+enum LogSyncUnavailableReason {
     /// The log does not contain the requested range.
     Unavailable(storage::Error),
     /// The range exceeds this many bytes, so a snapshot is cheaper.
@@ -106,9 +106,9 @@ enum LearnerLogSyncError {
     Cancelled,
 }
 
-impl From<storage::Error> for LearnerLogSyncError {
+impl From<storage::Error> for LogSyncUnavailableReason {
     fn from(error: storage::Error) -> Self {
-        LearnerLogSyncError::Unavailable(error)
+        LogSyncUnavailableReason::Unavailable(error)
     }
 }
 
@@ -121,13 +121,13 @@ impl LearnerLogReader {
                 self.open = None;
             }
             let input = match read {
-                Err(LearnerLogSyncError::Cancelled) => return,
+                Err(LogSyncUnavailableReason::Cancelled) => return,
                 Ok(entries) => ZabInput::History { link, entries },
-                Err(LearnerLogSyncError::Unavailable(error)) => {
+                Err(LogSyncUnavailableReason::Unavailable(error)) => {
                     tracing::info!(link, %error, "transaction log does not cover the range that the learner needs");
                     ZabInput::NoHistory { link }
                 }
-                Err(LearnerLogSyncError::TooLarge(limit)) => {
+                Err(LogSyncUnavailableReason::TooLarge(limit)) => {
                     tracing::info!(link, limit, "learner too far behind to sync from the transaction log");
                     ZabInput::NoHistory { link }
                 }
@@ -148,7 +148,7 @@ impl LearnerLogReader {
         })
     }
 
-    fn read_chunk(&mut self, request: LogRangeRequest) -> Result<Vec<LogEntry>, LearnerLogSyncError> {
+    fn read_chunk(&mut self, request: LogRangeRequest) -> Result<Vec<LogEntry>, LogSyncUnavailableReason> {
         if self.open.as_ref().is_none_or(|(_, through)| *through <= request.after) {
             if let Some(limit) = request.max_bytes {
                 self.check(request, limit)?;
@@ -180,15 +180,15 @@ impl LearnerLogReader {
 
     /// Scans the whole range before anything is sent, to verify that it is complete and within `limit` bytes. A partial
     /// sync followed by a snapshot would waste the learner's time, and an incomplete log cannot be trusted.
-    fn check(&self, request: LogRangeRequest, limit: u64) -> Result<(), LearnerLogSyncError> {
+    fn check(&self, request: LogRangeRequest, limit: u64) -> Result<(), LogSyncUnavailableReason> {
         let (mut range, mut bytes) = (open(&self.location, request)?, 0);
         while let Some((_, payload)) = range.next_entry()? {
             if self.cancelled.is_cancelled() {
-                return Err(LearnerLogSyncError::Cancelled);
+                return Err(LogSyncUnavailableReason::Cancelled);
             }
             bytes += payload.len() as u64;
             if bytes > limit {
-                return Err(LearnerLogSyncError::TooLarge(limit));
+                return Err(LogSyncUnavailableReason::TooLarge(limit));
             }
         }
         Ok(())

@@ -109,7 +109,7 @@ impl ClientConnection {
                 self.host.handle.reset_stall_deadline();
                 unsent_reply = self.host.scheduler.leave_read_gate(&self.host.context, output_bytes);
                 release_at = Some(Instant::now() + PERMIT_RELEASE_INTERVAL);
-                blocked = Some(BlockedRequestsGuard::new(self));
+                blocked = Some(OutstandingLimitExemptionGuard::new(self));
                 self.set_dead_host_detection(stream, false);
                 // A session is kept alive while the server pauses reads on its connection. This client is not reading
                 // its replies, so mark reads as not paused to let the session expire.
@@ -173,7 +173,7 @@ impl ClientConnection {
     /// Sleeps for `delay` without reading or writing. As with blocked output, the connection's pending requests do not
     /// hold up other clients meanwhile.
     pub(super) async fn sleep_without_blocking_others(&mut self, delay: Duration) {
-        let (_blocked, end) = (BlockedRequestsGuard::new(self), Instant::now() + delay);
+        let (_blocked, end) = (OutstandingLimitExemptionGuard::new(self), Instant::now() + delay);
         while self.release_write_permits() && Instant::now() + PERMIT_RELEASE_INTERVAL < end {
             tokio::time::sleep(PERMIT_RELEASE_INTERVAL).await;
         }
@@ -202,21 +202,21 @@ impl ClientConnection {
 }
 
 /// Exempts a connection's outstanding requests from `globalOutstandingLimit` while it cannot send their replies.
-struct BlockedRequestsGuard {
+struct OutstandingLimitExemptionGuard {
     registry: Arc<ConnectionRegistry>,
     count: usize,
 }
 
-impl BlockedRequestsGuard {
+impl OutstandingLimitExemptionGuard {
     fn new(connection: &ClientConnection) -> Self {
         let (registry, count) =
             (Arc::clone(&connection.host.context.registry), connection.pipeline.outstanding_count());
         registry.blocked_requests.fetch_add(count, Ordering::Relaxed);
-        BlockedRequestsGuard { registry, count }
+        OutstandingLimitExemptionGuard { registry, count }
     }
 }
 
-impl Drop for BlockedRequestsGuard {
+impl Drop for OutstandingLimitExemptionGuard {
     fn drop(&mut self) {
         self.registry.blocked_requests.fetch_sub(self.count, Ordering::Relaxed);
     }
