@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_once, poll_times, soon,
-    spawn, start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, expire_while_partitioned,
+    poll_once, poll_times, soon, spawn, start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
 };
 use futures_util::StreamExt;
 use futures_util::future::select_all;
@@ -85,7 +85,7 @@ async fn member_stream_starts_with_the_current_list_and_reaches_the_latest() -> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_07_members_rejoin_after_session_expiry() -> TestResult {
     const MEMBERS: usize = 20;
-    let (service, client) = start_with_client().await?;
+    let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("group");
     let group = Group::at(&path).on(&client);
     let watching = group.members().await?;
@@ -95,7 +95,8 @@ async fn scenario_07_members_rejoin_after_session_expiry() -> TestResult {
     }
     members[0].set("changed").await?;
     let old = client.session_id();
-    service.expire(&client).await?;
+    // Without a partition, the client on ZooKeeper may notice the expiry only after its read timeout.
+    expire_while_partitioned(&service, &client, &proxy).await?;
     let new = wait_for_new_session(&members[0], old).await?;
     for member in &members {
         assert_eq!(wait_for_new_session(member, old).await?, new, "all members must share one new session");

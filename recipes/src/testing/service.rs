@@ -174,7 +174,8 @@ impl TestService {
     /// a server. `session` is either a client or the credentials of any session (see [`Client::session`]).
     ///
     /// This method takes over the session and closes it, which first disconnects a connected client. To simulate a
-    /// machine that stays isolated until its session expires, partition its [`FaultProxy`] first.
+    /// machine that stays isolated until its session expires, partition its [`FaultProxy`] first. On ZooKeeper, a
+    /// client that is not partitioned may occasionally notice the expiry only after its read timeout.
     ///
     /// # Errors
     /// Fails if the session does not exist or cannot be closed.
