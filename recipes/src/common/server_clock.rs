@@ -26,8 +26,8 @@ struct ServerTimeSample {
 impl ServerTimeEstimator {
     /// Returns the server's time in Unix milliseconds, or `None` if the client's connection has no recent sample.
     ///
-    /// Apart from clock drift, the estimate is never ahead of the server, and lags by at most the time that taking the
-    /// sample took. A suspend of the machine adds to the lag, because it stops the monotonic clock. A long
+    /// Apart from clock drift, the estimate is never ahead of the server, and lags by at most the duration of the
+    /// sampling requests. A suspend of the machine adds to the lag, because it stops the monotonic clock. A long
     /// suspend also ends the session, so a sample from another session is not used. Neither is a sample from an earlier
     /// connection: an election disconnects every client, and the new leader's clock may differ.
     pub(crate) fn now_ms(&self, client: &Client) -> Option<u64> {

@@ -245,7 +245,7 @@ enum ClientConnectionPhase {
     Handshake { deadline: TimeSinceSessionStart, sent_at: TimeSinceSessionStart },
     /// The handshake is complete and SASL authentication is in progress.
     Login { deadline: TimeSinceSessionStart },
-    /// The session is established and can send requests.
+    /// The session is established and can send requests. The next ping is due one ping interval after `last_sent`.
     Up { last_sent: TimeSinceSessionStart, last_received: TimeSinceSessionStart },
     /// The session has ended.
     Ended,
