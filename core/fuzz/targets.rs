@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use menagerie_core::client::Client;
-use menagerie_core::replica::read::{self, ReadRequestContext};
+use menagerie_core::replica::read::{self, ReadRequestCaller};
 use menagerie_core::replica::{
     MonotonicAndWallTime, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaInput, ReplicaOutput,
     ReplyAndWatchEventSink, RequestHandlerKind, SharedReplicaState, route,
@@ -178,7 +178,7 @@ impl ReplicaFuzzHarness {
         let (body, xid) = (reader.rest(), header.xid);
         match route(header.op) {
             (RequestHandlerKind::Read, Some(op)) => {
-                let caller = ReadRequestContext { conn: 1, session: self.session, ids: &self.ids, auth: &self.auth };
+                let caller = ReadRequestCaller { conn: 1, session: self.session, ids: &self.ids, auth: &self.auth };
                 let mut out = BytesMut::new();
                 read::serve(&self.shared, &self.shared.tree(), caller, xid, op, &body, &mut out);
                 // The output must be one or more complete frames.

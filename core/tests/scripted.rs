@@ -25,7 +25,7 @@ pub struct ScriptedServer {
 }
 
 /// The server side of one client connection.
-pub struct ScriptedConnection<S = TcpStream> {
+pub struct ScriptedServerConnection<S = TcpStream> {
     pub stream: S,
     pub input: BytesMut,
 }
@@ -45,19 +45,19 @@ impl ScriptedServer {
         Client::builder().hosts(self.listener.local_addr().unwrap().to_string()).connect_timeout(TEST_TIMEOUT).seed(1)
     }
 
-    pub async fn accept(&self) -> (ScriptedConnection, ConnectRequest) {
+    pub async fn accept(&self) -> (ScriptedServerConnection, ConnectRequest) {
         self.accept_with_isro("rw").await
     }
 
     /// Accepts a connection and grants session id 7.
-    pub async fn accept_session(&self) -> (ScriptedConnection, ConnectRequest) {
+    pub async fn accept_session(&self) -> (ScriptedServerConnection, ConnectRequest) {
         let (mut connection, connect_request) = self.accept().await;
         connection.grant(TIMEOUT_MS).await;
         (connection, connect_request)
     }
 
     /// Accepts a client connection. Any `isro` probes that arrive first get `isro` as their response.
-    pub async fn accept_with_isro(&self, isro: &str) -> (ScriptedConnection, ConnectRequest) {
+    pub async fn accept_with_isro(&self, isro: &str) -> (ScriptedServerConnection, ConnectRequest) {
         loop {
             let (mut stream, _) = tokio::time::timeout(TEST_TIMEOUT, self.listener.accept()).await.unwrap().unwrap();
             let mut first = [0; 4];
@@ -70,20 +70,20 @@ impl ScriptedServer {
                 stream.write_all(isro.as_bytes()).await.unwrap();
                 continue;
             }
-            let mut connection = ScriptedConnection { stream, input: BytesMut::from(&first[..]) };
+            let mut connection = ScriptedServerConnection { stream, input: BytesMut::from(&first[..]) };
             let connect_request = ConnectRequest::from_bytes(&connection.frame().await.unwrap()).unwrap();
             return (connection, connect_request);
         }
     }
 
     /// Connects a client and returns it with the server side of its connection.
-    pub async fn connect(&self) -> (Client, ScriptedConnection) {
+    pub async fn connect(&self) -> (Client, ScriptedServerConnection) {
         let (client, (connection, _)) = tokio::join!(self.builder().connect(), self.accept_session());
         (client.unwrap(), connection)
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedConnection<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedServerConnection<S> {
     pub async fn frame(&mut self) -> Option<Bytes> {
         loop {
             if let Some(frame) = frame::take(&mut self.input, 1 << 20).unwrap() {

@@ -32,7 +32,7 @@ use tracing::{Instrument, debug_span};
 use crate::common::error::Error;
 use crate::common::paths::RECEIPT_PREFIX;
 use crate::common::retry::{self, Backoff, until_answered};
-use crate::reliable_write::combined::{BatchingCasRegister, CasBatchMode};
+use crate::reliable_write::combined::{BatchingCasRegister, CasVersionCheckMode};
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
@@ -93,7 +93,7 @@ impl Latch {
             path: self.path.clone(),
             without_receipts: false,
             parents: self.parents,
-            mode: CasBatchMode::SyncFirst,
+            mode: CasVersionCheckMode::SyncFirst,
         };
         let decrement = |data: &Bytes| Some(encode(parse(data)?.checked_sub(1)?));
         let before = register.update(format!("count down {}", self.path), encode(self.count), decrement).await?;

@@ -106,7 +106,7 @@ impl SequenceHandle {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub struct SequentialName {
+pub struct GeneratedSequenceName {
     /// The unique number.
     pub number: u64,
     /// The prefix followed by the number, zero-padded to 10 digits (19 digits after the server's counter ends). Names
@@ -114,7 +114,7 @@ pub struct SequentialName {
     pub text: String,
 }
 
-impl fmt::Display for SequentialName {
+impl fmt::Display for GeneratedSequenceName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }
@@ -152,12 +152,12 @@ impl SequentialNameBuilder {
         self
     }
 
-    async fn get(self) -> Result<SequentialName, Error> {
+    async fn get(self) -> Result<GeneratedSequenceName, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         across_sessions(&client, |session| self.get_in(session)).await
     }
 
-    async fn get_in(&self, client: Client) -> Result<SequentialName, Error> {
+    async fn get_in(&self, client: Client) -> Result<GeneratedSequenceName, Error> {
         let naming = LockNaming::Custom { before: "_c_".to_owned(), marker: "-name-".to_owned() };
         let queue = WaitQueue {
             client,
@@ -173,7 +173,7 @@ impl SequentialNameBuilder {
             WaitQueueChildKind::Contender(sequence) => {
                 let number =
                     if is_overflowed(sequence) { short_synthetic_number(entry.czxid()) } else { sequence as u64 };
-                Ok(SequentialName { number, text: format!("{}{number:010}", self.prefix) })
+                Ok(GeneratedSequenceName { number, text: format!("{}{number:010}", self.prefix) })
             }
             _ => Err(Error::Malformed { path: entry.path().to_owned(), detail: "expected a sequence number" }),
         }
@@ -181,7 +181,7 @@ impl SequentialNameBuilder {
 }
 
 impl IntoFuture for SequentialNameBuilder {
-    type Output = Result<SequentialName, Error>;
+    type Output = Result<GeneratedSequenceName, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Generates the next name.

@@ -43,9 +43,9 @@ struct PartitionerTestMember {
 }
 
 /// Removes an item from the held set when its work finishes or is cancelled.
-struct HeldItemGuard(Arc<Mutex<PartitionItemFencingTokens>>, String);
+struct HeldPartitionItemGuard(Arc<Mutex<PartitionItemFencingTokens>>, String);
 
-impl Drop for HeldItemGuard {
+impl Drop for HeldPartitionItemGuard {
     fn drop(&mut self) {
         lock_ignoring_poison(&self.0).remove(&self.1);
     }
@@ -65,7 +65,7 @@ impl PartitionerTestMember {
                     lock_ignoring_poison(&now).insert(item.clone(), token).is_none(),
                     "{item} is held twice by one member"
                 );
-                let held_guard = HeldItemGuard(Arc::clone(&now), item);
+                let held_guard = HeldPartitionItemGuard(Arc::clone(&now), item);
                 async move {
                     let _held_guard = held_guard;
                     share.recalled().await;

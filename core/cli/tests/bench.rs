@@ -109,7 +109,7 @@ async fn mntr_value(server: &Server, name: &str) -> u64 {
 
 /// Serves the setup of a `get` workload with one key and one connection, and waits for its first read. Returns the
 /// connections of both sessions.
-async fn accept_get_workload(server: &scripted::ScriptedServer) -> [scripted::ScriptedConnection; 2] {
+async fn accept_get_workload(server: &scripted::ScriptedServer) -> [scripted::ScriptedServerConnection; 2] {
     let (mut preparing, _) = server.accept_session().await;
     for path in ["/bench", "/bench/k0"] {
         let create = preparing.expect(OpCode::Create2).await;

@@ -61,7 +61,7 @@ pub use call::Call;
 pub use created::CreatedNode;
 pub use error::Error;
 pub use error::connect_failure::{ConnectFailure, HostConnectFailure};
-pub use error::unavailable::{ClientUnavailableReason, ClientWaitLabelGuard};
+pub use error::unavailable::{ClientUnavailableReason, OutageWarningLabelGuard};
 pub use event::{WatchedEvent, WatchedEventKind};
 pub use handle::{Client, WeakClient};
 pub use net::connector::{Connect, Duplex, OpenStreamFuture};

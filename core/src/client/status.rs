@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use super::task::published::SessionDriverStatus;
-use super::{Client, ClientUnavailableReason, ClientWaitLabelGuard, ConnectFailure, HostConnectFailure, SessionState};
+use super::{
+    Client, ClientUnavailableReason, ConnectFailure, HostConnectFailure, OutageWarningLabelGuard, SessionState,
+};
 use crate::wire::Zxid;
 
 /// A snapshot of a session. See [`Client::status`].
@@ -102,11 +104,11 @@ impl Client {
         }
     }
 
-    /// Records a resource that the application is waiting for, until the [`ClientWaitLabelGuard`] is dropped.
+    /// Records a resource that the application is waiting for, until the [`OutageWarningLabelGuard`] is dropped.
     ///
     /// The client lists these labels in its outage warnings. Recipes such as locks and queues set them automatically.
-    pub fn label_wait(&self, label: impl Into<String>) -> ClientWaitLabelGuard {
-        ClientWaitLabelGuard::register(&self.inner.chain.wait_labels, label.into())
+    pub fn label_wait(&self, label: impl Into<String>) -> OutageWarningLabelGuard {
+        OutageWarningLabelGuard::register(&self.inner.chain.wait_labels, label.into())
     }
 }
 

@@ -313,7 +313,10 @@ impl EnsembleBuilder {
         let mut layouts = BTreeMap::new();
         for id in (1..).take(self.voters + self.observers) {
             let is_observer = usize::try_from(id).is_ok_and(|id| id > self.voters);
-            layouts.insert(id, MemberPortsAndRole { ports: [free_port()?, free_port()?, free_port()?], is_observer });
+            layouts.insert(
+                id,
+                EmbeddedMemberPortsAndRole { ports: [free_port()?, free_port()?, free_port()?], is_observer },
+            );
         }
         let proxies = start_peer_proxies(&layouts).await.map_err(EmbeddedError::Port)?;
         let mut members = BTreeMap::new();
@@ -337,7 +340,7 @@ impl EnsembleBuilder {
 }
 
 /// The ports and role assigned to a member before it starts.
-struct MemberPortsAndRole {
+struct EmbeddedMemberPortsAndRole {
     /// Client port, quorum port and election port.
     ports: [u16; 3],
     is_observer: bool,
@@ -346,10 +349,10 @@ struct MemberPortsAndRole {
 type PeerProxies = BTreeMap<(ServerId, ServerId), [NetworkPartitionProxy; 2]>;
 
 /// Starts the proxies for every ordered pair of members.
-async fn start_peer_proxies(layouts: &BTreeMap<ServerId, MemberPortsAndRole>) -> std::io::Result<PeerProxies> {
+async fn start_peer_proxies(layouts: &BTreeMap<ServerId, EmbeddedMemberPortsAndRole>) -> std::io::Result<PeerProxies> {
     let mut proxies = BTreeMap::new();
     for from in layouts.keys() {
-        for (to, MemberPortsAndRole { ports: [_, quorum, election], .. }) in
+        for (to, EmbeddedMemberPortsAndRole { ports: [_, quorum, election], .. }) in
             layouts.iter().filter(|(to, _)| *to != from)
         {
             proxies.insert(
@@ -367,10 +370,10 @@ async fn start_peer_proxies(layouts: &BTreeMap<ServerId, MemberPortsAndRole>) ->
 /// Builds the server list for member `id`: its own real ports, and proxy ports for all other members.
 fn server_list_for(
     id: ServerId,
-    layouts: &BTreeMap<ServerId, MemberPortsAndRole>,
+    layouts: &BTreeMap<ServerId, EmbeddedMemberPortsAndRole>,
     proxies: &PeerProxies,
 ) -> ensemble::EnsembleConfig {
-    let listed = |(to, layout): (&ServerId, &MemberPortsAndRole)| {
+    let listed = |(to, layout): (&ServerId, &EmbeddedMemberPortsAndRole)| {
         let [_, quorum, election] = layout.ports;
         let (quorum_port, election_port) = match proxies.get(&(id, *to)) {
             Some([quorum, election]) => (quorum.address().port(), election.address().port()),
@@ -395,7 +398,8 @@ mod tests {
     /// Regression test: `mute` opened the opposite direction, which undid an earlier `mute` and half of a partition.
     #[tokio::test]
     async fn mute_keeps_the_opposite_direction_blocked() {
-        let layouts = BTreeMap::from([1, 2].map(|id| (id, MemberPortsAndRole { ports: [1; 3], is_observer: false })));
+        let layouts =
+            BTreeMap::from([1, 2].map(|id| (id, EmbeddedMemberPortsAndRole { ports: [1; 3], is_observer: false })));
         let proxies = start_peer_proxies(&layouts).await.unwrap();
         let ensemble = Ensemble { members: BTreeMap::new(), proxies, _directory: tempfile::tempdir().unwrap() };
         let states =

@@ -10,7 +10,7 @@ const STANDALONE: &str = "standalone";
 
 /// The answers of one server.
 #[derive(Debug, Clone)]
-pub struct SplitBrainCheckInput<'a> {
+pub struct SplitBrainCheckServerInfo<'a> {
     /// The server's name in messages.
     pub name: String,
     /// The server id, if it is known.
@@ -23,7 +23,7 @@ pub struct SplitBrainCheckInput<'a> {
     pub has_listed_address: bool,
 }
 
-impl SplitBrainCheckInput<'_> {
+impl SplitBrainCheckServerInfo<'_> {
     /// Returns whether the reports prove that these are two servers, and not two addresses of one.
     pub fn is_distinct_from(&self, other: &Self) -> bool {
         let instance = |server: &Self| server.report.and_then(|report| report.instance);

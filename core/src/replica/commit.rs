@@ -11,7 +11,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::io::FatalTxnApplyError;
-use super::read::{self, ReadRequestContext};
+use super::read::{self, ReadRequestCaller};
 use super::reply::{DeferredReply, ReplyBatch, accept_response, event_frame, put_reply, sync_reply};
 use super::{
     PendingTxn, Replica, ReplicaClientRequest, ReplicaOutput, SessionOwner, SharedReplicaState, TxnOrigin, work,
@@ -523,7 +523,7 @@ impl Replica {
                 out.extend_from_slice(&sync_reply(xid, tree.last_zxid(), &answer));
             }
             DeferredReply::Read(ReplicaClientRequest { session, xid, op, ids, body, .. }) => {
-                let caller = ReadRequestContext { conn, session, ids: &ids, auth: &self.config.auth };
+                let caller = ReadRequestCaller { conn, session, ids: &ids, auth: &self.config.auth };
                 // The result can be ignored: only `setWatches` asks to close the connection, and the connection's task
                 // always serves that request itself.
                 read::serve(&self.shared, tree, caller, xid, op, &body, out);

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::ConnId;
 use super::extension_state::ProtocolExtensionsState;
-use super::read_cost::{OPERATION_COST, ReadCostMeter};
+use super::read_cost::{OPERATION_COST, SingleReadCostMeter};
 use super::session_identity::hidden_child;
 use crate::state::tree::{NodeKind, NodeRef};
 use crate::wire::jute::{Decode, Encode, JuteReader, JuteWrite};
@@ -97,10 +97,10 @@ impl<'a> ZnodeReadRequestBody<'a> {
 /// # Errors
 /// `MARSHALLINGERROR` if the request is malformed or the reply would exceed `max_bytes`.
 pub(super) fn keeper_multi_read<'t>(
-    readable: impl Fn(&str, &mut ReadCostMeter) -> Result<NodeRef<'t>, ErrorCode>,
+    readable: impl Fn(&str, &mut SingleReadCostMeter) -> Result<NodeRef<'t>, ErrorCode>,
     max_bytes: usize,
     body: &Bytes,
-    meter: &mut ReadCostMeter,
+    meter: &mut SingleReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
     const LISTS: [OpCode; 3] = [OpCode::GetChildren, OpCode::GetChildren2, OpCode::FilteredList];

@@ -8,7 +8,7 @@
 //! The following limits apply to a session only while another session with a lighter load has written within
 //! `ACTIVE_MS`:
 //!
-//! - a connection may have writes of cost `WINDOW_COST` in flight, plus a burst ([`FairnessWriteWindow`]);
+//! - a connection may have writes of cost `WINDOW_COST` in flight, plus a burst ([`InflightWriteCostBudget`]);
 //! - a request above `HUGE_COST` delays the session's next such request, in proportion to the excess. It cannot be
 //!   interrupted, so the only way to keep it out of other clients' 99th percentile is to make it rare.
 
@@ -68,7 +68,7 @@ pub enum FairnessDelayDecision {
 
 /// The cost of one connection's writes in flight.
 #[derive(Debug, Default)]
-pub struct FairnessWriteWindow {
+pub struct InflightWriteCostBudget {
     in_flight: u64,
     /// The tokens that are missing from the burst bucket.
     burst_used: u64,
@@ -76,7 +76,7 @@ pub struct FairnessWriteWindow {
     answered_ms: u64,
 }
 
-impl FairnessWriteWindow {
+impl InflightWriteCostBudget {
     /// Estimates the cost of a write request of `bytes` bytes from its size. See also [`Self::min_cost`].
     pub fn estimate(op: OpCode, bytes: usize) -> u64 {
         let bytes_per_cost = if op == OpCode::Multi { MULTI_BYTES_PER_COST } else { WRITE_BYTES_PER_COST };
@@ -154,10 +154,10 @@ fn has_recursive_delete(body: &Bytes) -> bool {
 
 /// The recent load from the ensemble's sessions. All times are monotonic, in milliseconds.
 #[derive(Debug, Default)]
-pub struct SessionFairnessTracker(Mutex<SessionFairnessState>);
+pub struct SessionFairnessTracker(Mutex<SessionFairnessTrackerState>);
 
 #[derive(Debug, Default)]
-struct SessionFairnessState {
+struct SessionFairnessTrackerState {
     /// The two light sessions that wrote last, latest first, each with the end of its activity. Two are enough to find
     /// one that differs from any given session.
     light: [(i64, u64); 2],
@@ -204,7 +204,7 @@ impl SessionFairnessTracker {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, SessionFairnessState> {
+    fn lock(&self) -> MutexGuard<'_, SessionFairnessTrackerState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -216,7 +216,7 @@ pub(super) fn committed_write(record: &TxnRecord) -> Option<(i64, u64)> {
     is_request.then(|| (session, work::of_txn(txn) + (txn.length_hint() / WRITE_BYTES_PER_COST) as u64))
 }
 
-impl SessionFairnessState {
+impl SessionFairnessTrackerState {
     /// Records consecutive requests that cost `total`, of which the most expensive one cost `max`.
     fn record_heavy(&mut self, session: i64, total: u64, max: u64, now_ms: u64) {
         if now_ms >= self.next_prune_ms {
@@ -271,7 +271,7 @@ mod tests {
     const SECOND_COST: u64 = HUGE_COST + 1_000 * COST_PER_PAUSE_MS;
 
     /// Dispatches up to 1,000 small writes, and returns how many were admitted.
-    fn fill(window: &mut FairnessWriteWindow, load: &SessionFairnessTracker, now_ms: u64) -> u64 {
+    fn fill(window: &mut InflightWriteCostBudget, load: &SessionFairnessTracker, now_ms: u64) -> u64 {
         let mut admitted = 0;
         while admitted < 1_000 && window.admit(load, GREEDY, 1, now_ms) == Now {
             window.add(1, now_ms);
@@ -288,7 +288,7 @@ mod tests {
         // The version has the same bytes as the opcode.
         let check = MultiOp::Check(PathVersionRequest { path: "/a".into(), version: OpCode::RemoveRecursive.code() });
         let remove = MultiOp::RemoveRecursive(RemoveRecursiveRequest { path: "/a".into(), limit: 1 });
-        let min_cost = |ops| FairnessWriteWindow::min_cost(OpCode::Multi, &MultiRequest { ops }.to_bytes());
+        let min_cost = |ops| InflightWriteCostBudget::min_cost(OpCode::Multi, &MultiRequest { ops }.to_bytes());
         assert_eq!((min_cost(vec![check.clone()]), min_cost(vec![check, remove])), (0, HUGE_COST));
     }
 
@@ -296,16 +296,16 @@ mod tests {
     fn flood_is_unrestricted_alone_and_among_equals() {
         let load = SessionFairnessTracker::default();
         load.record_writes([(GREEDY, 1)], 0);
-        assert_eq!(fill(&mut FairnessWriteWindow::default(), &load, 0), 1_000);
+        assert_eq!(fill(&mut InflightWriteCostBudget::default(), &load, 0), 1_000);
         load.record_writes([(3, 1)], 0);
         load.record_writes([(3, 1); 100], 1);
         load.record_writes([(3, 1)], 2);
-        assert_eq!(fill(&mut FairnessWriteWindow::default(), &load, 2), 1_000);
+        assert_eq!(fill(&mut InflightWriteCostBudget::default(), &load, 2), 1_000);
     }
 
     #[test]
     fn flood_gets_one_burst_and_then_a_small_window_while_a_light_session_writes() {
-        let (load, mut window) = (SessionFairnessTracker::default(), FairnessWriteWindow::default());
+        let (load, mut window) = (SessionFairnessTracker::default(), InflightWriteCostBudget::default());
         load.record_writes([(POLITE, 1), (GREEDY, 1)], 0);
         assert_eq!(fill(&mut window, &load, 0), WINDOW_COST + MAX_BURST_COST);
         window.remove(WINDOW_COST + MAX_BURST_COST, 500);
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn huge_writes_go_one_at_a_time_and_pause_once_the_allowance_is_used() {
-        let (load, mut window) = (SessionFairnessTracker::default(), FairnessWriteWindow::default());
+        let (load, mut window) = (SessionFairnessTracker::default(), InflightWriteCostBudget::default());
         for _ in 0..3 {
             assert_eq!(window.admit(&load, GREEDY, HUGE_COST, 0), Now);
             load.record_writes([(GREEDY, SECOND_COST), (POLITE, 1)], 0);
@@ -332,7 +332,7 @@ mod tests {
 
     #[test]
     fn pause_is_limited_and_applies_only_beside_a_lighter_session() {
-        let (load, mut window) = (SessionFairnessTracker::default(), FairnessWriteWindow::default());
+        let (load, mut window) = (SessionFairnessTracker::default(), InflightWriteCostBudget::default());
         load.record_writes([(GREEDY, 100 * SECOND_COST), (3, 50 * SECOND_COST)], 0);
         assert_eq!(window.admit(&load, GREEDY, HUGE_COST, 0), Now);
         load.record_writes([(4, 10 * MAX_LIGHT_COST)], 0);

@@ -10,7 +10,8 @@ use bytes::{Bytes, BytesMut};
 
 use super::extension_reads::{self, ZnodeReadRequestBody};
 use super::read_cost::{
-    ENTRY_COST, MULTI_READ_BYTE_COST, OPERATION_COST, REQUEST_COST, ReadCostMeter, SET_WATCHES_BYTE_COST, ZNODE_COST,
+    ENTRY_COST, MULTI_READ_BYTE_COST, OPERATION_COST, REQUEST_COST, SET_WATCHES_BYTE_COST, SingleReadCostMeter,
+    ZNODE_COST,
 };
 use super::reply::event_frame;
 use super::request::{decode_body, has_null_path, null_as_empty};
@@ -39,7 +40,7 @@ const ACL_BYTES: usize = 4 + 2 * LENGTH_BYTES;
 
 /// The client that sent a read request.
 #[derive(Debug, Clone, Copy)]
-pub struct ReadRequestContext<'a> {
+pub struct ReadRequestCaller<'a> {
     /// The client's connection, which owns any watch that the request sets.
     pub conn: ConnId,
     /// The client's session id.
@@ -62,7 +63,7 @@ pub struct ReadRequestContext<'a> {
 pub fn serve(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     xid: i32,
     op: OpCode,
     body: &Bytes,
@@ -98,12 +99,12 @@ pub(super) enum CostLimitedReadOutcome {
 pub(super) fn serve_within(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     ReadRequest { xid, op, body }: ReadRequest<'_>,
     max_cost: usize,
     out: &mut BytesMut,
 ) -> CostLimitedReadOutcome {
-    let (zxid, start, mut meter) = (tree.last_zxid(), out.len(), ReadCostMeter::new(max_cost));
+    let (zxid, start, mut meter) = (tree.last_zxid(), out.len(), SingleReadCostMeter::new(max_cost));
     let byte_cost = match op {
         OpCode::SetWatches | OpCode::SetWatches2 => SET_WATCHES_BYTE_COST,
         OpCode::MultiRead => MULTI_READ_BYTE_COST,
@@ -163,10 +164,10 @@ pub fn estimate_reply_bytes(tree: &DataTree, ids: &[Id], op: OpCode, body: &Byte
 fn read(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     op: OpCode,
     body: &Bytes,
-    meter: &mut ReadCostMeter,
+    meter: &mut SingleReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
     match op {
@@ -237,9 +238,9 @@ fn read(
 fn exists(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     body: &Bytes,
-    meter: &mut ReadCostMeter,
+    meter: &mut SingleReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
     let (path, watch) = path_and_watch(body)?;
@@ -259,9 +260,9 @@ fn exists(
 
 fn get_acl(
     tree: &DataTree,
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     body: &Bytes,
-    meter: &mut ReadCostMeter,
+    meter: &mut SingleReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
     let path = decode_str(body)?;
@@ -286,9 +287,9 @@ fn get_acl(
 fn filtered_list(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     body: &Bytes,
-    meter: &mut ReadCostMeter,
+    meter: &mut SingleReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
     let request = ZnodeReadRequestBody::decode(OpCode::FilteredList, body, &mut JuteReader::new(body))
@@ -303,9 +304,9 @@ fn filtered_list(
 fn multi_read(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     body: &Bytes,
-    meter: &mut ReadCostMeter,
+    meter: &mut SingleReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
     if shared.extensions().is_keeper_client(caller.conn) {
@@ -348,7 +349,7 @@ fn multi_read(
 
 fn watch_op(
     shared: &SharedReplicaState,
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     op: OpCode,
     body: &Bytes,
     out: &mut BytesMut,
@@ -389,9 +390,9 @@ fn watch_op(
 fn set_watches(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     ReadRequest { xid, op, body }: ReadRequest<'_>,
-    meter: &mut ReadCostMeter,
+    meter: &mut SingleReadCostMeter,
     out: &mut BytesMut,
 ) -> bool {
     let request = match op {
@@ -418,9 +419,9 @@ fn set_watches(
 fn restore_watches(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     request: &SetWatches2,
-    meter: &mut ReadCostMeter,
+    meter: &mut SingleReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), WatchLimitExceeded> {
     let mut table = shared.watches();
@@ -479,7 +480,7 @@ fn put_children(node: &NodeRef<'_>, path: &str, out: &mut BytesMut) {
 
 fn set_watch(
     shared: &SharedReplicaState,
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     wanted: bool,
     kind: OneShotWatchKind,
     path: &str,
@@ -490,7 +491,7 @@ fn set_watch(
 
 /// Logs that the client's watch limit was reached, and returns `BADARGUMENTS`, the closest error code that all clients
 /// know.
-fn report_watch_limit(caller: ReadRequestContext<'_>, error: WatchLimitExceeded) -> ErrorCode {
+fn report_watch_limit(caller: ReadRequestCaller<'_>, error: WatchLimitExceeded) -> ErrorCode {
     if error.is_first {
         let session = format_args!("0x{:x}", caller.session);
         tracing::warn!(
@@ -504,9 +505,9 @@ fn report_watch_limit(caller: ReadRequestContext<'_>, error: WatchLimitExceeded)
 
 fn readable_node<'t>(
     tree: &'t DataTree,
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     path: &str,
-    meter: &mut ReadCostMeter,
+    meter: &mut SingleReadCostMeter,
 ) -> Result<NodeRef<'t>, ErrorCode> {
     let node = tree.node(path).ok_or(ErrorCode::NoNode)?;
     check_permission(caller, node.acl(), Perms::READ, meter)?;
@@ -514,10 +515,10 @@ fn readable_node<'t>(
 }
 
 fn check_permission(
-    caller: ReadRequestContext<'_>,
+    caller: ReadRequestCaller<'_>,
     acl: &Arc<[Acl]>,
     needed: Perms,
-    meter: &mut ReadCostMeter,
+    meter: &mut SingleReadCostMeter,
 ) -> Result<(), ErrorCode> {
     if meter.permits(caller.auth, acl, caller.ids, needed) { Ok(()) } else { Err(ErrorCode::NoAuth) }
 }

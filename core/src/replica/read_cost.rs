@@ -25,15 +25,15 @@ pub(super) const MULTI_READ_BYTE_COST: usize = 8;
 
 /// The cost of one read so far, and its limit.
 #[derive(Debug)]
-pub(super) struct ReadCostMeter {
+pub(super) struct SingleReadCostMeter {
     cost: usize,
     limit: usize,
     verdicts: AclVerdictCache,
 }
 
-impl ReadCostMeter {
+impl SingleReadCostMeter {
     pub(super) fn new(limit: usize) -> Self {
-        ReadCostMeter { cost: 0, limit, verdicts: AclVerdictCache::default() }
+        SingleReadCostMeter { cost: 0, limit, verdicts: AclVerdictCache::default() }
     }
 
     pub(super) fn cost(&self) -> usize {

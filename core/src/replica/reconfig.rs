@@ -31,7 +31,7 @@ const MAX_REASON_CHARS: usize = 400;
 const MAX_LIST_BYTES: usize = 64 << 10;
 
 /// A canonical host, a port, and the id of a member that uses them.
-type MemberEndpoint = (String, u16, i64);
+type HostPortAndMemberId = (String, u16, i64);
 
 /// Returns the new configuration in an encoded reconfig transaction, or `None` for any other transaction or an invalid
 /// configuration. Used as [`crate::zab::ZabConfig::parse_reconfig`].
@@ -283,7 +283,11 @@ fn check_ids<'a>(current: &EnsembleConfig, lines: impl Iterator<Item = &'a str>)
 }
 
 /// Checks that `member` can bind all its ports, and shares no address with any other member.
-fn check_address_conflicts(used: &BTreeSet<MemberEndpoint>, id: i64, member: &ConfiguredMember) -> Result<(), String> {
+fn check_address_conflicts(
+    used: &BTreeSet<HostPortAndMemberId>,
+    id: i64,
+    member: &ConfiguredMember,
+) -> Result<(), String> {
     for client in member.client.iter().chain(&member.secure_client) {
         let (is_wildcard, client_host) = (is_wildcard_host(&client.host), canonical_host(&client.host));
         let is_taken = member.addresses.iter().any(|at| {
@@ -304,11 +308,11 @@ fn check_address_conflicts(used: &BTreeSet<MemberEndpoint>, id: i64, member: &Co
     Ok(())
 }
 
-fn used_addresses(config: &EnsembleConfig) -> BTreeSet<MemberEndpoint> {
+fn used_addresses(config: &EnsembleConfig) -> BTreeSet<HostPortAndMemberId> {
     config.members.iter().flat_map(|(id, member)| addresses(*id, member)).collect()
 }
 
-fn addresses(id: i64, member: &ConfiguredMember) -> Vec<MemberEndpoint> {
+fn addresses(id: i64, member: &ConfiguredMember) -> Vec<HostPortAndMemberId> {
     let host_port = |host: &str, port: u16| (canonical_host(host), port, id);
     let peer_addresses = member.addresses.iter();
     let peers =

@@ -38,7 +38,7 @@ use super::driver::peers::{DiskReceivedSnapshotStore, LocalReconfigContext, ZabN
 use super::frontend::client_port::ClientPortListeners;
 use super::frontend::listener;
 use super::mailbox::{self, EventLoopInput, EventLoopInputReceiver, EventLoopInputSender};
-use super::quorum::{EnsembleMemberSettings, PeerDiagnosticsExchange, PeerInputSink, QuorumTransport};
+use super::quorum::{PeerDiagnosticsExchange, PeerInputSink, QuorumTransport, ZabAndTransportSettings};
 use super::telemetry::audit::{self, AuditLog};
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::{RequestActivityMetrics, ServerMetrics, ZabMetricsRecorder};
@@ -46,7 +46,7 @@ use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError
 use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, ServerTaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
-use crate::storage::{self, CheckpointAction, DataDirMarkerKind, SnapshotPolicy, SnapshotTrigger};
+use crate::storage::{self, DataDirMarkerKind, LogRollOrSnapshotAction, SnapshotPolicy, SnapshotTrigger};
 use crate::wire::HostPort;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 use crate::zab;
@@ -85,7 +85,7 @@ pub(super) async fn start(mut config: ServerConfig, kept: ServerSelfRestartState
     let clock = UptimeClock::start();
     let activity = RequestActivityMetrics::new(config.tracking.enabled, config.tracking.slow_request_ms);
     let metrics = Arc::new(ServerMetrics { activity, ..ServerMetrics::default() });
-    let member = EnsembleMemberSettings::from_config(&config).map(|member| member.with_own_member(kept.own_member));
+    let member = ZabAndTransportSettings::from_config(&config).map(|member| member.with_own_member(kept.own_member));
     let recovering = (config.clone(), member.as_ref().map(|member| member.zab.clone()));
     let recovered = blocking(move || recover_and_check_members(&recovering.0, recovering.1.as_ref())).await?;
     metrics.recovery_time.add(clock.monotonic_ms());
@@ -104,7 +104,7 @@ pub(super) async fn start(mut config: ServerConfig, kept: ServerSelfRestartState
         None => None,
     };
     let resources =
-        ServerRuntimeHandles { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
+        ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
     // `assemble` may write a snapshot, which blocks.
     let mut server = blocking(move || assemble(config, member, resources, recovered, peers, write_throttle)).await?;
     // Without a plaintext port, `address` returns the TLS port.
@@ -274,7 +274,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// The resources that startup creates independently of the recovered state.
-struct ServerRuntimeHandles {
+struct ServerStartupResources {
     executor: ServerTaskExecutor,
     address: Option<watch::Receiver<SocketAddr>>,
     secure_address: Option<SocketAddr>,
@@ -288,7 +288,7 @@ struct ServerRuntimeHandles {
 /// Binds the quorum and election ports and sets up communication with the other members.
 async fn open_quorum(
     config: &ServerConfig,
-    member: &EnsembleMemberSettings,
+    member: &ZabAndTransportSettings,
     events: EventLoopInputSender,
     client_port: watch::Sender<Option<HostPort>>,
     write_throttle: WriteThrottle,
@@ -318,13 +318,13 @@ async fn open_quorum(
 
 fn assemble(
     config: ServerConfig,
-    member: Option<EnsembleMemberSettings>,
-    resources: ServerRuntimeHandles,
+    member: Option<ZabAndTransportSettings>,
+    resources: ServerStartupResources,
     recovered: RecoveredServerState,
     peers: Option<ZabNetworkDriver>,
     write_throttle: WriteThrottle,
 ) -> Result<Server, ServerError> {
-    let ServerRuntimeHandles { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
+    let ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
         resources;
     let (reporter, damage) = DataLossStatusPublisher::new(recovered.loss.clone());
     let (registry, failed) = (Arc::new(ConnectionRegistry::default()), CancellationToken::new());
@@ -399,7 +399,7 @@ fn assemble(
 /// Creates the replica, its shared state and the disk thread's state from the recovered files.
 fn open_replica(
     config: &ServerConfig,
-    member: Option<EnsembleMemberSettings>,
+    member: Option<ZabAndTransportSettings>,
     recovered: RecoveredServerState,
     sink: ReplyAndWatchEventRouter,
     clock: UptimeClock,
@@ -417,7 +417,7 @@ fn open_replica(
         queue: Arc::default(),
         events: events.clone(),
         is_concurrent: false,
-        due: CheckpointAction::No,
+        due: LogRollOrSnapshotAction::No,
         next_maintenance: Instant::now(),
         inline_exit: None,
         store,
@@ -436,7 +436,7 @@ fn open_replica(
     };
     // The replayed transactions count toward the next snapshot, unless one was just written.
     let (txns, bytes) = (recovered.txns_replayed, recovered.bytes_replayed);
-    if !needs_snapshot && writer.trigger.record_sync(txns, bytes, 0) == CheckpointAction::RollAndSnapshot {
+    if !needs_snapshot && writer.trigger.record_sync(txns, bytes, 0) == LogRollOrSnapshotAction::RollAndSnapshot {
         writer.start_snapshot();
     }
     Ok((replica, shared, writer))
@@ -507,7 +507,7 @@ fn request_throttle(config: &ServerConfig) -> WriteThrottle {
 
 fn make_replica(
     config: &ServerConfig,
-    member: Option<(EnsembleMemberSettings, zab::RecoveredZabState)>,
+    member: Option<(ZabAndTransportSettings, zab::RecoveredZabState)>,
     shared: &Arc<SharedReplicaState>,
     now: replica::MonotonicAndWallTime,
 ) -> Result<Replica, ServerError> {

@@ -85,7 +85,7 @@ pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopu
 pub use scrub::{ScrubDamageReport, ScrubDirectories, ScrubPacer};
 pub use startup::{LocalHistoryIntegrity, RecoveredStorage, StorageStartOptions, start};
 pub use store::{LogAndSnapshotStore, LogAndSnapshotStoreOptions};
-pub use trigger::{CheckpointAction, SnapshotPolicy, SnapshotTrigger};
+pub use trigger::{LogRollOrSnapshotAction, SnapshotPolicy, SnapshotTrigger};
 pub use txn_log::{TxnLog, TxnLogOptions};
 pub use watermarks::{WATERMARKS_FILE, durable_zxids};
 

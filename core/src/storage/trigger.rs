@@ -24,7 +24,7 @@ impl Default for SnapshotPolicy {
 
 /// The action that is due after a log sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CheckpointAction {
+pub enum LogRollOrSnapshotAction {
     /// No action is due.
     No,
     /// Start a new log file.
@@ -66,16 +66,16 @@ impl SnapshotTrigger {
     ///
     /// Resets the counters when it reports that a snapshot is due. The caller must check whether the previous snapshot
     /// is still being written.
-    pub fn record_sync(&mut self, txns: u64, bytes: u64, file_bytes: u64) -> CheckpointAction {
+    pub fn record_sync(&mut self, txns: u64, bytes: u64, file_bytes: u64) -> LogRollOrSnapshotAction {
         self.txns += txns;
         self.log_bytes += bytes;
         if self.txns > self.txn_threshold || self.log_bytes > self.log_bytes_threshold {
             self.reset();
-            return CheckpointAction::RollAndSnapshot;
+            return LogRollOrSnapshotAction::RollAndSnapshot;
         }
         match self.policy.max_file_bytes {
-            Some(limit) if file_bytes > limit => CheckpointAction::Roll,
-            _ => CheckpointAction::No,
+            Some(limit) if file_bytes > limit => LogRollOrSnapshotAction::Roll,
+            _ => LogRollOrSnapshotAction::No,
         }
     }
 
@@ -107,7 +107,7 @@ mod tests {
             if let Some(last) = intervals.last_mut() {
                 *last += 1;
             }
-            if due == CheckpointAction::RollAndSnapshot {
+            if due == LogRollOrSnapshotAction::RollAndSnapshot {
                 intervals.push(0);
             }
         }
@@ -130,7 +130,7 @@ mod tests {
         let policy = SnapshotPolicy { max_txns: 1_000_000, max_log_bytes: Some(10_000), max_file_bytes: Some(500) };
         assert!(intervals(policy.clone(), 3).iter().all(|interval| (51..=100).contains(interval)));
         let mut trigger = SnapshotTrigger::new(policy, 3);
-        assert_eq!(trigger.record_sync(1, 100, 500), CheckpointAction::No);
-        assert_eq!(trigger.record_sync(1, 100, 501), CheckpointAction::Roll);
+        assert_eq!(trigger.record_sync(1, 100, 500), LogRollOrSnapshotAction::No);
+        assert_eq!(trigger.record_sync(1, 100, 501), LogRollOrSnapshotAction::Roll);
     }
 }

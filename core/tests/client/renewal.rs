@@ -16,20 +16,20 @@ use menagerie_core::wire::{HostPort, OpCode, Zxid};
 use tokio::io::DuplexStream;
 use tokio::time::Instant;
 
-use crate::scripted::{ScriptedConnection, ScriptedServer, TEST_TIMEOUT, TIMEOUT_MS, data};
+use crate::scripted::{ScriptedServer, ScriptedServerConnection, TEST_TIMEOUT, TIMEOUT_MS, data};
 
 const NO_NODE: i32 = -101;
 const SESSION_EXPIRED: i32 = -112;
 const AUTH_FAILED: i32 = -115;
 
 /// Drops the client's connection, and reports its session as expired when it reconnects.
-async fn expire(server: &ScriptedServer, connection: ScriptedConnection) {
+async fn expire(server: &ScriptedServer, connection: ScriptedServerConnection) {
     drop(connection);
     server.accept().await.0.grant(0).await;
 }
 
 /// Accepts the client's next connection, checks that it asks for a new session, and grants it as `id`.
-async fn grant_new(server: &ScriptedServer, id: i64) -> ScriptedConnection {
+async fn grant_new(server: &ScriptedServer, id: i64) -> ScriptedServerConnection {
     let (mut connection, request) = server.accept().await;
     assert_eq!(request.session_id, 0);
     connection.grant_as(id, TIMEOUT_MS, false).await;
@@ -37,7 +37,7 @@ async fn grant_new(server: &ScriptedServer, id: i64) -> ScriptedConnection {
 }
 
 /// Checks that the next request on `connection` is a read of `path` through `client`, and that it succeeds.
-async fn assert_next_read(client: &Client, connection: &mut ScriptedConnection, path: &str) {
+async fn assert_next_read(client: &Client, connection: &mut ScriptedServerConnection, path: &str) {
     let call = client.get_data(path);
     let request = connection.expect(OpCode::GetData).await;
     assert_eq!(WatchableReadRequest::from_bytes(&request.record).unwrap().path, client.complete_path(path));
@@ -221,11 +221,11 @@ impl Connect for InMemoryConnector {
 }
 
 /// Returns a client in the test's runtime, and a function that accepts its next connection.
-fn in_memory() -> Result<(Client, impl AsyncFnMut() -> ScriptedConnection<DuplexStream>), Error> {
+fn in_memory() -> Result<(Client, impl AsyncFnMut() -> ScriptedServerConnection<DuplexStream>), Error> {
     let (sender, mut streams) = tokio::sync::mpsc::unbounded_channel();
     let builder = Client::builder().hosts("one:1").connector(Arc::new(InMemoryConnector(sender)));
     let accept = async move || {
-        let mut connection = ScriptedConnection { stream: streams.recv().await.unwrap(), input: BytesMut::new() };
+        let mut connection = ScriptedServerConnection { stream: streams.recv().await.unwrap(), input: BytesMut::new() };
         connection.frame().await.unwrap();
         connection
     };

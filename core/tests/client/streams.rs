@@ -19,7 +19,7 @@ use menagerie_core::wire::{CreateMode, HostPort};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::scripted::{ScriptedConnection, TIMEOUT_MS};
+use crate::scripted::{ScriptedServerConnection, TIMEOUT_MS};
 
 /// A connector whose streams buffer writes until they are flushed, as TLS may do. It refuses the first `fails`
 /// connection attempts.
@@ -119,7 +119,7 @@ async fn ping_is_sent_while_the_stream_stays_readable() {
     let (client_end, stream) = tokio::io::duplex(4096);
     let connector = Arc::new(SingleStreamConnector(Mutex::new(Some(client_end))));
     let builder = Client::builder().hosts("one:1").connector(connector).dedicated_thread(false);
-    let mut connection = ScriptedConnection { stream, input: BytesMut::new() };
+    let mut connection = ScriptedServerConnection { stream, input: BytesMut::new() };
     let (client, ()) = tokio::join!(builder.connect(), async {
         connection.frame().await.unwrap();
         connection.grant(TIMEOUT_MS).await;

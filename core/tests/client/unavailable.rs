@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::log_capture::LogCapture;
-use crate::scripted::ScriptedConnection;
+use crate::scripted::ScriptedServerConnection;
 use crate::subscriber::set_subscriber;
 
 const TIMEOUT: Duration = Duration::from_secs(12);
@@ -98,7 +98,7 @@ async fn answer(service: FakeEnsembleState, mut stream: DuplexStream) {
         let response = format!("Zookeeper version: 3.8.0\nZxid: 0x{:x}\nMode: standalone\n", service.zxid);
         return stream.write_all(response.as_bytes()).await.unwrap();
     }
-    let mut connection = ScriptedConnection { stream, input: BytesMut::from(&first[..]) };
+    let mut connection = ScriptedServerConnection { stream, input: BytesMut::from(&first[..]) };
     let connect_request = ConnectRequest::from_bytes(&connection.frame().await.unwrap()).unwrap();
     if connect_request.last_zxid_seen > Zxid(service.zxid) {
         return;

@@ -11,7 +11,7 @@ use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{GetChildren2Response, MultiResponse, MultiResult, WatchableReadRequest};
 use menagerie_core::wire::{OpCode, Stat};
 
-use crate::scripted::{ScriptedConnection, ScriptedServer, TEST_TIMEOUT, data};
+use crate::scripted::{ScriptedServer, ScriptedServerConnection, TEST_TIMEOUT, data};
 
 /// The child names of each znode, by path. A path that is not a key does not exist.
 type FakeTree = BTreeMap<String, Vec<String>>;
@@ -21,7 +21,7 @@ fn tree(nodes: &[(&str, &[&str])]) -> FakeTree {
 }
 
 /// Answers one `getChildren2` request and returns its path.
-async fn answer_one(connection: &mut ScriptedConnection, tree: &FakeTree) -> String {
+async fn answer_one(connection: &mut ScriptedServerConnection, tree: &FakeTree) -> String {
     let request = connection.expect(OpCode::GetChildren2).await;
     let path = WatchableReadRequest::from_bytes(&request.record).unwrap().path;
     match tree.get(&path) {
@@ -35,7 +35,7 @@ async fn answer_one(connection: &mut ScriptedConnection, tree: &FakeTree) -> Str
 }
 
 /// Spawns a task that answers requests until the connection closes.
-fn serve(mut connection: ScriptedConnection, tree: FakeTree) {
+fn serve(mut connection: ScriptedServerConnection, tree: FakeTree) {
     tokio::spawn(async move {
         loop {
             answer_one(&mut connection, &tree).await;

@@ -188,7 +188,7 @@ fn write_history(disk: &Arc<dyn Disk>, dir: &Path) -> TxnGenerator {
     };
     for _ in 0..450 {
         let bytes = next(&mut history, &mut log);
-        if trigger.record_sync(1, bytes, log.file_bytes()) != menagerie_core::storage::CheckpointAction::No {
+        if trigger.record_sync(1, bytes, log.file_bytes()) != menagerie_core::storage::LogRollOrSnapshotAction::No {
             log.roll().unwrap();
             let cursor = SnapshotCursor::new(&history.tree);
             let sessions = history.sessions.clone();

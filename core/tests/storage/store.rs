@@ -77,7 +77,7 @@ impl StoreFixture {
         files
     }
 
-    fn install(&mut self, link: u64, image: &SnapSyncFixture) -> Result<(), Error> {
+    fn install(&mut self, link: u64, image: &SnapSyncTestSnapshot) -> Result<(), Error> {
         let options = StorageRecoveryOptions::default();
         let received =
             receive_snapshot(&self.disk, Path::new(SNAP), link, image.zxid, &mut &image.bytes[..], &options)?;
@@ -114,13 +114,13 @@ fn state(recovered: &RecoveredData) -> DumpedStoreState {
 }
 
 /// A snapshot as a leader streams it in a SNAP sync.
-struct SnapSyncFixture {
+struct SnapSyncTestSnapshot {
     zxid: Zxid,
     bytes: Vec<u8>,
     state: DumpedStoreState,
 }
 
-impl SnapSyncFixture {
+impl SnapSyncTestSnapshot {
     /// Builds a snapshot of a tree after `steps` transactions that follow zxid `from`. Its history is unrelated to the
     /// fixture's.
     fn new(from: Zxid, steps: i64) -> Self {
@@ -132,7 +132,7 @@ impl SnapSyncFixture {
         let mut bytes = Vec::new();
         let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree);
         snapshot::write_stream(&mut bytes, SnapshotCursor::new(&history.tree), &history.sessions, with_tree).unwrap();
-        SnapSyncFixture { zxid: history.zxid, bytes, state: state_of(&history) }
+        SnapSyncTestSnapshot { zxid: history.zxid, bytes, state: state_of(&history) }
     }
 }
 
@@ -183,7 +183,7 @@ fn at_every_operation(
 fn snapshot_install_is_atomic_at_every_crash_point() {
     for log_dir in [SNAP, LOG] {
         for (from, steps) in [(Zxid::ZERO, 0), (Zxid::ZERO, 4), (Zxid(8), 0), (Zxid::new(2, 0), 20)] {
-            let image = SnapSyncFixture::new(from, steps);
+            let image = SnapSyncTestSnapshot::new(from, steps);
             let points = at_every_operation(
                 log_dir,
                 |fixture| fixture.install(7, &image),
@@ -237,7 +237,7 @@ fn sync_with_a_leader_loses_no_transaction_at_any_crash_point() {
         }
     };
     at_every_operation(LOG, |fixture| fixture.store.truncate(Zxid(3)), check(&["", "/truncated.3"]));
-    let image = SnapSyncFixture::new(Zxid(50), 9);
+    let image = SnapSyncTestSnapshot::new(Zxid(50), 9);
     let directories = &["", "/replaced.3b", "/replaced.3b.2", "/replaced.3b.3"];
     at_every_operation(LOG, |fixture| fixture.install(7, &image), check(directories));
 }
@@ -297,9 +297,9 @@ fn only_the_latest_superseded_data_is_kept() {
         fixture.store.truncate(Zxid(to)).unwrap();
         assert_eq!(logged(&fixture, &["/truncated.latest"]), [to + 1].into());
     }
-    fixture.install(1, &SnapSyncFixture::new(Zxid(50), 9)).unwrap();
+    fixture.install(1, &SnapSyncTestSnapshot::new(Zxid(50), 9)).unwrap();
     assert_eq!(logged(&fixture, &["/replaced.latest"]), (1..=9).collect());
-    fixture.install(2, &SnapSyncFixture::new(Zxid(60), 9)).unwrap();
+    fixture.install(2, &SnapSyncTestSnapshot::new(Zxid(60), 9)).unwrap();
     let replaced = Path::new(SNAP).join("replaced.latest");
     assert_eq!(fixture.disk.list(&replaced).unwrap(), ["snapshot.3b"]);
     purge_superseded(&fixture.mem, Path::new(SNAP), Path::new(LOG)).unwrap();
@@ -344,7 +344,7 @@ fn reload_returns_the_latest_written_state() {
     assert_eq!(state(&fixture.store.reload().unwrap()), state_of(&history));
     fixture.store.roll().unwrap();
 
-    let image = SnapSyncFixture::new(Zxid::new(3, 0), 5);
+    let image = SnapSyncTestSnapshot::new(Zxid::new(3, 0), 5);
     fixture.install(1, &image).unwrap();
     assert_eq!(fixture.files(), ["snapshot.300000005"]);
     assert_eq!(state(&fixture.store.reload().unwrap()), image.state);
@@ -436,7 +436,7 @@ fn impossible_truncation_changes_nothing_and_asks_for_a_snapshot() {
     assert!(refused.needs_snapshot() && refused.to_string().contains("from 0x8 to 0xa"), "{refused}");
     let after: Vec<String> = before.into_iter().filter(|name| name != "snapshot.0" && name != "log.6").collect();
     assert_eq!(fixture.files(), after);
-    let image = SnapSyncFixture::new(Zxid::new(1, 0), 3);
+    let image = SnapSyncTestSnapshot::new(Zxid::new(1, 0), 3);
     fixture.install(1, &image).unwrap();
     assert_eq!(state(&fixture.store.reload().unwrap()), image.state);
 }
@@ -474,7 +474,7 @@ fn truncation_removes_a_fuzzy_snapshot_with_later_transactions() {
 #[test]
 fn receiving_a_snapshot_stops_at_its_end_and_cleans_up_if_torn() {
     let fixture = StoreFixture::new(SNAP);
-    let (image, before) = (SnapSyncFixture::new(Zxid(50), 9), fixture.files());
+    let (image, before) = (SnapSyncTestSnapshot::new(Zxid(50), 9), fixture.files());
     let options = StorageRecoveryOptions::default();
     let receive = |mut bytes: &[u8], options: &StorageRecoveryOptions| {
         let received = receive_snapshot(&fixture.disk, Path::new(SNAP), 3, image.zxid, &mut bytes, options);
@@ -504,7 +504,7 @@ fn receiving_a_snapshot_stops_at_its_end_and_cleans_up_if_torn() {
 #[test]
 fn received_snapshot_survives_truncation_and_reload() {
     let mut fixture = StoreFixture::new(SNAP);
-    let image = SnapSyncFixture::new(Zxid(50), 9);
+    let image = SnapSyncTestSnapshot::new(Zxid(50), 9);
     let (disk, options) = (Arc::clone(&fixture.disk), StorageRecoveryOptions::default());
     let received = receive_snapshot(&disk, Path::new(SNAP), 3, image.zxid, &mut &image.bytes[..], &options).unwrap();
     fixture.store.truncate(Zxid(4)).unwrap();
@@ -521,7 +521,7 @@ fn each_step_is_durable_before_the_next_one_depends_on_it() {
     let fixture = StoreFixture::new(LOG);
     let traced = OpOrderRecordingDisk { disk: fixture.mem.clone(), trace: Arc::default() };
     let (disk, trace): (Arc<dyn Disk>, _) = (Arc::new(traced.clone()), traced.trace);
-    let (image, options) = (SnapSyncFixture::new(Zxid(50), 9), StorageRecoveryOptions::default());
+    let (image, options) = (SnapSyncTestSnapshot::new(Zxid(50), 9), StorageRecoveryOptions::default());
     let mut store = open(&disk, LOG);
     let received = receive_snapshot(&disk, Path::new(SNAP), 3, image.zxid, &mut &image.bytes[..], &options).unwrap();
     let steps = |trace: &mut Vec<String>| std::mem::take(trace);

@@ -25,19 +25,19 @@ use crate::TestResult;
 const SESSION_TIMEOUT_MS: i32 = 600_000;
 const SASL: i32 = OpCode::Sasl as i32;
 const NO_TOKEN: Bytes = Bytes::from_static(b"null");
-/// The `zoo.cfg` setting that allows the session timeout that a [`ProbeSession`] requests.
+/// The `zoo.cfg` setting that allows the session timeout that a [`ReplyFormattingRawSession`] requests.
 pub const LONG_SESSIONS: (&str, &str) = ("maxSessionTimeout", "600000");
 
 /// A raw session that sends one request at a time and formats each reply as a line.
 #[derive(Debug)]
-pub struct ProbeSession {
+pub struct ReplyFormattingRawSession {
     connection: RawConnection,
     session: i64,
     xid: i32,
     events: Vec<String>,
 }
 
-impl ProbeSession {
+impl ReplyFormattingRawSession {
     /// Opens a session at 127.0.0.1:`port`. It never pings, so it requests a ten-minute timeout, which
     /// `maxSessionTimeout` may reduce. The session is never closed explicitly.
     pub fn open(port: u16) -> io::Result<Self> {
@@ -47,7 +47,7 @@ impl ProbeSession {
     }
 
     /// Sends a request and formats the reply as the zxid, the error name and the body, or `closed` if the server closes
-    /// the connection instead. Watch events that arrive first are kept for [`ProbeSession::take_events`].
+    /// the connection instead. Watch events that arrive first are kept for [`ReplyFormattingRawSession::take_events`].
     pub fn send_raw(&mut self, xid: i32, op: i32, body: &impl Encode) -> io::Result<String> {
         self.connection.send_bytes(&raw::frame_with_header(&RequestHeader { xid, op }, |out| body.encode(out)))?;
         loop {
@@ -185,7 +185,7 @@ impl ProbeSession {
 #[derive(Debug)]
 pub struct RequestReplyRecorder {
     port: u16,
-    probe: ProbeSession,
+    probe: ReplyFormattingRawSession,
     lines: Vec<String>,
 }
 
@@ -193,7 +193,7 @@ impl RequestReplyRecorder {
     /// Opens a session.
     pub fn new(server: &ServerProcess) -> TestResult<Self> {
         let port = server.port();
-        Ok(Self { port, probe: ProbeSession::open(port)?, lines: Vec::new() })
+        Ok(Self { port, probe: ReplyFormattingRawSession::open(port)?, lines: Vec::new() })
     }
 
     /// Returns the lines recorded so far.
@@ -205,7 +205,7 @@ impl RequestReplyRecorder {
     pub fn send(&mut self, label: &str, op: OpCode, body: &impl Encode) -> TestResult {
         let reply = self.probe.send_raw(self.lines.len() as i32 + 1, op.code(), body)?;
         if reply == "closed" {
-            self.probe = ProbeSession::open(self.port)?;
+            self.probe = ReplyFormattingRawSession::open(self.port)?;
         }
         self.lines.push(format!("{label}: {reply}"));
         Ok(())
@@ -277,7 +277,7 @@ impl RequestReplyRecorder {
     }
 
     fn expect_close(&mut self, label: &str, reply: &str) -> TestResult {
-        let next = ProbeSession::open(self.port)?;
+        let next = ReplyFormattingRawSession::open(self.port)?;
         std::mem::replace(&mut self.probe, next).connection.wait_for_hang_up()?;
         self.lines.push(format!("{label}: {reply}, then closed"));
         Ok(())

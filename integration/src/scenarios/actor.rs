@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, MultiOpOutcome, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_recipes::{Error, FencedMulti, HeldResource};
 
-use super::failure::{ScenarioFailure, ScenarioResult, tolerate};
+use super::failure::{ScenarioStepError, ScenarioStepResult, tolerate};
 use super::history::{RecipeHistoryEvent, RecipeHistoryRecorder, lock};
 use super::hold::record_hold;
 
@@ -94,7 +94,10 @@ impl RecipeScenarioActor {
     }
 
     /// Runs `step(0)`. In the fault phase of a simulation, sometimes runs `step(1)` and `step(2)` concurrently with it.
-    pub async fn concurrently<F: Future<Output = ScenarioResult>>(&self, step: impl Fn(usize) -> F) -> ScenarioResult {
+    pub async fn concurrently<F: Future<Output = ScenarioStepResult>>(
+        &self,
+        step: impl Fn(usize) -> F,
+    ) -> ScenarioStepResult {
         if !self.simulated_one_in(2) {
             return Box::pin(step(0)).await;
         }
@@ -140,7 +143,7 @@ impl RecipeScenarioActor {
     }
 
     /// Creates the persistent znodes that do not exist yet.
-    pub async fn create_all(&self, paths: &[String]) -> ScenarioResult {
+    pub async fn create_all(&self, paths: &[String]) -> ScenarioStepResult {
         let requests = paths.iter().map(|path| self.client.create(path, "", CreateMode::Persistent));
         for result in futures_util::future::join_all(requests).await {
             result.map(drop).or_else(|error| if error.is_node_exists() { Ok(()) } else { Err(error) })?;
@@ -150,11 +153,11 @@ impl RecipeScenarioActor {
 
     /// Awaits a call. During the fault phase, half of the calls are cancelled if they outlast a random time of up to
     /// `max_ms` milliseconds.
-    pub fn maybe_cancel<T, E: Into<ScenarioFailure>, F: Future<Output = Result<T, E>>>(
+    pub fn maybe_cancel<T, E: Into<ScenarioStepError>, F: Future<Output = Result<T, E>>>(
         &self,
         max_ms: u64,
         call: F,
-    ) -> impl Future<Output = ScenarioResult<T>> + use<T, E, F> {
+    ) -> impl Future<Output = ScenarioStepResult<T>> + use<T, E, F> {
         // Most replies arrive quickly, so some cancellations must come early enough to beat them.
         let max_ms = if self.one_in(3) { max_ms.min(20) } else { max_ms };
         cancel_after((!self.is_settling && self.one_in(2)).then(|| self.random_duration(max_ms)), Box::pin(call))
@@ -162,11 +165,11 @@ impl RecipeScenarioActor {
 
     /// Awaits a call, and cancels it after a random time of up to `max_ms` milliseconds, even after the faults have
     /// stopped. For calls that depend on other actors and may block.
-    pub fn cancel_within<T, E: Into<ScenarioFailure>, F: Future<Output = Result<T, E>>>(
+    pub fn cancel_within<T, E: Into<ScenarioStepError>, F: Future<Output = Result<T, E>>>(
         &self,
         max_ms: u64,
         call: F,
-    ) -> impl Future<Output = ScenarioResult<T>> + use<T, E, F> {
+    ) -> impl Future<Output = ScenarioStepResult<T>> + use<T, E, F> {
         cancel_after(Some(self.random_duration(max_ms)), Box::pin(call))
     }
 
@@ -179,12 +182,12 @@ impl RecipeScenarioActor {
         (id, value): (i64, i64),
         call: impl Future<Output = Result<T, Error>>,
         result: impl FnOnce(&T) -> Option<i64>,
-    ) -> ScenarioResult<T> {
+    ) -> ScenarioStepResult<T> {
         self.journal.record(subject, RecipeHistoryEvent::Invoked { id, value });
         let outcome = call.await.map_err(|error| self.classify_write_error(error));
         match outcome.as_ref().map(result) {
             Ok(Some(value)) => self.journal.record(subject, RecipeHistoryEvent::Done { id, value }),
-            Ok(None) | Err(ScenarioFailure::Aborted(_)) => {
+            Ok(None) | Err(ScenarioStepError::Aborted(_)) => {
                 self.journal.record(subject, RecipeHistoryEvent::Failed { id });
             }
             Err(_) => {}
@@ -200,22 +203,22 @@ impl RecipeScenarioActor {
         input: (i64, i64),
         call: impl Future<Output = Result<T, Error>>,
         result: impl FnOnce(&T) -> Option<i64>,
-    ) -> ScenarioResult<T> {
+    ) -> ScenarioStepResult<T> {
         self.maybe_cancel(100, self.record_call(subject, input, call, result)).await
     }
 
-    /// Converts the error of a write to a `ScenarioFailure`. A timeout counts as an unknown outcome, and so does an
+    /// Converts the error of a write to a `ScenarioStepError`. A timeout counts as an unknown outcome, and so does an
     /// indeterminate write whose session has ended. The simulation checks every write against the transaction log, so
     /// it also tolerates a conflict, and an indeterminate write in a live session.
-    pub fn classify_write_error(&self, error: Error) -> ScenarioFailure {
+    pub fn classify_write_error(&self, error: Error) -> ScenarioStepError {
         let session = self.step_session.as_ref().unwrap_or(&self.client);
         match error {
-            Error::Timeout { .. } => ScenarioFailure::Unknown(error.to_string()),
+            Error::Timeout { .. } => ScenarioStepError::Unknown(error.to_string()),
             // The error's source can be the connection loss that preceded the end of the session.
             Error::Indeterminate { .. } if self.journal.is_simulated() || session.has_ended() => {
-                ScenarioFailure::Unknown(error.to_string())
+                ScenarioStepError::Unknown(error.to_string())
             }
-            Error::Conflict { .. } if self.journal.is_simulated() => ScenarioFailure::Aborted(error.to_string()),
+            Error::Conflict { .. } if self.journal.is_simulated() => ScenarioStepError::Aborted(error.to_string()),
             error => error.into(),
         }
     }
@@ -229,7 +232,7 @@ impl RecipeScenarioActor {
 
     /// Writes a holder's token to the [`fence_path`] of `resource`. The write is fenced, so it fails if the resource
     /// has been lost. A successful write is recorded in the history.
-    pub async fn fenced_write(&self, resource: &str, fenced: FencedMulti, guard: &HeldResource) -> ScenarioResult {
+    pub async fn fenced_write(&self, resource: &str, fenced: FencedMulti, guard: &HeldResource) -> ScenarioStepResult {
         let token = guard.token().number();
         let write = fenced.set_data(&fence_path(resource), token.to_string(), Version::Any).commit();
         for outcome in tolerate(self.maybe_cancel(60, write).await)?.into_iter().flatten() {
@@ -242,7 +245,7 @@ impl RecipeScenarioActor {
 
     /// Gives up a guard in one of three ways: by dropping it, by a `release` with a short time limit, or by one that
     /// runs to completion.
-    pub async fn release<G, R>(&self, guard: G, release: impl FnOnce(G) -> R) -> ScenarioResult
+    pub async fn release<G, R>(&self, guard: G, release: impl FnOnce(G) -> R) -> ScenarioStepResult
     where
         R: Future<Output = Result<(), Error>>,
     {
@@ -261,7 +264,7 @@ impl RecipeScenarioActor {
         share: i64,
         guard: G,
         release: fn(G) -> R,
-    ) -> ScenarioResult
+    ) -> ScenarioStepResult
     where
         G: Deref<Target = HeldResource>,
         R: Future<Output = Result<(), Error>>,
@@ -288,11 +291,11 @@ impl RecipeScenarioActor {
     }
 }
 
-async fn cancel_after<T, E: Into<ScenarioFailure>>(
+async fn cancel_after<T, E: Into<ScenarioStepError>>(
     limit: Option<Duration>,
     call: impl Future<Output = Result<T, E>>,
-) -> ScenarioResult<T> {
+) -> ScenarioStepResult<T> {
     let Some(limit) = limit else { return call.await.map_err(Into::into) };
     let result = tokio::time::timeout(limit, call).await;
-    result.map_err(|_| ScenarioFailure::Unknown("cancelled".to_owned()))?.map_err(Into::into)
+    result.map_err(|_| ScenarioStepError::Unknown("cancelled".to_owned()))?.map_err(Into::into)
 }

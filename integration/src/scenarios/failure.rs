@@ -7,7 +7,7 @@ use menagerie_recipes::Error;
 
 /// The reason why a scenario step ended early.
 #[derive(Debug)]
-pub enum ScenarioFailure {
+pub enum ScenarioStepError {
     /// A call failed because of a fault or a timeout, and reported that it had no effect.
     Aborted(String),
     /// A call was cancelled, timed out or lost its reply, and may have taken effect.
@@ -17,9 +17,9 @@ pub enum ScenarioFailure {
 }
 
 /// The result of a scenario step.
-pub type ScenarioResult<T = ()> = Result<T, ScenarioFailure>;
+pub type ScenarioStepResult<T = ()> = Result<T, ScenarioStepError>;
 
-impl From<Error> for ScenarioFailure {
+impl From<Error> for ScenarioStepError {
     fn from(error: Error) -> Self {
         let text = error.to_string();
         match error {
@@ -27,48 +27,49 @@ impl From<Error> for ScenarioFailure {
             | Error::Lost { .. }
             | Error::Timeout { .. }
             | Error::TaskNotFound { .. }
-            | Error::DeadLetterNotFound { .. } => ScenarioFailure::Aborted(text),
+            | Error::DeadLetterNotFound { .. } => ScenarioStepError::Aborted(text),
             Error::Client(error) if error.is_retryable() || error.is_session_expired() || error.is_timeout() => {
-                ScenarioFailure::Aborted(text)
+                ScenarioStepError::Aborted(text)
             }
-            Error::Indeterminate { .. } if error.is_session_over() => ScenarioFailure::Unknown(text),
-            _ => ScenarioFailure::Violation(text),
+            Error::Indeterminate { .. } if error.is_session_over() => ScenarioStepError::Unknown(text),
+            _ => ScenarioStepError::Violation(text),
         }
     }
 }
 
-impl From<client::Error> for ScenarioFailure {
+impl From<client::Error> for ScenarioStepError {
     fn from(error: client::Error) -> Self {
         Error::from(error).into()
     }
 }
 
-impl fmt::Display for ScenarioFailure {
+impl fmt::Display for ScenarioStepError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (ScenarioFailure::Aborted(text) | ScenarioFailure::Unknown(text) | ScenarioFailure::Violation(text)) = self;
+        let (ScenarioStepError::Aborted(text) | ScenarioStepError::Unknown(text) | ScenarioStepError::Violation(text)) =
+            self;
         f.write_str(text)
     }
 }
 
 /// Turns a failure that faults explain into `None`, so that only a violation remains an error.
-pub fn tolerate<T>(result: Result<T, impl Into<ScenarioFailure>>) -> ScenarioResult<Option<T>> {
+pub fn tolerate<T>(result: Result<T, impl Into<ScenarioStepError>>) -> ScenarioStepResult<Option<T>> {
     match result.map_err(Into::into) {
         Ok(value) => Ok(Some(value)),
-        Err(ScenarioFailure::Aborted(_) | ScenarioFailure::Unknown(_)) => Ok(None),
+        Err(ScenarioStepError::Aborted(_) | ScenarioStepError::Unknown(_)) => Ok(None),
         Err(violation) => Err(violation),
     }
 }
 
 /// Turns every error into a violation, for calls that must succeed despite faults.
-pub fn require<T>(result: Result<T, impl fmt::Display>) -> ScenarioResult<T> {
-    result.map_err(|error| ScenarioFailure::Violation(error.to_string()))
+pub fn require<T>(result: Result<T, impl fmt::Display>) -> ScenarioStepResult<T> {
+    result.map_err(|error| ScenarioStepError::Violation(error.to_string()))
 }
 
 /// Turns every error except a timeout into a violation; see [`require`]. For calls such as an update or a removal,
 /// which may time out during a long outage and still take effect.
-pub fn require_unless_timed_out<T>(result: Result<T, Error>) -> ScenarioResult<T> {
+pub fn require_unless_timed_out<T>(result: Result<T, Error>) -> ScenarioStepResult<T> {
     match result {
-        Err(error) if error.is_timeout() => Err(ScenarioFailure::Unknown(error.to_string())),
+        Err(error) if error.is_timeout() => Err(ScenarioStepError::Unknown(error.to_string())),
         result => require(result),
     }
 }
@@ -78,7 +79,7 @@ macro_rules! ensure {
     ($condition:expr, $($message:tt)+) => {
         let holds: bool = $condition;
         if !holds {
-            return Err($crate::scenarios::failure::ScenarioFailure::Violation(format!($($message)+)));
+            return Err($crate::scenarios::failure::ScenarioStepError::Violation(format!($($message)+)));
         }
     };
 }

@@ -5,7 +5,7 @@ use futures_util::future::BoxFuture;
 use super::actor::RecipeScenarioActor;
 use super::check::commits::SimCommittedState;
 use super::check::{RecipeHistory, RecipeViolation};
-use super::failure::ScenarioResult;
+use super::failure::ScenarioStepResult;
 use super::history::RecipeHistoryEvent;
 
 /// A workload for one recipe, and its invariants.
@@ -17,14 +17,14 @@ pub trait RecipeScenario: Send + Sync {
     fn name(&self) -> &'static str;
 
     /// Uses the recipe once while faults are injected. Only a violation fails the run.
-    fn act(&self, actor: &RecipeScenarioActor) -> impl Future<Output = ScenarioResult> + Send
+    fn act(&self, actor: &RecipeScenarioActor) -> impl Future<Output = ScenarioStepResult> + Send
     where
         Self: Sized;
 
     /// Checks liveness after the faults have stopped. All actors run this concurrently, and it must succeed.
     ///
     /// In the simulation a session can still expire from an earlier fault, and the runner then calls this again.
-    fn settle(&self, actor: &RecipeScenarioActor) -> impl Future<Output = ScenarioResult> + Send
+    fn settle(&self, actor: &RecipeScenarioActor) -> impl Future<Output = ScenarioStepResult> + Send
     where
         Self: Sized,
     {
@@ -32,7 +32,7 @@ pub trait RecipeScenario: Send + Sync {
     }
 
     /// Completes leftover work and records the final state. One actor runs this after all have settled.
-    fn finish(&self, _actor: &RecipeScenarioActor) -> impl Future<Output = ScenarioResult> + Send
+    fn finish(&self, _actor: &RecipeScenarioActor) -> impl Future<Output = ScenarioStepResult> + Send
     where
         Self: Sized,
     {
@@ -45,7 +45,7 @@ pub trait RecipeScenario: Send + Sync {
     }
 
     /// Compares the history with the committed transactions and the final tree. Only the simulation calls this.
-    fn check_commits(&self, _history: &RecipeHistory, _commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, _commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         Ok(())
     }
 
@@ -72,25 +72,25 @@ pub trait RecipeScenario: Send + Sync {
 /// proofs that the recipes' futures are `Send`, which doubles the time to compile this crate.
 pub trait DynRecipeScenario: RecipeScenario {
     /// Calls [`RecipeScenario::act`].
-    fn act_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioResult>;
+    fn act_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioStepResult>;
 
     /// Calls [`RecipeScenario::settle`].
-    fn settle_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioResult>;
+    fn settle_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioStepResult>;
 
     /// Calls [`RecipeScenario::finish`].
-    fn finish_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioResult>;
+    fn finish_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioStepResult>;
 }
 
 impl<S: RecipeScenario> DynRecipeScenario for S {
-    fn act_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioResult> {
+    fn act_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioStepResult> {
         Box::pin(self.act(actor))
     }
 
-    fn settle_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioResult> {
+    fn settle_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioStepResult> {
         Box::pin(self.settle(actor))
     }
 
-    fn finish_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioResult> {
+    fn finish_boxed<'a>(&'a self, actor: &'a RecipeScenarioActor) -> BoxFuture<'a, ScenarioStepResult> {
         Box::pin(self.finish(actor))
     }
 }

@@ -11,7 +11,7 @@ use menagerie_core::zab::{
 
 use super::command::RunnableSimulation;
 use super::consensus_bugs::ConsensusSimBug;
-use super::disk::{EncodedTxn, SimDisk};
+use super::disk::{SimDisk, SimEncodedTxn};
 use super::nemesis::{self, SimFault};
 use super::network::SimMemberIndex;
 use super::options::SimOptions;
@@ -88,13 +88,13 @@ pub enum ConsensusSimEvent {
 pub struct SimZabVolatileState {
     peer: ZabPeer,
     role: ZabRole,
-    applied: Vec<EncodedTxn>,
+    applied: Vec<SimEncodedTxn>,
     /// Length of the prefix of `applied` that the oracle has checked.
     verified: usize,
     /// The addresses that this member listens on and connects to.
     addresses: EnsembleConfig,
     /// Snapshots that have been received and not yet installed.
-    snapshots: BTreeMap<QuorumLinkId, Vec<EncodedTxn>>,
+    snapshots: BTreeMap<QuorumLinkId, Vec<SimEncodedTxn>>,
     /// The links that backpressure has paused, with their unread messages.
     paused_links: BTreeMap<QuorumLinkId, VecDeque<SimLinkMessage>>,
     /// The time since which writes have been waiting without any fsync completing.
@@ -256,7 +256,7 @@ impl SimWorldCallbacks<ConsensusSimState> for SimWorld<ConsensusSimState> {
         &mut self,
         link: QuorumLinkId,
         to: SimMemberIndex,
-        snapshot: Vec<EncodedTxn>,
+        snapshot: Vec<SimEncodedTxn>,
     ) -> Option<EnsembleConfig> {
         let members = reconfig::last_config(&snapshot);
         self.process(to)?.snapshots.insert(link, snapshot);
@@ -279,7 +279,7 @@ impl SimWorldCallbacks<ConsensusSimState> for SimWorld<ConsensusSimState> {
         }
         // Members that agree on a leader could still be unable to commit. Only the last proposal may be outstanding.
         let proposals = self.model.proposals;
-        let is_recent = |(_, payload): &EncodedTxn| {
+        let is_recent = |(_, payload): &SimEncodedTxn| {
             payload[..].try_into().is_ok_and(|number| u64::from_be_bytes(number) + 1 >= proposals)
         };
         if !commits.txns().last().is_some_and(is_recent) {
@@ -334,7 +334,7 @@ impl SimWorld<ConsensusSimState> {
                 self.send(at, link, SimLinkMessage::Packet(packet));
             }
             ZabOutput::SendSnapshot { link, zxid } => {
-                let mut snapshot: Vec<EncodedTxn> =
+                let mut snapshot: Vec<SimEncodedTxn> =
                     process.applied.iter().filter(|txn| txn.0 <= zxid).cloned().collect();
                 if bug == Some(ConsensusSimBug::SnapshotTooOld) {
                     snapshot.pop();

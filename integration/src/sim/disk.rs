@@ -11,7 +11,7 @@ use menagerie_core::zab::{
 use super::consensus_bugs::ConsensusSimBug;
 
 /// A transaction: its zxid and its payload.
-pub type EncodedTxn = (Zxid, Bytes);
+pub type SimEncodedTxn = (Zxid, Bytes);
 
 /// The disk contents that survive a crash.
 #[derive(Clone, Debug, Default)]
@@ -19,8 +19,8 @@ struct SimDiskDurableState {
     accepted: u32,
     current: u32,
     /// The snapshot, represented by the transactions that it contains.
-    snapshot: Vec<EncodedTxn>,
-    log: Vec<EncodedTxn>,
+    snapshot: Vec<SimEncodedTxn>,
+    log: Vec<SimEncodedTxn>,
     /// True if the member knows that it may have lost data.
     is_lost: bool,
 }
@@ -64,7 +64,7 @@ struct SimUnsyncedDiskWrite {
     /// The write, or `None` if a planted bug dropped it.
     write: Option<ZabDiskWrite>,
     /// The snapshot's transactions, for `ZabDiskWrite::InstallSnapshot`.
-    state: Vec<EncodedTxn>,
+    state: Vec<SimEncodedTxn>,
 }
 
 /// A simulated disk with a member's epochs, snapshot and transaction log.
@@ -76,7 +76,7 @@ pub struct SimDisk {
     write_error: Option<String>,
     planted_bug: Option<ConsensusSimBug>,
     /// The transactions that were durable until a storage fault. A leader may still count their acknowledgements.
-    forgotten: BTreeSet<EncodedTxn>,
+    forgotten: BTreeSet<SimEncodedTxn>,
     /// True from a storage fault until the member has synced with a leader.
     has_forgotten: bool,
     /// The contents of the file `committedZxid`.
@@ -90,7 +90,7 @@ impl SimDisk {
     }
 
     /// Queues a write. `state` holds the snapshot's transactions if the write installs a snapshot.
-    pub fn write(&mut self, seq: DiskWriteSeq, write: Option<ZabDiskWrite>, state: Vec<EncodedTxn>) {
+    pub fn write(&mut self, seq: DiskWriteSeq, write: Option<ZabDiskWrite>, state: Vec<SimEncodedTxn>) {
         self.queue.push_back(SimUnsyncedDiskWrite { seq, write, state });
     }
 
@@ -126,7 +126,7 @@ impl SimDisk {
     }
 
     /// Returns the unsynced writes up to and including `through`, each with the snapshot that it installs, if any.
-    pub fn unsynced_writes(&self, through: DiskWriteSeq) -> Vec<(ZabDiskWrite, Vec<EncodedTxn>)> {
+    pub fn unsynced_writes(&self, through: DiskWriteSeq) -> Vec<(ZabDiskWrite, Vec<SimEncodedTxn>)> {
         let due = self.queue.iter().take_while(|queued| queued.seq <= through);
         due.filter_map(|queued| Some((queued.write.clone()?, queued.state.clone()))).collect()
     }
@@ -206,7 +206,7 @@ impl SimDisk {
     }
 
     /// Returns all durable transactions: the snapshot's, followed by the log's.
-    pub fn durable_txns(&self) -> Vec<EncodedTxn> {
+    pub fn durable_txns(&self) -> Vec<SimEncodedTxn> {
         self.durable.snapshot.iter().chain(&self.durable.log).cloned().collect()
     }
 
@@ -221,8 +221,8 @@ impl SimDisk {
     }
 
     /// Returns true if `txn` is durable, or was until a storage fault.
-    pub fn is_durable(&self, txn: &EncodedTxn) -> bool {
-        let contains = |txns: &[EncodedTxn]| {
+    pub fn is_durable(&self, txn: &SimEncodedTxn) -> bool {
+        let contains = |txns: &[SimEncodedTxn]| {
             txns.binary_search_by_key(&txn.0, |(zxid, _)| *zxid).is_ok_and(|at| txns[at].1 == txn.1)
         };
         contains(&self.durable.log) || contains(&self.durable.snapshot) || self.forgotten.contains(txn)
@@ -236,7 +236,7 @@ impl SimDisk {
 
     /// Returns all durable transactions and the initial state for a `ZabPeer`, whose in-memory log has the limits
     /// of `config`.
-    pub fn recover(&self, config: &ZabConfig) -> Result<(Vec<EncodedTxn>, RecoveredZabState), String> {
+    pub fn recover(&self, config: &ZabConfig) -> Result<(Vec<SimEncodedTxn>, RecoveredZabState), String> {
         let SimDiskDurableState { accepted, current, snapshot, log, .. } = &self.durable;
         let state = self.durable_txns();
         let last = state.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
@@ -265,7 +265,7 @@ impl SimDisk {
         let is_known = before.is_some_and(|(zxid, _)| *zxid == after);
         let to = log.partition_point(|(zxid, _)| *zxid <= through);
         let reaches = log[..to].last().is_some_and(|(zxid, _)| *zxid == through);
-        let entry = |(zxid, payload): &EncodedTxn| LogEntry { zxid: *zxid, payload: payload.clone() };
+        let entry = |(zxid, payload): &SimEncodedTxn| LogEntry { zxid: *zxid, payload: payload.clone() };
         (is_known && reaches && from < to).then(|| log[from..to].iter().take(limit).map(entry).collect())
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::QuorumVerifier;
 
-use super::disk::{EncodedTxn, SimDisk};
+use super::disk::{SimDisk, SimEncodedTxn};
 use super::network::SimMemberIndex;
 use super::reconfig;
 use super::violation::{SimCommitChecker, SimViolation, violated};
@@ -140,7 +140,7 @@ impl ZabInvariantChecker {
         members: &[SimMember<M>],
         at: SimMemberIndex,
         index: usize,
-        txn: &EncodedTxn,
+        txn: &SimEncodedTxn,
     ) -> Result<(), SimViolation> {
         if !self.commits.is_new(at_ms, at, index, txn)? {
             return Ok(());

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::{EnsembleConfig, MemberVotingRole};
 
-use super::disk::EncodedTxn;
+use super::disk::SimEncodedTxn;
 use super::hierarchy::draw_hierarchy;
 use super::world::{SimMember, SimulatedSystem};
 
@@ -25,7 +25,7 @@ pub fn decode(payload: &Bytes) -> Option<EnsembleConfig> {
 }
 
 /// Returns the ensemble of the last reconfiguration in `txns`.
-pub fn last_config(txns: &[EncodedTxn]) -> Option<EnsembleConfig> {
+pub fn last_config(txns: &[SimEncodedTxn]) -> Option<EnsembleConfig> {
     txns.iter().rev().find_map(|(zxid, payload)| config_of(*zxid, payload))
 }
 
@@ -35,7 +35,7 @@ pub fn config_of(zxid: Zxid, payload: &Bytes) -> Option<EnsembleConfig> {
 }
 
 /// Returns the newest reconfiguration on a member's disk and its ensemble, unless the member has already activated it.
-pub fn pending_config<M: SimulatedSystem>(member: &SimMember<M>) -> Option<(EncodedTxn, EnsembleConfig)> {
+pub fn pending_config<M: SimulatedSystem>(member: &SimMember<M>) -> Option<(SimEncodedTxn, EnsembleConfig)> {
     let newest =
         member.disk.durable_txns().into_iter().rev().find_map(|txn| config_of(txn.0, &txn.1).map(|next| (txn, next)));
     newest.filter(|(_, next)| next.version > member.config.ensemble.version)

@@ -6,7 +6,7 @@ use std::fmt;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::QuorumVerifier;
 
-use super::disk::EncodedTxn;
+use super::disk::SimEncodedTxn;
 use super::network::SimMemberIndex;
 
 /// A violated invariant.
@@ -36,7 +36,7 @@ pub fn violated<T>(at_ms: u64, invariant: &'static str, detail: String) -> Resul
 /// The global sequence of committed transactions, and the leader of each epoch.
 #[derive(Debug)]
 pub struct SimCommitChecker {
-    txns: Vec<EncodedTxn>,
+    txns: Vec<SimEncodedTxn>,
     /// The quorum system of the last committed configuration.
     quorum: QuorumVerifier,
     reconfigurations: usize,
@@ -50,7 +50,7 @@ impl SimCommitChecker {
     }
 
     /// Returns the committed transactions in order.
-    pub fn txns(&self) -> &[EncodedTxn] {
+    pub fn txns(&self) -> &[SimEncodedTxn] {
         &self.txns
     }
 
@@ -81,7 +81,13 @@ impl SimCommitChecker {
 
     /// Checks the transaction that member `at` applied at `index` against the committed sequence. Returns true if no
     /// member has applied a transaction at that index before.
-    pub fn is_new(&self, at_ms: u64, at: SimMemberIndex, index: usize, txn: &EncodedTxn) -> Result<bool, SimViolation> {
+    pub fn is_new(
+        &self,
+        at_ms: u64,
+        at: SimMemberIndex,
+        index: usize,
+        txn: &SimEncodedTxn,
+    ) -> Result<bool, SimViolation> {
         match self.txns.get(index) {
             Some(committed) if committed != txn => {
                 violated(at_ms, "agreement", format!("member {at} has {} at index {index}, not {}", txn.0, committed.0))
@@ -97,7 +103,7 @@ impl SimCommitChecker {
         &mut self,
         at_ms: u64,
         at: SimMemberIndex,
-        txn: &EncodedTxn,
+        txn: &SimEncodedTxn,
         next: Option<&EnsembleConfig>,
         is_durable_on: impl Fn(i64) -> bool + Copy,
     ) -> Result<(), SimViolation> {

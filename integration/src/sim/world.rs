@@ -10,7 +10,7 @@ use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::quorum::{VoteNotification, ZabPacket};
 use menagerie_core::zab::{DiskWriteSeq, QuorumLinkId, ZabConfig, ZabInput, ZabOutput};
 
-use super::disk::{EncodedTxn, SimDisk};
+use super::disk::{SimDisk, SimEncodedTxn};
 use super::event_queue::SimEventQueue;
 use super::hierarchy::draw_hierarchy;
 use super::nemesis::SimFault;
@@ -103,7 +103,7 @@ pub trait SimWorldCallbacks<M: SimulatedSystem> {
         &mut self,
         link: QuorumLinkId,
         to: SimMemberIndex,
-        snapshot: Vec<EncodedTxn>,
+        snapshot: Vec<SimEncodedTxn>,
     ) -> Option<EnsembleConfig>;
 
     /// Checks that the ensemble has recovered from all faults, and returns the statistics of the run.
@@ -116,7 +116,7 @@ pub enum SimLinkMessage {
     /// A Zab packet.
     Packet(ZabPacket),
     /// A SNAP packet, with the transactions that the snapshot contains.
-    Snapshot(ZabPacket, Vec<EncodedTxn>),
+    Snapshot(ZabPacket, Vec<SimEncodedTxn>),
     /// The sender closed the link.
     Closed,
 }

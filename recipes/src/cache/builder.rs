@@ -11,7 +11,7 @@ use crate::common::codec::Codec;
 use crate::common::error::Error;
 use crate::common::paths::is_receipt;
 use crate::session::ambient::{self, on_client};
-use crate::watch::mirror::{CacheDataDecodeFn, CacheMirrorScope, PathFilter, TreeMirror};
+use crate::watch::mirror::{CacheDataDecodeFn, CacheMirrorScope, CachePathFilterFn, SubtreeCacheMirror};
 
 /// A builder for a [`Cache`]. Await it to open the cache.
 ///
@@ -34,7 +34,7 @@ pub struct CacheBuilder<T> {
     client: Option<Client>,
     path: String,
     max_depth: usize,
-    filter: PathFilter,
+    filter: CachePathFilterFn,
     has_root: bool,
     decode: CacheDataDecodeFn<T>,
 }
@@ -55,7 +55,7 @@ impl<T> CacheBuilder<T> {
     /// ```
     pub fn new(path: impl Into<String>, codec: impl Codec<T> + Send + Sync + 'static) -> Self {
         let decode: CacheDataDecodeFn<T> = Arc::new(move |bytes| codec.decode(bytes));
-        let filter: PathFilter = Arc::new(|path| !is_receipt(path));
+        let filter: CachePathFilterFn = Arc::new(|path| !is_receipt(path));
         CacheBuilder { client: None, path: path.into(), max_depth: usize::MAX, filter, has_root: true, decode }
     }
 
@@ -102,7 +102,7 @@ impl<T: Send + Sync + 'static> IntoFuture for CacheBuilder<T> {
             let client = ambient::select(self.client, &self.path).await?;
             let scope = CacheMirrorScope::new(&self.path, self.max_depth, Some(self.filter));
             let scope = if self.has_root { scope } else { scope.without_root() };
-            Ok(Cache { mirror: TreeMirror::start(&client, scope, self.decode) })
+            Ok(Cache { mirror: SubtreeCacheMirror::start(&client, scope, self.decode) })
         })
     }
 }

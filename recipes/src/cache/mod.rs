@@ -69,7 +69,7 @@ mod builder;
 use std::sync::Arc;
 
 use crate::common::error::Error;
-use crate::watch::mirror::TreeMirror;
+use crate::watch::mirror::SubtreeCacheMirror;
 
 pub use crate::watch::mirror::{CacheEvent, CacheEventStream, CacheSnapshot, CachedNode};
 pub use builder::CacheBuilder;
@@ -94,7 +94,7 @@ pub use builder::CacheBuilder;
 /// ```
 #[derive(Debug)]
 pub struct Cache<T> {
-    mirror: TreeMirror<T>,
+    mirror: SubtreeCacheMirror<T>,
 }
 
 #[cfg(feature = "json")]

@@ -137,12 +137,12 @@ where
 
 /// A marker that each of a session's unfinished background deletes holds a reference to.
 #[derive(Debug)]
-pub(crate) struct PendingCleanupMarker;
+pub(crate) struct PendingCleanupCountToken;
 
 /// Returns `true` if the session's unfinished background deletes exceed a limit, which suggests that its writes stall.
 pub(crate) fn has_cleanup_backlog(client: &Client) -> bool {
     const MAX_PENDING_CLEANUPS: usize = 4_096;
-    Arc::strong_count(&client.extension(|| PendingCleanupMarker)) > MAX_PENDING_CLEANUPS
+    Arc::strong_count(&client.extension(|| PendingCleanupCountToken)) > MAX_PENDING_CLEANUPS
 }
 
 /// Waits until the client is connected to a server that accepts writes, or its session has ended. Sends no request if

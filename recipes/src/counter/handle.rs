@@ -6,7 +6,7 @@ use menagerie_core::client::Client;
 use super::CounterByteLayout;
 use super::layout::overflow_error;
 use crate::common::error::Error;
-use crate::reliable_write::combined::{BatchingCasRegister, CasBatchMode};
+use crate::reliable_write::combined::{BatchingCasRegister, CasVersionCheckMode};
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
@@ -152,7 +152,7 @@ impl Counter {
             path: self.path.clone(),
             without_receipts,
             parents,
-            mode: CasBatchMode::Versioned,
+            mode: CasVersionCheckMode::Versioned,
         };
         // A decode or overflow error only skips the write here. The last two lines repeat the computation and report
         // the error with the path.

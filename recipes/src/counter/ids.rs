@@ -38,11 +38,11 @@ use crate::common::error::Error;
 pub struct IdAllocator {
     counter: Counter,
     chunk: u32,
-    reserved: Arc<IdAllocatorChunk>,
+    reserved: Arc<IdAllocatorSharedState>,
 }
 
 #[derive(Debug, Default)]
-struct IdAllocatorChunk {
+struct IdAllocatorSharedState {
     /// The unused part of the current chunk.
     unused: Mutex<Range<i64>>,
     /// Held while a chunk is being reserved.
@@ -100,7 +100,7 @@ impl IdAllocator {
     }
 }
 
-impl IdAllocatorChunk {
+impl IdAllocatorSharedState {
     fn take(&self) -> Option<i64> {
         self.unused().next()
     }

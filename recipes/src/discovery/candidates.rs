@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::ServiceInstance;
 use super::down::DownInstanceTracker;
-use crate::watch::mirror::{CachedNode, TreeMirror};
+use crate::watch::mirror::{CachedNode, SubtreeCacheMirror};
 
 /// The instances that are enabled, pass the resolver's filters and are not down.
 pub(super) struct EligibleServiceInstances<T> {
@@ -14,8 +14,8 @@ pub(super) struct EligibleServiceInstances<T> {
     pub(super) paths: Vec<Arc<str>>,
     /// The instances, in the order of `paths`.
     pub(super) instances: Vec<Arc<ServiceInstance<T>>>,
-    /// The position in the change log of the `TreeMirror` (the local cache of the service's znodes) up to which `paths`
-    /// and `instances` are current.
+    /// The position in the change log of the `SubtreeCacheMirror` (the local cache of the service's znodes) up to which
+    /// `paths` and `instances` are current.
     position: u64,
 }
 
@@ -27,7 +27,7 @@ impl<T: Send + Sync + 'static> EligibleServiceInstances<T> {
     /// Reexamines the instances that have changed, gone down or recovered since the last call.
     pub(super) fn update(
         &mut self,
-        mirror: &TreeMirror<Arc<ServiceInstance<T>>>,
+        mirror: &SubtreeCacheMirror<Arc<ServiceInstance<T>>>,
         down: &DownInstanceTracker,
         passes_filters: impl Fn(&ServiceInstance<T>) -> bool,
     ) {

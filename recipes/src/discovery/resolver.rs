@@ -18,7 +18,7 @@ use crate::common::codec::{Codec, JsonCodec};
 use crate::common::error::Error;
 use crate::common::paths::{check_name, is_receipt};
 use crate::session::ambient::{self, on_client};
-use crate::watch::mirror::{CacheEventStream, CacheMirrorScope, TreeMirror};
+use crate::watch::mirror::{CacheEventStream, CacheMirrorScope, SubtreeCacheMirror};
 
 /// A live view of one service's instances, from which clients pick an instance to call.
 ///
@@ -45,7 +45,7 @@ use crate::watch::mirror::{CacheEventStream, CacheMirrorScope, TreeMirror};
 /// # Ok(()) });
 /// ```
 pub struct ServiceResolver<T> {
-    pub(super) mirror: TreeMirror<Arc<ServiceInstance<T>>>,
+    pub(super) mirror: SubtreeCacheMirror<Arc<ServiceInstance<T>>>,
     candidates: Mutex<EligibleServiceInstances<T>>,
     strategy: Box<dyn InstancePicker<T>>,
     pub(super) filters: Vec<InstanceFilter<T>>,
@@ -231,7 +231,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ServiceResolverBui
         let scope = CacheMirrorScope::new(&root, 1, Some(Arc::new(|path| !is_receipt(path))))
             .without_root()
             .retrying_refused_root();
-        let mirror = TreeMirror::start(
+        let mirror = SubtreeCacheMirror::start(
             &client,
             scope,
             Arc::new(|bytes| Codec::<ServiceInstance<T>>::decode(&JsonCodec, bytes).map(Arc::new)),

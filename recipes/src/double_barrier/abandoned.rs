@@ -17,7 +17,7 @@ use crate::reliable_write::cleanup::{BackgroundDeleteResult, ZnodeCleanupGuard};
 /// The abandoned member znodes of one session that may still exist, stored with `Client::extension`. Each is a pair of
 /// the barrier's path (including any chroot) and the member's name.
 #[derive(Default)]
-struct AbandonedBarrierMembers(Mutex<BTreeSet<(String, String)>>);
+struct AbandonedDoubleBarrierZnodes(Mutex<BTreeSet<(String, String)>>);
 
 /// A drop guard that records a member's znode as abandoned, unless the member was admitted.
 pub(super) struct BarrierEntryGuard {
@@ -44,7 +44,8 @@ impl BarrierEntryGuard {
 impl Drop for BarrierEntryGuard {
     fn drop(&mut self) {
         let Some(removal) = self.removal.take() else { return };
-        let (abandoned, key) = (self.client.extension(AbandonedBarrierMembers::default), std::mem::take(&mut self.key));
+        let (abandoned, key) =
+            (self.client.extension(AbandonedDoubleBarrierZnodes::default), std::mem::take(&mut self.key));
         abandoned.lock().insert(key.clone());
         self.client.spawn(async move {
             if removal.await.is_ok() {
@@ -56,7 +57,8 @@ impl Drop for BarrierEntryGuard {
 
 /// Deletes the member znodes that this session has abandoned in `directory`, without waiting for their cleanups.
 pub(super) async fn delete_abandoned(client: &Client, directory: &str) -> Result<(), Error> {
-    let (abandoned, barrier) = (client.extension(AbandonedBarrierMembers::default), client.complete_path(directory));
+    let (abandoned, barrier) =
+        (client.extension(AbandonedDoubleBarrierZnodes::default), client.complete_path(directory));
     while let Some(key) = abandoned.first_in(&barrier) {
         let member = path::join(directory, &key.1);
         if let Err(error) = until_answered(|| client.delete(&member, Version::Any)).await
@@ -69,7 +71,7 @@ pub(super) async fn delete_abandoned(client: &Client, directory: &str) -> Result
     Ok(())
 }
 
-impl AbandonedBarrierMembers {
+impl AbandonedDoubleBarrierZnodes {
     fn first_in(&self, barrier: &str) -> Option<(String, String)> {
         self.lock().iter().find(|(directory, _)| directory == barrier).cloned()
     }

@@ -75,9 +75,9 @@ mod tests {
     use super::*;
 
     /// A consumer that can never store the outcome of its job.
-    struct StuckConsumer;
+    struct NeverDrainingJobConsumer;
 
-    impl DrainableJobConsumer for StuckConsumer {
+    impl DrainableJobConsumer for NeverDrainingJobConsumer {
         fn run(&mut self) -> impl Future<Output = Result<(), Error>> + Send {
             std::future::pending()
         }
@@ -95,7 +95,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn resumed_drain_does_not_restart_the_grace_period() {
         let shutdown = ShutdownSignal::from_future(async {});
-        let drain = async || run_and_drain(&mut StuckConsumer, &shutdown, DEFAULT_GRACE_PERIOD).await;
+        let drain = async || run_and_drain(&mut NeverDrainingJobConsumer, &shutdown, DEFAULT_GRACE_PERIOD).await;
         assert!(timeout(DEFAULT_GRACE_PERIOD / 2, drain()).await.is_err());
         assert!(matches!(timeout(DEFAULT_GRACE_PERIOD, drain()).await, Ok(Ok(()))));
     }

@@ -49,7 +49,7 @@ pub(crate) struct NodeReconciler {
     cleanup: Option<ZnodeCleanupGuard>,
     /// Keeps other reconcilers of this session from creating the same ephemeral znode while the outcome of this one's
     /// create is unknown (`in_doubt`).
-    create_permit: Option<PathCreationLock>,
+    create_permit: Option<UnconfirmedCreatePermit>,
     /// The watch set by the last successful read.
     watch: Option<OneshotWatch>,
     /// Whether the server refused the last watch, because its limit on watches was reached.
@@ -334,7 +334,7 @@ impl NodeReconciler {
     /// previous value of `in_doubt`.
     async fn begin_create(&mut self) -> bool {
         if self.is_ephemeral() && self.create_permit.is_none() {
-            self.create_permit = Some(PathCreationLock::acquire(&self.spec.client, &self.spec.path).await);
+            self.create_permit = Some(UnconfirmedCreatePermit::acquire(&self.spec.client, &self.spec.path).await);
         }
         (self.czxid, self.is_synced) = (None, false);
         if !self.in_doubt {
@@ -425,19 +425,19 @@ impl Drop for NodeReconciler {
     }
 }
 
-/// The paths for which one session has a [`PathCreationLock`], stored with `Client::extension`.
+/// The paths for which one session has a [`UnconfirmedCreatePermit`], stored with `Client::extension`.
 struct PendingCreatePaths(watch::Sender<BTreeSet<String>>);
 
 /// The exclusive right, within one session, to have an unconfirmed create at a path.
 ///
 /// After a lost reply, a reconciler recognizes its ephemeral znode by the session and the czxid. That cannot
 /// distinguish two concurrent creates of the same session.
-struct PathCreationLock {
+struct UnconfirmedCreatePermit {
     pending: watch::Sender<BTreeSet<String>>,
     path: String,
 }
 
-impl PathCreationLock {
+impl UnconfirmedCreatePermit {
     async fn acquire(client: &Client, path: &str) -> Self {
         let pending = client.extension(|| PendingCreatePaths(watch::Sender::new(BTreeSet::new()))).0.clone();
         let (path, mut changes) = (client.complete_path(path), pending.subscribe());
@@ -445,11 +445,11 @@ impl PathCreationLock {
             // This cannot fail, because `pending` keeps the channel open.
             let _ = changes.changed().await;
         }
-        PathCreationLock { pending, path }
+        UnconfirmedCreatePermit { pending, path }
     }
 }
 
-impl Drop for PathCreationLock {
+impl Drop for UnconfirmedCreatePermit {
     fn drop(&mut self) {
         self.pending.send_if_modified(|paths| paths.remove(&self.path));
     }

@@ -47,7 +47,7 @@ pub(super) struct PartitionItemLockTask {
 }
 
 /// A lock that the application has handed back, with the reply channel if it called `release`.
-struct PartitionShareReleaseRequest {
+struct ReturnedPartitionItemLock {
     held: HeldResource,
     reply: Option<PartitionReleaseResultSender>,
 }
@@ -115,7 +115,7 @@ impl PartitionItemLockTask {
     /// Sends the lock to the application in a `PartitionShareGuard`, and waits until the application gives it up.
     ///
     /// Returns `None` if the lock was released by force because `release_within` elapsed.
-    async fn offer_share(&self, held: HeldResource) -> Result<Option<PartitionShareReleaseRequest>, Error> {
+    async fn offer_share(&self, held: HeldResource) -> Result<Option<ReturnedPartitionItemLock>, Error> {
         let held = Arc::new(held);
         let _release_on_drop = ReleasePartitionItemOnDrop(Arc::downgrade(&held));
         let (share, mut on_release) =
@@ -139,7 +139,7 @@ impl PartitionItemLockTask {
             held.force_release(GuardLossReason::Revoked).await?;
             return Ok(None);
         };
-        Ok(Arc::into_inner(held).map(|held| PartitionShareReleaseRequest { held, reply: reply.ok() }))
+        Ok(Arc::into_inner(held).map(|held| ReturnedPartitionItemLock { held, reply: reply.ok() }))
     }
 
     async fn recalled_or_lost(&self, held: &HeldResource) {

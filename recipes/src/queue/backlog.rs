@@ -78,7 +78,7 @@ type QueueBacklogCacheKey = (String, String, String, usize);
 #[derive(Debug, Default)]
 pub(super) struct QueueBacklogCache {
     state: Mutex<QueueBacklogState>,
-    notifier: Arc<QueueBacklogWaker>,
+    notifier: Arc<WaitingQueueTakesWaker>,
     /// The path of the items directory, including the chroot.
     directory: String,
     oversized: Arc<OversizedQueueItems>,
@@ -458,9 +458,9 @@ impl CachedQueueView {
 
 /// A waker for watch events that wakes all waiting takes.
 #[derive(Debug, Default)]
-struct QueueBacklogWaker(Notify);
+struct WaitingQueueTakesWaker(Notify);
 
-impl Wake for QueueBacklogWaker {
+impl Wake for WaitingQueueTakesWaker {
     fn wake(self: Arc<Self>) {
         self.0.notify_waiters();
     }

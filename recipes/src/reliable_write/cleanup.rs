@@ -22,7 +22,7 @@ use super::mark;
 use super::protected::{call_weak, is_owner};
 use crate::common::metrics;
 use crate::common::request_channel::{DrainOnDropReceiver, request_channel};
-use crate::common::retry::{Backoff, PendingCleanupMarker, RETRY_DELAY};
+use crate::common::retry::{Backoff, PendingCleanupCountToken, RETRY_DELAY};
 use crate::common::weak_value_map::WeakValueMap;
 use crate::session::outage::ShutdownOutageTimeout;
 
@@ -252,7 +252,7 @@ struct CleanupWorkerHandle {
     names: WeakValueMap<String, ()>,
     /// Keyed by the path on the server, which includes any chroot. See [`until_deleted`].
     paths: WeakValueMap<String, watch::Sender<()>>,
-    pending_marker: Arc<PendingCleanupMarker>,
+    pending_marker: Arc<PendingCleanupCountToken>,
 }
 
 #[derive(Debug)]
@@ -277,7 +277,7 @@ struct ZnodeCleanupRequest {
     /// Makes [`until_deleted`] wait from the submission of this request until its result.
     registered_path: Option<Arc<watch::Sender<()>>>,
     /// Counts this request towards the session's backlog, from its submission until it is dropped.
-    pending_marker: Option<Arc<PendingCleanupMarker>>,
+    pending_marker: Option<Arc<PendingCleanupCountToken>>,
     done: watch::Sender<Option<BackgroundDeleteResult>>,
 }
 
@@ -285,7 +285,7 @@ impl CleanupWorkerHandle {
     /// Returns the session's handle. The first call spawns the cleanup task on the session's thread. The task ends once
     /// the handle is dropped and all submitted requests have finished.
     fn of(client: &Client) -> Arc<Self> {
-        let pending_marker = client.extension(|| PendingCleanupMarker);
+        let pending_marker = client.extension(|| PendingCleanupCountToken);
         client.extension(|| {
             let (sender, requests) = request_channel();
             client.spawn_on_session_thread(run_worker(requests));

@@ -20,12 +20,12 @@ pub(crate) struct BatchingCasRegister {
     pub(crate) path: String,
     pub(crate) without_receipts: bool,
     pub(crate) parents: MissingParentPolicy,
-    pub(crate) mode: CasBatchMode,
+    pub(crate) mode: CasVersionCheckMode,
 }
 
 /// How the updates of a register depend on its current value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CasBatchMode {
+pub(crate) enum CasVersionCheckMode {
     /// A batch is written only if the version is unchanged.
     Versioned,
     /// Like `Versioned`, but each batch begins with a sync. A recreated znode starts again at version 0, so the version
@@ -36,12 +36,12 @@ pub(crate) enum CasBatchMode {
 }
 
 #[derive(Clone)]
-struct CasUpdate {
+struct CasUpdateRequest {
     initial: Bytes,
     apply: CasUpdateFn,
 }
 
-impl CasUpdate {
+impl CasUpdateRequest {
     /// Returns `true` if the update writes its initial value, so that creating the znode applies it.
     fn is_completed_by_create(&self) -> bool {
         (self.apply)(&self.initial).as_ref() == Some(&self.initial)
@@ -75,7 +75,7 @@ impl BatchingCasRegister {
         initial: Bytes,
         apply: impl Fn(&Bytes) -> Option<Bytes> + Send + Sync + 'static,
     ) -> Result<Bytes, Error> {
-        let update = &CasUpdate { initial, apply: Arc::new(apply) };
+        let update = &CasUpdateRequest { initial, apply: Arc::new(apply) };
         let update_in = |session: Client| async move {
             let options = format!("{} {:?} {:?}", self.without_receipts, self.parents, self.mode);
             let start = |callers| BatchingCasRegister { client: session.clone(), ..self.clone() }.serve(callers);
@@ -87,14 +87,14 @@ impl BatchingCasRegister {
         }
     }
 
-    async fn serve(self, callers: CallCombinerReceiver<CasUpdate, Bytes>) -> Infallible {
+    async fn serve(self, callers: CallCombinerReceiver<CasUpdateRequest, Bytes>) -> Infallible {
         loop {
             let (oldest, _) = callers.oldest().await;
             // Use a new register for each batch. Unless `without_receipts` is set, a register detects a retry by a
             // marker znode that its write creates, so it would mistake a second write for a retry of the first.
             let mut register = ZnodeCasRegister::new(&self.client, &self.path, self.without_receipts, self.parents);
-            register.ignores_version = self.mode == CasBatchMode::Overwrite;
-            let (mut batch, sync_first) = (vec![oldest], self.mode == CasBatchMode::SyncFirst);
+            register.ignores_version = self.mode == CasVersionCheckMode::Overwrite;
+            let (mut batch, sync_first) = (vec![oldest], self.mode == CasVersionCheckMode::SyncFirst);
             if let Err(error) = commit_batch(&mut register, &callers, &mut batch, sync_first).await {
                 for id in batch {
                     callers.reply(id, Err(error.clone()));
@@ -108,7 +108,7 @@ impl BatchingCasRegister {
 /// receive it.
 async fn commit_batch(
     register: &mut ZnodeCasRegister<'_>,
-    callers: &CallCombinerReceiver<CasUpdate, Bytes>,
+    callers: &CallCombinerReceiver<CasUpdateRequest, Bytes>,
     batch: &mut Vec<CombinerCallerId>,
     sync_first: bool,
 ) -> Result<(), Error> {
@@ -174,7 +174,7 @@ async fn commit_batch(
 }
 
 /// Creates the znode with the initial value of `update`, and returns `true` if this call is known to have created it.
-async fn create_initial(register: &ZnodeCasRegister<'_>, update: &CasUpdate) -> Result<bool, Error> {
+async fn create_initial(register: &ZnodeCasRegister<'_>, update: &CasUpdateRequest) -> Result<bool, Error> {
     if update.is_completed_by_create() {
         // The create is the caller's write, so it must not be repeated after a lost reply.
         register.create_once(&update.initial).await
@@ -191,8 +191,8 @@ fn is_too_large(error: &Error) -> bool {
 /// Applies `updates` to the `current` value, or to the initial value of `first` if the znode is missing.
 fn plan(
     current: Option<&(Bytes, Stat)>,
-    first: &CasUpdate,
-    updates: &[(CombinerCallerId, CasUpdate)],
+    first: &CasUpdateRequest,
+    updates: &[(CombinerCallerId, CasUpdateRequest)],
 ) -> CasBatchResult {
     let mut value = current.map_or(&first.initial, |(data, _)| data).clone();
     let (mut inputs, mut writers) = (Vec::with_capacity(updates.len()), Vec::new());

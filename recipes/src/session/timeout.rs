@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{Client, ClientWaitLabelGuard};
+use menagerie_core::client::{Client, OutageWarningLabelGuard};
 
 use crate::common::error::Error;
 use crate::session::ambient;
@@ -38,6 +38,6 @@ impl RecipeWaitTimeout {
 }
 
 /// Registers a label such as `lock /jobs`, which the client includes in its warnings while no server is reachable.
-pub(crate) fn wait_label(client: &Client, recipe: &str, path: &str) -> ClientWaitLabelGuard {
+pub(crate) fn wait_label(client: &Client, recipe: &str, path: &str) -> OutageWarningLabelGuard {
     client.label_wait(format!("{recipe} {}", client.complete_path(path)))
 }

@@ -12,7 +12,7 @@ use super::versioned::{ValueRevision, VersionedValue, decode};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::reliable_write::combined::{BatchingCasRegister, CasBatchMode};
+use crate::reliable_write::combined::{BatchingCasRegister, CasVersionCheckMode};
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::binding::across_sessions;
@@ -92,7 +92,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
             path: self.path.clone(),
             without_receipts,
             parents,
-            mode: CasBatchMode::Overwrite,
+            mode: CasVersionCheckMode::Overwrite,
         };
         register.update(format!("setting {}", self.path), data.clone(), move |_| Some(data.clone())).await.map(drop)
     }

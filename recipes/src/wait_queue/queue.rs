@@ -3,7 +3,7 @@
 //! A contender creates its znode, finds the nearest predecessor that blocks it, and watches only that one.
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, ClientWaitLabelGuard, SessionState};
+use menagerie_core::client::{Client, OutageWarningLabelGuard, SessionState};
 use menagerie_core::wire::{CreateMode, Zxid, path};
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, debug_span};
@@ -52,7 +52,7 @@ pub(crate) struct WaitQueueEntry {
     cleanup: Option<ZnodeCleanupGuard>,
     recipe: &'static str,
     /// Names this wait in the client's warnings while no server is reachable.
-    wait_label: ClientWaitLabelGuard,
+    wait_label: OutageWarningLabelGuard,
     /// When the contender started to join the queue.
     since: Instant,
 }

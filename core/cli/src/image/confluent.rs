@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 
 use menagerie_core::server::config::{ConfigError, ConfigWarning};
 
-use super::settings::ZooCfgBuilder;
+use super::settings::ContainerZooCfgBuilder;
 use super::variables::{ContainerEnvVars, contradiction, flag_value, warning};
 
 /// Confluent's variables, without the prefix `ZOOKEEPER_`, each with the `zoo.cfg` key that it sets.
@@ -78,7 +78,7 @@ const VOLUMES: &str = "/var/lib/zookeeper";
 /// image. Returns warnings about volumes that stay unused. Fails if both `ZOO_SERVERS` and `ZOOKEEPER_SERVERS` are set.
 pub(super) fn read(
     variables: &mut ContainerEnvVars,
-    settings: &mut ZooCfgBuilder,
+    settings: &mut ContainerZooCfgBuilder,
 ) -> Result<Vec<ConfigWarning>, ConfigError> {
     if variables.contains("ZOOKEEPER_SERVERS") && settings.member_count() > 0 {
         return Err(contradiction("ZOO_SERVERS and ZOOKEEPER_SERVERS are both set: set only one".to_owned()));
@@ -123,7 +123,7 @@ pub(super) fn read(
 /// Makes Confluent's `directory` the default of `key` if it should be used. Returns a warning if it is mounted but
 /// stays unused, because `default` is an anonymous volume unless the user has mounted one there too.
 fn choose_directory(
-    settings: &mut ZooCfgBuilder,
+    settings: &mut ContainerZooCfgBuilder,
     key: &str,
     directory: &str,
     default: &str,
@@ -147,7 +147,7 @@ fn choose_directory(
 /// Fails for any other scheme except `none`.
 pub(super) fn require_login(
     variables: &mut ContainerEnvVars,
-    settings: &mut ZooCfgBuilder,
+    settings: &mut ContainerZooCfgBuilder,
     flags: &str,
 ) -> Result<Option<ConfigWarning>, ConfigError> {
     let variable = variables.take(&["ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME"])?;
@@ -215,7 +215,7 @@ mod tests {
         fs::create_dir_all(format!("{used}/version-2")).unwrap();
         fs::write(format!("{used}/version-2/log.1"), "").unwrap();
         let choose = |directory, default, is_mounted| {
-            choose_directory(&mut ZooCfgBuilder::default(), "dataDir", directory, default, is_mounted)
+            choose_directory(&mut ContainerZooCfgBuilder::default(), "dataDir", directory, default, is_mounted)
         };
         assert!(choose(&empty, &used, true).is_some_and(|warning| warning.message.contains(&empty)));
         assert!(choose(&empty, &used, false).is_none() && choose(&used, &empty, true).is_none());

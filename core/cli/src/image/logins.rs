@@ -2,13 +2,13 @@
 
 use menagerie_core::server::config::ConfigError;
 
-use super::settings::ZooCfgBuilder;
+use super::settings::ContainerZooCfgBuilder;
 use super::variables::{ContainerEnvVars, contradiction, flag_value, split_list};
 
 /// Adds the SASL keys to `settings` and returns the contents of the JAAS file, or `None` if authentication is disabled.
 pub(super) fn jaas(
     variables: &mut ContainerEnvVars,
-    settings: &mut ZooCfgBuilder,
+    settings: &mut ContainerZooCfgBuilder,
     flags: &str,
 ) -> Result<Option<String>, ConfigError> {
     let mut text = String::new();

@@ -15,7 +15,7 @@ use menagerie_core::properties::{self, PropertyEntry};
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::{ConfigError, ConfigWarning};
 
-use settings::ZooCfgBuilder;
+use settings::ContainerZooCfgBuilder;
 use variables::{ContainerEnvVars, contradiction, flag_value, warning};
 
 const CONF_DIR: &str = "ZOO_CONF_DIR";
@@ -83,7 +83,7 @@ fn configure_with(mut variables: ContainerEnvVars) -> Result<ServerConfig, Confi
     }
     variables.log_level()?;
 
-    let mut settings = ZooCfgBuilder::read(&mut variables)?;
+    let mut settings = ContainerZooCfgBuilder::read(&mut variables)?;
     let volume_warnings = confluent::read(&mut variables, &mut settings)?;
     let mut login_warnings = Vec::from_iter(confluent::require_login(&mut variables, &mut settings, &flags)?);
     if let Some(jaas) = logins::jaas(&mut variables, &mut settings, &flags)? {
@@ -132,7 +132,7 @@ fn unused_volume_warning(volume: &Path, data_dir: &Path) -> Option<ConfigWarning
 /// `created`.
 fn load(
     file: &Path,
-    settings: &ZooCfgBuilder,
+    settings: &ContainerZooCfgBuilder,
     id: Option<u8>,
     flags: &str,
     created: &mut Vec<PathBuf>,
@@ -179,7 +179,7 @@ fn load(
 fn check_existing_file(
     file: &Path,
     entries: &[PropertyEntry],
-    settings: &ZooCfgBuilder,
+    settings: &ContainerZooCfgBuilder,
     config: &ServerConfig,
 ) -> Result<(), ConfigError> {
     let ignored = if settings.member_count() > 1 && !config.is_distributed() {

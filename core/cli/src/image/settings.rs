@@ -89,7 +89,7 @@ const OFF_BY_DEFAULT: [&str; 6] = [
 
 /// The keys and values of the `zoo.cfg` being generated.
 #[derive(Default)]
-pub(super) struct ZooCfgBuilder {
+pub(super) struct ContainerZooCfgBuilder {
     values: BTreeMap<String, String>,
     is_customised: bool,
     /// For each member of a `ZOO_SERVERS` in Bitnami's format: its key, its listed address, and the generated value,
@@ -97,10 +97,10 @@ pub(super) struct ZooCfgBuilder {
     generated_servers: Vec<(String, String, String)>,
 }
 
-impl ZooCfgBuilder {
+impl ContainerZooCfgBuilder {
     /// Creates the settings by consuming the `ZOO_*` variables for single keys, the member list, TLS and Prometheus.
     pub(super) fn read(variables: &mut ContainerEnvVars) -> Result<Self, ConfigError> {
-        let mut settings = ZooCfgBuilder::default();
+        let mut settings = ContainerZooCfgBuilder::default();
         for (key, names) in VALUES {
             settings.set(key, variables.take(names)?);
         }
@@ -285,7 +285,7 @@ impl ZooCfgBuilder {
 }
 
 /// Formats the settings as a Java properties file.
-impl fmt::Display for ZooCfgBuilder {
+impl fmt::Display for ContainerZooCfgBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Generated from environment variables. Delete this file to regenerate it.")?;
         for (key, value) in &self.values {

@@ -51,7 +51,7 @@ fn flags_without_effect_keep_the_defaults() {
 /// Regression test: the logs went to `/datalog`, which Bitnami's users do not mount, and were lost with the container.
 #[test]
 fn logs_stay_on_bitnamis_volume_if_the_data_directory_is_named() {
-    let mut settings = ZooCfgBuilder::default();
+    let mut settings = ContainerZooCfgBuilder::default();
     settings.set("dataDir", Some("/bitnami/zookeeper/data"));
     settings.finish(&mut ContainerEnvVars::new([]), "").unwrap();
     assert!(settings.to_string().contains("dataLogDir=/bitnami/zookeeper/data\n"), "{settings}");
@@ -78,7 +78,7 @@ fn unused_volume_is_reported_only_with_the_default_data_directory() {
 
 #[test]
 fn sibling_of_bitnamis_volume_keeps_the_default_log_directory() {
-    let mut settings = ZooCfgBuilder::default();
+    let mut settings = ContainerZooCfgBuilder::default();
     settings.set("dataDir", Some("/bitnami/zookeeper-snapshots"));
     settings.finish(&mut ContainerEnvVars::new([]), "").unwrap();
     assert!(settings.to_string().contains("dataLogDir=/datalog\n"), "{settings}");

@@ -31,7 +31,7 @@ pub(crate) struct EnsemblePoller {
     builder: ClientBuilder,
     uses_tls: bool,
     /// The named servers, followed by the discovered ones.
-    endpoints: Vec<PolledServer>,
+    endpoints: Vec<MemberPollConnection>,
     /// The list of members from the most up-to-date server, in the latest poll in which any server gave one.
     membership: Vec<MemberClientAddresses>,
     /// Whether the server that gave `membership` has a quorum, and its zxid. `None` until the current poll gets a list.
@@ -43,7 +43,7 @@ pub(crate) struct EnsemblePoller {
 }
 
 /// A client address, and the session on it.
-struct PolledServer {
+struct MemberPollConnection {
     address: String,
     is_named: bool,
     /// The id of the member that answered last, or of the member that is configured with this address.
@@ -66,7 +66,7 @@ impl EnsemblePoller {
         let builder = builder.dedicated_thread(false);
         let mut endpoints = Vec::new();
         for host in hosts {
-            let endpoint = PolledServer::connect(&builder, host.to_string(), None);
+            let endpoint = MemberPollConnection::connect(&builder, host.to_string(), None);
             endpoint.client.as_ref().map_err(Error::clone)?;
             endpoints.push(endpoint);
         }
@@ -200,7 +200,7 @@ impl EnsemblePoller {
             if let Some(endpoint) = self.endpoints.iter_mut().find(|endpoint| endpoint.address == address) {
                 endpoint.id.get_or_insert(id);
             } else if self.endpoints.iter().all(|endpoint| endpoint.id != Some(id)) {
-                self.endpoints.push(PolledServer::connect(&self.builder, address, Some(id)));
+                self.endpoints.push(MemberPollConnection::connect(&self.builder, address, Some(id)));
             }
         }
         known
@@ -258,11 +258,11 @@ impl EnsemblePoller {
     }
 }
 
-impl PolledServer {
+impl MemberPollConnection {
     /// Starts to connect to `address`. `id` is `None` for a server that the user named.
     fn connect(builder: &ClientBuilder, address: String, id: Option<i64>) -> Self {
         let client = builder.clone().hosts(&address).connect_lazily();
-        PolledServer { address, is_named: id.is_none(), id, client, history: Vec::new(), status: None }
+        MemberPollConnection { address, is_named: id.is_none(), id, client, history: Vec::new(), status: None }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Detects servers that do not belong to one ensemble.
 
-use menagerie_core::inspect::split::SplitBrainCheckInput;
+use menagerie_core::inspect::split::SplitBrainCheckServerInfo;
 
 use super::PolledMemberStatus;
 
@@ -42,8 +42,8 @@ fn serving_pairs(members: &[PolledMemberStatus]) -> impl Iterator<Item = (usize,
     pairs.filter(move |&(a, b)| members[a].is_serving() && members[b].is_serving())
 }
 
-fn compared(member: &PolledMemberStatus) -> SplitBrainCheckInput<'_> {
-    SplitBrainCheckInput {
+fn compared(member: &PolledMemberStatus) -> SplitBrainCheckServerInfo<'_> {
+    SplitBrainCheckServerInfo {
         name: member.name(),
         id: member.id,
         role: &member.role,

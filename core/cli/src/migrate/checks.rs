@@ -9,7 +9,7 @@ use menagerie_core::zab::QuorumVerifier;
 
 use super::finding::{FindingSeverity, MigrationFinding};
 use super::server_info::{FourLetterQueryResult, ParsedFourLetterResponses, ServerImplementation};
-use super::survey::{EnsembleSurvey, LocalMemberConfigAndDisk, MigrationMemberStatus, is_wildcard_for};
+use super::survey::{EnsembleSurvey, MigrationLocalConfigAndDisk, MigrationMemberStatus, is_wildcard_for};
 use super::{digests, features, rollback_settings};
 use crate::text::count;
 
@@ -383,7 +383,7 @@ impl MigrationFindingCollector {
         &mut self,
         survey: &EnsembleSurvey,
         id: i64,
-        local: &LocalMemberConfigAndDisk,
+        local: &MigrationLocalConfigAndDisk,
         goal: ServerImplementation,
     ) {
         let info = survey.members.get(&id).and_then(MigrationMemberStatus::info);
@@ -395,7 +395,7 @@ impl MigrationFindingCollector {
         }
     }
 
-    fn check_local_member(&mut self, id: i64, local: &LocalMemberConfigAndDisk, goal: ServerImplementation) {
+    fn check_local_member(&mut self, id: i64, local: &MigrationLocalConfigAndDisk, goal: ServerImplementation) {
         let disk = &local.disk;
         for (path, reason) in &disk.unreadable {
             let description = format!("{} cannot be read: {reason}", path.display());
@@ -472,7 +472,7 @@ impl MigrationFindingCollector {
 }
 
 /// Returns the keys of a member's `zoo.cfg` whose value is a relative path, each with that path.
-fn relative_paths(local: &LocalMemberConfigAndDisk) -> impl Iterator<Item = (&str, &str)> {
+fn relative_paths(local: &MigrationLocalConfigAndDisk) -> impl Iterator<Item = (&str, &str)> {
     local.keys.iter().map(|(key, value)| (key.as_str(), value.trim())).filter(|(key, value)| {
         let path = if key.ends_with(JAAS_FILE_KEY) { JaasConfig::file_path(value) } else { PathBuf::from(*value) };
         PATH_KEY_ENDINGS.iter().any(|ending| key.ends_with(ending)) && !value.is_empty() && path.is_relative()

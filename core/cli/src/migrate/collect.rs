@@ -17,7 +17,9 @@ use menagerie_core::wire::{HostPort, is_wildcard_host};
 use rustix::fs::Access;
 
 use super::server_info::{FourLetterQueryResult, query_server};
-use super::survey::{DataDirStatus, EnsembleSurvey, LocalMemberConfigAndDisk, MigrationMemberStatus, is_wildcard_for};
+use super::survey::{
+    DataDirAccessAndSpace, EnsembleSurvey, MigrationLocalConfigAndDisk, MigrationMemberStatus, is_wildcard_for,
+};
 use crate::owner::DirectoryUserAndGroup;
 
 /// The configuration files and addresses to survey, from the command line.
@@ -93,7 +95,7 @@ fn is_member(id: i64, known: Option<&HostPort>, address: &HostPort, state: &Four
 /// first local file. A member may list its own host as a wildcard address, so such hosts are taken from another list.
 fn running_ensemble(
     responses: &[(HostPort, FourLetterQueryResult)],
-    local: &BTreeMap<i64, LocalMemberConfigAndDisk>,
+    local: &BTreeMap<i64, MigrationLocalConfigAndDisk>,
 ) -> Option<EnsembleConfig> {
     let lists = responses.iter().filter_map(|(_, state)| match state {
         FourLetterQueryResult::Serving(info) => Some((info.conf.as_ref()?.ensemble.as_ref()?, &info.mode)),
@@ -114,14 +116,14 @@ fn running_ensemble(
 }
 
 /// Returns the client addresses of the standalone servers on this host.
-fn standalone_addresses(local: &BTreeMap<i64, LocalMemberConfigAndDisk>, tls: bool) -> Vec<HostPort> {
+fn standalone_addresses(local: &BTreeMap<i64, MigrationLocalConfigAndDisk>, tls: bool) -> Vec<HostPort> {
     let standalone = local.values().filter(|local| local.config.ensemble.is_none());
     standalone.filter_map(|local| local_client_address(local, tls).map(connectable_address)).collect()
 }
 
 /// Returns a local server's client address. Prefers the secure port if `tls` is set and the plaintext port otherwise.
 /// Returns `None` if the server has neither.
-fn local_client_address(local: &LocalMemberConfigAndDisk, tls: bool) -> Option<SocketAddr> {
+fn local_client_address(local: &MigrationLocalConfigAndDisk, tls: bool) -> Option<SocketAddr> {
     let (plain, secure) = (local.config.client_address, local.config.tls.client_address);
     if tls { secure.or(plain) } else { plain.or(secure) }
 }
@@ -137,7 +139,7 @@ fn connectable_address(address: SocketAddr) -> HostPort {
 /// its host with another member.
 fn addresses(
     ensemble: &EnsembleConfig,
-    local: &BTreeMap<i64, LocalMemberConfigAndDisk>,
+    local: &BTreeMap<i64, MigrationLocalConfigAndDisk>,
     tls: bool,
 ) -> BTreeMap<i64, HostPort> {
     let own = local.values().find_map(|local| local_client_address(local, tls));
@@ -166,7 +168,7 @@ fn addresses(
 }
 
 /// Returns the members that `files` describe, by id, and the problem with each file that cannot be used.
-fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, LocalMemberConfigAndDisk>, Vec<String>) {
+fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, MigrationLocalConfigAndDisk>, Vec<String>) {
     let (mut local, mut invalid_files) = (BTreeMap::new(), Vec::new());
     for file in files {
         match read_file(file) {
@@ -189,7 +191,7 @@ fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, LocalMemberConfigAndDisk>, Ve
     (local, invalid_files)
 }
 
-fn read_file(file: &Path) -> Result<(i64, LocalMemberConfigAndDisk), String> {
+fn read_file(file: &Path) -> Result<(i64, MigrationLocalConfigAndDisk), String> {
     // Make the path absolute, because it is passed to commands that may run in another directory. Do not resolve a
     // symbolic link: the server writes the member list next to the link, not next to its target.
     let file = std::path::absolute(file).ok().filter(|file| file.exists()).unwrap_or_else(|| file.to_owned());
@@ -211,7 +213,7 @@ fn read_file(file: &Path) -> Result<(i64, LocalMemberConfigAndDisk), String> {
 }
 
 /// Loads a member's configuration and opens its data files and TLS stores, with the calling thread's permissions.
-fn inspect_member(file: &Path) -> Result<LocalMemberConfigAndDisk, String> {
+fn inspect_member(file: &Path) -> Result<MigrationLocalConfigAndDisk, String> {
     let config = ServerConfig::from_args(&[file.display().to_string()]).map_err(|error| error.to_string())?;
     let text = fs::read(file).map_err(|error| error.to_string())?;
     let keys = properties::parse(&text).map_err(|error| error.to_string())?;
@@ -219,7 +221,7 @@ fn inspect_member(file: &Path) -> Result<LocalMemberConfigAndDisk, String> {
     let keys = keys.into_iter().map(|property| (property.key, property.value)).collect();
     let disk = disk_usage(&config);
     let tls_error = config.check_tls_stores().err().map(|error| error.to_string());
-    Ok(LocalMemberConfigAndDisk { file: file.to_owned(), config, keys, disk, tls_error, bom_files })
+    Ok(MigrationLocalConfigAndDisk { file: file.to_owned(), config, keys, disk, tls_error, bom_files })
 }
 
 /// Returns the member's files that ZooKeeper would misread because they start with a UTF-8 byte order mark.
@@ -234,8 +236,8 @@ fn files_with_byte_order_mark(file: &Path, config: &ServerConfig, keys: &[Proper
     files.into_iter().flatten().filter(has_mark).collect()
 }
 
-fn disk_usage(config: &ServerConfig) -> DataDirStatus {
-    let mut found = DataDirStatus::default();
+fn disk_usage(config: &ServerConfig) -> DataDirAccessAndSpace {
+    let mut found = DataDirAccessAndSpace::default();
     let (data, logs) = (config.data_dir.join("version-2"), config.data_log_dir.join("version-2"));
     // Check write access only if this thread runs as the owner of the data, which is the user that the server runs as.
     let is_owner = fs::metadata(&data).is_ok_and(|metadata| metadata.uid() == rustix::process::geteuid().as_raw());
@@ -260,7 +262,7 @@ fn write_error(directory: &Path) -> Option<(PathBuf, String)> {
     Some((directory.to_owned(), error.to_string()))
 }
 
-fn scan_directory(directory: &Path, found: &mut DataDirStatus) -> io::Result<()> {
+fn scan_directory(directory: &Path, found: &mut DataDirAccessAndSpace) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         match fs::File::open(&path).and_then(|file| file.metadata()) {
@@ -288,14 +290,21 @@ mod tests {
     use super::*;
     use crate::migrate::server_info::{ConfResponse, ParsedFourLetterResponses};
 
-    fn local(id: i64, port: u16, list: Option<&EnsembleConfig>) -> BTreeMap<i64, LocalMemberConfigAndDisk> {
+    fn local(id: i64, port: u16, list: Option<&EnsembleConfig>) -> BTreeMap<i64, MigrationLocalConfigAndDisk> {
         let client_address = Some(SocketAddr::from(([0, 0, 0, 0], port)));
         let config = ServerConfig { client_address, ensemble: list.cloned(), ..ServerConfig::default() };
         let file = PathBuf::from("zoo.cfg");
-        let disk = DataDirStatus::default();
+        let disk = DataDirAccessAndSpace::default();
         BTreeMap::from([(
             id,
-            LocalMemberConfigAndDisk { file, config, keys: Vec::new(), disk, tls_error: None, bom_files: Vec::new() },
+            MigrationLocalConfigAndDisk {
+                file,
+                config,
+                keys: Vec::new(),
+                disk,
+                tls_error: None,
+                bom_files: Vec::new(),
+            },
         )])
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::finding::FindingSeverity::{Blocker, Warning};
 use super::finding::MigrationFinding;
-use super::survey::LocalMemberConfigAndDisk;
+use super::survey::MigrationLocalConfigAndDisk;
 
 /// Keys that `QuorumPeerConfig` and `QuorumCnxManager` parse with `Integer.parseInt` in ZooKeeper 3.8 and 3.9. That
 /// method accepts neither a unit nor a hexadecimal number.
@@ -54,7 +54,7 @@ const STORE_EXTENSIONS: [&str; 3] = [".pem", ".p12", ".jks"];
 
 /// Returns a blocker for each value with which ZooKeeper would not start, and a warning for each key that it needs as a
 /// JVM flag. A missing flag is no blocker, because this tool cannot see the flags of the start command.
-pub(super) fn find(id: i64, local: &LocalMemberConfigAndDisk) -> Vec<MigrationFinding> {
+pub(super) fn find(id: i64, local: &MigrationLocalConfigAndDisk) -> Vec<MigrationFinding> {
     let mut found = Vec::new();
     let mut add = |severity, description: String, remedy: String| {
         found.push(MigrationFinding { severity, member: Some(id), description, remedy });

@@ -21,7 +21,7 @@ pub(super) struct EnsembleSurvey {
     /// Queried addresses that could not be matched to a member id, with their responses.
     pub(super) unidentified: Vec<(HostPort, FourLetterQueryResult)>,
     /// The members configured on this host, by id.
-    pub(super) local: BTreeMap<i64, LocalMemberConfigAndDisk>,
+    pub(super) local: BTreeMap<i64, MigrationLocalConfigAndDisk>,
     /// The problem with each configuration file that could not be loaded, or that repeats another file's server id.
     pub(super) invalid_files: Vec<String>,
 }
@@ -39,7 +39,7 @@ pub(super) struct MigrationMemberStatus {
 
 /// The configuration and disk usage of a member on this host.
 #[derive(Clone, Debug)]
-pub(super) struct LocalMemberConfigAndDisk {
+pub(super) struct MigrationLocalConfigAndDisk {
     /// Path of the member's `zoo.cfg`.
     pub(super) file: PathBuf,
     /// The parsed configuration.
@@ -47,7 +47,7 @@ pub(super) struct LocalMemberConfigAndDisk {
     /// All raw key-value pairs in the file.
     pub(super) keys: Vec<(String, String)>,
     /// The state of the member's data directories.
-    pub(super) disk: DataDirStatus,
+    pub(super) disk: DataDirAccessAndSpace,
     /// The reason why Menagerie cannot load the TLS key and trust stores, if it cannot.
     pub(super) tls_error: Option<String>,
     /// Files that ZooKeeper would misread because they start with a byte order mark.
@@ -56,7 +56,7 @@ pub(super) struct LocalMemberConfigAndDisk {
 
 /// The inaccessible files, the free space and the size of the largest snapshot in a member's directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct DataDirStatus {
+pub(super) struct DataDirAccessAndSpace {
     /// Files and directories that cannot be read, each with the error.
     pub(super) unreadable: Vec<(PathBuf, String)>,
     /// Data directories that cannot be written, each with the error.

@@ -15,7 +15,7 @@ use super::finding::{FindingSeverity, MigrationFinding};
 use super::server_info::{
     ConfResponse, FourLetterQueryResult, MntrResponse, ParsedFourLetterResponses, ServerImplementation, digests,
 };
-use super::survey::{DataDirStatus, EnsembleSurvey, LocalMemberConfigAndDisk, MigrationMemberStatus};
+use super::survey::{DataDirAccessAndSpace, EnsembleSurvey, MigrationLocalConfigAndDisk, MigrationMemberStatus};
 use super::{json, plan, text};
 
 const MEMBERS: &str = "server.1=zk1:2888:3888:participant;2181\nserver.2=zk2:2888:3888:participant;2181\n\
@@ -62,8 +62,8 @@ fn healthy() -> EnsembleSurvey {
         ensemble: Some(ensemble.clone()),
         ..ServerConfig::default()
     };
-    let disk = DataDirStatus { free_bytes: Some(1 << 40), ..DataDirStatus::default() };
-    let local = LocalMemberConfigAndDisk {
+    let disk = DataDirAccessAndSpace { free_bytes: Some(1 << 40), ..DataDirAccessAndSpace::default() };
+    let local = MigrationLocalConfigAndDisk {
         file: PathBuf::from("/etc/zookeeper/zoo.cfg"),
         config,
         keys: Vec::new(),

@@ -9,7 +9,7 @@ use menagerie_core::storage::Disk;
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// A reader that yields only the chunks of a file that contain non-zero bytes.
-pub(super) struct NonZeroChunkReader<'a> {
+pub(super) struct ZeroSkippingChunkReader<'a> {
     disk: &'a dyn Disk,
     path: &'a Path,
     input: Box<dyn Read + Send>,
@@ -17,10 +17,16 @@ pub(super) struct NonZeroChunkReader<'a> {
     chunk: Vec<u8>,
 }
 
-impl<'a> NonZeroChunkReader<'a> {
+impl<'a> ZeroSkippingChunkReader<'a> {
     /// Opens `path` for reading from byte `offset`.
     pub(super) fn open_at(disk: &'a dyn Disk, path: &'a Path, offset: u64) -> io::Result<Self> {
-        Ok(NonZeroChunkReader { disk, path, input: disk.read_from(path, offset)?, offset, chunk: vec![0; CHUNK_BYTES] })
+        Ok(ZeroSkippingChunkReader {
+            disk,
+            path,
+            input: disk.read_from(path, offset)?,
+            offset,
+            chunk: vec![0; CHUNK_BYTES],
+        })
     }
 
     /// Returns the file offset and the bytes of the next chunk that is not all zeros, or `None` at the end of the file.
@@ -57,7 +63,7 @@ mod tests {
             file.write_all(&vec![byte; CHUNK_BYTES]).unwrap();
         }
         file.set_len(1 << 40).unwrap();
-        let mut chunks = NonZeroChunkReader::open_at(&disk, path, 0).unwrap();
+        let mut chunks = ZeroSkippingChunkReader::open_at(&disk, path, 0).unwrap();
         let mut found = Vec::new();
         while let Some((offset, chunk)) = chunks.next().unwrap() {
             found.push((offset, chunk.len(), chunk[0]));

@@ -36,7 +36,7 @@ impl FlagSpec {
 
 /// The flags and positional arguments that follow a command's name.
 #[derive(Debug, Default)]
-pub(super) struct ParsedArgs {
+pub(super) struct ParsedShellArgs {
     flags: BTreeMap<&'static str, String>,
     positional: VecDeque<String>,
     warnings: Vec<String>,
@@ -46,7 +46,7 @@ pub(super) struct ParsedArgs {
     pub(super) trimmed_path: Option<String>,
 }
 
-impl ParsedArgs {
+impl ParsedShellArgs {
     /// Parses `words` against the `accepted` flags.
     ///
     /// Single-letter flags can be combined (`-sw`). `--` ends the flags, so that data can begin with a dash.
@@ -248,8 +248,8 @@ mod tests {
         FlagSpec::with_value("add", "servers", ""),
     ];
 
-    fn parse(line: &str) -> Result<ParsedArgs, String> {
-        ParsedArgs::parse(FLAGS, &line.split_whitespace().map(str::to_owned).collect::<Vec<_>>(), "/app/locks")
+    fn parse(line: &str) -> Result<ParsedShellArgs, String> {
+        ParsedShellArgs::parse(FLAGS, &line.split_whitespace().map(str::to_owned).collect::<Vec<_>>(), "/app/locks")
     }
 
     #[test]
@@ -315,9 +315,11 @@ mod tests {
         assert!(
             parse("/a -v x").unwrap().value::<i32>("v", "a version").unwrap_err().contains("a version is expected")
         );
-        assert!(ParsedArgs::parse(&[], &[String::new()], "/a").unwrap().path(false).unwrap_err().contains("empty"));
+        assert!(
+            ParsedShellArgs::parse(&[], &[String::new()], "/a").unwrap().path(false).unwrap_err().contains("empty")
+        );
         assert!(parse("").unwrap().path(false).unwrap_err().contains("a path is missing"));
         assert!(parse("a").unwrap().finish().unwrap_err().contains("unexpected argument"));
-        assert!(ParsedArgs::parse(&[], &["-x".to_owned()], "/").unwrap_err().contains("takes none"));
+        assert!(ParsedShellArgs::parse(&[], &["-x".to_owned()], "/").unwrap_err().contains("takes none"));
     }
 }

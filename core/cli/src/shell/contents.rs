@@ -19,7 +19,7 @@ pub(super) struct ZnodeContentsWalk {
     walk: TreeWalk,
     /// Whether to skip the `/zookeeper` subtree, which holds server metadata.
     skips_system: bool,
-    inflight: VecDeque<PendingWalkItem>,
+    inflight: VecDeque<PendingContentsWalkItem>,
     inflight_bytes: usize,
     is_exhausted: bool,
 }
@@ -46,7 +46,7 @@ struct PendingZnodeRead {
     acl: Call<(Vec<Acl>, Stat)>,
 }
 
-enum PendingWalkItem {
+enum PendingContentsWalkItem {
     Znode(Box<PendingZnodeRead>),
     Denied(String),
 }
@@ -75,8 +75,8 @@ impl ZnodeContentsWalk {
             self.prefetch().await?;
             let PendingZnodeRead { node, data, acl } = match self.inflight.pop_front() {
                 None => return Ok(None),
-                Some(PendingWalkItem::Denied(path)) => return Ok(Some(ZnodeWalkItem::Denied(path))),
-                Some(PendingWalkItem::Znode(fetch)) => *fetch,
+                Some(PendingContentsWalkItem::Denied(path)) => return Ok(Some(ZnodeWalkItem::Denied(path))),
+                Some(PendingContentsWalkItem::Znode(fetch)) => *fetch,
             };
             self.inflight_bytes -= node.stat.data_length.max(0) as usize;
             let (data, acl) = (data.await, acl.await);
@@ -102,12 +102,16 @@ impl ZnodeContentsWalk {
                 Some(Ok(node)) => {
                     self.inflight_bytes += node.stat.data_length.max(0) as usize;
                     let (data, acl) = (self.client.get_data(&node.path), self.client.get_acl(&node.path));
-                    self.inflight.push_back(PendingWalkItem::Znode(Box::new(PendingZnodeRead { node, data, acl })));
+                    self.inflight.push_back(PendingContentsWalkItem::Znode(Box::new(PendingZnodeRead {
+                        node,
+                        data,
+                        acl,
+                    })));
                 }
                 Some(Err(error)) => {
                     let path = denied_path(error)?;
                     if !(self.skips_system && is_system(&self.client, &path)) {
-                        self.inflight.push_back(PendingWalkItem::Denied(path));
+                        self.inflight.push_back(PendingContentsWalkItem::Denied(path));
                     }
                 }
             }

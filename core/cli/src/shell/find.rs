@@ -6,7 +6,7 @@ use glob::Pattern;
 use jiff::{Span, SpanRelativeTo};
 use menagerie_core::wire::{Stat, path};
 
-use super::args::ParsedArgs;
+use super::args::ParsedShellArgs;
 
 /// The conditions that a znode must meet to be listed by `find`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ enum EphemeralOwnerFilter {
 
 impl FindFilter {
     /// Builds the filter from the flags of `find`.
-    pub(super) fn from_args(args: &ParsedArgs) -> Result<Self, String> {
+    pub(super) fn from_args(args: &ParsedShellArgs) -> Result<Self, String> {
         let age = |name| args.text(name).map(age).transpose().map_err(|text| format!("-{name} {text}"));
         let pattern = |name| {
             let parse = |text| Pattern::new(text).map_err(|error| format!("-{name} {text}: {}", error.msg));

@@ -2,7 +2,7 @@
 //!
 //! Parsing does no I/O. The name and syntax of each command come from its `ShellCommandSpec`.
 
-use super::args::ParsedArgs;
+use super::args::ParsedShellArgs;
 use super::catalogue::{commands, find};
 use super::command::ShellCommand;
 
@@ -35,7 +35,7 @@ pub(super) fn parse_command(words: &[String], directory: &str) -> Result<ParsedC
         let command = ShellCommand::Help { topic: Some(spec.name.to_owned()) };
         return Ok(ParsedCommand { command, json: false, warnings: Vec::new(), trimmed_path: None });
     }
-    let parsed = ParsedArgs::parse(spec.flags, rest, directory).and_then(|mut args| {
+    let parsed = ParsedShellArgs::parse(spec.flags, rest, directory).and_then(|mut args| {
         let (command, json) = ((spec.parse)(&mut args)?, args.has("json"));
         Ok(ParsedCommand { command, json, trimmed_path: args.trimmed_path.take(), warnings: args.finish()? })
     });

@@ -23,9 +23,9 @@ const MIN_TABLE_HEIGHT: usize = 7;
 const MAX_NOTES: usize = 2;
 
 /// A graph's title, its value in one member's history, and the function that combines the members' values.
-type ServerLoadChartSpec = (&'static str, fn(&MemberLoadSample) -> f64, fn(f64, f64) -> f64);
+type TopViewGraphSpec = (&'static str, fn(&MemberLoadSample) -> f64, fn(f64, f64) -> f64);
 
-const GRAPHS: [ServerLoadChartSpec; 4] = [
+const GRAPHS: [TopViewGraphSpec; 4] = [
     ("requests/s", |point| point.reads_per_s + point.writes_per_s, |a, b| a + b),
     ("events/s", |point| point.watch_events_per_s, |a, b| a + b),
     ("write p99 ms", |point| point.write_p99_ms, f64::max),

@@ -91,19 +91,19 @@ impl ClientWaitLabels {
 /// [`Client::label_wait`](crate::client::Client::label_wait). It does not keep the session open.
 #[derive(Debug)]
 #[must_use = "the label is removed when this guard is dropped"]
-pub struct ClientWaitLabelGuard {
+pub struct OutageWarningLabelGuard {
     labels: Arc<ClientWaitLabels>,
     label: String,
 }
 
-impl ClientWaitLabelGuard {
+impl OutageWarningLabelGuard {
     pub(crate) fn register(labels: &Arc<ClientWaitLabels>, label: String) -> Self {
         *labels.all().entry(label.clone()).or_default() += 1;
-        ClientWaitLabelGuard { labels: Arc::clone(labels), label }
+        OutageWarningLabelGuard { labels: Arc::clone(labels), label }
     }
 }
 
-impl Drop for ClientWaitLabelGuard {
+impl Drop for OutageWarningLabelGuard {
     fn drop(&mut self) {
         let mut all = self.labels.all();
         if let Some(count) = all.get_mut(&self.label) {
@@ -122,8 +122,8 @@ mod tests {
     #[test]
     fn labels_are_listed_until_their_last_guard_is_dropped() {
         let labels = Arc::new(ClientWaitLabels::default());
-        let held: Vec<_> = (0..7).map(|n| ClientWaitLabelGuard::register(&labels, format!("lock /{n}"))).collect();
-        let twice = ClientWaitLabelGuard::register(&labels, "lock /0".into());
+        let held: Vec<_> = (0..7).map(|n| OutageWarningLabelGuard::register(&labels, format!("lock /{n}"))).collect();
+        let twice = OutageWarningLabelGuard::register(&labels, "lock /0".into());
         assert_eq!(labels.summary(), "lock /0, lock /1, lock /2, lock /3, lock /4 and 2 more");
         drop(held);
         assert_eq!(labels.summary(), "lock /0");

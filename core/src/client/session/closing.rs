@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use super::request::{
     ApplicationWatchSink, CallResponder, EmptyRecord, SessionControlRequestKind, TimeSinceSessionStart, UnsentRequest,
 };
-use super::{ClientConnectionPhase, ClientSessionStateMachine, NewOrResumedSession};
+use super::{ClientSessionStateMachine, ClientSideConnectionPhase, NewOrResumedSession};
 use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
 use crate::client::error::unavailable::format_failures;
@@ -62,11 +62,11 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         }
         self.pending.enqueue(close_request());
         match self.connection_state {
-            ClientConnectionPhase::Waiting { .. } => self.connect_next(now),
+            ClientSideConnectionPhase::Waiting { .. } => self.connect_next(now),
             // A single host gets a longer timeout once the session is closing.
-            ClientConnectionPhase::Handshake { deadline, sent_at } => {
+            ClientSideConnectionPhase::Handshake { deadline, sent_at } => {
                 let deadline = deadline.max(sent_at + self.handshake_timeout());
-                self.connection_state = ClientConnectionPhase::Handshake { deadline, sent_at };
+                self.connection_state = ClientSideConnectionPhase::Handshake { deadline, sent_at };
             }
             _ => {}
         }
@@ -87,7 +87,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     ///
     /// Used when the driver is dropped and cannot wait for a reply. Nothing may be transmitted afterwards.
     pub(in crate::client) fn write_final_close(&mut self, now: TimeSinceSessionStart, out: &mut BytesMut) -> bool {
-        let is_connected = matches!(self.connection_state, ClientConnectionPhase::Up { .. });
+        let is_connected = matches!(self.connection_state, ClientSideConnectionPhase::Up { .. });
         if is_connected {
             self.pending.write(close_request(), now, out);
         }
@@ -133,7 +133,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// ensemble is not left with a session to expire. Otherwise they fail with connection loss.
     pub(super) fn finish(&mut self, state: SessionState, confirmed: bool) {
         self.set_state(state);
-        self.connection_state = ClientConnectionPhase::Ended;
+        self.connection_state = ClientSideConnectionPhase::Ended;
         self.outage = None;
         self.outputs.push_back(super::SessionOutput::Disconnect);
         self.complete_all(state, confirmed);

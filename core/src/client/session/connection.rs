@@ -11,7 +11,7 @@ use super::request::{ApplicationWatchSink, CallResponder, SessionControlRequestK
 use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchRegistrationOutcome;
 use super::{
-    ClientConnectionPhase, ClientSessionStateMachine, MAX_BACKOFF, MIN_BACKOFF, NewOrResumedSession,
+    ClientSessionStateMachine, ClientSideConnectionPhase, MAX_BACKOFF, MIN_BACKOFF, NewOrResumedSession,
     PendingControlRequests, SessionOutput, backoff, rewatch,
 };
 use crate::client::error::ClientErrorCause;
@@ -53,7 +53,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     ) {
         if !matches!(
             self.connection_state,
-            ClientConnectionPhase::Waiting { .. } | ClientConnectionPhase::Connecting { .. }
+            ClientSideConnectionPhase::Waiting { .. } | ClientSideConnectionPhase::Connecting { .. }
         ) {
             return;
         }
@@ -71,7 +71,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         };
         self.control.extend_from_slice(&frame::encode(&request));
         self.connection_state =
-            ClientConnectionPhase::Handshake { deadline: now + self.handshake_timeout(), sent_at: now };
+            ClientSideConnectionPhase::Handshake { deadline: now + self.handshake_timeout(), sent_at: now };
     }
 
     /// Handles a failed connection attempt to `host`.
@@ -83,7 +83,8 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     ) {
         self.record_host_failure(host, ConnectFailure::from_connect_error(error));
         // Only the latest attempt triggers the next one. The session has already moved on from earlier hosts.
-        if matches!(self.connection_state, ClientConnectionPhase::Connecting { .. }) && self.host.as_ref() == Some(host)
+        if matches!(self.connection_state, ClientSideConnectionPhase::Connecting { .. })
+            && self.host.as_ref() == Some(host)
         {
             self.handle_connection_loss(now, &error.to_string(), false);
         }
@@ -92,13 +93,13 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// Handles the loss of the open connection.
     pub(in crate::client) fn on_disconnected(&mut self, now: TimeSinceSessionStart, error: &io::Error) {
         match self.connection_state {
-            ClientConnectionPhase::Waiting { .. }
-            | ClientConnectionPhase::Connecting { .. }
-            | ClientConnectionPhase::Ended => return,
-            ClientConnectionPhase::Handshake { .. } | ClientConnectionPhase::Login { .. } => {
+            ClientSideConnectionPhase::Waiting { .. }
+            | ClientSideConnectionPhase::Connecting { .. }
+            | ClientSideConnectionPhase::Ended => return,
+            ClientSideConnectionPhase::Handshake { .. } | ClientSideConnectionPhase::Login { .. } => {
                 self.record_failure(ConnectFailure::from_handshake_error(error));
             }
-            ClientConnectionPhase::Up { .. } => {}
+            ClientSideConnectionPhase::Up { .. } => {}
         }
         self.handle_connection_loss(now, &error.to_string(), false);
     }
@@ -144,11 +145,11 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         // A closing session that reached a server gets another full round to send its close request. Unless the backoff
         // was reset on this connection, that round starts after a delay.
         let restarts_round = self.is_up() && self.closing.is_some() && self.needs_backoff_reset();
-        if let ClientConnectionPhase::Up { last_received, .. } = self.connection_state {
+        if let ClientSideConnectionPhase::Up { last_received, .. } = self.connection_state {
             self.outage = Some(ConnectionOutageState::since(last_received, now, self.timeout));
         }
         // Leave `Up` first, so that the calls below queue no requests for the lost connection.
-        self.connection_state = ClientConnectionPhase::Waiting { until: now };
+        self.connection_state = ClientSideConnectionPhase::Waiting { until: now };
         self.fail_outstanding(&ClientErrorCause::ConnectionLoss {
             may_have_applied: false,
             reason: Some(reason.into()),
@@ -166,7 +167,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             self.attempts = 0;
             // Measure the backoff from the start of the round, so that time spent on hung hosts counts towards it.
             let due = self.round_began + self.backoff.next().unwrap_or(MAX_BACKOFF);
-            self.connection_state = ClientConnectionPhase::Waiting { until: due.max(now + MIN_BACKOFF) };
+            self.connection_state = ClientSideConnectionPhase::Waiting { until: due.max(now + MIN_BACKOFF) };
         }
     }
 
@@ -180,7 +181,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         self.host = Some(host.clone());
         tracing::debug!(session = format_args!("0x{:x}", self.id), %host, attempt = self.attempts, "connecting");
         let attempt_delay = (CONNECT_ROUND_DURATION / self.hosts.count()).max(MIN_ATTEMPT_DELAY);
-        self.connection_state = ClientConnectionPhase::Connecting { until: now + head_start + attempt_delay };
+        self.connection_state = ClientSideConnectionPhase::Connecting { until: now + head_start + attempt_delay };
         self.outputs.push_back(SessionOutput::Connect(host));
     }
 
@@ -261,7 +262,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         read_only: bool,
     ) {
         let is_reconnect = self.connections > 0;
-        self.connection_state = ClientConnectionPhase::Up { last_sent: now, last_received: now };
+        self.connection_state = ClientSideConnectionPhase::Up { last_sent: now, last_received: now };
         self.established_at = now;
         self.connections += 1;
         self.outputs.push_back(SessionOutput::CancelSpareAttempts);

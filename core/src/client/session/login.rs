@@ -1,7 +1,7 @@
 //! SASL authentication, which runs on every connection before any other request. Tokens are opaque to the session.
 
 use super::request::{ApplicationWatchSink, CallResponder, TimeSinceSessionStart, encode_frame};
-use super::{ClientConnectionPhase, ClientSessionStateMachine};
+use super::{ClientSessionStateMachine, ClientSideConnectionPhase};
 use crate::client::SessionState;
 use crate::client::net::login::SaslExchange;
 use crate::wire::jute::{Decode, DecodeError, JuteReader};
@@ -30,7 +30,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             return self.on_established(now, connect_sent_at, read_only);
         };
         self.login_state = Some(ClientSaslLoginState { exchange, xid: 0, connect_sent_at, read_only });
-        self.connection_state = ClientConnectionPhase::Login { deadline: now + self.handshake_timeout() };
+        self.connection_state = ClientSideConnectionPhase::Login { deadline: now + self.handshake_timeout() };
         self.advance_login(now, &[]);
     }
 

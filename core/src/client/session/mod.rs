@@ -175,7 +175,7 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     max_request_bytes: usize,
     seed: u64,
     state: SessionState,
-    connection_state: ClientConnectionPhase,
+    connection_state: ClientSideConnectionPhase,
     /// The session ID, or 0 until a server assigns one.
     id: i64,
     password: [u8; PASSWORD_LENGTH],
@@ -236,7 +236,7 @@ enum NewOrResumedSession {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ClientConnectionPhase {
+enum ClientSideConnectionPhase {
     /// Backing off, because all hosts failed or the session has a start delay. The next round starts at `until`.
     Waiting { until: TimeSinceSessionStart },
     /// A connection attempt is in progress. The next host is tried at `until`.
@@ -300,7 +300,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             max_request_bytes,
             seed,
             state: SessionState::Connecting,
-            connection_state: ClientConnectionPhase::Waiting { until: now + delay },
+            connection_state: ClientSideConnectionPhase::Waiting { until: now + delay },
             id: resume.map_or(0, |resume| resume.id),
             password: resume.map_or([0; PASSWORD_LENGTH], |resume| resume.password),
             origin: if resume.is_some() { NewOrResumedSession::Resumed } else { NewOrResumedSession::New },
@@ -367,7 +367,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         let has_control = !self.control.is_empty();
         out.extend_from_slice(&self.control);
         self.control.clear();
-        if let ClientConnectionPhase::Up { last_sent, .. } = &mut self.connection_state {
+        if let ClientSideConnectionPhase::Up { last_sent, .. } = &mut self.connection_state {
             let mut dropped = Vec::new();
             while out.len() < BATCH_BYTES && self.switch_deadline.is_none() {
                 let Some(request) = self.pending.next(&mut dropped) else { break };
@@ -400,12 +400,14 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// Returns when to call [`ClientSessionStateMachine::handle_timeout`] next, or `None` once the session has ended.
     pub(super) fn poll_timeout(&self) -> Option<TimeSinceSessionStart> {
         let next = match self.connection_state {
-            ClientConnectionPhase::Waiting { until } | ClientConnectionPhase::Connecting { until } => until,
-            ClientConnectionPhase::Handshake { deadline, .. } | ClientConnectionPhase::Login { deadline } => deadline,
-            ClientConnectionPhase::Up { last_sent, last_received } => {
+            ClientSideConnectionPhase::Waiting { until } | ClientSideConnectionPhase::Connecting { until } => until,
+            ClientSideConnectionPhase::Handshake { deadline, .. } | ClientSideConnectionPhase::Login { deadline } => {
+                deadline
+            }
+            ClientSideConnectionPhase::Up { last_sent, last_received } => {
                 (last_sent + self.ping_interval()).min(last_received + self.read_timeout())
             }
-            ClientConnectionPhase::Ended => return None,
+            ClientSideConnectionPhase::Ended => return None,
         };
         let closing = self.closing.as_ref().map(ClientSessionClosingState::deadline);
         let search = self.read_write_search.as_ref().map(ReadWriteServerSearch::next_timeout);
@@ -427,22 +429,22 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         self.advance_search(now);
         self.check_outage(now);
         match self.connection_state {
-            ClientConnectionPhase::Waiting { until } if now >= until => self.connect_next(now),
-            ClientConnectionPhase::Connecting { until } if now >= until => self.on_attempt_delay_elapsed(now),
-            ClientConnectionPhase::Handshake { deadline, .. } | ClientConnectionPhase::Login { deadline }
+            ClientSideConnectionPhase::Waiting { until } if now >= until => self.connect_next(now),
+            ClientSideConnectionPhase::Connecting { until } if now >= until => self.on_attempt_delay_elapsed(now),
+            ClientSideConnectionPhase::Handshake { deadline, .. } | ClientSideConnectionPhase::Login { deadline }
                 if now >= deadline =>
             {
                 self.handshake_timeouts = self.handshake_timeouts.saturating_add(1);
                 self.record_failure(ConnectFailure::HandshakeTimedOut);
                 self.drop_connection(now, "handshake or SASL authentication timed out");
             }
-            ClientConnectionPhase::Up { last_received, .. } if now >= last_received + self.read_timeout() => {
+            ClientSideConnectionPhase::Up { last_received, .. } if now >= last_received + self.read_timeout() => {
                 self.drop_connection(now, "no data from the server for two thirds of the session timeout");
             }
-            ClientConnectionPhase::Up { last_sent, last_received } if now >= last_sent + self.ping_interval() => {
+            ClientSideConnectionPhase::Up { last_sent, last_received } if now >= last_sent + self.ping_interval() => {
                 self.control.extend_from_slice(&encode_frame(xid::PING, OpCode::Ping, &EmptyRecord));
                 self.pending_control.pings.push_back(now);
-                self.connection_state = ClientConnectionPhase::Up { last_sent: now, last_received };
+                self.connection_state = ClientSideConnectionPhase::Up { last_sent: now, last_received };
             }
             _ => {}
         }
@@ -454,7 +456,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
 
     /// Returns whether the session has ended. If so, the outputs already queued complete every call and watch.
     pub(super) fn is_ended(&self) -> bool {
-        self.connection_state == ClientConnectionPhase::Ended
+        self.connection_state == ClientSideConnectionPhase::Ended
     }
 
     /// Returns the zxid that a server must have reached, so that no read is older than an earlier reply or event.
@@ -508,11 +510,14 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     fn is_handshaking(&self) -> bool {
-        matches!(self.connection_state, ClientConnectionPhase::Handshake { .. } | ClientConnectionPhase::Login { .. })
+        matches!(
+            self.connection_state,
+            ClientSideConnectionPhase::Handshake { .. } | ClientSideConnectionPhase::Login { .. }
+        )
     }
 
     fn is_up(&self) -> bool {
-        matches!(self.connection_state, ClientConnectionPhase::Up { .. })
+        matches!(self.connection_state, ClientSideConnectionPhase::Up { .. })
     }
 
     /// Returns how long the client may be idle, or wait for a reply, before it sends a ping.

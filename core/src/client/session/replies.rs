@@ -7,7 +7,7 @@ use super::request::{
     ApplicationWatchSink, CallResponder, RawCallResult, SessionControlRequestKind, TimeSinceSessionStart, WatchKind,
 };
 use super::watch_table::WatchRegistrationOutcome;
-use super::{ClientConnectionPhase, ClientSessionStateMachine};
+use super::{ClientSessionStateMachine, ClientSideConnectionPhase};
 use crate::client::error::ClientErrorCause;
 use crate::client::event::WatchedEventKind;
 use crate::client::{ConnectFailure, SessionState};
@@ -28,18 +28,18 @@ const MAX_DEFERRED_EVENT_BYTES: usize = 4 * 1024 * 1024;
 impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Processes all complete frames in `input` and leaves any partial frame there.
     pub(in crate::client) fn on_data(&mut self, now: TimeSinceSessionStart, input: &mut BytesMut) {
-        if let ClientConnectionPhase::Up { last_received, .. } = &mut self.connection_state {
+        if let ClientSideConnectionPhase::Up { last_received, .. } = &mut self.connection_state {
             *last_received = now;
         }
-        if matches!(self.connection_state, ClientConnectionPhase::Handshake { .. }) && frame::is_tls(input) {
+        if matches!(self.connection_state, ClientSideConnectionPhase::Handshake { .. }) && frame::is_tls(input) {
             self.record_failure(ConnectFailure::TlsRequired);
             return self.drop_connection(now, "the server expects TLS");
         }
         while matches!(
             self.connection_state,
-            ClientConnectionPhase::Handshake { .. }
-                | ClientConnectionPhase::Login { .. }
-                | ClientConnectionPhase::Up { .. }
+            ClientSideConnectionPhase::Handshake { .. }
+                | ClientSideConnectionPhase::Login { .. }
+                | ClientSideConnectionPhase::Up { .. }
         ) {
             match frame::take(input, MAX_REPLY_BYTES) {
                 Ok(None) => return,
@@ -63,12 +63,12 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
 
     fn on_frame(&mut self, now: TimeSinceSessionStart, frame: &Bytes) -> Result<(), DecodeError> {
         let mut reader = JuteReader::new(frame);
-        if let ClientConnectionPhase::Handshake { sent_at, .. } = self.connection_state {
+        if let ClientSideConnectionPhase::Handshake { sent_at, .. } = self.connection_state {
             let response = ConnectResponse::decode(&mut reader)?;
             self.on_connect_response(now, sent_at, &response);
             return Ok(());
         }
-        if matches!(self.connection_state, ClientConnectionPhase::Login { .. }) {
+        if matches!(self.connection_state, ClientSideConnectionPhase::Login { .. }) {
             return self.on_token(now, &mut reader);
         }
         let header = ReplyHeader::decode(&mut reader)?;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::request::{ApplicationWatchSink, CallResponder, TimeSinceSessionStart};
-use super::{ClientConnectionPhase, ClientSessionStateMachine, SessionOutput};
+use super::{ClientSessionStateMachine, ClientSideConnectionPhase, SessionOutput};
 use crate::wire::HostPort;
 
 /// Bounds on the delay between `isro` probes. The delay doubles after each round of hosts.
@@ -82,20 +82,20 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             *search = ReadWriteServerSearch::begin(now);
         }
         let current =
-            self.host.as_ref().filter(|_| !matches!(self.connection_state, ClientConnectionPhase::Waiting { .. }));
+            self.host.as_ref().filter(|_| !matches!(self.connection_state, ClientSideConnectionPhase::Waiting { .. }));
         let moves = self.hosts.replace(hosts, current);
         self.outputs.push_back(SessionOutput::Failures(self.hosts.failures()));
         tracing::info!(session = format_args!("0x{:x}", self.id), hosts = self.hosts.len(), moves, "host list updated");
         self.attempts = 0;
         self.outputs.push_back(SessionOutput::CancelSpareAttempts);
         match self.connection_state {
-            ClientConnectionPhase::Up { .. } if moves => self.begin_switch(now),
-            ClientConnectionPhase::Handshake { .. } | ClientConnectionPhase::Login { .. } if moves => {
+            ClientSideConnectionPhase::Up { .. } if moves => self.begin_switch(now),
+            ClientSideConnectionPhase::Handshake { .. } | ClientSideConnectionPhase::Login { .. } if moves => {
                 self.drop_connection(now, "switching servers after a host list update");
             }
-            ClientConnectionPhase::Connecting { .. } => self.drop_connection(now, "the host list was updated"),
+            ClientSideConnectionPhase::Connecting { .. } => self.drop_connection(now, "the host list was updated"),
             // Cancel any attempts to hosts of the old list that are still in progress.
-            ClientConnectionPhase::Waiting { .. } => self.outputs.push_back(SessionOutput::Disconnect),
+            ClientSideConnectionPhase::Waiting { .. } => self.outputs.push_back(SessionOutput::Disconnect),
             _ => {}
         }
     }

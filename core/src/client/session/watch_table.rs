@@ -22,7 +22,7 @@ pub(crate) struct ClientWatchTable<W> {
 
 #[derive(Debug)]
 struct ClientPathWatches<W> {
-    slots: [ClientWatchList<W>; 4],
+    slots: [PathWatchesOfOneKind<W>; 4],
     /// Whether the server may have a one-shot watch on this path that is no longer in `slots`.
     has_leftover: bool,
 }
@@ -33,7 +33,7 @@ const PERSISTENT: usize = 2;
 const RECURSIVE: usize = 3;
 
 #[derive(Debug)]
-struct ClientWatchList<W> {
+struct PathWatchesOfOneKind<W> {
     /// Sorted by serial. A removed watch leaves a tombstone, so that a removal does not shift the other entries.
     watches: Vec<ClientWatchTableEntry<W>>,
     /// The number of tombstones. They are at most half of `watches`, so a non-empty list has a live watch.
@@ -256,7 +256,7 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
 
 impl<W> ClientPathWatches<W> {
     fn is_unused(&self) -> bool {
-        self.slots.iter().all(ClientWatchList::is_unused)
+        self.slots.iter().all(PathWatchesOfOneKind::is_unused)
     }
 }
 
@@ -264,7 +264,7 @@ impl<W> Default for ClientPathWatches<W> {
     fn default() -> Self {
         ClientPathWatches {
             has_leftover: false,
-            slots: std::array::from_fn(|_| ClientWatchList {
+            slots: std::array::from_fn(|_| PathWatchesOfOneKind {
                 watches: Vec::new(),
                 tombstones: 0,
                 pending: 0,
@@ -274,7 +274,7 @@ impl<W> Default for ClientPathWatches<W> {
     }
 }
 
-impl<W> ClientWatchList<W> {
+impl<W> PathWatchesOfOneKind<W> {
     /// Removes a watch in amortized logarithmic time. Returns `false` if there is none with this serial.
     fn remove(&mut self, serial: u64) -> bool {
         let found = self.watches.binary_search_by_key(&serial, |watch| watch.serial);
@@ -296,7 +296,7 @@ impl<W> ClientWatchList<W> {
     }
 }
 
-impl<W: Clone> ClientWatchList<W> {
+impl<W: Clone> PathWatchesOfOneKind<W> {
     fn watchers(&self) -> impl Iterator<Item = W> + '_ {
         self.watches.iter().filter_map(|watch| watch.watcher.clone())
     }

@@ -21,7 +21,7 @@ use crate::client::Error;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The dedicated client threads of each runtime that uses them.
-static RUNNING: Mutex<Vec<Weak<SharedClientThreads>>> = Mutex::new(Vec::new());
+static RUNNING: Mutex<Vec<Weak<PerRuntimeClientThreads>>> = Mutex::new(Vec::new());
 
 /// Spawns the tasks of a client.
 #[derive(Debug)]
@@ -29,14 +29,14 @@ pub(crate) struct ClientTaskSpawner {
     /// The runtime of the session task.
     runtime: Handle,
     /// Keeps the dedicated threads alive, if the client uses them.
-    threads: Option<Arc<SharedClientThreads>>,
+    threads: Option<Arc<PerRuntimeClientThreads>>,
     /// The guards that postpone closing this client.
     close_delays: CloseDelayGuardCounter,
 }
 
 /// The threads that the clients of one runtime share.
 #[derive(Debug)]
-struct SharedClientThreads {
+struct PerRuntimeClientThreads {
     /// The runtime that created the clients.
     parent: Handle,
     session: ClientRuntimeThread,
@@ -80,7 +80,7 @@ impl ClientTaskSpawner {
         if !dedicated_thread {
             return Ok(ClientTaskSpawner { runtime, threads: None, close_delays: CloseDelayGuardCounter::default() });
         }
-        let threads = SharedClientThreads::of(runtime)
+        let threads = PerRuntimeClientThreads::of(runtime)
             .map_err(|error| Error::invalid(format_args!("cannot spawn the session thread: {error}")))?;
         Ok(ClientTaskSpawner {
             runtime: threads.session.runtime.clone(),
@@ -126,7 +126,7 @@ impl ClientTaskSpawner {
     }
 }
 
-impl SharedClientThreads {
+impl PerRuntimeClientThreads {
     /// Returns the threads of `parent`, and spawns the session thread if it is not running.
     fn of(parent: Handle) -> io::Result<Arc<Self>> {
         let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
@@ -138,7 +138,7 @@ impl SharedClientThreads {
         }
         let close_delays = CloseDelayGuardCounter::default();
         let session = spawn_thread("menagerie-session", &parent, close_delays.clone())?;
-        let threads = Arc::new(SharedClientThreads { parent, session, background: OnceLock::new(), close_delays });
+        let threads = Arc::new(PerRuntimeClientThreads { parent, session, background: OnceLock::new(), close_delays });
         running.push(Arc::downgrade(&threads));
         Ok(threads)
     }

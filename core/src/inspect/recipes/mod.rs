@@ -18,7 +18,7 @@ pub use schedule::is_schedule_status;
 
 /// The attributes of a child znode that recipe detection uses.
 #[derive(Debug, Clone, Copy)]
-pub struct ChildZnodeSummary<'a> {
+pub struct RecipeDetectionChildZnode<'a> {
     pub name: &'a str,
     pub is_ephemeral: bool,
     pub data: &'a [u8],
@@ -137,7 +137,7 @@ fn is_item(name: &str) -> bool {
 }
 
 /// Detects a recipe from a znode's data and its children's owners and data. Used when the names are inconclusive.
-pub fn detect_by_contents(data: &[u8], children: &[ChildZnodeSummary<'_>]) -> Option<RecipeKind> {
+pub fn detect_by_contents(data: &[u8], children: &[RecipeDetectionChildZnode<'_>]) -> Option<RecipeKind> {
     if children.is_empty() {
         return counter(data).map(RecipeKind::Counter);
     }
@@ -153,7 +153,7 @@ pub fn detect_by_contents(data: &[u8], children: &[ChildZnodeSummary<'_>]) -> Op
 
 /// Returns whether the child holds a Curator `ServiceInstance`: JSON with a service name, an address, and an id equal
 /// to the znode's name.
-fn is_instance(child: &ChildZnodeSummary<'_>) -> bool {
+fn is_instance(child: &RecipeDetectionChildZnode<'_>) -> bool {
     let Ok(instance) = serde_json::from_slice::<serde_json::Value>(child.data) else { return false };
     instance["name"].is_string() && instance["id"] == child.name && instance.get("address").is_some()
 }
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn detects_recipes_by_data_and_owners() {
-        let child = |name, is_ephemeral, data| ChildZnodeSummary { name, is_ephemeral, data };
+        let child = |name, is_ephemeral, data| RecipeDetectionChildZnode { name, is_ephemeral, data };
         let instance = br#"{"name":"search","id":"i-1","address":"10.0.0.1","port":80,"serviceType":"DYNAMIC"}"#;
         assert_eq!(detect_by_contents(b"", &[child("i-1", true, instance)]), Some(RecipeKind::Service));
         assert_eq!(detect_by_contents(b"", &[child("i-2", true, instance)]), Some(RecipeKind::Group));

@@ -8,8 +8,8 @@ use super::names::{is_receipt, item_sort_key};
 use super::schedule::StoredScheduleStatus;
 use super::tasks::{self, MasterWorkerZnodeFields};
 use super::{
-    ChildZnodeSummary, DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeZnodeRole, assign_roles,
-    detect_by_contents, detect_by_names, is_curator_lease, is_item, is_kazoo_lease, kazoo_semaphore_path,
+    DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, RecipeDetectionChildZnode, RecipeKind, RecipeZnodeRole,
+    assign_roles, detect_by_contents, detect_by_names, is_curator_lease, is_item, is_kazoo_lease, kazoo_semaphore_path,
     lacks_position,
 };
 use crate::wire::{Stat, path};
@@ -103,7 +103,7 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         let more = names.len().saturating_sub(self.max_entries);
         let members = names.into_iter().map(|name| (RecipeZnodeRole::Member, path::join(root, &name)));
         let entries = self.entries(members).await?;
-        let children: Vec<ChildZnodeSummary<'_>> = entries.iter().map(DetectedRecipeZnode::as_child).collect();
+        let children: Vec<RecipeDetectionChildZnode<'_>> = entries.iter().map(DetectedRecipeZnode::as_child).collect();
         // If all children were deleted during the scan, the childless znode could be mistaken for a counter.
         let recipe = if is_childless || !children.is_empty() { detect_by_contents(&data, &children) } else { None };
         Ok(recipe.map(|recipe| DetectedRecipe { path: root.to_owned(), recipe, entries, more }))
@@ -322,8 +322,8 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
 }
 
 impl DetectedRecipeZnode {
-    fn as_child(&self) -> ChildZnodeSummary<'_> {
-        ChildZnodeSummary {
+    fn as_child(&self) -> RecipeDetectionChildZnode<'_> {
+        RecipeDetectionChildZnode {
             name: path::name(&self.path),
             is_ephemeral: self.stat.ephemeral_owner != 0,
             data: &self.data,

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::replica::read::ReadRequestContext;
+use crate::replica::read::ReadRequestCaller;
 use crate::replica::request::decode_body;
 use crate::state::auth;
 use crate::state::tree::DataTree;
@@ -16,7 +16,7 @@ const MAX_ACL_BYTES: usize = 64 << 10;
 /// Returns true if the ACLs in `tree` forbid a write. As in ZooKeeper, only `create`, `create2`, `delete`, `setData`
 /// and `setACL` are checked early. Other writes, a malformed request, an invalid ACL and a missing znode are left to
 /// the leader.
-pub(super) fn denies(tree: &DataTree, caller: ReadRequestContext<'_>, op: OpCode, body: &Bytes) -> bool {
+pub(super) fn denies(tree: &DataTree, caller: ReadRequestCaller<'_>, op: OpCode, body: &Bytes) -> bool {
     let needed = match op {
         OpCode::Create | OpCode::Create2 => Perms::CREATE,
         OpCode::Delete => Perms::DELETE,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::pending::PipelineRequest;
-use crate::replica::read::ReadRequestContext;
+use crate::replica::read::ReadRequestCaller;
 use crate::state::tree::DataTree;
 use crate::wire::{ErrorCode, Id, OpCode, Zxid};
 
@@ -59,7 +59,7 @@ pub trait RequestPipelineHost {
     type Tag;
 
     /// Returns the connection, session and identities that reads are served for.
-    fn caller(&self) -> ReadRequestContext<'_>;
+    fn caller(&self) -> ReadRequestCaller<'_>;
 
     /// Returns the client's current identities. A queued request keeps the ones that it arrived with.
     fn ids(&self) -> &Arc<[Id]>;

@@ -355,7 +355,7 @@ impl<T> RequestPipeline<T> {
             if host.planted_bug() == Some(InjectedPipelineBug::ReadSeesLaterWrite) && state.is_dispatched_read() {
                 continue;
             }
-            let read::ReadRequestContext { conn, session, .. } = host.caller();
+            let read::ReadRequestCaller { conn, session, .. } = host.caller();
             let (xid, body) = (request.xid, std::mem::take(&mut request.body));
             self.dispatched.push(ReplicaClientRequest { conn, session, ids: Arc::clone(&request.ids), xid, op, body });
         }
@@ -381,7 +381,7 @@ impl<T> RequestPipeline<T> {
             put_member_report(host, tree, ids, xid, body, &mut self.output);
             CostLimitedReadOutcome::Served { cost: MAX_ITERATION_COST }
         } else {
-            let caller = read::ReadRequestContext { ids, ..host.caller() };
+            let caller = read::ReadRequestCaller { ids, ..host.caller() };
             read::serve_within(shared, tree, caller, request, max_cost, &mut self.output)
         };
         match outcome {

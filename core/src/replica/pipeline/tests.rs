@@ -20,8 +20,8 @@ pub(in crate::replica) struct TestPipelineHost {
 impl RequestPipelineHost for TestPipelineHost {
     type Tag = ();
 
-    fn caller(&self) -> read::ReadRequestContext<'_> {
-        read::ReadRequestContext { conn: 1, session: 1, ids: &self.ids, auth: &self.auth }
+    fn caller(&self) -> read::ReadRequestCaller<'_> {
+        read::ReadRequestCaller { conn: 1, session: 1, ids: &self.ids, auth: &self.auth }
     }
 
     fn ids(&self) -> &Arc<[Id]> {

@@ -1,6 +1,6 @@
 //! Tests the limit on the total data size.
 
-use super::ensemble::TestEnsemble;
+use super::ensemble::ReplicaTestEnsemble;
 use super::*;
 use crate::replica::session_identity::HashedSessionIdentity;
 use crate::wire::proto::{OperatorAction, RemoveRecursiveRequest};
@@ -61,8 +61,8 @@ fn only_growth_is_refused_above_the_limit() {
 /// Regression test: the limit refused the record of a new session's identity, so the session was not bound to it.
 #[test]
 fn session_identity_is_recorded_above_the_limit() {
-    for pick in [TestEnsemble::leader, TestEnsemble::follower] {
-        let mut ensemble = TestEnsemble::with(|config| config.max_data_bytes = Some(1));
+    for pick in [ReplicaTestEnsemble::leader, ReplicaTestEnsemble::follower] {
+        let mut ensemble = ReplicaTestEnsemble::with(|config| config.max_data_bytes = Some(1));
         let id = pick(&ensemble);
         let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
         let identity = HashedSessionIdentity::of(&Id::new("sasl", "alice"));

@@ -1,6 +1,6 @@
 //! Tests of digest mismatches that are no evidence of a wrong tree.
 
-use super::ensemble::TestEnsemble;
+use super::ensemble::ReplicaTestEnsemble;
 use super::*;
 use crate::wire::txn::{DIGEST_VERSION, TxnDigest};
 use crate::zab::{InMemoryTxnLogTail, LogEntry, ZabEpochState};
@@ -13,7 +13,7 @@ fn claim(zxid: Zxid, tree_digest: i64) -> Bytes {
 }
 
 /// Has the leader commit `count` transactions with `digest`, one per second. Returns a follower's mismatch count.
-fn commit_claims(ensemble: &mut TestEnsemble, count: usize, digest: i64) -> u64 {
+fn commit_claims(ensemble: &mut ReplicaTestEnsemble, count: usize, digest: i64) -> u64 {
     for _ in 0..count {
         let (leader, now_ms) = (ensemble.leader(), ensemble.now.monotonic_ms);
         let replica = &mut ensemble.member(leader).replica;
@@ -27,7 +27,7 @@ fn commit_claims(ensemble: &mut TestEnsemble, count: usize, digest: i64) -> u64 
 
 #[test]
 fn wrong_digests_from_the_leader_discard_no_tree() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     assert_eq!(commit_claims(&mut ensemble, 3, 7), 3);
     let follower = ensemble.follower();
     assert_eq!(
@@ -40,7 +40,7 @@ fn wrong_digests_from_the_leader_discard_no_tree() {
 
 #[test]
 fn under_a_leader_that_cannot_compare_trees_only_lasting_mismatches_are_counted() {
-    let mut ensemble = TestEnsemble::with(|config| config.digest_enabled = config.server_id == 1);
+    let mut ensemble = ReplicaTestEnsemble::with(|config| config.digest_enabled = config.server_id == 1);
     assert_eq!(ensemble.follower(), 1);
     assert_eq!(commit_claims(&mut ensemble, 15, 7), 0);
     assert_eq!(commit_claims(&mut ensemble, 1, DataTree::new().digest().cast_signed()), 0);

@@ -7,7 +7,7 @@ use crate::wire::proto::{RequestHeader, WatchableReadRequest};
 use crate::wire::quorum::{ForwardedRequest, PROBE_SESSION, SessionTouch, ZabPacket};
 use crate::zab::{InMemoryTxnLogTail, QuorumLinkId, ZabDiskWrite, ZabEpochState};
 
-pub(super) struct TestEnsemble {
+pub(super) struct ReplicaTestEnsemble {
     pub(super) members: BTreeMap<i64, TestReplica>,
     /// The server ids of the learner and the leader on each link.
     pub(super) links: BTreeMap<QuorumLinkId, (i64, i64)>,
@@ -23,7 +23,7 @@ pub(super) struct TestEnsemble {
     pub(super) now: MonotonicAndWallTime,
 }
 
-impl TestEnsemble {
+impl ReplicaTestEnsemble {
     pub(super) fn new() -> Self {
         Self::with(|_| {})
     }
@@ -33,12 +33,12 @@ impl TestEnsemble {
         Self::with_config_version(Zxid::ZERO, change)
     }
 
-    /// Like [`TestEnsemble::with`], for a member list that has `version`.
+    /// Like [`ReplicaTestEnsemble::with`], for a member list that has `version`.
     pub(super) fn with_config_version(version: Zxid, change: impl Fn(&mut ReplicaConfig)) -> Self {
         Self::with_config_lines(&format!("version={:x}", version.0), change)
     }
 
-    /// Like [`TestEnsemble::with`], with `lines` appended to the member list.
+    /// Like [`ReplicaTestEnsemble::with`], with `lines` appended to the member list.
     fn with_config_lines(lines: &str, change: impl Fn(&mut ReplicaConfig)) -> Self {
         let text = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n{lines}");
         let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1_000 };
@@ -57,7 +57,7 @@ impl TestEnsemble {
             (id, TestReplica { replica: replica.unwrap(), shared, recorded, now, xid: 0 })
         };
         let members = [1, 2, 3].map(member).into();
-        let mut ensemble = TestEnsemble {
+        let mut ensemble = ReplicaTestEnsemble {
             members,
             links: BTreeMap::new(),
             outputs: Vec::new(),
@@ -252,7 +252,7 @@ impl TestEnsemble {
 
 #[test]
 fn a_write_through_a_follower_is_applied_everywhere_and_answered_once_in_order() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     let member = ensemble.member(follower);
@@ -270,7 +270,7 @@ fn a_write_through_a_follower_is_applied_everywhere_and_answered_once_in_order()
 /// connected to the leader.
 #[test]
 fn a_multi_is_answered_alike_by_leader_and_follower() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let results = [(ensemble.leader(), "/a"), (ensemble.follower(), "/b")].map(|(id, path)| {
         let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
         let ops = vec![
@@ -287,7 +287,7 @@ fn a_multi_is_answered_alike_by_leader_and_follower() {
 
 #[test]
 fn resuming_a_session_elsewhere_closes_its_old_connection() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     assert_eq!(ensemble.connect(follower, CONN, session).unwrap().session_id, session);
@@ -304,10 +304,10 @@ fn resuming_a_session_elsewhere_closes_its_old_connection() {
 /// connection's activity restored the shorter one, so the session expired between two pings.
 #[test]
 fn late_touch_from_a_follower_does_not_restore_the_previous_timeout() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let ConnectResponse { session_id, password, .. } = ensemble.connect(follower, CONN, 0).unwrap();
-    let ping = |ensemble: &mut TestEnsemble, id| {
+    let ping = |ensemble: &mut ReplicaTestEnsemble, id| {
         let at_ms = ensemble.now.monotonic_ms;
         ensemble.input(id, ReplicaInput::Touched(vec![(session_id, at_ms)]));
     };
@@ -325,7 +325,7 @@ fn late_touch_from_a_follower_does_not_restore_the_previous_timeout() {
 #[test]
 fn resume_with_a_shorter_timeout_keeps_the_current_deadline() {
     for is_on_leader in [false, true] {
-        let mut ensemble = TestEnsemble::new();
+        let mut ensemble = ReplicaTestEnsemble::new();
         let (leader, follower) = (ensemble.leader(), ensemble.follower());
         let request = ConnectRequest { timeout_ms: 20_000, ..ConnectRequest::default() };
         ensemble.input(leader, ReplicaInput::Connect { conn: CONN, request });
@@ -344,7 +344,7 @@ fn resume_with_a_shorter_timeout_keeps_the_current_deadline() {
 /// The leader expired sessions whose pings that learner was still answering.
 #[test]
 fn lagging_learner_reports_active_sessions_without_a_ping() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     ensemble.lagging = Some((follower, Vec::new()));
@@ -361,7 +361,7 @@ fn lagging_learner_reports_active_sessions_without_a_ping() {
 /// Regression test: an overloaded leader takes no packets, but it expired sessions that the waiting packets reported.
 #[test]
 fn overloaded_leader_defers_session_expiry() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let holder = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     let writer = ensemble.connect(follower, CONN + 1, 0).unwrap().session_id;
@@ -389,7 +389,7 @@ fn overloaded_leader_defers_session_expiry() {
 /// although their pings were answered.
 #[test]
 fn learner_reports_any_number_of_active_sessions() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let follower = ensemble.follower();
     let last = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     (0..25).for_each(|_| ensemble.advance(100));
@@ -403,8 +403,8 @@ fn learner_reports_any_number_of_active_sessions() {
 /// write took effect afterwards.
 #[test]
 fn reads_of_a_resumed_session_wait_for_its_pending_write() {
-    for pick in [TestEnsemble::leader, TestEnsemble::follower] {
-        let mut ensemble = TestEnsemble::new();
+    for pick in [ReplicaTestEnsemble::leader, ReplicaTestEnsemble::follower] {
+        let mut ensemble = ReplicaTestEnsemble::new();
         let id = pick(&ensemble);
         let ConnectResponse { session_id, password, .. } = ensemble.connect(id, 2, 0).unwrap();
         ensemble.member(id).send(2, session_id, OpCode::Create, &create("/a", 0));
@@ -433,7 +433,7 @@ fn reads_of_a_resumed_session_wait_for_its_pending_write() {
 /// Regression test: the follower accepted the session, and then served reads for it indefinitely.
 #[test]
 fn session_that_ended_during_its_revalidation_is_not_resumed() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let opened = ensemble.connect(leader, 1, 0).unwrap();
     let session = opened.session_id;
@@ -458,7 +458,7 @@ fn session_that_ended_during_its_revalidation_is_not_resumed() {
 /// reads did not show its own committed write.
 #[test]
 fn second_resume_on_a_lagging_follower_waits_for_its_own_revalidation() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(leader, 1, 0).unwrap().session_id;
     ensemble.lagging = Some((follower, Vec::new()));
@@ -481,7 +481,7 @@ fn second_resume_on_a_lagging_follower_waits_for_its_own_revalidation() {
 #[test]
 fn heavy_member_has_a_staleness_limit_unless_it_leads() {
     for heavy in [1, 3] {
-        let mut ensemble = TestEnsemble::with_config_lines(&format!("group.1=1:2:3\nweight.{heavy}=3"), |_| {});
+        let mut ensemble = ReplicaTestEnsemble::with_config_lines(&format!("group.1=1:2:3\nweight.{heavy}=3"), |_| {});
         assert_eq!(ensemble.leader(), 3);
         let now_ms = ensemble.now.monotonic_ms;
         let member = ensemble.member(heavy);
@@ -492,7 +492,7 @@ fn heavy_member_has_a_staleness_limit_unless_it_leads() {
 
 #[test]
 fn leader_expires_an_idle_session_on_a_follower() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
@@ -514,7 +514,7 @@ fn leader_expires_an_idle_session_on_a_follower() {
 /// expired up to a ping interval before the deadline that the client had computed from the reply.
 #[test]
 fn learner_reports_the_last_activity_of_a_closed_connection() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     (0..25).for_each(|_| ensemble.advance(100));
@@ -529,7 +529,7 @@ fn learner_reports_the_last_activity_of_a_closed_connection() {
 
 #[test]
 fn without_its_leader_a_member_closes_its_connections_and_sessions_survive() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
@@ -546,7 +546,7 @@ fn without_its_leader_a_member_closes_its_connections_and_sessions_survive() {
 /// had wrong digests.
 #[test]
 fn new_leader_computes_digests_after_its_initial_commits() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let leader = ensemble.leader();
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     ensemble.drop_commits = true;
@@ -567,7 +567,7 @@ fn new_leader_computes_digests_after_its_initial_commits() {
 /// Regression test: the error for a malformed sync overtook the replies to earlier writes.
 #[test]
 fn malformed_sync_waits_for_earlier_writes() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     let member = ensemble.member(follower);
@@ -581,7 +581,7 @@ fn malformed_sync_waits_for_earlier_writes() {
 /// Regression test: malformed requests were forwarded to the leader, which may be a ZooKeeper server.
 #[test]
 fn follower_rejects_malformed_requests_locally_and_in_order() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     let before = ensemble.member(follower).shared.tree().last_zxid();
@@ -604,7 +604,7 @@ fn follower_rejects_malformed_requests_locally_and_in_order() {
 /// had also been lost.
 #[test]
 fn write_from_an_old_connection_is_rejected_after_the_new_one_is_lost() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
@@ -619,7 +619,7 @@ fn write_from_an_old_connection_is_rejected_after_the_new_one_is_lost() {
 
 #[test]
 fn undecodable_commit_is_fatal() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let leader = ensemble.leader();
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     ensemble.member(leader).send(CONN, session, OpCode::Create, &create("/a", 0));
@@ -639,7 +639,7 @@ fn undecodable_commit_is_fatal() {
 
 #[test]
 fn forwarded_delete_container_is_rejected() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     ensemble.call(follower, CONN, session, OpCode::CreateContainer, &create("/c", 4));
@@ -653,7 +653,7 @@ fn forwarded_delete_container_is_rejected() {
 
 #[test]
 fn a_new_leader_removes_the_ephemerals_of_sessions_that_are_gone() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
@@ -669,7 +669,7 @@ fn a_new_leader_removes_the_ephemerals_of_sessions_that_are_gone() {
 
 #[test]
 fn non_serving_leader_rejects_clients_but_handles_forwarded_writes() {
-    let mut ensemble = TestEnsemble::with(|config| config.leader_serves = false);
+    let mut ensemble = ReplicaTestEnsemble::with(|config| config.leader_serves = false);
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     assert_eq!(ensemble.connect(leader, CONN, 0), None);
     assert!(ensemble.was_closed(leader, CONN));
@@ -682,7 +682,7 @@ fn non_serving_leader_rejects_clients_but_handles_forwarded_writes() {
 /// followed them.
 #[test]
 fn requests_after_a_dropped_write_are_not_answered() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let leader = ensemble.leader();
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     let member = ensemble.member(leader);
@@ -697,7 +697,7 @@ fn requests_after_a_dropped_write_are_not_answered() {
 
 #[test]
 fn a_snapshot_is_taken_before_anything_later_is_applied() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let leader = ensemble.leader();
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     let member = ensemble.member(leader);
@@ -722,7 +722,7 @@ fn a_snapshot_is_taken_before_anything_later_is_applied() {
 
 #[test]
 fn revalidation_reply_waits_for_earlier_proposals() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     let own = ensemble.connect(leader, 2, 0).unwrap().session_id;
@@ -739,7 +739,7 @@ fn revalidation_reply_waits_for_earlier_proposals() {
 /// read was still answered.
 #[test]
 fn connection_of_an_expired_session_gets_no_more_replies() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     let ends_ms = ensemble.members[&leader].replica.session_buckets()[0].0;
@@ -765,7 +765,7 @@ fn connection_of_an_expired_session_gets_no_more_replies() {
 /// both results arrived together.
 #[test]
 fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
@@ -780,12 +780,12 @@ fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
 /// A member slows down its own heavy client because of a light client of another member.
 #[test]
 fn writes_through_other_members_count_as_load() {
-    use crate::replica::fairness::{FairnessDelayDecision, FairnessWriteWindow};
-    let mut ensemble = TestEnsemble::new();
+    use crate::replica::fairness::{FairnessDelayDecision, InflightWriteCostBudget};
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     let admit = |member: &TestReplica| {
-        let mut window = FairnessWriteWindow::default();
+        let mut window = InflightWriteCostBudget::default();
         window.add(1, 0);
         window.admit(member.shared.load(), session + 1, 1_000, member.replica.now.monotonic_ms)
     };
@@ -797,10 +797,10 @@ fn writes_through_other_members_count_as_load() {
 /// Regression test: a recursive delete that failed after its walk counted as a small write, so it was never paused.
 #[test]
 fn failed_recursive_delete_pauses_the_next_huge_request() {
-    use crate::replica::fairness::{FairnessDelayDecision, FairnessWriteWindow};
+    use crate::replica::fairness::{FairnessDelayDecision, InflightWriteCostBudget};
     use crate::wire::proto::RemoveRecursiveRequest;
     for (is_on_leader, limit, is_paused) in [(true, i32::MAX, true), (false, i32::MAX, true), (false, 100, false)] {
-        let mut ensemble = TestEnsemble::new();
+        let mut ensemble = ReplicaTestEnsemble::new();
         let leader = ensemble.leader();
         let id = if is_on_leader { leader } else { ensemble.follower() };
         let [filler, polite] = [1, 2].map(|conn| ensemble.connect(leader, CONN + conn, 0).unwrap().session_id);
@@ -817,8 +817,8 @@ fn failed_recursive_delete_pauses_the_next_huge_request() {
         assert!(member.shared.tree().node("/a").is_some());
         assert_eq!(member.shared.tree().node("/d").unwrap().child_count(), 5_000);
         let (cost, now_ms) =
-            (FairnessWriteWindow::min_cost(OpCode::Multi, &multi.to_bytes()), member.replica.now.monotonic_ms);
-        let admission = FairnessWriteWindow::default().admit(member.shared.load(), greedy, cost, now_ms);
+            (InflightWriteCostBudget::min_cost(OpCode::Multi, &multi.to_bytes()), member.replica.now.monotonic_ms);
+        let admission = InflightWriteCostBudget::default().admit(member.shared.load(), greedy, cost, now_ms);
         assert_eq!(
             matches!(admission, FairnessDelayDecision::At(_)),
             is_paused,
@@ -830,7 +830,7 @@ fn failed_recursive_delete_pauses_the_next_huge_request() {
 /// Regression test: a follower forwarded a multi that had grown beyond the size limit when it was encoded again.
 #[test]
 fn follower_rejects_a_multi_that_outgrows_the_limit_when_encoded_again() {
-    let mut ensemble = TestEnsemble::with(|config| config.max_txn_bytes = 400);
+    let mut ensemble = ReplicaTestEnsemble::with(|config| config.max_txn_bytes = 400);
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     for (length, expected) in [(10, ErrorCode::Ok), (100, ErrorCode::MarshallingError)] {
@@ -848,7 +848,7 @@ fn follower_rejects_a_multi_that_outgrows_the_limit_when_encoded_again() {
 #[test]
 fn expiry_is_not_reported_before_the_close_commits() {
     for commits in [true, false] {
-        let mut ensemble = TestEnsemble::new();
+        let mut ensemble = ReplicaTestEnsemble::new();
         let leader = ensemble.leader();
         let ConnectResponse { session_id, password, .. } = ensemble.connect(leader, 1, 0).unwrap();
         ensemble.member(leader).replica.clients.sessions.set_closing(session_id);
@@ -875,7 +875,7 @@ fn expiry_is_not_reported_before_the_close_commits() {
 /// follower. It had never proposed the `closeSession`, so the session was alive under the next leader.
 #[test]
 fn expiry_is_not_reported_if_the_close_was_dropped() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, 1, 0).unwrap().session_id;
     ensemble.member(leader).replica.leading.proposal_rejected = true;

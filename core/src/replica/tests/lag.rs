@@ -1,6 +1,6 @@
 //! Tests for when a learner that lags, or seems to lag, stays with its leader.
 
-use super::ensemble::TestEnsemble;
+use super::ensemble::ReplicaTestEnsemble;
 use super::*;
 use crate::wire::quorum::ZabPacket;
 
@@ -9,7 +9,7 @@ use crate::wire::quorum::ZabPacket;
 #[test]
 fn follower_leaves_over_unanswered_probes_only_while_commits_arrive() {
     for is_writing in [false, true] {
-        let mut ensemble = TestEnsemble::new();
+        let mut ensemble = ReplicaTestEnsemble::new();
         let (leader, follower) = (ensemble.leader(), ensemble.follower());
         let session = is_writing.then(|| ensemble.connect(leader, CONN, 0).unwrap().session_id);
         let joined_ms = ensemble.member(follower).replica.peer().role_started_ms();
@@ -31,7 +31,7 @@ fn follower_leaves_over_unanswered_probes_only_while_commits_arrive() {
 /// applied them. If that took `syncLimit`, the learner and the leader each timed the other out.
 #[test]
 fn learner_takes_packets_while_it_applies_a_large_sync() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     let link = *ensemble.links.iter().rfind(|(_, ends)| **ends == (follower, leader)).unwrap().0;

@@ -1,11 +1,11 @@
 //! Tests local sessions on leaders and followers.
 
-use super::ensemble::TestEnsemble;
+use super::ensemble::ReplicaTestEnsemble;
 use super::*;
 use crate::wire::quorum::ForwardedRequest;
 
-fn with_local_sessions(upgrading: bool) -> TestEnsemble {
-    TestEnsemble::with(|config| {
+fn with_local_sessions(upgrading: bool) -> ReplicaTestEnsemble {
+    ReplicaTestEnsemble::with(|config| {
         config.local_sessions_enabled = true;
         config.local_sessions_upgrading_enabled = upgrading;
     })
@@ -13,7 +13,7 @@ fn with_local_sessions(upgrading: bool) -> TestEnsemble {
 
 #[test]
 fn local_session_expires_on_its_own_member_without_a_transaction() {
-    for pick in [TestEnsemble::leader, TestEnsemble::follower] {
+    for pick in [ReplicaTestEnsemble::leader, ReplicaTestEnsemble::follower] {
         let mut ensemble = with_local_sessions(true);
         let id = pick(&ensemble);
         let before = ensemble.member(id).shared.tree().last_zxid();
@@ -37,7 +37,7 @@ fn local_session_expires_on_its_own_member_without_a_transaction() {
 
 #[test]
 fn close_of_a_local_session_follows_earlier_writes_and_drops_later_ones() {
-    for pick in [TestEnsemble::leader, TestEnsemble::follower] {
+    for pick in [ReplicaTestEnsemble::leader, ReplicaTestEnsemble::follower] {
         let mut ensemble = with_local_sessions(false);
         let id = pick(&ensemble);
         let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
@@ -61,7 +61,7 @@ fn close_of_a_local_session_follows_earlier_writes_and_drops_later_ones() {
 
 #[test]
 fn resume_of_a_local_session_waits_for_its_pending_write() {
-    for pick in [TestEnsemble::leader, TestEnsemble::follower] {
+    for pick in [ReplicaTestEnsemble::leader, ReplicaTestEnsemble::follower] {
         let mut ensemble = with_local_sessions(true);
         let id = pick(&ensemble);
         let opened = ensemble.connect(id, CONN, 0).unwrap();

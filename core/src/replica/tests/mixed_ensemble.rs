@@ -1,12 +1,12 @@
 //! Tests of the rules that apply between Menagerie and ZooKeeper members.
 
-use super::ensemble::TestEnsemble;
+use super::ensemble::ReplicaTestEnsemble;
 use super::*;
 
 /// Returns an ensemble whose members take each other for ZooKeeper servers, because they neither compare digests nor
 /// have `reports_member_software`.
-fn mixed_ensemble() -> TestEnsemble {
-    TestEnsemble::with(|config| config.digest_enabled = false)
+fn mixed_ensemble() -> ReplicaTestEnsemble {
+    ReplicaTestEnsemble::with(|config| config.digest_enabled = false)
 }
 
 /// Regression test: a forwarded `closeSession`, or a write of a closing session, waited in the close queue while later

@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex};
 use bytes::{Bytes, BytesMut};
 
 use super::leader::{ContainerAndTtlReaper, MAX_REAP_BATCH};
-use super::read::{self, ReadRequestContext};
+use super::read::{self, ReadRequestCaller};
 use super::*;
 use crate::state::auth::AclVerdictCache;
 use crate::state::tree::{DataTree, SnapshotCursor, TreeLoader};
@@ -201,7 +201,7 @@ impl TestReplica {
     fn read(&self, session: i64, op: OpCode, body: &impl Encode) -> (ReplyHeader, Bytes) {
         let mut out = BytesMut::new();
         let auth = AuthConfig::default();
-        let caller = ReadRequestContext { conn: CONN, session, ids: &[], auth: &auth };
+        let caller = ReadRequestCaller { conn: CONN, session, ids: &[], auth: &auth };
         read::serve(&self.shared, &self.shared.tree(), caller, 1, op, &body.to_bytes(), &mut out);
         split(&out.freeze())
     }

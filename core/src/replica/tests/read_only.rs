@@ -1,12 +1,12 @@
 //! Tests for read-only mode.
 
-use super::ensemble::TestEnsemble;
+use super::ensemble::ReplicaTestEnsemble;
 use super::*;
 
 /// Starts three members, opens a session, and stops two members. Returns the ensemble, the survivor's id and the
 /// session id.
-fn last_of_three(read_only_mode_enabled: bool) -> (TestEnsemble, i64, i64) {
-    let mut ensemble = TestEnsemble::with(|config| config.read_only_mode_enabled = read_only_mode_enabled);
+fn last_of_three(read_only_mode_enabled: bool) -> (ReplicaTestEnsemble, i64, i64) {
+    let mut ensemble = ReplicaTestEnsemble::with(|config| config.read_only_mode_enabled = read_only_mode_enabled);
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(leader, 1, 0).unwrap().session_id;
     ensemble.call(leader, 1, session, OpCode::Create, &create("/a", 0));
@@ -131,7 +131,7 @@ fn read_only_clients_are_rejected_when_the_mode_is_disabled() {
 #[test]
 fn read_only_client_that_saw_a_discarded_zxid_gets_a_session() {
     for is_on_leader in [true, false] {
-        let mut ensemble = TestEnsemble::new();
+        let mut ensemble = ReplicaTestEnsemble::new();
         let first_leader = ensemble.leader();
         ensemble.connect(first_leader, 1, 0).unwrap();
         let discarded = Zxid(ensemble.member(first_leader).replica.applied.0 + 1);
@@ -155,7 +155,7 @@ fn read_only_client_that_saw_a_discarded_zxid_gets_a_session() {
 /// probe. That answer set a deadline for serving, so the member served no reads after `syncLimit`.
 #[test]
 fn backlog_from_the_former_leader_does_not_limit_read_only_mode() {
-    let mut ensemble = TestEnsemble::with(|config| config.read_only_mode_enabled = true);
+    let mut ensemble = ReplicaTestEnsemble::with(|config| config.read_only_mode_enabled = true);
     let follower = ensemble.follower();
     ensemble.lagging = Some((follower, Vec::new()));
     for _ in 0..20 {

@@ -1,6 +1,6 @@
 //! Tests for reads that the replica serves because they are pipelined between writes.
 
-use super::ensemble::TestEnsemble;
+use super::ensemble::ReplicaTestEnsemble;
 use super::*;
 use crate::replica::pipeline::tests::TestPipelineHost;
 use crate::replica::pipeline::{LazyTreeReadGuard, RequestPipeline};
@@ -53,7 +53,7 @@ fn read_sees_only_earlier_writes_within_a_group_commit() {
 
 #[test]
 fn learner_answers_reads_in_order_with_forwarded_requests() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
@@ -82,7 +82,7 @@ fn learner_answers_reads_in_order_with_forwarded_requests() {
 /// watches have already been removed.
 #[test]
 fn read_from_a_closed_connection_sets_no_watch() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     for id in [ensemble.leader(), ensemble.follower()] {
         for ends_first in [true, false] {
             let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
@@ -104,7 +104,7 @@ fn read_from_a_closed_connection_sets_no_watch() {
 /// Requests sent after `closeSession` are never answered.
 #[test]
 fn read_after_close_session_is_not_answered() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     for id in [ensemble.leader(), ensemble.follower()] {
         let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
         let member = ensemble.member(id);
@@ -191,7 +191,7 @@ fn every_read_whose_cost_grows_with_the_data_is_abandoned_at_its_limit() {
         (OpCode::SetWatches2, SetWatches2 { exist: vec!["/missing".into(); 100], ..SetWatches2::default() }.to_bytes()),
     ];
     let auth = AuthConfig::default();
-    let caller = ReadRequestContext { conn: CONN, session, ids: &[], auth: &auth };
+    let caller = ReadRequestCaller { conn: CONN, session, ids: &[], auth: &auth };
     for (op, body) in &reads {
         let (request, mut out) = (read::ReadRequest { xid: 1, op: *op, body }, BytesMut::new());
         let outcome = read::serve_within(&member.shared, &member.shared.tree(), caller, request, 10_000, &mut out);
@@ -223,7 +223,7 @@ fn long_acl_is_checked_once_per_read() {
         (OpCode::SetWatches2, watches.to_bytes()),
     ];
     let auth = AuthConfig::default();
-    let caller = ReadRequestContext { conn: CONN, session, ids: &[], auth: &auth };
+    let caller = ReadRequestCaller { conn: CONN, session, ids: &[], auth: &auth };
     for (op, body) in &reads {
         let (request, mut out) = (read::ReadRequest { xid: 1, op: *op, body }, BytesMut::new());
         let outcome = read::serve_within(&member.shared, &member.shared.tree(), caller, request, usize::MAX, &mut out);

@@ -2,13 +2,13 @@
 
 use std::io::Seek;
 
-use super::ensemble::TestEnsemble;
+use super::ensemble::ReplicaTestEnsemble;
 use super::*;
 use crate::state::tree::CONFIG_PATH;
 use crate::wire::proto::GetDataResponse;
 
-fn reconfigurable_ensemble() -> TestEnsemble {
-    TestEnsemble::with(|config| {
+fn reconfigurable_ensemble() -> ReplicaTestEnsemble {
+    ReplicaTestEnsemble::with(|config| {
         config.reconfig_enabled = true;
         config.auth.skip_acl = true;
     })
@@ -27,13 +27,13 @@ fn leaving(ids: &str) -> ReconfigRequest {
 }
 
 /// Sends `request` to member `id` in a new session and returns the reply.
-fn reconfig(ensemble: &mut TestEnsemble, id: i64, request: &ReconfigRequest) -> (ReplyHeader, Bytes) {
+fn reconfig(ensemble: &mut ReplicaTestEnsemble, id: i64, request: &ReconfigRequest) -> (ReplyHeader, Bytes) {
     let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
     ensemble.call(id, CONN, session, OpCode::Reconfig, request);
     split(&ensemble.members[&id].replies().first().unwrap().frame)
 }
 
-fn config_znode(ensemble: &TestEnsemble, id: i64) -> (String, Zxid) {
+fn config_znode(ensemble: &ReplicaTestEnsemble, id: i64) -> (String, Zxid) {
     let tree = ensemble.members[&id].shared.tree();
     let node = tree.node(CONFIG_PATH).unwrap();
     (String::from_utf8(node.data().unwrap().to_vec()).unwrap(), node.persisted().mzxid)
@@ -41,7 +41,7 @@ fn config_znode(ensemble: &TestEnsemble, id: i64) -> (String, Zxid) {
 
 #[test]
 fn config_znode_has_the_active_config_on_every_member() {
-    let ensemble = TestEnsemble::new();
+    let ensemble = ReplicaTestEnsemble::new();
     let first = "server.1=a:1:2:participant\nserver.2=b:1:2:participant\nserver.3=c:1:2:participant\nversion=0";
     for id in [1, 2, 3] {
         assert_eq!(config_znode(&ensemble, id), (first.to_owned(), Zxid::ZERO));
@@ -136,7 +136,7 @@ fn the_leader_itself_leaves_and_another_takes_over() {
 /// changed the config znode, but the members kept their old quorums.
 #[test]
 fn reconfig_is_rejected_if_the_config_version_is_ahead_of_the_data() {
-    let mut ensemble = TestEnsemble::with_config_version(Zxid::new(7, 3), |config| {
+    let mut ensemble = ReplicaTestEnsemble::with_config_version(Zxid::new(7, 3), |config| {
         config.reconfig_enabled = true;
         config.auth.skip_acl = true;
     });
@@ -147,7 +147,8 @@ fn reconfig_is_rejected_if_the_config_version_is_ahead_of_the_data() {
 
 #[test]
 fn reconfig_is_rejected_if_only_the_stored_version_is_ahead_of_the_data() {
-    let mut ensemble = TestEnsemble::with(|config| (config.reconfig_enabled, config.auth.skip_acl) = (true, true));
+    let mut ensemble =
+        ReplicaTestEnsemble::with(|config| (config.reconfig_enabled, config.auth.skip_acl) = (true, true));
     let leader = ensemble.leader();
     ensemble.members[&leader].shared.tree_mut().set_config(b"", Zxid::new(7, 3), 0);
     let request = joining("server.4=d:1:2:observer;2181");
@@ -205,7 +206,7 @@ fn rejected_reconfig_has_a_reason_for_the_log() {
 #[test]
 fn single_voter_is_allowed_only_with_standalone_disabled() {
     for (standalone_enabled, expected) in [(true, ErrorCode::BadArguments), (false, ErrorCode::Ok)] {
-        let mut ensemble = TestEnsemble::with(|config| {
+        let mut ensemble = ReplicaTestEnsemble::with(|config| {
             config.reconfig_enabled = true;
             config.standalone_enabled = standalone_enabled;
             config.auth.skip_acl = true;
@@ -219,10 +220,10 @@ fn single_voter_is_allowed_only_with_standalone_disabled() {
 #[test]
 fn reconfig_requires_write_permission_and_reconfig_enabled() {
     let request = joining("server.4=d:1:2:observer;2181");
-    let mut ensemble = TestEnsemble::with(|config| config.reconfig_enabled = true);
+    let mut ensemble = ReplicaTestEnsemble::with(|config| config.reconfig_enabled = true);
     let leader = ensemble.leader();
     assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::NoAuth);
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let follower = ensemble.follower();
     assert_eq!(err(&reconfig(&mut ensemble, follower, &request)), ErrorCode::ReconfigDisabled);
 }
@@ -243,7 +244,7 @@ fn second_reconfig_is_rejected_while_the_first_is_pending() {
 /// voters then each formed a quorum.
 #[test]
 fn reconfig_is_rejected_while_a_connected_member_would_ignore_it() {
-    let mut ensemble = TestEnsemble::with(|config| {
+    let mut ensemble = ReplicaTestEnsemble::with(|config| {
         config.reconfig_enabled = config.server_id != 1;
         config.auth.skip_acl = true;
     });
@@ -293,7 +294,7 @@ fn every_rejected_reconfig_is_logged_with_its_reason() {
     let file = Arc::new(tempfile::tempfile().unwrap());
     let subscriber = tracing_subscriber::fmt().with_writer(Arc::clone(&file)).finish();
     tracing::subscriber::with_default(subscriber, || {
-        let mut ensemble = TestEnsemble::with(|config| config.reconfig_enabled = true);
+        let mut ensemble = ReplicaTestEnsemble::with(|config| config.reconfig_enabled = true);
         let follower = ensemble.follower();
         for request in [leaving("x"), leaving("1,2"), joining("server.4=d:1:2:observer;2181")] {
             reconfig(&mut ensemble, follower, &request);

@@ -1,11 +1,11 @@
 //! Tests for exhaustion of the zxid counter within an epoch.
 
-use super::ensemble::TestEnsemble;
+use super::ensemble::ReplicaTestEnsemble;
 use super::*;
 
 #[test]
 fn zxid_rollover_forces_an_election_and_loses_no_writes() {
-    let mut ensemble = TestEnsemble::new();
+    let mut ensemble = ReplicaTestEnsemble::new();
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/before", 0));
@@ -18,7 +18,7 @@ fn zxid_rollover_forces_an_election_and_loses_no_writes() {
     }
     assert_eq!(ensemble.reply_codes(follower), [0, 0, 0]);
     assert!(ensemble.was_closed(follower, CONN), "the third write should end in connection loss");
-    let last = |ensemble: &TestEnsemble| {
+    let last = |ensemble: &ReplicaTestEnsemble| {
         ensemble.assert_same_digest();
         ensemble.members.values().map(|member| member.shared.tree().last_zxid()).max().unwrap()
     };

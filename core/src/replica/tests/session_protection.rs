@@ -1,6 +1,6 @@
 //! Tests of unguessable session passwords on a member that lags.
 
-use super::ensemble::TestEnsemble;
+use super::ensemble::ReplicaTestEnsemble;
 use super::*;
 use crate::state::session::password;
 
@@ -8,8 +8,11 @@ const OWNER: ConnId = 1;
 const OTHER: ConnId = 2;
 
 /// Opens a session on the leader, and resumes it on a follower that has not received its transaction.
-fn resume_on_lagging_follower(choose: impl Fn(&ConnectResponse) -> Option<Bytes>) -> (TestEnsemble, ConnectResponse) {
-    let mut ensemble = TestEnsemble::with(|config| config.session_secret = Some(vec![config.server_id; 32].into()));
+fn resume_on_lagging_follower(
+    choose: impl Fn(&ConnectResponse) -> Option<Bytes>,
+) -> (ReplicaTestEnsemble, ConnectResponse) {
+    let mut ensemble =
+        ReplicaTestEnsemble::with(|config| config.session_secret = Some(vec![config.server_id; 32].into()));
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     ensemble.lagging = Some((follower, Vec::new()));
     let opened = ensemble.connect(leader, OWNER, 0).unwrap();
@@ -46,7 +49,8 @@ fn lagging_follower_accepts_the_issued_password() {
 /// Regression test: a leader that had been replaced without noticing reported its successor's sessions as expired.
 #[test]
 fn deposed_leader_does_not_report_a_newer_session_as_expired() {
-    let mut ensemble = TestEnsemble::with(|config| config.session_secret = Some(vec![config.server_id; 32].into()));
+    let mut ensemble =
+        ReplicaTestEnsemble::with(|config| config.session_secret = Some(vec![config.server_id; 32].into()));
     let first = ensemble.leader();
     let mut deposed = ensemble.members.remove(&first).unwrap();
     ensemble.kill(first);

@@ -179,7 +179,7 @@ fn batched_ephemeral_deletions_name_their_session() {
 /// session resume.
 #[test]
 fn new_leader_finishes_a_partial_session_close() {
-    let mut ensemble = ensemble::TestEnsemble::new();
+    let mut ensemble = ensemble::ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));

@@ -21,7 +21,7 @@ use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::tree::{DataTree, SnapshotLineage};
 use crate::storage::{
-    self, CheckpointAction, DirLock, DiscardedHistoryRetention, Error, LogAndSnapshotStore, SnapshotTrigger,
+    self, DirLock, DiscardedHistoryRetention, Error, LogAndSnapshotStore, LogRollOrSnapshotAction, SnapshotTrigger,
 };
 use crate::wire::Zxid;
 
@@ -48,7 +48,7 @@ pub(crate) struct DiskWriter {
     /// the disk thread performs the fsyncs instead of the log task.
     pub(crate) is_concurrent: bool,
     /// The roll or snapshot that the last fsync has made due.
-    pub(crate) due: CheckpointAction,
+    pub(crate) due: LogRollOrSnapshotAction,
     /// The time from which the log task wakes the disk thread for the periodic work.
     pub(crate) next_maintenance: Instant,
     /// The failure of a write by the log task, for the disk thread to report.
@@ -90,7 +90,7 @@ impl DiskWriter {
     /// Appends and fsyncs the queued entries on the calling thread, if that is likely to be quick. Returns false if the
     /// disk thread must run, either for these entries or for follow-up work.
     pub(super) fn log_inline(&mut self) -> bool {
-        if self.needs_thread() || self.due != CheckpointAction::No || self.inline_exit.is_some() {
+        if self.needs_thread() || self.due != LogRollOrSnapshotAction::No || self.inline_exit.is_some() {
             return false;
         }
         let limit = self.timed(|writer| writer.space.inline_allowance()).min(MAX_INLINE_BYTES);
@@ -100,7 +100,7 @@ impl DiskWriter {
         let Some(tasks) = self.queue.take_if(is_short) else { return false };
         self.space.consume(bytes(&tasks));
         self.inline_exit = self.execute(tasks).err();
-        self.inline_exit.is_none() && self.due == CheckpointAction::No && Instant::now() < self.next_maintenance
+        self.inline_exit.is_none() && self.due == LogRollOrSnapshotAction::No && Instant::now() < self.next_maintenance
     }
 
     /// Returns true if the next group of entries is unlikely to suit [`DiskWriter::log_inline`].
@@ -561,11 +561,11 @@ impl DiskWriter {
     }
 
     fn roll_if_due(&mut self) -> Result<(), Error> {
-        let due = std::mem::replace(&mut self.due, CheckpointAction::No);
-        if due != CheckpointAction::No {
+        let due = std::mem::replace(&mut self.due, LogRollOrSnapshotAction::No);
+        if due != LogRollOrSnapshotAction::No {
             self.roll()?;
         }
-        if due == CheckpointAction::RollAndSnapshot {
+        if due == LogRollOrSnapshotAction::RollAndSnapshot {
             self.start_snapshot();
         }
         Ok(())
@@ -642,7 +642,7 @@ mod tests {
             queue: Arc::default(),
             events,
             is_concurrent: false,
-            due: CheckpointAction::No,
+            due: LogRollOrSnapshotAction::No,
             next_maintenance: Instant::now() + Duration::from_hours(1),
             inline_exit: None,
             store: recovered.store,

@@ -351,12 +351,12 @@ mod tests {
     const LINK: QuorumLinkId = 7;
 
     /// A reader that yields a complete snapshot but closes the link while being read.
-    struct LinkClosingReader<'a> {
+    struct LinkClosingSnapshotReader<'a> {
         image: &'a [u8],
         store: &'a DiskReceivedSnapshotStore,
     }
 
-    impl Read for LinkClosingReader<'_> {
+    impl Read for LinkClosingSnapshotReader<'_> {
         fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
             self.store.close(LINK);
             self.image.read(into)
@@ -385,7 +385,8 @@ mod tests {
         assert_eq!(kept.zxid(), Zxid::new(1, 5));
         kept.discard();
 
-        let ended = store.receive(LINK, Zxid::new(1, 5), &mut LinkClosingReader { image: &image, store: &store });
+        let ended =
+            store.receive(LINK, Zxid::new(1, 5), &mut LinkClosingSnapshotReader { image: &image, store: &store });
         assert!(ended.is_err() && store.take(LINK).is_none());
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "the snapshot file is deleted");
     }

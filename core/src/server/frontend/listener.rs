@@ -22,7 +22,7 @@ use crate::replica::ConnId;
 use crate::server::ServerContext;
 use crate::server::capacity::descriptors::FileDescriptorBudget;
 use crate::server::capacity::slots::{EvictingConnectionLimiter, PortConnectionPermit};
-use crate::server::context::client_tls::{ClientPortTlsMode, OpenedClientConnection};
+use crate::server::context::client_tls::{ClientPortTlsMode, PostTlsClientConnection};
 use crate::server::context::connection_stats::{CompletedRequestSample, OP_SESSION};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::context::socket::AcceptedClientSocket;
@@ -100,8 +100,8 @@ pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPortListen
     }
 }
 
-fn plain(stream: TcpStream) -> OpenedClientConnection {
-    OpenedClientConnection { socket: AcceptedClientSocket::Plain(stream), input: BytesMut::new(), ids: Vec::new() }
+fn plain(stream: TcpStream) -> PostTlsClientConnection {
+    PostTlsClientConnection { socket: AcceptedClientSocket::Plain(stream), input: BytesMut::new(), ids: Vec::new() }
 }
 
 /// Performs the TLS handshake, if the client starts one, and then serves the connection.
@@ -130,12 +130,12 @@ async fn handshake_and_serve(
 async fn serve(
     context: Arc<ServerContext>,
     conn: ConnId,
-    opened: OpenedClientConnection,
+    opened: PostTlsClientConnection,
     remote: SocketAddr,
     permit: ClientConnectionPermit,
     slot: PortConnectionPermit,
 ) {
-    let OpenedClientConnection { socket: mut stream, input, ids } = opened;
+    let PostTlsClientConnection { socket: mut stream, input, ids } = opened;
     // Replies are written whole, so Nagle's algorithm would only add latency.
     let _ = stream.tcp().set_nodelay(true);
     if context.config.client_tcp_keep_alive {

@@ -187,13 +187,13 @@ impl ElectionPortHandle {
 struct ElectionPeerTable {
     shared: Arc<QuorumTransportState>,
     commands: mpsc::UnboundedSender<ElectionPortEvent>,
-    peers: BTreeMap<ServerId, ElectionPeer>,
+    peers: BTreeMap<ServerId, ElectionPeerConnectionState>,
     /// Counter for connection ids, so that the close of an old connection is not attributed to its replacement.
     last_connection_id: u64,
     next_wildcard_id: ServerId,
 }
 
-struct ElectionPeer {
+struct ElectionPeerConnectionState {
     /// The latest notification for this peer, as a frame. Empty until the first one is sent.
     latest_notification: watch::Sender<Bytes>,
     connection: Option<(u64, DropGuard)>,
@@ -217,9 +217,9 @@ struct ElectionPeer {
     refusals: u32,
 }
 
-impl Default for ElectionPeer {
+impl Default for ElectionPeerConnectionState {
     fn default() -> Self {
-        ElectionPeer {
+        ElectionPeerConnectionState {
             latest_notification: watch::Sender::new(Bytes::new()),
             connection: None,
             opened: Instant::now(),

@@ -70,7 +70,7 @@ use security::QuorumTlsMode;
 
 pub(crate) use input::{PeerInputBatch, PeerInputSink};
 pub(crate) use reports::PeerDiagnosticsExchange;
-pub(crate) use settings::{EnsembleMemberSettings, QuorumTransportSettings};
+pub(crate) use settings::{QuorumTransportSettings, ZabAndTransportSettings};
 pub(crate) use snapshots::{LearnerSnapshotSource, ReceivedSnapshotStore};
 
 /// Interval at which `close_links` polls the send queues.

@@ -73,14 +73,14 @@ impl QuorumTransportSettings {
 
 /// The settings needed to run a server as a member of an ensemble.
 #[derive(Clone, Debug)]
-pub(crate) struct EnsembleMemberSettings {
+pub(crate) struct ZabAndTransportSettings {
     /// The configuration for [`zab::ZabPeer::new`].
     pub(crate) zab: zab::ZabConfig,
     /// The settings for [`super::QuorumTransport::start`].
     pub(crate) transport: QuorumTransportSettings,
 }
 
-impl EnsembleMemberSettings {
+impl ZabAndTransportSettings {
     /// Derives the settings from `config`. Returns `None` for a standalone server.
     pub(crate) fn from_config(config: &ServerConfig) -> Option<Self> {
         let (server_id, ensemble) = (config.server_id?, config.ensemble.as_ref().filter(|_| config.is_distributed())?);
@@ -116,7 +116,7 @@ impl EnsembleMemberSettings {
             max_packet_bytes: config.max_entry_bytes().saturating_add(PROPOSAL_OVERHEAD_BYTES),
             tls: config.tls.clone(),
         };
-        Some(EnsembleMemberSettings { zab, transport })
+        Some(ZabAndTransportSettings { zab, transport })
     }
 
     /// Lists this server as an observer with the addresses of `previous`, if the member list omits it. Only the
@@ -144,7 +144,7 @@ mod tests {
     fn packet_limit_admits_exactly_the_transactions_that_the_log_stores() {
         let text = format!("dataDir=/d\n{LIMITS}server.1=a:1:2\nserver.2=b:1:2\njute.maxbuffer=8388608");
         let config = read_as(2, &text).unwrap();
-        let limit = EnsembleMemberSettings::from_config(&config).unwrap().transport.max_packet_bytes;
+        let limit = ZabAndTransportSettings::from_config(&config).unwrap().transport.max_packet_bytes;
         for (length, is_accepted) in [(config.max_txn_bytes(), true), (config.max_entry_bytes() + 1, false)] {
             let data = Some(vec![0_u8; length].into());
             let packet = QuorumPacket { kind: kind::PROPOSAL, zxid: Zxid(1), data, authinfo: None };
@@ -160,13 +160,13 @@ mod tests {
             "dataDir=/d\n{LIMITS}{three}tickTime=100\ncommitLogCount=600\ncnxTimeout=9\nforceSnapshotSync=true\n\
                         leader.maxConcurrentSnapSyncs=3\nleader.maxConcurrentDiffSyncs=4"
         );
-        let member = EnsembleMemberSettings::from_config(&read_as(2, &text).unwrap()).unwrap();
+        let member = ZabAndTransportSettings::from_config(&read_as(2, &text).unwrap()).unwrap();
         assert_eq!(
             (member.zab.server_id, member.zab.tick_ms, member.zab.init_limit, member.zab.sync_limit),
             (2, 100, 10, 5)
         );
         assert!(member.zab.force_snapshot_sync && member.zab.reads_history);
-        let off = EnsembleMemberSettings::from_config(&read_as(2, &format!("{text}\nsnapshotSizeFactor=0")).unwrap())
+        let off = ZabAndTransportSettings::from_config(&read_as(2, &format!("{text}\nsnapshotSizeFactor=0")).unwrap())
             .unwrap();
         assert!(!off.zab.reads_history);
         assert_eq!((member.zab.max_snapshot_syncs, member.zab.max_diff_syncs), (3, 4));
@@ -174,6 +174,6 @@ mod tests {
         let transport = member.transport;
         assert_eq!((transport.connect_timeout.as_millis(), transport.leader_timeout.as_millis()), (9, 1000));
         assert_eq!((transport.init_timeout.as_millis(), transport.greeting_timeout.as_millis()), (1000, 500));
-        assert!(EnsembleMemberSettings::from_config(&read_as(1, "dataDir=/d\nserver.1=a:1:2").unwrap()).is_none());
+        assert!(ZabAndTransportSettings::from_config(&read_as(1, "dataDir=/d\nserver.1=a:1:2").unwrap()).is_none());
     }
 }

@@ -33,12 +33,12 @@ pub(super) struct StoredNode {
 struct NodeStatAndChildren {
     stat: StatPersisted,
     /// `None` until the node gets its first child.
-    children: Option<Box<ChildList>>,
+    children: Option<Box<ChildSlotList>>,
 }
 
 /// The children of a node.
 #[derive(Debug, Default)]
-struct ChildList {
+struct ChildSlotList {
     slots: Vec<u32>,
     /// The total length of the children's names, which gives the size of a listing in constant time.
     name_bytes: usize,
@@ -102,7 +102,7 @@ impl StoredNode {
         self.child_list().map_or(&[], |children| &children.slots)
     }
 
-    fn child_list(&self) -> Option<&ChildList> {
+    fn child_list(&self) -> Option<&ChildSlotList> {
         self.details.as_deref()?.children.as_deref()
     }
 
@@ -124,7 +124,7 @@ impl StoredNode {
     /// Removes the child at `position`, which is called `name`. If the last child was moved into the gap, returns that
     /// child's slot.
     pub(super) fn remove_child(&mut self, position: u32, name: &str) -> Option<u32> {
-        let ChildList { slots: children, name_bytes } = self.details.as_deref_mut()?.children.as_deref_mut()?;
+        let ChildSlotList { slots: children, name_bytes } = self.details.as_deref_mut()?.children.as_deref_mut()?;
         if position as usize >= children.len() {
             return None;
         }

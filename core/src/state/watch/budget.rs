@@ -25,11 +25,11 @@ pub struct WatchLimitExceeded {
 pub(super) struct WatchBudget {
     /// The per-client limit, in bytes.
     limit: usize,
-    clients: BTreeMap<WatchBudgetKey, ClientWatchUsage>,
+    clients: BTreeMap<WatchBudgetKey, WatchBudgetUsage>,
 }
 
 #[derive(Debug, Default)]
-struct ClientWatchUsage {
+struct WatchBudgetUsage {
     connections: usize,
     bytes: usize,
     was_refused: bool,

@@ -70,13 +70,13 @@ pub fn detect_compression(disk: &dyn Disk, path: &Path) -> Result<Option<Snapsho
 pub fn read(disk: &dyn Disk, file: &SnapshotFile, max_length: usize, seed: u64) -> Result<LoadedSnapshotImage, Error> {
     let mut reader = SnapshotReader::open(disk, file, max_length)?;
     let mut builder = SnapshotImageLoader::new(seed);
-    let consume = |batch: &SnapshotItemBatch| {
+    let consume = |batch: &DecodedSnapshotItemBatch| {
         batch.items.iter().try_for_each(|(item, data, offset)| {
             let added = builder.add(item, data.clone().map(|data| &batch.data[data]));
             added.map_err(|error| Error::corrupt(&file.path, *offset, error.to_string()))
         })
     };
-    read_ahead(&file.path, |batch: &mut SnapshotItemBatch| batch.read(&mut reader), consume)?;
+    read_ahead(&file.path, |batch: &mut DecodedSnapshotItemBatch| batch.read(&mut reader), consume)?;
     let image = builder.finish(file.zxid, reader.digest());
     image.map_err(|error| Error::corrupt(&file.path, reader.offset(), error.to_string()))
 }
@@ -101,12 +101,12 @@ pub fn read_stream(reader: impl Read, zxid: Zxid, max_length: usize, seed: u64) 
 
 /// A batch of decoded snapshot items, each with the range of its bytes in `data` and its end offset in the file.
 #[derive(Default)]
-struct SnapshotItemBatch {
+struct DecodedSnapshotItemBatch {
     items: Vec<(SnapshotItem, Option<Range<usize>>, u64)>,
     data: Vec<u8>,
 }
 
-impl SnapshotItemBatch {
+impl DecodedSnapshotItemBatch {
     /// Replaces the batch with the next items from `reader`. Returns false at the end of the file.
     fn read(&mut self, reader: &mut SnapshotReader) -> Result<bool, Error> {
         self.items.clear();

@@ -6,21 +6,21 @@ use crate::zab::members::EnsembleMembership;
 
 const VOTERS: &str = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n";
 
-struct LeaderElectionFixture {
+struct FastLeaderElectionFixture {
     election: FastLeaderElection,
     out: VecDeque<ZabOutput>,
 }
 
 /// Returns server `me` at time 0 in round 1, with last zxid 3:5.
-fn looking(me: ServerId) -> LeaderElectionFixture {
+fn looking(me: ServerId) -> FastLeaderElectionFixture {
     looking_in(me, VOTERS)
 }
 
-fn looking_in(me: ServerId, members: &str) -> LeaderElectionFixture {
+fn looking_in(me: ServerId, members: &str) -> FastLeaderElectionFixture {
     let config = ZabConfig::new(me, members.parse::<EnsembleConfig>().unwrap_or_default());
     let members = EnsembleMembership::new(me, config.ensemble.clone());
     let mut looking =
-        LeaderElectionFixture { election: FastLeaderElection::new(&config, &members), out: VecDeque::new() };
+        FastLeaderElectionFixture { election: FastLeaderElection::new(&config, &members), out: VecDeque::new() };
     looking.election.begin(0, 0, (Zxid::new(3, 5), 3), members.candidacy(false), &mut looking.out);
     looking
 }
@@ -37,7 +37,7 @@ fn notification_from(state: ServerState, leader: ServerId, round: i64, counter: 
     }
 }
 
-impl LeaderElectionFixture {
+impl FastLeaderElectionFixture {
     fn receive(&mut self, at_ms: u64, from: ServerId, incoming: &VoteNotification) -> Vec<(ServerId, ServerId)> {
         self.take_sent();
         self.election.on_notification(at_ms, ServerState::Looking, from, incoming, &mut self.out);

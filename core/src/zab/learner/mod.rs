@@ -50,7 +50,7 @@ enum LearnerStage {
 
 /// This learner's part in a history transfer: see [`super::join`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum HistoryTransferState {
+enum LearnerToLeaderTransferState {
     None,
     /// The leader may have an older log, so this learner offers its own.
     Offered,
@@ -120,14 +120,15 @@ pub(super) struct Learner {
     checks_history_for_reconfigs: bool,
     /// Whether the leader's last reply to a lag probe said that all connected members are Menagerie servers.
     pub(super) has_only_menagerie_members: bool,
-    transfer: HistoryTransferState,
+    transfer: LearnerToLeaderTransferState,
 }
 
 impl Learner {
     pub(super) fn new(core: &mut ZabPeerCore, now_ms: u64, vote: &ElectionVote, offers_history: bool) -> Self {
         let leader = vote.leader;
         core.emit(ZabOutput::Connect { leader });
-        let transfer = if offers_history { HistoryTransferState::Offered } else { HistoryTransferState::None };
+        let transfer =
+            if offers_history { LearnerToLeaderTransferState::Offered } else { LearnerToLeaderTransferState::None };
         let vote_epoch = epoch_in_vote(vote.peer_epoch);
         Learner {
             transfer,
@@ -149,7 +150,7 @@ impl Learner {
     ) -> Self {
         let mut learner = Self::unconnected(core, now_ms, donor);
         (learner.link, learner.epoch) = (Some(link), core.epochs.accepted());
-        learner.transfer = HistoryTransferState::Copying { from: (core.epochs.current(), core.log.last()) };
+        learner.transfer = LearnerToLeaderTransferState::Copying { from: (core.epochs.current(), core.log.last()) };
         learner.checks_history_for_reconfigs = !is_static;
         learner.send_ack_epoch(core, false);
         learner
@@ -181,24 +182,24 @@ impl Learner {
             protects_sessions: false,
             checks_history_for_reconfigs: false,
             has_only_menagerie_members: false,
-            transfer: HistoryTransferState::None,
+            transfer: LearnerToLeaderTransferState::None,
         }
     }
 
     /// Returns the link and the leader's last zxid if the leader has requested this member's history.
     pub(super) fn history_request(&self) -> Option<(QuorumLinkId, Zxid)> {
-        let HistoryTransferState::Requested { last } = self.transfer else { return None };
+        let LearnerToLeaderTransferState::Requested { last } = self.transfer else { return None };
         Some((self.link?, last))
     }
 
     /// Returns whether this member was elected and has copied at least a part of a more recent history.
     pub(super) fn has_copied_history(&self, core: &ZabPeerCore) -> bool {
         let position = (core.epochs.current(), core.log.last());
-        matches!(self.transfer, HistoryTransferState::Copying { from } if position > from)
+        matches!(self.transfer, LearnerToLeaderTransferState::Copying { from } if position > from)
     }
 
     fn is_copying(&self) -> bool {
-        matches!(self.transfer, HistoryTransferState::Copying { .. })
+        matches!(self.transfer, LearnerToLeaderTransferState::Copying { .. })
     }
 
     /// Returns whether the elected server has not yet proposed an epoch.

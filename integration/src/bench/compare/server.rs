@@ -66,11 +66,11 @@ impl BenchServerProcesses {
             )));
         }
         let member_configs =
-            (1..=members).map(|id| BenchMemberConfig::new(id, directory.path())).collect::<Result<Vec<_>, _>>()?;
+            (1..=members).map(|id| BenchMemberDirAndPorts::new(id, directory.path())).collect::<Result<Vec<_>, _>>()?;
         for member_config in &member_configs {
             member_config.write(&member_configs)?;
         }
-        let start = |member_config: &BenchMemberConfig| {
+        let start = |member_config: &BenchMemberDirAndPorts| {
             BenchMemberProcess::start(
                 template.fill(member_config.port, &member_config.data(), &member_config.config()),
                 member_config,
@@ -144,7 +144,7 @@ impl BenchServerProcesses {
 }
 
 /// The id, directory and ports assigned to a member before it starts.
-struct BenchMemberConfig {
+struct BenchMemberDirAndPorts {
     id: u16,
     home: PathBuf,
     port: u16,
@@ -152,7 +152,7 @@ struct BenchMemberConfig {
     peer_ports: [u16; 2],
 }
 
-impl BenchMemberConfig {
+impl BenchMemberDirAndPorts {
     fn new(id: u16, parent: &Path) -> io::Result<Self> {
         let home = parent.join(id.to_string());
         Ok(Self { id, home, port: port::free()?, peer_ports: [port::free()?, port::free()?] })
@@ -196,7 +196,7 @@ struct BenchMemberProcess {
 }
 
 impl BenchMemberProcess {
-    fn start(command: String, member_config: &BenchMemberConfig) -> io::Result<Self> {
+    fn start(command: String, member_config: &BenchMemberDirAndPorts) -> io::Result<Self> {
         let (data, log) = (member_config.data(), member_config.home.join("log"));
         Ok(Self { process: ProcessGroupGuard::start(&command, &log)?, command, port: member_config.port, data, log })
     }

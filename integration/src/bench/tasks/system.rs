@@ -33,11 +33,11 @@ const IDLE_PAUSE_MS: u64 = 10;
 pub struct TaskQueueUnderTest {
     client: InteractiveProcess,
     workers: Vec<InteractiveProcess>,
-    store: TaskBenchServerProcesses,
+    store: TaskBenchBackendProcesses,
 }
 
 #[derive(Debug)]
-enum TaskBenchServerProcesses {
+enum TaskBenchBackendProcesses {
     Menagerie { _master: InteractiveProcess, ensemble: Box<ProcessEnsemble> },
     Redis { _server: InteractiveProcess, _home: TempDir },
 }
@@ -73,7 +73,7 @@ impl TaskQueueUnderTest {
         Ok(TaskQueueUnderTest {
             client,
             workers,
-            store: TaskBenchServerProcesses::Menagerie { _master: master, ensemble: Box::new(ensemble) },
+            store: TaskBenchBackendProcesses::Menagerie { _master: master, ensemble: Box::new(ensemble) },
         })
     }
 
@@ -107,7 +107,7 @@ impl TaskQueueUnderTest {
         Ok(TaskQueueUnderTest {
             client: start("client")?,
             workers,
-            store: TaskBenchServerProcesses::Redis { _server: server, _home: home },
+            store: TaskBenchBackendProcesses::Redis { _server: server, _home: home },
         })
     }
 
@@ -148,7 +148,7 @@ impl TaskQueueUnderTest {
     /// Waits until the servers agree on their state, and returns their total numbers of requests received and of bytes
     /// sent. Returns zeros for Redis.
     fn traffic(&mut self) -> TestResult<(u64, u64)> {
-        let TaskBenchServerProcesses::Menagerie { ensemble, .. } = &mut self.store else { return Ok((0, 0)) };
+        let TaskBenchBackendProcesses::Menagerie { ensemble, .. } = &mut self.store else { return Ok((0, 0)) };
         ensemble.wait_until_in_sync()?;
         let (mut requests, mut bytes) = (0, 0);
         for member in ensemble.members() {

@@ -20,7 +20,7 @@ const TASKS: [usize; 2] = [1, 32];
 
 /// The operation that is measured.
 #[derive(Debug, Clone, Copy)]
-enum BenchmarkedOperation {
+enum SessionThreadBenchOperation {
     /// An `exists` call, which does not touch the disk.
     Exists,
     /// Acquiring and releasing an uncontended lock.
@@ -41,7 +41,7 @@ pub(crate) async fn run(args: &SessionThreadBenchArgs) -> TestResult {
     let builder = Client::builder().hosts(server.connect_string()).session_timeout(SESSION_TIMEOUT);
     let sessions =
         [("shared", builder.clone().dedicated_thread(false).connect().await?), ("dedicated", builder.connect().await?)];
-    let kinds = [BenchmarkedOperation::Exists, BenchmarkedOperation::Lock]
+    let kinds = [SessionThreadBenchOperation::Exists, SessionThreadBenchOperation::Lock]
         .into_iter()
         .flat_map(|operation| TASKS.map(|tasks| (operation, tasks)));
     // The first round of each session is a warm-up and is not measured.
@@ -65,7 +65,7 @@ pub(crate) async fn run(args: &SessionThreadBenchArgs) -> TestResult {
     Ok(())
 }
 
-impl BenchmarkedOperation {
+impl SessionThreadBenchOperation {
     /// Repeats the operation in `tasks` concurrent tasks for one round, and returns the latency of each call.
     async fn repeat(self, client: &Client, tasks: usize) -> TestResult<Vec<Duration>> {
         let end = Instant::now() + ROUND_DURATION;
@@ -91,10 +91,10 @@ impl BenchmarkedOperation {
 
     async fn once(self, client: &Client, path: &str) -> TestResult {
         match self {
-            BenchmarkedOperation::Exists => {
+            SessionThreadBenchOperation::Exists => {
                 client.exists("/").await?;
             }
-            BenchmarkedOperation::Lock => Lock::acquire(path).on(client).await?.release().await?,
+            SessionThreadBenchOperation::Lock => Lock::acquire(path).on(client).await?.release().await?,
         }
         Ok(())
     }

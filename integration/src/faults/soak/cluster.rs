@@ -6,11 +6,11 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::{fs, io};
 
-use super::wall_clock::FakeWallClock;
+use super::wall_clock::LibfaketimeWallClock;
 use crate::TestResult;
 use crate::faults::stress::disk::FreezableFilesystem;
 use crate::harness::binary::MenagerieBinary;
-use crate::harness::ensemble::logs::MergedTxnLog;
+use crate::harness::ensemble::logs::MergedEnsembleTxnLog;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::harness::software::ServerSoftware;
 
@@ -24,20 +24,20 @@ pub struct SoakCluster {
     /// The member processes.
     pub ensemble: ProcessEnsemble,
     /// The committed transactions collected so far.
-    pub logs: MergedTxnLog,
+    pub logs: MergedEnsembleTxnLog,
     /// Whether the members run in network namespaces.
     pub has_network: bool,
     /// Each member's disk, by id. Empty if file systems cannot be mounted.
     pub disks: BTreeMap<i64, FreezableFilesystem>,
     /// Each member's clock, by id. Empty if libfaketime is not installed.
-    pub clocks: BTreeMap<i64, FakeWallClock>,
+    pub clocks: BTreeMap<i64, LibfaketimeWallClock>,
 }
 
 impl SoakCluster {
     /// Starts the members and waits until all serve. They run in the namespaces with the prefix `network`, or on
     /// loopback if it is `None`.
     pub fn start(binary: &MenagerieBinary, network: Option<&str>) -> io::Result<Self> {
-        let (disks, clocks) = (one_per_member(FreezableFilesystem::new), one_per_member(FakeWallClock::new));
+        let (disks, clocks) = (one_per_member(FreezableFilesystem::new), one_per_member(LibfaketimeWallClock::new));
         let mut builder =
             ProcessEnsembleBuilder::new(&vec![ServerSoftware::Menagerie(binary.clone()); MEMBERS.into()])?;
         if let Some(prefix) = network {
@@ -57,8 +57,13 @@ impl SoakCluster {
             symlink(disk.mount_point(), data)?;
         }
         ensemble.start_all()?;
-        let mut cluster =
-            SoakCluster { ensemble, logs: MergedTxnLog::default(), has_network: network.is_some(), disks, clocks };
+        let mut cluster = SoakCluster {
+            ensemble,
+            logs: MergedEnsembleTxnLog::default(),
+            has_network: network.is_some(),
+            disks,
+            clocks,
+        };
         cluster.wait_for_stable_leader()?;
         Ok(cluster)
     }
@@ -74,7 +79,7 @@ impl SoakCluster {
         self.clocks
             .keys()
             .filter_map(|id| self.ensemble.member(*id).pid())
-            .for_each(FakeWallClock::unlink_shared_memory);
+            .for_each(LibfaketimeWallClock::unlink_shared_memory);
         Ok(leader)
     }
 

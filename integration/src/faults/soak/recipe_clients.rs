@@ -11,7 +11,7 @@ use crate::TestResult;
 use crate::faults::storm::run;
 use crate::scenarios::actor::{RecipeScenarioActor, fence_path};
 use crate::scenarios::check::{RecipeHistory, RecipeViolation, holders};
-use crate::scenarios::failure::{ScenarioResult, tolerate};
+use crate::scenarios::failure::{ScenarioStepResult, tolerate};
 use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryRecorder};
 use crate::scenarios::hold::record_hold;
 use crate::scenarios::recipes::{election, lock, rw_lock, semaphore};
@@ -85,7 +85,7 @@ impl RecipeScenario for LongHeldLockScenario {
         LONG_LOCK
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let guard =
             Lock::acquire(format!("/{LONG_LOCK}")).on(&actor.client).loss_policy(GuardLossPolicy::Expired).await?;
         record_hold(&actor.journal, LONG_LOCK, 1, &*guard, actor.idle(MAX_LONG_HOLD_MS)).await;

@@ -9,19 +9,19 @@ use crate::harness::binary::MenagerieBinary;
 
 /// An adjustable wall clock for one server process. Its offset is initially zero.
 #[derive(Debug)]
-pub struct FakeWallClock {
+pub struct LibfaketimeWallClock {
     library: PathBuf,
     home: TempDir,
 }
 
-impl FakeWallClock {
+impl LibfaketimeWallClock {
     /// Creates a clock. Fails if libfaketime is not installed.
     pub fn new() -> io::Result<Self> {
         let debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
         let folders = [debian.as_str(), "/usr/lib64", "/usr/lib", "/usr/local/lib"];
         let mut candidates = folders.iter().map(|folder| Path::new(folder).join("faketime/libfaketimeMT.so.1"));
         let library = candidates.find(|file| file.exists()).ok_or(io::ErrorKind::NotFound)?;
-        let clock = FakeWallClock { library, home: tempfile::tempdir()? };
+        let clock = LibfaketimeWallClock { library, home: tempfile::tempdir()? };
         clock.set_offset(0)?;
         Ok(clock)
     }

@@ -6,7 +6,7 @@ use std::{io, thread};
 
 use menagerie_core::wire::txn::TxnRecord;
 
-use super::logs::MergedTxnLog;
+use super::logs::MergedEnsembleTxnLog;
 use super::workload::RandomWorkload;
 use super::{ProcessEnsemble, ProcessEnsembleBuilder, network};
 use crate::TestResult;
@@ -58,7 +58,7 @@ pub fn run(
     let mut ensemble = ensemble_builder(software, prefix)?.start()?;
     let servers = ensemble.members().iter().map(|member| member.spec().client_address()).collect();
     let workload = RandomWorkload::start(clients, servers, 10..50, seed);
-    let mut logs = MergedTxnLog::default();
+    let mut logs = MergedEnsembleTxnLog::default();
     for step in 1..=steps {
         thread::sleep(Duration::from_millis(rng.u64(300..1_000)));
         let leader = ensemble.wait_for_leader()?;

@@ -16,9 +16,9 @@ const MAX_TXN_BYTES: usize = 16 << 20;
 /// The union of the members' transaction logs. Each transaction is stored with the id of the first member in whose log
 /// it was found.
 #[derive(Debug, Default)]
-pub struct MergedTxnLog(BTreeMap<Zxid, (i64, TxnRecord)>);
+pub struct MergedEnsembleTxnLog(BTreeMap<Zxid, (i64, TxnRecord)>);
 
-impl MergedTxnLog {
+impl MergedEnsembleTxnLog {
     /// Reads the member's transactions from zxid `from` through `to`. Fails if one differs from another member's
     /// transaction with the same zxid.
     fn read(&mut self, member: &MemberProcess, from: Zxid, to: Zxid) -> TestResult {

@@ -46,11 +46,11 @@ pub struct DifferentialStepGenerator {
     root: String,
     /// Whether this episode may create znodes that are not world-readable.
     restricts_reads: bool,
-    clients: [GeneratedClientState; CLIENTS.len()],
+    clients: [FuzzClientConnectionState; CLIENTS.len()],
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum GeneratedClientState {
+enum FuzzClientConnectionState {
     New,
     Connected,
     /// The client has a session but no connection.
@@ -73,10 +73,10 @@ pub fn episode(seed: u64, root: &str, count: usize) -> Vec<DifferentialScriptSte
         rng,
         root: root.to_owned(),
         restricts_reads,
-        clients: [GeneratedClientState::New; CLIENTS.len()],
+        clients: [FuzzClientConnectionState::New; CLIENTS.len()],
     };
     let mut steps = vec![DifferentialScriptStep::new("a", DifferentialStepAction::Connect(connect()))];
-    generator.clients[0] = GeneratedClientState::Connected;
+    generator.clients[0] = FuzzClientConnectionState::Connected;
     // Start with a small tree.
     for path in ["", "/a", "/b", "/a/a", "/a/b", "/b/a"] {
         let path = text(&format!("{root}{path}"));
@@ -111,7 +111,7 @@ impl DifferentialStepGenerator {
     fn next(&mut self, steps: &mut Vec<DifferentialScriptStep>) {
         let client = self.rng.usize(..CLIENTS.len());
         match self.clients[client] {
-            GeneratedClientState::New => {
+            FuzzClientConnectionState::New => {
                 let password = self.pick(&[
                     DifferentialConnectPassword::Own,
                     DifferentialConnectPassword::Own,
@@ -122,17 +122,20 @@ impl DifferentialStepGenerator {
                     CLIENTS[client],
                     DifferentialStepAction::Connect(DifferentialConnectParams { password, ..connect() }),
                 ));
-                self.clients[client] = GeneratedClientState::Connected;
+                self.clients[client] = FuzzClientConnectionState::Connected;
             }
-            GeneratedClientState::Disconnected => {
+            FuzzClientConnectionState::Disconnected => {
                 let resume = self.resume();
                 let refused = resume.password == DifferentialConnectPassword::Wrong;
                 steps.push(DifferentialScriptStep::new(CLIENTS[client], DifferentialStepAction::Connect(resume)));
-                self.clients[client] =
-                    if refused { GeneratedClientState::Disconnected } else { GeneratedClientState::Connected };
+                self.clients[client] = if refused {
+                    FuzzClientConnectionState::Disconnected
+                } else {
+                    FuzzClientConnectionState::Connected
+                };
             }
-            GeneratedClientState::Connected if self.rng.u8(..100) < 4 => self.session_step(client, steps),
-            GeneratedClientState::Connected if self.rng.u8(..100) < 10 => {
+            FuzzClientConnectionState::Connected if self.rng.u8(..100) < 4 => self.session_step(client, steps),
+            FuzzClientConnectionState::Connected if self.rng.u8(..100) < 10 => {
                 let count = self.rng.usize(1..6);
                 for _ in 0..count {
                     let step = self.request(client);
@@ -142,7 +145,7 @@ impl DifferentialStepGenerator {
                 }
                 steps.push(self.request(client));
             }
-            GeneratedClientState::Connected => steps.push(self.request(client)),
+            FuzzClientConnectionState::Connected => steps.push(self.request(client)),
         }
     }
 
@@ -157,31 +160,33 @@ impl DifferentialStepGenerator {
     fn session_step(&mut self, client: usize, steps: &mut Vec<DifferentialScriptStep>) {
         let name = CLIENTS[client];
         let (action, state) = match self.rng.u8(..8) {
-            0 | 1 => (DifferentialStepAction::Drop, GeneratedClientState::Disconnected),
+            0 | 1 => (DifferentialStepAction::Drop, FuzzClientConnectionState::Disconnected),
             2 => (
                 DifferentialStepAction::Connect(DifferentialConnectParams {
                     password: DifferentialConnectPassword::Own,
                     ..self.resume()
                 }),
-                GeneratedClientState::Connected,
+                FuzzClientConnectionState::Connected,
             ),
-            3 | 4 => (request_of(DifferentialScriptOp::new("closeSession", Vec::new())), GeneratedClientState::New),
+            3 | 4 => {
+                (request_of(DifferentialScriptOp::new("closeSession", Vec::new())), FuzzClientConnectionState::New)
+            }
             5 => (
                 request_of(DifferentialScriptOp::new(
                     "op",
                     vec![DifferentialRequestArg::Int(77), DifferentialRequestArg::Raw(Vec::new())],
                 )),
-                GeneratedClientState::Disconnected,
+                FuzzClientConnectionState::Disconnected,
             ),
             6 => {
                 let (scheme, credentials) =
                     self.pick(&[(Some("nobody"), Some("x")), (None, Some("x")), (Some("digest"), None)]);
-                (request_of(auth(scheme, credentials)), GeneratedClientState::Disconnected)
+                (request_of(auth(scheme, credentials)), FuzzClientConnectionState::Disconnected)
             }
             _ => {
                 let digest = (Some("digest"), Some(if client < 2 { "u:p" } else { "v:q" }));
                 let (scheme, credentials) = self.pick(&[digest, digest, digest, (Some("ip"), None)]);
-                (request_of(auth(scheme, credentials)), GeneratedClientState::Connected)
+                (request_of(auth(scheme, credentials)), FuzzClientConnectionState::Connected)
             }
         };
         steps.push(DifferentialScriptStep::new(name, action));

@@ -6,7 +6,7 @@ use menagerie_core::state::tree::DataTree;
 use menagerie_core::wire::txn::TxnRecord;
 
 use super::RecipeHistory;
-use crate::scenarios::failure::{ScenarioResult, ensure};
+use crate::scenarios::failure::{ScenarioStepResult, ensure};
 use crate::scenarios::history::RecipeHistoryEvent;
 
 /// Path prefixes of ephemeral znodes that may last as long as their session: the witness znodes with which the
@@ -23,7 +23,7 @@ pub struct SimCommittedState<'a> {
 
 impl SimCommittedState<'_> {
     /// Calls `visit` with the tree after each transaction.
-    pub fn replay(&self, mut visit: impl FnMut(&DataTree) -> ScenarioResult) -> ScenarioResult {
+    pub fn replay(&self, mut visit: impl FnMut(&DataTree) -> ScenarioStepResult) -> ScenarioStepResult {
         let mut tree = DataTree::new();
         self.log.iter().try_for_each(|record| {
             tree.apply(&record.header, &record.txn, &mut Vec::new());
@@ -32,7 +32,7 @@ impl SimCommittedState<'_> {
     }
 
     /// Returns every value written to `path` that `decode` accepts, in order.
-    pub fn values(&self, path: &str, decode: impl Fn(&[u8]) -> Option<i64>) -> ScenarioResult<Vec<i64>> {
+    pub fn values(&self, path: &str, decode: impl Fn(&[u8]) -> Option<i64>) -> ScenarioStepResult<Vec<i64>> {
         let (mut values, mut last_write) = (Vec::new(), None);
         self.replay(|tree| {
             if let Some(node) = tree.node(path)
@@ -46,7 +46,7 @@ impl SimCommittedState<'_> {
     }
 
     /// Checks that `path` has no children in the final tree.
-    pub fn check_childless(&self, path: &str) -> ScenarioResult {
+    pub fn check_childless(&self, path: &str) -> ScenarioStepResult {
         let left = children(self.tree, path);
         ensure!(left.is_empty(), "znodes remain below {path}: {left:?}");
         Ok(())
@@ -54,7 +54,7 @@ impl SimCommittedState<'_> {
 
     /// Checks that the final tree has only znodes that `patterns` allow, and containers, which the service removes on
     /// its own schedule. Skips `/zookeeper` and the paths in `SESSION_SCOPED`.
-    pub fn check_no_leftovers(&self, patterns: &[String]) -> ScenarioResult {
+    pub fn check_no_leftovers(&self, patterns: &[String]) -> ScenarioStepResult {
         let containers: BTreeSet<String> = self.tree.containers().collect();
         let mut unvisited = vec!["/".to_owned()];
         while let Some(parent) = unvisited.pop() {
@@ -84,7 +84,7 @@ pub fn may_remain(path: &str, patterns: &[String]) -> bool {
 
 /// Checks that each write on `subject` was committed once if it succeeded, never if it failed, and at most once if
 /// its outcome is unknown. `committed` lists the ids of the committed writes.
-pub fn check_exactly_once(history: &RecipeHistory, subject: &str, committed: &[i64]) -> ScenarioResult {
+pub fn check_exactly_once(history: &RecipeHistory, subject: &str, committed: &[i64]) -> ScenarioStepResult {
     let distinct: BTreeSet<i64> = committed.iter().copied().collect();
     ensure!(distinct.len() == committed.len(), "a write was committed twice: {committed:?}");
     for line in history.about(subject) {

@@ -20,12 +20,12 @@ impl RecipeScenario for BarrierScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let step = |_| async { if actor.one_in(3) { raise(actor).await } else { wait(actor).await } };
         actor.concurrently(step).await
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         raise(actor).await?;
         wait(actor).await
     }
@@ -36,7 +36,7 @@ impl RecipeScenario for BarrierScenario {
     }
 }
 
-async fn raise(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn raise(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     let guard = actor.maybe_cancel(500, Barrier::hold(PATH).on(&actor.client).into_future()).await?;
     // Rewriting the data fires the waiters' watches, and they must notice that the barrier is still up.
     let touch = async {
@@ -54,7 +54,7 @@ async fn raise(actor: &RecipeScenarioActor) -> ScenarioResult {
     actor.release(guard, BarrierGuard::lift).await
 }
 
-async fn wait(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn wait(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     let wait = Barrier::wait(PATH).on(&actor.client).into_future();
     actor.maybe_cancel(1_000, actor.record_call(WAIT, (actor.journal.id(), 0), wait, |()| Some(0))).await
 }

@@ -24,7 +24,7 @@ impl RecipeScenario for CacheScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let (cache, client) = (open(actor).await?, &actor.client);
         let (path, id) = (actor.choose(&PATHS), actor.journal.id());
         let written = match actor.random_below(6) {
@@ -49,7 +49,7 @@ impl RecipeScenario for CacheScenario {
         actor.record_or_cancel(NAME, (id, 0), observe, |()| Some(0)).await
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let cache = open(actor).await?;
         actor.rendezvous(NAME).await;
         cache.ready().await?;
@@ -79,7 +79,7 @@ impl RecipeScenario for CacheScenario {
 }
 
 /// Returns the actor's cache, which stays open across steps and sessions.
-async fn open(actor: &RecipeScenarioActor) -> ScenarioResult<Arc<Cache<Bytes>>> {
+async fn open(actor: &RecipeScenarioActor) -> ScenarioStepResult<Arc<Cache<Bytes>>> {
     let open = async { require(CacheBuilder::new(PATHS[0], RawCodec).on(&actor.client).await) };
     let cache = match actor.unstash() {
         Some(cache) => cache,

@@ -39,7 +39,7 @@ impl CounterScenario {
         if actor.simulated_one_in(4) { counter.without_receipts() } else { counter }
     }
 
-    fn committed_values(&self, commits: &SimCommittedState<'_>, name: &str) -> ScenarioResult<Vec<i64>> {
+    fn committed_values(&self, commits: &SimCommittedState<'_>, name: &str) -> ScenarioStepResult<Vec<i64>> {
         commits.values(&format!("/{name}"), |data| match self.layout {
             CounterByteLayout::Int => data.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).into()),
             _ => data.try_into().ok().map(i64::from_be_bytes),
@@ -52,7 +52,7 @@ impl RecipeScenario for CounterScenario {
         COUNTER
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let step = |index: usize| async move {
             // Concurrent additions share one write. Each uses its own 16 bits, so `check_commits` can separate them.
             let (counter, id) = (self.counter(actor, COUNTER), actor.journal.id() << (16 * index));
@@ -71,7 +71,7 @@ impl RecipeScenario for CounterScenario {
         if self.layout == CounterByteLayout::Long { actor.concurrently(step).await } else { step(0).await }
     }
 
-    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let value = self.counter(actor, COUNTER).get().await?;
         actor.journal.record(COUNTER, RecipeHistoryEvent::Found { position: 0, value });
         Ok(())
@@ -81,7 +81,7 @@ impl RecipeScenario for CounterScenario {
         calls::check_sum(history, COUNTER)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         let sums = self.committed_values(commits, COUNTER)?;
         let ids = sums.windows(2).flat_map(|pair| [0, 16, 32].map(|bit: u32| (pair[1] - pair[0]) & (0xffff << bit)));
         check_exactly_once(history, COUNTER, &ids.filter(|id| *id != 0).collect::<Vec<_>>())
@@ -97,14 +97,14 @@ impl RecipeScenario for IdAllocatorScenario {
         IDS
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let ids = IdAllocator::of(self.0.counter(actor, IDS), 1 + actor.random_below(4) as u32);
         let step = |_| async {
             let mut last = None;
             for _ in 0..=actor.random_below(8) {
                 let id = match actor.record_or_cancel(IDS, (actor.journal.id(), 0), ids.next(), |id| Some(*id)).await {
                     // The allocator must remain usable after a cancelled call.
-                    Err(ScenarioFailure::Unknown(_)) if !actor.is_settling => continue,
+                    Err(ScenarioStepError::Unknown(_)) if !actor.is_settling => continue,
                     result => result?,
                 };
                 ensure!(last < Some(id), "one allocator returned {id} after {last:?}");
@@ -119,7 +119,7 @@ impl RecipeScenario for IdAllocatorScenario {
         calls::check_unique(history, IDS)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         let reserved = self.0.committed_values(commits, IDS)?.pop().unwrap_or(0);
         let highest = calls::of(history, IDS).values().filter_map(|call| Some(call.done?.1)).max();
         ensure!(highest < Some(reserved), "{highest:?} was allocated, but only ids below {reserved} are reserved");

@@ -42,7 +42,7 @@ impl RecipeScenario for DiscoveryScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let _recorder = RecordSessionIdOnDrop(actor);
         if let Some(resolver) = tolerate(resolver(actor).await)? {
             resolve(actor, &resolver)?;
@@ -60,7 +60,7 @@ impl RecipeScenario for DiscoveryScenario {
         Ok(())
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let resolver = resolver(actor).await?;
         let recorder = RecordSessionIdOnDrop(actor);
         let registration = register(actor).await?;
@@ -79,7 +79,7 @@ impl RecipeScenario for DiscoveryScenario {
 
     /// Checks that no session recreates a znode that it created and deleted. A session registers each instance id only
     /// once.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         let (mut creators, mut deleted) = (BTreeMap::new(), BTreeSet::new());
         for record in commits.log {
             let (session, txn) = (record.header.client_id, &record.txn);
@@ -102,7 +102,7 @@ impl RecipeScenario for DiscoveryScenario {
 }
 
 /// Returns the actor's resolver, which stays open across steps and sessions.
-async fn resolver(actor: &RecipeScenarioActor) -> ScenarioResult<Arc<ServiceResolver<i64>>> {
+async fn resolver(actor: &RecipeScenarioActor) -> ScenarioStepResult<Arc<ServiceResolver<i64>>> {
     let resolver = match actor.unstash() {
         Some(resolver) => resolver,
         None => {
@@ -114,7 +114,7 @@ async fn resolver(actor: &RecipeScenarioActor) -> ScenarioResult<Arc<ServiceReso
 }
 
 /// Returns the stashed registration, or registers a new instance.
-async fn register(actor: &RecipeScenarioActor) -> ScenarioResult<ServiceRegistrationGuard<i64>> {
+async fn register(actor: &RecipeScenarioActor) -> ScenarioStepResult<ServiceRegistrationGuard<i64>> {
     if let Some(registration) = actor.unstash() {
         return Ok(registration);
     }
@@ -139,7 +139,7 @@ async fn update(
     actor: &RecipeScenarioActor,
     registration: &ServiceRegistrationGuard<i64>,
     payload: i64,
-) -> ScenarioResult {
+) -> ScenarioStepResult {
     actor.journal.record_fact(&format!("{NAME}/{}", registration.instance().id), payload);
     let update =
         async { require_unless_timed_out(registration.update(|instance| instance.payload = Some(payload)).await) };
@@ -147,7 +147,7 @@ async fn update(
 }
 
 /// Checks the resolver's instances and returns their payloads.
-fn resolve(actor: &RecipeScenarioActor, resolver: &ServiceResolver<i64>) -> ScenarioResult<Vec<i64>> {
+fn resolve(actor: &RecipeScenarioActor, resolver: &ServiceResolver<i64>) -> ScenarioStepResult<Vec<i64>> {
     let (picked, instances) = (resolver.pick(), resolver.instances());
     // With several threads, the set can change between the two calls.
     let is_consistent = picked.is_none() == instances.is_empty() || !actor.journal.is_simulated();

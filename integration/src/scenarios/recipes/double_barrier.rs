@@ -24,7 +24,7 @@ impl RecipeScenario for DoubleBarrierScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let step = |_| async {
             let (round, id) = (format!("{NAME}/{}", actor.journal.now() / ROUND), actor.journal.id());
             let (size, timeout) =
@@ -47,14 +47,14 @@ impl RecipeScenario for DoubleBarrierScenario {
         actor.concurrently(step).await
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let inside = DoubleBarrier::enter("/double-barrier-all", actor.actors).on(&actor.client).await?;
         require(inside.leave().await)
     }
 
     /// Enters and leaves every barrier once more to clean it up. If the last actor inside died, the `ready` znode
     /// remains until the next arrival.
-    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         for round in actor.client.get_children("/double-barrier").await.unwrap_or_default() {
             DoubleBarrier::enter(format!("/{NAME}/{round}"), 1).on(&actor.client).await?.leave().await?;
         }
@@ -87,7 +87,7 @@ impl RecipeScenario for DoubleBarrierScenario {
     }
 
     /// Checks that the znode of each actor that entered existed at the same time as that of another.
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         let mut alone: BTreeSet<&str> = history.facts(ENTERED).collect();
         commits.replay(|tree| {
             alone.retain(|path| {

@@ -19,7 +19,7 @@ impl RecipeScenario for ElectionScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let step = |index: usize| async move {
             // Concurrent candidates need distinct ids, or `resume` would make them share a znode.
             let id = actor.host() + ["", "-b", "-c"][index];
@@ -31,7 +31,7 @@ impl RecipeScenario for ElectionScenario {
         actor.concurrently(step).await
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         require(run(actor, actor.host()).await)?;
         campaign(actor, actor.host()).await
     }
@@ -46,7 +46,7 @@ impl RecipeScenario for ElectionScenario {
     }
 }
 
-async fn campaign(actor: &RecipeScenarioActor, id: String) -> ScenarioResult {
+async fn campaign(actor: &RecipeScenarioActor, id: String) -> ScenarioStepResult {
     let election = Election::at("/election").on(&actor.client);
     let watcher = if actor.simulated_one_in(3) { Some(election.observe().await?) } else { None };
     let mut request = election.campaign(id);

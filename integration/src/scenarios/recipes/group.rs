@@ -16,7 +16,7 @@ impl RecipeScenario for GroupScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let group = Group::at("/group").on(&actor.client);
         // The name is random, so that actors compete for it.
         let join = group
@@ -36,7 +36,7 @@ impl RecipeScenario for GroupScenario {
         Ok(())
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let group = Group::at("/group").on(&actor.client);
         let member = require(group.join(actor.host()).payload("new").await)?;
         let members = group.members().await?;

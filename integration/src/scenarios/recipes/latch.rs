@@ -22,7 +22,7 @@ impl RecipeScenario for CountDownLatchScenario {
         "latch"
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let step = |_| async {
             let (round, id) = (format!("latch/{}", actor.journal.now() / ROUND), actor.journal.id());
             let latch = Latch::at(format!("/{round}"), COUNT).on(&actor.client);
@@ -37,7 +37,7 @@ impl RecipeScenario for CountDownLatchScenario {
         actor.concurrently(step).await
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let latch = Latch::at("/latch/all", actor.actors as u32).on(&actor.client);
         latch.count_down().await?;
         Ok(latch.wait().await?)

@@ -32,7 +32,7 @@ impl RecipeScenario for LockScenario {
         "lock"
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         // If this actor may own a durable lock (one that outlives its session) from an earlier step, reclaim it first.
         // Acquiring another lock could deadlock with the actors that wait for the durable one.
         if let Some(claim) = actor.unstash() {
@@ -57,7 +57,7 @@ impl RecipeScenario for LockScenario {
         }
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         reclaim(actor, actor.unstash()).await?;
         hold_both(actor).await
     }
@@ -72,7 +72,7 @@ impl RecipeScenario for LockScenario {
     }
 }
 
-async fn hold_one(actor: &RecipeScenarioActor, name: &str) -> ScenarioResult {
+async fn hold_one(actor: &RecipeScenarioActor, name: &str) -> ScenarioStepResult {
     let mut request = Lock::acquire(lock_path(name)).on(&actor.client);
     if actor.one_in(2) {
         request = request.revoke_after(actor.random_duration(100));
@@ -98,7 +98,7 @@ async fn hold_one(actor: &RecipeScenarioActor, name: &str) -> ScenarioResult {
 }
 
 /// Acquires both locks, naming them in either order, which must not deadlock.
-async fn hold_both(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn hold_both(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     let names = actor.choose(&[NAMES, [NAMES[1], NAMES[0]]]);
     let mut request = Lock::acquire_all(names.map(lock_path)).on(&actor.client);
     if !actor.is_settling && actor.one_in(4) {
@@ -116,7 +116,7 @@ async fn hold_both(actor: &RecipeScenarioActor) -> ScenarioResult {
 
 /// Acquires a lock, requests its revocation, and waits until it is lost. If the guard misses the request, the run never
 /// ends.
-async fn hold_until_revoked(actor: &RecipeScenarioActor, name: &str) -> ScenarioResult {
+async fn hold_until_revoked(actor: &RecipeScenarioActor, name: &str) -> ScenarioStepResult {
     let lock = Lock::at(lock_path(name)).on(&actor.client);
     let guard = actor.maybe_cancel(800, lock.acquire().revoke_after(actor.random_duration(100)).into_future()).await?;
     actor.hold(name, 1, &guard).await;
@@ -128,7 +128,7 @@ async fn hold_until_revoked(actor: &RecipeScenarioActor, name: &str) -> Scenario
     Ok(())
 }
 
-async fn acquire_durable(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn acquire_durable(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     let request = Lock::acquire(lock_path(NAMES[0])).on(&actor.client).durable(actor.host());
     actor.stash(ActorLockOwnershipCertainty::Possible);
     let acquire = async { if actor.one_in(4) { request.try_acquire().await } else { request.await.map(Some) } };
@@ -138,7 +138,7 @@ async fn acquire_durable(actor: &RecipeScenarioActor) -> ScenarioResult {
 
 /// Tries to reclaim the durable lock, which must exist if `claim` is `Certain` and must not exist if it is `None`.
 /// Returns `Ok` only if there was no lock to reclaim.
-async fn reclaim(actor: &RecipeScenarioActor, claim: Option<ActorLockOwnershipCertainty>) -> ScenarioResult {
+async fn reclaim(actor: &RecipeScenarioActor, claim: Option<ActorLockOwnershipCertainty>) -> ScenarioStepResult {
     let lock = Lock::at(lock_path(NAMES[0])).on(&actor.client);
     let reclaimed = actor.maybe_cancel(800, lock.reclaim(actor.host())).await;
     // A failed or cancelled reclaim must leave the lock in place for the next attempt.
@@ -153,11 +153,11 @@ async fn reclaim(actor: &RecipeScenarioActor, claim: Option<ActorLockOwnershipCe
     actor.journal.record_fact(NAMES[0], format!("reclaimed {}", guard.token().number()));
     hold_durable(actor, guard).await?;
     // Fail the step, so that the settle phase reclaims again and checks that the release was complete.
-    Err(ScenarioFailure::Aborted("the durable lock had to be reclaimed".to_owned()))
+    Err(ScenarioStepError::Aborted("the durable lock had to be reclaimed".to_owned()))
 }
 
 /// Holds the durable lock, then either releases it or ends the session while holding it.
-async fn hold_durable(actor: &RecipeScenarioActor, guard: LockGuard) -> ScenarioResult {
+async fn hold_durable(actor: &RecipeScenarioActor, guard: LockGuard) -> ScenarioStepResult {
     actor.hold(NAMES[0], 1, &guard).await;
     if actor.one_in(3) {
         // The session ends locally even if the request fails.

@@ -61,7 +61,7 @@ impl RecipeScenario for MasterWorkerScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         match actor.random_below(if actor.journal.is_simulated() { 10 } else { 8 }) {
             0 | 1 => actor.cancel_within(1_500, run_master(actor)).await,
             2 => actor.cancel_within(1_500, run_worker(actor)).await,
@@ -74,7 +74,7 @@ impl RecipeScenario for MasterWorkerScenario {
         }
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let client = async {
             let task = submit(actor).await?;
             actor.journal.record(AWAIT, RecipeHistoryEvent::Invoked { id: task_number(task.name()), value: 0 });
@@ -92,7 +92,7 @@ impl RecipeScenario for MasterWorkerScenario {
     ///
     /// They hold each worker's inbox (the parent of its assignments), and the znodes with which submitters detect
     /// whether a submit was applied.
-    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let collect = async {
             for (name, _) in tasks(actor).list().await? {
                 let is_keyed = name.contains('@');
@@ -151,7 +151,7 @@ impl RecipeScenario for MasterWorkerScenario {
     }
 
     /// Checks that an outcome was stored for every submitted task, and that no task was retried after its last attempt.
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         // The tokens of each task's fenced writes must never decrease.
         let field = |index: usize| commits.values(ROOT, |data| decimal(data.split(|byte| *byte == b' ').nth(index)?));
         let mut tokens = BTreeMap::new();
@@ -199,13 +199,13 @@ fn is_exhausted(data: &str) -> bool {
     data.ends_with(FAILS_ALWAYS) && failures >= Some(MAX_ATTEMPTS)
 }
 
-async fn run_master(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn run_master(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     run_master_with(actor, Master::new()).await
 }
 
-async fn run_master_with(actor: &RecipeScenarioActor, master: Master) -> ScenarioResult {
+async fn run_master_with(actor: &RecipeScenarioActor, master: Master) -> ScenarioStepResult {
     master.on(&actor.client).root(ROOT).name(actor.host()).run().await?;
-    Err(ScenarioFailure::Aborted("the master stopped".to_owned()))
+    Err(ScenarioStepError::Aborted("the master stopped".to_owned()))
 }
 
 fn worker(actor: &RecipeScenarioActor) -> Worker {
@@ -239,27 +239,27 @@ async fn write_fenced(contexts: &Mutex<Vec<TaskContext>>, current: &TaskContext)
     }
 }
 
-async fn run_worker(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn run_worker(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     worker(actor).run().await?;
-    Err(ScenarioFailure::Aborted("the worker stopped".to_owned()))
+    Err(ScenarioStepError::Aborted("the worker stopped".to_owned()))
 }
 
 /// Runs a worker that shuts down gracefully, and hands back its prefetched and unfinished tasks.
-async fn drain_worker(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn drain_worker(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     let worker = worker(actor).prefetch(2).grace_period(actor.random_duration(150));
     Ok(worker.run_until(tokio::time::sleep(actor.random_duration(1_000))).await?)
 }
 
 /// Returns the outcome of the future that completes first, and drops the other.
 async fn first_of(
-    first: impl Future<Output = ScenarioResult>,
-    second: impl Future<Output = ScenarioResult>,
-) -> ScenarioResult {
+    first: impl Future<Output = ScenarioStepResult>,
+    second: impl Future<Output = ScenarioStepResult>,
+) -> ScenarioStepResult {
     futures_util::future::select(Box::pin(first), Box::pin(second)).await.factor_first().0
 }
 
 /// Submits a task with a random behavior, priority and delay.
-async fn submit(actor: &RecipeScenarioActor) -> ScenarioResult<TaskHandle<Bytes>> {
+async fn submit(actor: &RecipeScenarioActor) -> ScenarioStepResult<TaskHandle<Bytes>> {
     let (tasks, id, behavior) = (tasks(actor), actor.journal.id(), actor.choose(&BEHAVIORS));
     let prepare = |input: i64| {
         let submit = tasks.submit_raw(KIND, format!("{input}:{behavior}")).result_ttl(Duration::MAX);
@@ -288,7 +288,7 @@ async fn submit(actor: &RecipeScenarioActor) -> ScenarioResult<TaskHandle<Bytes>
 }
 
 /// Submits several tasks at once, and checks that each name and each output belongs to the input with its index.
-async fn submit_batch(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn submit_batch(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     let ids: [i64; 3] = std::array::from_fn(|_| actor.journal.id());
     let submit = tasks(actor).submit_all_raw(KIND, ids.map(|id| format!("{id}:plain"))).result_ttl(Duration::MAX);
     let mut results = submit.max_attempts(u32::MAX).backoff(BACKOFF, BACKOFF).await?;
@@ -305,14 +305,14 @@ async fn submit_batch(actor: &RecipeScenarioActor) -> ScenarioResult {
 }
 
 /// Reads a task's statuses up to the final one.
-async fn follow_status(task: &TaskHandle<Bytes>) -> ScenarioResult {
+async fn follow_status(task: &TaskHandle<Bytes>) -> ScenarioStepResult {
     let mut statuses = task.status();
     while !require(statuses.next().await.ok_or("the stream ended without a final status"))??.is_final() {}
     Ok(())
 }
 
 /// Requeues the oldest dead letter, which other actors may be requeuing too.
-async fn requeue(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn requeue(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     let tasks = tasks(actor);
     let letters = actor.cancel_within(1_000, tasks.dead_letters()).await?;
     let Some(letter) = letters.first() else { return Ok(()) };
@@ -325,7 +325,7 @@ async fn requeue(actor: &RecipeScenarioActor) -> ScenarioResult {
 }
 
 /// Checks that every failed task has a dead letter unless an actor has removed it, and deletes the dead letters.
-async fn clear_dead_letters(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn clear_dead_letters(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     let tasks = tasks(actor);
     for letter in tasks.dead_letters().await? {
         actor.journal.record_fact(REMOVED, &letter.task);
@@ -339,7 +339,7 @@ async fn clear_dead_letters(actor: &RecipeScenarioActor) -> ScenarioResult {
 }
 
 /// Awaits a task through two handles at once, which must return the same outcome.
-async fn await_twice(actor: &RecipeScenarioActor, task: TaskHandle<Bytes>) -> ScenarioResult {
+async fn await_twice(actor: &RecipeScenarioActor, task: TaskHandle<Bytes>) -> ScenarioStepResult {
     actor.journal.record(AWAIT, RecipeHistoryEvent::Invoked { id: task_number(task.name()), value: 0 });
     let other = require(tasks(actor).attach_raw(task.name()).await)?;
     let (first, second) = tokio::join!(task.completed(), other.completed());
@@ -362,13 +362,13 @@ fn record_outcome(
     actor: &RecipeScenarioActor,
     task: &str,
     outcome: Result<CompletedTask<Bytes>, Error>,
-) -> ScenarioResult {
+) -> ScenarioStepResult {
     let position = task_number(task);
     let value = match outcome {
         Ok(completed) => {
             let parts: Vec<&str> = require(str::from_utf8(&completed.output))?.split(':').collect();
             let &[input, behavior, execution] = parts.as_slice() else {
-                return Err(ScenarioFailure::Violation(format!("no handler returns {completed:?}")));
+                return Err(ScenarioStepError::Violation(format!("no handler returns {completed:?}")));
             };
             let needs_retry = [FAILS_ONCE, HANGS_ONCE].contains(&behavior);
             ensure!(!needs_retry || completed.attempts > 1, "an attempt was not counted: {completed:?}");

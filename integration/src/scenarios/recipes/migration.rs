@@ -22,7 +22,7 @@ impl RecipeScenario for VersionedMigrationScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let set = actor.journal.now() / ROUND;
         let newest = newest(actor, "started", set);
         let version =
@@ -30,7 +30,7 @@ impl RecipeScenario for VersionedMigrationScenario {
         actor.concurrently(|_| apply(actor, set, version.clamp(1, MAX_STEPS))).await
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         actor.rendezvous(NAME).await;
         let version = newest(actor, "started", 0).max(4);
         apply(actor, 0, version).await?;
@@ -44,7 +44,7 @@ impl RecipeScenario for VersionedMigrationScenario {
     }
 
     /// Checks that the recorded steps are always a prefix of all steps, and match the steps' own writes.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         commits.check_childless("/migration/0-lock")?;
         commits.replay(|tree| {
             let mut recorded = children(tree, "/migration/0");
@@ -74,12 +74,12 @@ fn newest(actor: &RecipeScenarioActor, stage: &str, set: i64) -> usize {
 }
 
 /// Runs a migration that knows `version` steps, and records each step that it reports as applied.
-async fn apply(actor: &RecipeScenarioActor, set: i64, version: usize) -> ScenarioResult {
+async fn apply(actor: &RecipeScenarioActor, set: i64, version: usize) -> ScenarioStepResult {
     let completed = newest(actor, "completed", set);
     actor.journal.record_fact(&format!("{NAME}-started/{set}"), version);
     let migration = migration(actor, set, version);
     let migration = if actor.is_settling { migration } else { migration.timeout(actor.random_duration(2_000)) };
-    let applied = match actor.maybe_cancel(300, async { Ok::<_, ScenarioFailure>(migration.apply().await) }).await? {
+    let applied = match actor.maybe_cancel(300, async { Ok::<_, ScenarioStepError>(migration.apply().await) }).await? {
         Err(Error::Migration { .. }) if version < newest(actor, "started", set) => return Ok(()),
         result => result?,
     };

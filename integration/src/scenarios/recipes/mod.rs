@@ -36,7 +36,7 @@ mod prelude {
     pub(super) use crate::scenarios::check::tests::history_of;
     pub(super) use crate::scenarios::check::{RecipeHistory, RecipeViolation, calls, holders};
     pub(super) use crate::scenarios::clock::MS;
-    pub(super) use crate::scenarios::failure::{ScenarioFailure, ScenarioResult, ensure, require, tolerate};
+    pub(super) use crate::scenarios::failure::{ScenarioStepError, ScenarioStepResult, ensure, require, tolerate};
     pub(super) use crate::scenarios::history::RecipeHistoryEvent;
     pub(super) use crate::scenarios::hold::record_hold;
     pub(super) use crate::scenarios::scenario::RecipeScenario;

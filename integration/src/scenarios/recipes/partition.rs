@@ -22,7 +22,7 @@ const NAME: &str = "partition";
 pub struct PartitionRecipeScenario;
 
 /// One future for each item that the actor holds. Each returns the name of its item after releasing it.
-type PartitionItemReleaseFutures<'a> = FuturesUnordered<BoxFuture<'a, ScenarioResult<String>>>;
+type PartitionItemReleaseFutures<'a> = FuturesUnordered<BoxFuture<'a, ScenarioStepResult<String>>>;
 
 fn items(actors: usize) -> Vec<String> {
     (0..actors.max(6)).map(|item| format!("item-{item}")).collect()
@@ -37,7 +37,7 @@ impl RecipeScenario for PartitionRecipeScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         // The name is random, so that actors compete for it.
         let join = join(actor, actor.random_below(actor.actors))
             .weight(actor.random_below(3) as u32)
@@ -67,7 +67,7 @@ impl RecipeScenario for PartitionRecipeScenario {
     }
 
     /// Stays in the group until every actor has seen an even assignment while holding exactly its own assigned items.
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let join = join(actor, actor.number).rebalance_delay(Duration::from_millis(50)).release_within(None);
         let mut shares = require(join.await)?;
         let (assignment, mut published, mut has_arrived) = (shares.assignment(), None, false);
@@ -92,7 +92,7 @@ impl RecipeScenario for PartitionRecipeScenario {
     }
 
     /// Checks the order of all fenced writes, including writes whose reply was lost.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         for name in children(commits.tree, "/").iter().filter(|name| name.starts_with("fence-")) {
             let tokens = commits.values(&format!("/{name}"), decimal)?;
             ensure!(tokens.is_sorted(), "/{name} was written with the tokens {tokens:?}");
@@ -106,8 +106,8 @@ impl RecipeScenario for PartitionRecipeScenario {
 }
 
 /// Runs a member that keeps changing its items, so that the members disagree about them, and then leaves gracefully.
-async fn run_with_changing_items(actor: &RecipeScenarioActor, shares: PartitionShareStream) -> ScenarioResult {
-    let (member, outcomes) = (shares.handle(), &Mutex::new(Vec::<ScenarioResult>::new()));
+async fn run_with_changing_items(actor: &RecipeScenarioActor, shares: PartitionShareStream) -> ScenarioStepResult {
+    let (member, outcomes) = (shares.handle(), &Mutex::new(Vec::<ScenarioStepResult>::new()));
     let change_items = async {
         while !actor.faults_are_over() && !actor.one_in(6) {
             let subset = items(actor.actors).into_iter().filter(|_| !actor.one_in(3)).collect::<Vec<_>>();
@@ -120,7 +120,7 @@ async fn run_with_changing_items(actor: &RecipeScenarioActor, shares: PartitionS
         lock(outcomes).push(outcome.map(drop));
     };
     let left = actor.maybe_cancel(2_000, shares.run_until(change_items, work)).await;
-    lock(outcomes).drain(..).collect::<ScenarioResult>()?;
+    lock(outcomes).drain(..).collect::<ScenarioStepResult>()?;
     left
 }
 
@@ -143,7 +143,7 @@ async fn hold_shares<'a>(
     actor: &'a RecipeScenarioActor,
     shares: &mut PartitionShareStream,
     mut is_done: impl FnMut(&[String]) -> bool,
-) -> ScenarioResult<PartitionItemReleaseFutures<'a>> {
+) -> ScenarioStepResult<PartitionItemReleaseFutures<'a>> {
     let (mut holds, mut held) = (PartitionItemReleaseFutures::new(), Vec::new());
     while !is_done(&held) {
         tokio::select! {
@@ -155,7 +155,7 @@ async fn hold_shares<'a>(
                 }
             }
             next = shares.next() => {
-                let share = next.ok_or_else(|| ScenarioFailure::Aborted("the stream of shares ended".to_owned()))??;
+                let share = next.ok_or_else(|| ScenarioStepError::Aborted("the stream of shares ended".to_owned()))??;
                 ensure!(items(actor.actors).iter().any(|item| item == share.item()), "unknown item {}", share.item());
                 held.push(share.item().to_owned());
                 holds.push(Box::pin(hold(actor, share)));
@@ -170,7 +170,7 @@ async fn hold_shares<'a>(
 ///
 /// The writes end when the guard is lost, or shortly after the recipe asks for its release. During the fault phase,
 /// they sometimes end without either.
-async fn hold(actor: &RecipeScenarioActor, share: PartitionShareGuard) -> ScenarioResult<String> {
+async fn hold(actor: &RecipeScenarioActor, share: PartitionShareGuard) -> ScenarioStepResult<String> {
     let (item, resource) = (share.item().to_owned(), format!("{NAME}/{}", share.item()));
     let work = async {
         loop {
@@ -178,7 +178,7 @@ async fn hold(actor: &RecipeScenarioActor, share: PartitionShareGuard) -> Scenar
             actor.fenced_write(&resource, share.fenced(), &share).await?;
             let releases = if share.is_recalled() { !actor.one_in(4) } else { !actor.is_settling && actor.one_in(10) };
             if releases {
-                return Ok::<_, ScenarioFailure>(());
+                return Ok::<_, ScenarioStepError>(());
             }
         }
     };

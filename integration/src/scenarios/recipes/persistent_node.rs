@@ -37,7 +37,7 @@ impl RecipeScenario for PersistentNodeScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let mut tracked = unstash_or_start(actor).await?;
         if actor.one_in(2) {
             interfere(actor).await;
@@ -54,7 +54,7 @@ impl RecipeScenario for PersistentNodeScenario {
         Ok(())
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let mut tracked = unstash_or_start(actor).await?;
         let restored = async {
             wait_for_data(actor, &tracked).await?;
@@ -70,7 +70,7 @@ impl RecipeScenario for PersistentNodeScenario {
         remove_and_verify(actor, tracked).await
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         let written: BTreeSet<String> = commits.log.iter().filter_map(|record| describe_write(&record.txn)).collect();
         for confirmed in history.facts(NAME) {
             ensure!(written.contains(confirmed), "the write `{confirmed}` was confirmed, but never committed");
@@ -90,7 +90,7 @@ impl RecipeScenario for PersistentNodeScenario {
 }
 
 /// Returns the stashed `PersistentNode`, or starts one at a path that is never used again.
-async fn unstash_or_start(actor: &RecipeScenarioActor) -> ScenarioResult<TrackedPersistentNode> {
+async fn unstash_or_start(actor: &RecipeScenarioActor) -> ScenarioStepResult<TrackedPersistentNode> {
     if let Some(tracked) = actor.unstash() {
         return Ok(tracked);
     }
@@ -109,7 +109,7 @@ async fn unstash_or_start(actor: &RecipeScenarioActor) -> ScenarioResult<Tracked
 }
 
 /// Sets new data on the node. The data must reach the znode even if the call is cancelled or times out.
-async fn update(actor: &RecipeScenarioActor, tracked: &mut TrackedPersistentNode) -> ScenarioResult {
+async fn update(actor: &RecipeScenarioActor, tracked: &mut TrackedPersistentNode) -> ScenarioStepResult {
     tracked.data = actor.journal.id().to_string();
     let set = async { require_unless_timed_out(tracked.node.set(tracked.data.clone()).await) };
     if tolerate(actor.maybe_cancel(60, set).await)?.is_some() {
@@ -131,14 +131,14 @@ async fn interfere(actor: &RecipeScenarioActor) {
     }
 }
 
-async fn wait_for_data(actor: &RecipeScenarioActor, tracked: &TrackedPersistentNode) -> ScenarioResult {
+async fn wait_for_data(actor: &RecipeScenarioActor, tracked: &TrackedPersistentNode) -> ScenarioStepResult {
     while read(actor, tracked.node.path()).await?.is_none_or(|data| data != tracked.data) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-async fn remove_and_verify(actor: &RecipeScenarioActor, tracked: TrackedPersistentNode) -> ScenarioResult {
+async fn remove_and_verify(actor: &RecipeScenarioActor, tracked: TrackedPersistentNode) -> ScenarioStepResult {
     let path = tracked.node.path().to_owned();
     actor.maybe_cancel(60, async { require_unless_timed_out(tracked.node.remove().await) }).await?;
     let data = read(actor, &path).await?;
@@ -146,7 +146,7 @@ async fn remove_and_verify(actor: &RecipeScenarioActor, tracked: TrackedPersiste
     Ok(())
 }
 
-async fn read(actor: &RecipeScenarioActor, path: &str) -> ScenarioResult<Option<Bytes>> {
+async fn read(actor: &RecipeScenarioActor, path: &str) -> ScenarioStepResult<Option<Bytes>> {
     actor.client.sync(path).await?;
     match actor.client.get_data(path).await {
         Err(error) if error.is_no_node() => Ok(None),

@@ -50,7 +50,7 @@ impl RecipeScenario for QueueScenario {
         "queue"
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let queue = self.queue(actor);
         let delivery = match actor.random_below(15) {
             0..5 => return self.put(actor).await,
@@ -69,7 +69,7 @@ impl RecipeScenario for QueueScenario {
         self.consume(actor, delivery).await
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         // Skip the put for a bounded queue. If it were full, every actor would block here and none would drain it.
         if self.capacity.is_none() {
             self.put(actor).await?;
@@ -77,7 +77,7 @@ impl RecipeScenario for QueueScenario {
         self.drain(actor).await
     }
 
-    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         if self.observations.is_none() {
             for letter in self.queue(actor).dead_letters().await? {
                 self.queue(actor).put_back(&letter).await?;
@@ -115,7 +115,7 @@ impl RecipeScenario for QueueScenario {
         calls::check_unique(history, ACK)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         let Some(observations) = self.observations.as_deref().map(lock) else { return Ok(()) };
         // Other items may remain, because a cancelled put can take effect after the queue was drained.
         let left = observations.items.values().find(|path| commits.tree.node(path).is_some());
@@ -199,7 +199,7 @@ impl QueueScenario {
     }
 
     /// Puts a batch, with a priority, a delay and an id where the layout supports them.
-    async fn put(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn put(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let (id, count) = (actor.journal.id(), 1 + actor.random_below(MAX_BATCH));
         let items: Vec<QueueScenarioItemId> = (0..count).map(|index| (id, index, count)).collect();
         let queue = self.capacity.into_iter().fold(self.queue(actor), |queue, max| queue.bounded(max, actor.one_in(2)));
@@ -234,7 +234,7 @@ impl QueueScenario {
     }
 
     /// Removes the items of a recent put by their id.
-    async fn remove(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn remove(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let recent = actor.journal.facts(PUT).into_iter().rev().nth(actor.random_below(3));
         let (queue, id) = (self.queue(actor), recent.and_then(|id| id.parse().ok()).unwrap_or(0));
         let remove = async { queue.remove(&format!("put-{id}")).await.map_err(|e| actor.classify_write_error(e)) };
@@ -247,7 +247,7 @@ impl QueueScenario {
         Ok(())
     }
 
-    async fn drain(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn drain(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         while let Some(delivery) = take_unless_drained(actor, &self.queue(actor)).await? {
             self.consume(actor, delivery).await?;
         }
@@ -255,7 +255,7 @@ impl QueueScenario {
     }
 
     /// Consumes with prefetching, from a stream or with a handler that can fail, time out or outlast the grace period.
-    async fn consume_many(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn consume_many(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let policy = actor.choose(&[GuardLossPolicy::Suspended, GuardLossPolicy::Expired]);
         let queue = self.queue(actor).prefetch(actor.random_below(3)).loss_policy(policy);
         if actor.one_in(2) {
@@ -283,7 +283,7 @@ impl QueueScenario {
         &self,
         actor: &RecipeScenarioActor,
         delivery: QueueDelivery<QueueScenarioItemId>,
-    ) -> ScenarioResult {
+    ) -> ScenarioStepResult {
         let (item, number) = (*delivery.payload(), item_number(delivery.payload()));
         require(self.observe(|seen| seen.check_delivery(&delivery, self.max_deliveries)).transpose())?;
         let max_ms = if actor.is_settling { 20 } else { 200 };
@@ -300,7 +300,7 @@ impl QueueScenario {
                     actor.record_or_cancel(ACK, (actor.journal.id(), number), delivery.ack(), |()| Some(number)).await;
                 self.observe(|seen| match ack {
                     Ok(()) => seen.acknowledged.insert(item),
-                    Err(ScenarioFailure::Unknown(_)) => seen.maybe_acknowledged.insert(item),
+                    Err(ScenarioStepError::Unknown(_)) => seen.maybe_acknowledged.insert(item),
                     Err(_) => false,
                 });
                 ack
@@ -319,7 +319,7 @@ fn item_number(&(put, index, _): &QueueScenarioItemId) -> i64 {
 async fn take_unless_drained(
     actor: &RecipeScenarioActor,
     queue: &Queue<QueueScenarioItemId>,
-) -> ScenarioResult<Option<QueueDelivery<QueueScenarioItemId>>> {
+) -> ScenarioStepResult<Option<QueueDelivery<QueueScenarioItemId>>> {
     let is_drained = async || {
         // This actor's server may not have applied the puts of the others yet.
         actor.client.sync(PATH).await?;

@@ -22,7 +22,7 @@ impl RecipeScenario for RateLimitScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let limit = RateLimit::at("/rate-limit", COUNT, PER).on(&actor.client);
         let step = |_| async {
             let waits = actor.is_settling || actor.one_in(2);

@@ -23,7 +23,7 @@ impl RecipeScenario for RwLockScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let lock = RwLock::at("/rw-lock").on(&actor.client);
         let step = |_| async {
             if actor.simulated_one_in(5) {
@@ -39,7 +39,7 @@ impl RecipeScenario for RwLockScenario {
         actor.concurrently(step).await
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let lock = RwLock::at("/rw-lock").on(&actor.client);
         read(actor, lock.read().await?).await?;
         write(actor, lock.write().await?).await
@@ -76,7 +76,7 @@ async fn acquire<A: RwLockModeMarker>(
     }
 }
 
-async fn read(actor: &RecipeScenarioActor, reader: ReadGuard) -> ScenarioResult {
+async fn read(actor: &RecipeScenarioActor, reader: ReadGuard) -> ScenarioStepResult {
     actor.hold(NAME, READER, &reader).await;
     if actor.one_in(2) {
         return actor.release(reader, ReadGuard::release).await;
@@ -87,7 +87,7 @@ async fn read(actor: &RecipeScenarioActor, reader: ReadGuard) -> ScenarioResult 
     }
 }
 
-async fn write(actor: &RecipeScenarioActor, writer: WriteGuard) -> ScenarioResult {
+async fn write(actor: &RecipeScenarioActor, writer: WriteGuard) -> ScenarioStepResult {
     actor.hold(NAME, WRITER, &writer).await;
     actor.fenced_write(NAME, writer.fenced(), &writer).await?;
     if actor.one_in(2) {

@@ -18,7 +18,7 @@ impl RecipeScenario for SchemaValidationScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let not_empty = |data: &Bytes| if data.is_empty() { Err("empty data".to_owned()) } else { Ok(()) };
         let schema =
             Schema::strict().rule("/schema-*", |rule| rule.ephemeral(SchemaCreateModeConstraint::Must).data(not_empty));

@@ -33,7 +33,7 @@ impl SemaphoreScenario {
         Semaphore::at("/semaphore", permits).on(&actor.client)
     }
 
-    async fn hold_permits(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn hold_permits(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let (mode, mut request) = (
             actor.random_below(6),
             self.semaphore(actor).acquire_many(1 + actor.random_below(self.max_permits as usize) as u32),
@@ -72,7 +72,7 @@ impl RecipeScenario for SemaphoreScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let (semaphore, max_permits) = (self.semaphore(actor), self.max_permits as usize);
         if self.is_resizable && (!actor.journal.has_fact(NAME, "resized") || actor.one_in(5)) {
             // The resize is never cancelled, because it could then take effect after the final resize in `settle`.
@@ -88,7 +88,7 @@ impl RecipeScenario for SemaphoreScenario {
         actor.concurrently(|_| self.hold_permits(actor)).await
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let semaphore = self.semaphore(actor);
         if self.is_resizable {
             semaphore.resize(self.max_permits).await?;
@@ -103,7 +103,7 @@ impl RecipeScenario for SemaphoreScenario {
 
     /// Checks that permits go to the first waiter, and that the limit allowed them at some point since that waiter
     /// became first. After the limit falls, existing leases may exceed it, but no lease may be added.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         let (mut first, mut leases, mut limit) = (None, 0, 0);
         commits.replay(|tree| {
             let (before, waiters) = (leases, children(tree, "/semaphore/locks"));

@@ -19,7 +19,7 @@ impl RecipeScenario for SequenceScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let next = Sequence::next("/sequence").on(&actor.client).prefix("order-").into_future();
         let name = actor.record_or_cancel(NAME, (actor.journal.id(), 0), next, |name| Some(name.number as i64)).await?;
         ensure!(name.text == format!("order-{:010}", name.number), "number {} has the name {name}", name.number);
@@ -31,7 +31,7 @@ impl RecipeScenario for SequenceScenario {
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         let mut creators = BTreeMap::new();
         for record in commits.log {
             let Some(number) = sequence_number(&record.txn) else { continue };
@@ -54,7 +54,7 @@ impl RecipeScenario for SequenceScenario {
 
 /// Checks that, between two successful calls of an actor, the session of the second one skipped at most one number per
 /// unsuccessful call. `creators` maps each number to the session that created it.
-fn check_gaps(history: &RecipeHistory, creators: &BTreeMap<i64, i64>) -> ScenarioResult {
+fn check_gaps(history: &RecipeHistory, creators: &BTreeMap<i64, i64>) -> ScenarioStepResult {
     let mut actors: BTreeMap<&str, (i64, usize)> = BTreeMap::new();
     for call in calls::of(history, NAME).into_values() {
         let (previous, unsuccessful) = actors.entry(call.invoked.client.as_str()).or_insert((-1, 0));

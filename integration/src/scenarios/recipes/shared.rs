@@ -18,7 +18,7 @@ impl RecipeScenario for SharedValueScenario {
     }
 
     /// Reads the value and tries to replace it. Records the replaced value as the call's result, which must be unique.
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let open = SharedValue::open(PATH, 0_i64).on(&actor.client);
         let open = if actor.simulated_one_in(4) { open.without_receipts() } else { open };
         let shared = &actor.maybe_cancel(60, open.into_future()).await?;
@@ -37,7 +37,7 @@ impl RecipeScenario for SharedValueScenario {
         actor.concurrently(step).await
     }
 
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let shared = SharedValue::open(PATH, 0_i64).on(&actor.client).await?;
         let watch = shared.watch().await?;
         while watch.has_changed().is_ok() {
@@ -47,14 +47,14 @@ impl RecipeScenario for SharedValueScenario {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Err(ScenarioFailure::Aborted("the watch ended".to_owned()))
+        Err(ScenarioStepError::Aborted("the watch ended".to_owned()))
     }
 
     fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         check_exactly_once(history, NAME, &commits.values(PATH, |data| decimal(data).filter(|id| *id > 0))?)
     }
 

@@ -33,7 +33,7 @@ impl RecipeScenario for TopicScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         if actor.journal.is_simulated() && actor.one_in(3) {
             return use_trimmed_topic(actor).await;
         }
@@ -47,7 +47,7 @@ impl RecipeScenario for TopicScenario {
     }
 
     /// Reads all messages, with a second subscription that resumes where the first one stopped.
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         if !actor.journal.has_fact(NAME, actor.number) {
             publish(actor).await?;
             actor.journal.record_fact(NAME, actor.number);
@@ -75,7 +75,7 @@ impl RecipeScenario for TopicScenario {
         Ok(read.len())
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         let (directory, mut messages) = (format!("{TRIMMED}/messages"), BTreeMap::new());
         commits.replay(|tree| {
             let read =
@@ -98,13 +98,13 @@ impl RecipeScenario for TopicScenario {
     }
 }
 
-async fn publish(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn publish(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     let (topic, id) = (topic(actor), actor.journal.id());
     actor.record_or_cancel(PUBLISH, (id, 0), topic.publish(&id), |()| Some(0)).await
 }
 
 /// Alternates between publishing and reading. Every read must complete, because the newest message is always retained.
-async fn use_trimmed_topic(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn use_trimmed_topic(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     let retention = TopicRetentionPolicy::Last(1 + actor.random_below(3));
     let topic = Topic::<i64>::at(TRIMMED).on(&actor.client).retention(retention);
     let earlier = actor.journal.facts(TRIMMED);
@@ -129,12 +129,12 @@ async fn use_trimmed_topic(actor: &RecipeScenarioActor) -> ScenarioResult {
 }
 
 /// Subscribes at `cursor` and advances it until `length` messages have been read.
-async fn read(actor: &RecipeScenarioActor, cursor: &mut TopicScenarioCursor, length: i64) -> ScenarioResult {
+async fn read(actor: &RecipeScenarioActor, cursor: &mut TopicScenarioCursor, length: i64) -> ScenarioStepResult {
     let mut messages =
         topic(actor).subscribe(cursor.1.map_or(TopicStartPosition::Beginning, TopicStartPosition::Token)).await?;
     while cursor.0 < length {
         let message =
-            messages.next().await.ok_or_else(|| ScenarioFailure::Aborted("the subscription ended".to_owned()))??;
+            messages.next().await.ok_or_else(|| ScenarioStepError::Aborted("the subscription ended".to_owned()))??;
         actor.journal.record(NAME, RecipeHistoryEvent::Found { position: cursor.0, value: message.payload });
         *cursor = TopicScenarioCursor(cursor.0 + 1, Some(message.token));
     }

@@ -32,7 +32,7 @@ impl RecipeScenario for TwoPhaseScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let transactions = transactions(actor);
         if actor.one_in(4) {
             let mut participants = PARTICIPANTS.to_vec();
@@ -59,7 +59,7 @@ impl RecipeScenario for TwoPhaseScenario {
     }
 
     /// Acts as the coordinator and as all participants of every unfinished transaction, until none is left.
-    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         // After this round trip, a cancelled `begin` of this actor has either taken effect or never will.
         unfinished(actor).await?;
         loop {
@@ -77,7 +77,7 @@ impl RecipeScenario for TwoPhaseScenario {
     }
 
     /// Checks that a transaction commits if all participants vote yes.
-    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let (coordinator, mut participants) = (transactions(actor).coordinate(PARTICIPANTS).begin().await?, Vec::new());
         for name in PARTICIPANTS {
             let participant = transactions(actor).participant(coordinator.id(), name).await?;
@@ -111,7 +111,7 @@ impl RecipeScenario for TwoPhaseScenario {
         Ok(decisions.len())
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         let mut states = BTreeMap::new();
         commits.replay(|tree| {
             let is_acknowledged = |id: &str, name: &str| may_have_acknowledged(history, id, name, tree.last_zxid().0);
@@ -152,9 +152,9 @@ fn vote_of(id: &str, participant: &str) -> TwoPhaseVote {
 }
 
 /// Maps a `NoNode` error to a tolerated failure, because other actors may have finished and removed the transaction.
-fn tolerate_no_node<T>(result: Result<T, Error>) -> ScenarioResult<T> {
+fn tolerate_no_node<T>(result: Result<T, Error>) -> ScenarioStepResult<T> {
     match result {
-        Err(Error::Client(error)) if error.is_no_node() => Err(ScenarioFailure::Aborted(error.to_string())),
+        Err(Error::Client(error)) if error.is_no_node() => Err(ScenarioStepError::Aborted(error.to_string())),
         result => Ok(result?),
     }
 }
@@ -166,7 +166,7 @@ fn record_decision(actor: &RecipeScenarioActor, id: &str, decision: &TwoPhaseDec
     actor.journal.record_fact(DECIDED, format!("{id} {decision}"));
 }
 
-async fn unfinished(actor: &RecipeScenarioActor) -> ScenarioResult<Vec<UnfinishedTwoPhaseTxn>> {
+async fn unfinished(actor: &RecipeScenarioActor) -> ScenarioStepResult<Vec<UnfinishedTwoPhaseTxn>> {
     let list = transactions(actor).unfinished().await?;
     for UnfinishedTwoPhaseTxn { id, decision, .. } in &list {
         if let Some(decision) = decision {
@@ -177,7 +177,7 @@ async fn unfinished(actor: &RecipeScenarioActor) -> ScenarioResult<Vec<Unfinishe
 }
 
 /// Aborts the transaction or waits for its decision, and then waits until it is finished. Both waits have a time limit.
-async fn coordinate(actor: &RecipeScenarioActor, coordinator: TwoPhaseCoordinator) -> ScenarioResult {
+async fn coordinate(actor: &RecipeScenarioActor, coordinator: TwoPhaseCoordinator) -> ScenarioStepResult {
     let decide = async {
         tolerate_no_node(if actor.one_in(6) {
             coordinator.abort("by choice").await
@@ -190,14 +190,14 @@ async fn coordinate(actor: &RecipeScenarioActor, coordinator: TwoPhaseCoordinato
 }
 
 /// Takes over as the coordinator and waits until the transaction is finished.
-async fn decide(actor: &RecipeScenarioActor, id: &str) -> ScenarioResult {
+async fn decide(actor: &RecipeScenarioActor, id: &str) -> ScenarioStepResult {
     let coordinator = tolerate_no_node(transactions(actor).resume(id).await)?;
     record_decision(actor, id, &tolerate_no_node(coordinator.decision().await)?);
     tolerate_no_node(coordinator.finished().await)
 }
 
 /// Votes and acknowledges as every participant of the transaction.
-async fn act_as_participants(actor: &RecipeScenarioActor, transaction: &UnfinishedTwoPhaseTxn) -> ScenarioResult {
+async fn act_as_participants(actor: &RecipeScenarioActor, transaction: &UnfinishedTwoPhaseTxn) -> ScenarioStepResult {
     let participants = transaction.participants.iter().map(|name| async move {
         let participant = open_participant(actor, &transaction.id, name).await?;
         vote(actor, &participant).await?;
@@ -208,7 +208,11 @@ async fn act_as_participants(actor: &RecipeScenarioActor, transaction: &Unfinish
 
 /// Opens a participant's handle. If its earlier vote was counted, checks that the handle finds that vote, unless the
 /// participant has begun to acknowledge the decision.
-async fn open_participant(actor: &RecipeScenarioActor, id: &str, name: &str) -> ScenarioResult<TwoPhaseParticipant> {
+async fn open_participant(
+    actor: &RecipeScenarioActor,
+    id: &str,
+    name: &str,
+) -> ScenarioStepResult<TwoPhaseParticipant> {
     let was_counted = has_reached(actor, "counted", id, name);
     let participant = tolerate_no_node(transactions(actor).participant(id, name).await)?;
     let must_find_vote = was_counted && !has_reached(actor, "acknowledging", id, name);
@@ -216,13 +220,13 @@ async fn open_participant(actor: &RecipeScenarioActor, id: &str, name: &str) -> 
     Ok(participant)
 }
 
-async fn vote(actor: &RecipeScenarioActor, participant: &TwoPhaseParticipant) -> ScenarioResult {
+async fn vote(actor: &RecipeScenarioActor, participant: &TwoPhaseParticipant) -> ScenarioStepResult {
     let (id, name) = (participant.id(), participant.name());
     let result = participant.vote(vote_of(id, name), name).await;
     // Another actor may have acted as the same participant and acknowledged in the meantime.
     let is_acknowledged = has_reached(actor, "acknowledging", id, name);
     if is_acknowledged && matches!(&result, Err(Error::Client(error)) if error.is_bad_version()) {
-        return Err(ScenarioFailure::Aborted("the site has already acknowledged".to_owned()));
+        return Err(ScenarioStepError::Aborted("the site has already acknowledged".to_owned()));
     }
     match tolerate_no_node(result)? {
         TwoPhaseVoteOutcome::Counted => {
@@ -239,7 +243,7 @@ async fn vote(actor: &RecipeScenarioActor, participant: &TwoPhaseParticipant) ->
 }
 
 /// Waits for the decision and acknowledges it.
-async fn acknowledge(actor: &RecipeScenarioActor, participant: &TwoPhaseParticipant) -> ScenarioResult {
+async fn acknowledge(actor: &RecipeScenarioActor, participant: &TwoPhaseParticipant) -> ScenarioStepResult {
     let (id, name) = (participant.id(), participant.name());
     let result = participant.decision().await;
     if matches!(&result, Err(Error::Client(error)) if error.is_no_node()) {

@@ -19,11 +19,11 @@ impl RecipeScenario for OptimisticTxnScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         actor.concurrently(|_| transfer(actor)).await
     }
 
-    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let mut total = 0;
         for account in ACCOUNTS {
             total += match actor.client.get_data(account).await {
@@ -39,7 +39,7 @@ impl RecipeScenario for OptimisticTxnScenario {
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         check_exactly_once(history, NAME, &commits.values(LAST, decimal)?)
     }
 
@@ -53,7 +53,7 @@ impl RecipeScenario for OptimisticTxnScenario {
 }
 
 /// Runs one transfer. Records the id of the preceding transaction as the call's result, which must be unique.
-async fn transfer(actor: &RecipeScenarioActor) -> ScenarioResult {
+async fn transfer(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     let (transactions, id) = (OptimisticTxnRunner::new().on(&actor.client), actor.journal.id());
     let (from, amount) = (actor.random_below(ACCOUNTS.len()), 1 + actor.random_below(9) as i64);
     let to = (from + 1 + actor.random_below(ACCOUNTS.len() - 1)) % ACCOUNTS.len();
@@ -75,7 +75,7 @@ async fn transfer(actor: &RecipeScenarioActor) -> ScenarioResult {
         }
     };
     let read = actor.record_or_cancel(NAME, (id, 0), transfer, |read| read.map(|(_, previous)| previous)).await?;
-    let (balances, _) = read.ok_or_else(|| ScenarioFailure::Aborted("too many conflicts".to_owned()))?;
+    let (balances, _) = read.ok_or_else(|| ScenarioStepError::Aborted("too many conflicts".to_owned()))?;
     ensure!(balances.iter().sum::<i64>() == 0, "the balances {balances:?} do not add up to 0");
     Ok(())
 }

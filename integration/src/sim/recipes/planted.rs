@@ -6,7 +6,7 @@ use menagerie_core::wire::CreateMode;
 
 use crate::scenarios::actor::RecipeScenarioActor;
 use crate::scenarios::check::{RecipeHistory, RecipeViolation, holders};
-use crate::scenarios::failure::{ScenarioFailure, ScenarioResult};
+use crate::scenarios::failure::{ScenarioStepError, ScenarioStepResult};
 use crate::scenarios::history::RecipeHistoryEvent;
 use crate::scenarios::scenario::RecipeScenario;
 use crate::sim::service;
@@ -44,9 +44,10 @@ impl RecipeScenario for BuggyLockScenario {
         "lock"
     }
 
-    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioStepResult {
         let (client, journal, id) = (&actor.client.bind_session(), &actor.journal, actor.journal.id());
-        let (path, token) = self.acquire(client).await.map_err(|error| ScenarioFailure::Aborted(error.to_string()))?;
+        let (path, token) =
+            self.acquire(client).await.map_err(|error| ScenarioStepError::Aborted(error.to_string()))?;
         journal.record("lock", RecipeHistoryEvent::Held { id, token, share: 1, until: i64::MAX });
         journal.record("lock", RecipeHistoryEvent::Session { id, session: client.session_id() });
         actor.idle(300).await;

@@ -21,7 +21,7 @@ use super::transport::{SimClientNetwork, SimClientStreamState};
 use crate::scenarios::actor::{FAULTS_OVER, POLL_INTERVAL, RecipeScenarioActor};
 use crate::scenarios::check::RecipeHistory;
 use crate::scenarios::check::commits::SimCommittedState;
-use crate::scenarios::failure::{ScenarioResult, require, tolerate};
+use crate::scenarios::failure::{ScenarioStepResult, require, tolerate};
 use crate::scenarios::history::{RecipeHistoryLine, RecipeHistoryRecorder, SESSION_ENDED};
 use crate::scenarios::recipes;
 use crate::scenarios::scenario::DynRecipeScenario;
@@ -249,7 +249,7 @@ impl RecipeSimRun {
         Ok(RecipeSimReport { committed, epochs, expired, lost_messages, done, trace_hash })
     }
 
-    fn or_violation<T>(&self, outcome: ScenarioResult<T>) -> Result<T, SimViolation> {
+    fn or_violation<T>(&self, outcome: ScenarioStepResult<T>) -> Result<T, SimViolation> {
         outcome.or_else(|failure| violated(self.now_ms(), RECIPE_INVARIANT, failure.to_string()))
     }
 
@@ -299,7 +299,7 @@ async fn run_actor(
     scenario: Arc<dyn DynRecipeScenario>,
     mut actor: RecipeScenarioActor,
     builder: ClientBuilder,
-) -> ScenarioResult<RecipeScenarioActor> {
+) -> ScenarioStepResult<RecipeScenarioActor> {
     let required = scenario.required_paths(actor.actors);
     while tolerate(actor.create_all(&required).await)?.is_none() {
         prepare_step(&mut actor, &builder).await?;
@@ -315,7 +315,7 @@ async fn run_actor(
     Ok(actor)
 }
 
-async fn finish(scenario: &dyn DynRecipeScenario, actor: &mut RecipeScenarioActor) -> ScenarioResult {
+async fn finish(scenario: &dyn DynRecipeScenario, actor: &mut RecipeScenarioActor) -> ScenarioStepResult {
     while tolerate(actor.client.sync("/").await)?.is_none() || tolerate(scenario.finish_boxed(actor).await)?.is_none() {
         actor.idle(100).await;
     }
@@ -323,7 +323,7 @@ async fn finish(scenario: &dyn DynRecipeScenario, actor: &mut RecipeScenarioActo
 }
 
 /// Sleeps for a random time, and starts a new client if the last step closed the actor's, as a restart would.
-async fn prepare_step(actor: &mut RecipeScenarioActor, builder: &ClientBuilder) -> ScenarioResult {
+async fn prepare_step(actor: &mut RecipeScenarioActor, builder: &ClientBuilder) -> ScenarioStepResult {
     actor.idle(100).await;
     if actor.client.has_ended() {
         actor.client = require(builder.clone().connect_lazily())?;

@@ -16,7 +16,7 @@ use super::options::ServerSimBug;
 use super::oracle::violated;
 use super::txns::{last_config, replay_log};
 use super::{ServerSimEvent, ServerSimReport, ServerSimState, ServerSimWorld, SimConnectionMessage, SimViolation};
-use crate::sim::disk::EncodedTxn;
+use crate::sim::disk::SimEncodedTxn;
 use crate::sim::nemesis::{self, SimFault};
 use crate::sim::network::SimMemberIndex;
 use crate::sim::world::{SimEvent, SimLinkMessage, SimWorldCallbacks};
@@ -166,7 +166,7 @@ impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
         &mut self,
         link: QuorumLinkId,
         to: SimMemberIndex,
-        snapshot: Vec<EncodedTxn>,
+        snapshot: Vec<SimEncodedTxn>,
     ) -> Option<EnsembleConfig> {
         let members = last_config(&snapshot);
         self.finish_transfer(link, &snapshot);

@@ -8,7 +8,7 @@ use menagerie_core::replica::pipeline::{
     InjectedPipelineBug, LazyTreeReadGuard, PipelineSubmitOutcome, ReplicaToConnectionMessage, RequestPipeline,
     RequestPipelineHost,
 };
-use menagerie_core::replica::read::{self, ReadRequestContext};
+use menagerie_core::replica::read::{self, ReadRequestCaller};
 use menagerie_core::replica::{ConnId, ReplicaClientRequest, ReplyAndWatchEventSink, SharedReplicaState};
 use menagerie_core::state::auth::{AclVerdictCache, AuthConfig};
 use menagerie_core::wire::jute::{Decode, Encode};
@@ -68,8 +68,8 @@ struct SimPipelineHost {
 impl RequestPipelineHost for SimPipelineHost {
     type Tag = ();
 
-    fn caller(&self) -> ReadRequestContext<'_> {
-        ReadRequestContext { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.auth }
+    fn caller(&self) -> ReadRequestCaller<'_> {
+        ReadRequestCaller { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.auth }
     }
 
     fn ids(&self) -> &Arc<[Id]> {

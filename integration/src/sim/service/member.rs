@@ -15,7 +15,7 @@ use super::host::{SimConnection, SimReplicaOutbox};
 use super::options::{ServerSimBug, ServerSimOptions};
 use super::storage::{CrashRecoveryOutcome, SimMemberDataDir};
 use super::txns::{SimTreeSnapshot, last_config, last_zxid_of, replay_log};
-use crate::sim::disk::EncodedTxn;
+use crate::sim::disk::SimEncodedTxn;
 use crate::sim::world::{self, TICK_MS};
 
 /// Number of transactions that a member keeps in memory for learners. It is small, so that snapshots are common.
@@ -54,13 +54,13 @@ pub struct SimMemberVolatileState {
     /// The replica's messages for its client connections.
     pub sink: SimReplicaOutbox,
     /// All transactions of the member, including the ones that are not durable yet.
-    pub log: Vec<EncodedTxn>,
+    pub log: Vec<SimEncodedTxn>,
     /// Length of the prefix of `log` that the oracle has checked.
     pub verified: usize,
     /// Snapshots that have been received and not yet installed.
-    pub received_snapshots: BTreeMap<QuorumLinkId, Vec<EncodedTxn>>,
+    pub received_snapshots: BTreeMap<QuorumLinkId, Vec<SimEncodedTxn>>,
     /// Pending state rebuilds: the log to replay, by the sequence number of the write that it reflects.
-    pub pending_rebuilds: BTreeMap<DiskWriteSeq, Vec<EncodedTxn>>,
+    pub pending_rebuilds: BTreeMap<DiskWriteSeq, Vec<SimEncodedTxn>>,
     /// The open client connections.
     pub connections: BTreeMap<ConnId, SimConnection>,
     /// The sessions that were active since the last report to the replica, each with its last activity in monotonic
@@ -268,7 +268,7 @@ impl ServerSimMember {
 
 impl SimMemberVolatileState {
     /// Returns the transactions that have been applied to the tree.
-    pub fn applied(&self) -> &[EncodedTxn] {
+    pub fn applied(&self) -> &[SimEncodedTxn] {
         let last = self.shared.tree().last_zxid();
         &self.log[..self.log.partition_point(|(zxid, _)| *zxid <= last)]
     }

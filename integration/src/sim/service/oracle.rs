@@ -14,7 +14,7 @@ use menagerie_core::zab::{QuorumVerifier, ZabRole};
 use super::SimViolation;
 use super::member::ServerSimMember;
 use super::txns::{config_of, last_zxid_of};
-use crate::sim::disk::EncodedTxn;
+use crate::sim::disk::SimEncodedTxn;
 use crate::sim::network::SimMemberIndex;
 use crate::sim::violation::SimCommitChecker;
 pub use crate::sim::violation::violated;
@@ -166,7 +166,7 @@ impl ServerSimOracle {
         at_ms: u64,
         members: &[ServerSimMember],
         at: SimMemberIndex,
-        txn: &EncodedTxn,
+        txn: &SimEncodedTxn,
     ) -> Result<(), SimViolation> {
         let (zxid, payload) = txn;
         let is_durable_on = |id| members.iter().any(|member| member.id == id && member.disk.is_durable(txn));

@@ -22,7 +22,7 @@ use super::file_damage::{self, FileDamageKind};
 use super::options::{ServerSimBug, ServerSimOptions};
 use super::txns::{last_zxid_of, replay_log};
 use crate::TestResult;
-use crate::sim::disk::{EncodedTxn, RecoveredEpochsAndZxid};
+use crate::sim::disk::{RecoveredEpochsAndZxid, SimEncodedTxn};
 
 const DIR: &str = "/data/version-2";
 /// The log directory of the members that have a separate one.
@@ -142,7 +142,7 @@ impl SimMemberDataDir {
     /// occasionally, and only if `may_fail` is true.
     pub fn sync(
         &mut self,
-        writes: &[(ZabDiskWrite, Vec<EncodedTxn>)],
+        writes: &[(ZabDiskWrite, Vec<SimEncodedTxn>)],
         shared: &SharedReplicaState,
         may_snapshot: bool,
         may_fail: bool,
@@ -165,7 +165,7 @@ impl SimMemberDataDir {
 
     /// Reloads the files, and checks that they hold the state that results from the transactions in `state`. Returns
     /// false if the member finds damaged files and must stop.
-    pub fn check(&mut self, state: &[EncodedTxn]) -> Result<bool, String> {
+    pub fn check(&mut self, state: &[SimEncodedTxn]) -> Result<bool, String> {
         match self.store.as_mut().ok_or("the store is closed")?.reload() {
             Ok(recovered) => self.check_recovered(&recovered, state).map(|()| true),
             Err(error) => self.on_error(&error),
@@ -174,7 +174,7 @@ impl SimMemberDataDir {
 
     /// Checks that recovery produced the state that results from the transactions in `state`, and that it had no
     /// warnings unless files are damaged.
-    pub fn check_recovered(&self, recovered: &RecoveredData, state: &[EncodedTxn]) -> Result<(), String> {
+    pub fn check_recovered(&self, recovered: &RecoveredData, state: &[SimEncodedTxn]) -> Result<(), String> {
         let (tree, sessions) = replay_log(state, None);
         let is_same = (recovered.last_zxid, recovered.tree.digest(), &recovered.sessions)
             == (last_zxid_of(state), tree.digest(), &sessions);
@@ -191,7 +191,7 @@ impl SimMemberDataDir {
     /// Simulates a process crash or power loss during `writes`, followed by `damage`.
     pub fn crash(
         &mut self,
-        writes: &[(ZabDiskWrite, Vec<EncodedTxn>)],
+        writes: &[(ZabDiskWrite, Vec<SimEncodedTxn>)],
         shared: Option<&SharedReplicaState>,
         damage: Option<FileDamageKind>,
     ) -> Result<CrashRecoveryOutcome, String> {
@@ -295,7 +295,7 @@ impl SimMemberDataDir {
 
     fn perform_writes(
         &mut self,
-        writes: &[(ZabDiskWrite, Vec<EncodedTxn>)],
+        writes: &[(ZabDiskWrite, Vec<SimEncodedTxn>)],
         shared: &SharedReplicaState,
     ) -> Result<(), Error> {
         for (write, state) in writes {
@@ -332,7 +332,7 @@ impl SimMemberDataDir {
         Ok(())
     }
 
-    fn receive_snapshot(&mut self, zxid: Zxid, state: &[EncodedTxn]) -> Result<storage::ReceivedSnapshot, Error> {
+    fn receive_snapshot(&mut self, zxid: Zxid, state: &[SimEncodedTxn]) -> Result<storage::ReceivedSnapshot, Error> {
         let (tree, sessions) = replay_log(state, None);
         let mut image = Vec::new();
         snapshot::write_stream(&mut image, SnapshotCursor::new(&tree), &sessions, |visit| visit(&tree))?;

@@ -16,7 +16,7 @@ use super::options::ServerSimBug;
 use super::oracle::violated;
 use super::txns::SimTreeSnapshot;
 use super::{ServerSimEvent, ServerSimWorld, SimViolation};
-use crate::sim::disk::EncodedTxn;
+use crate::sim::disk::SimEncodedTxn;
 use crate::sim::network::SimMemberIndex;
 use crate::sim::world::{SimEvent, SimLinkMessage};
 
@@ -114,7 +114,7 @@ impl ServerSimWorld {
 
     /// Reads the sender's tree as the snapshot arrives, so that the image has the changes made during the transfer. If
     /// the sender is down or has replaced its tree, there is no image, and the learner replays `txns` instead.
-    pub(super) fn finish_transfer(&mut self, link: QuorumLinkId, txns: &[EncodedTxn]) {
+    pub(super) fn finish_transfer(&mut self, link: QuorumLinkId, txns: &[SimEncodedTxn]) {
         if let Some((from, cursor, sessions)) = self.model.trees.sending.remove(&link)
             && let Some(running) = &self.members[from].running
             && let Some(image) = SimTreeSnapshot::new(&running.shared.tree(), Some(cursor), &sessions, txns.to_vec())

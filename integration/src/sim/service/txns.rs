@@ -11,12 +11,12 @@ use menagerie_core::wire::txn::{Txn, TxnRecord};
 use menagerie_core::wire::{ErrorCode, Zxid};
 
 use super::options::ServerSimBug;
-use crate::sim::disk::EncodedTxn;
+use crate::sim::disk::SimEncodedTxn;
 
 /// A serialized tree, which may be fuzzy or corrupt, and the transactions that it is supposed to reflect.
 #[derive(Debug)]
 pub struct SimTreeSnapshot {
-    txns: Vec<EncodedTxn>,
+    txns: Vec<SimEncodedTxn>,
     bytes: Vec<u8>,
 }
 
@@ -27,7 +27,7 @@ impl SimTreeSnapshot {
         tree: &DataTree,
         cursor: Option<SnapshotCursor>,
         sessions: &BTreeMap<i64, i32>,
-        txns: Vec<EncodedTxn>,
+        txns: Vec<SimEncodedTxn>,
     ) -> Option<Self> {
         let (mut bytes, cursor) = (Vec::new(), cursor.unwrap_or_else(|| SnapshotCursor::new(tree)));
         snapshot::write_stream(&mut bytes, cursor, sessions, |visit| visit(tree)).ok()?;
@@ -35,7 +35,7 @@ impl SimTreeSnapshot {
     }
 
     /// Loads the snapshot and replays the rest of `log`. Returns `None` if `log` does not continue the snapshot.
-    pub fn rebuild(&self, log: &[EncodedTxn]) -> Option<(DataTree, BTreeMap<i64, i32>)> {
+    pub fn rebuild(&self, log: &[SimEncodedTxn]) -> Option<(DataTree, BTreeMap<i64, i32>)> {
         let rest = log.strip_prefix(self.txns.as_slice())?;
         let image = snapshot::read_stream(self.bytes.as_slice(), last_zxid_of(&self.txns), DEFAULT_MAX_ENTRY_BYTES, 0);
         image.ok().map(|image| replay_onto((image.tree, image.sessions), rest, None))
@@ -43,13 +43,13 @@ impl SimTreeSnapshot {
 }
 
 /// Replays `log`, and returns the resulting tree and sessions. Some planted bugs make the result wrong.
-pub fn replay_log(log: &[EncodedTxn], planted_bug: Option<ServerSimBug>) -> (DataTree, BTreeMap<i64, i32>) {
+pub fn replay_log(log: &[SimEncodedTxn], planted_bug: Option<ServerSimBug>) -> (DataTree, BTreeMap<i64, i32>) {
     replay_onto((DataTree::new(), BTreeMap::new()), log, planted_bug)
 }
 
 fn replay_onto(
     (mut tree, mut sessions): (DataTree, BTreeMap<i64, i32>),
-    log: &[EncodedTxn],
+    log: &[SimEncodedTxn],
     planted_bug: Option<ServerSimBug>,
 ) -> (DataTree, BTreeMap<i64, i32>) {
     for (_, payload) in log {
@@ -73,16 +73,16 @@ fn replay_onto(
 }
 
 /// Returns the ensemble of the last reconfiguration in `log`.
-pub fn last_config(log: &[EncodedTxn]) -> Option<EnsembleConfig> {
+pub fn last_config(log: &[SimEncodedTxn]) -> Option<EnsembleConfig> {
     log.iter().rev().find_map(config_of)
 }
 
 /// Returns the new ensemble, with the zxid as its version, if the transaction is a reconfiguration.
-pub fn config_of((zxid, payload): &EncodedTxn) -> Option<EnsembleConfig> {
+pub fn config_of((zxid, payload): &SimEncodedTxn) -> Option<EnsembleConfig> {
     Some(EnsembleConfig { version: zxid.0, ..replica::decode_reconfig(payload)? })
 }
 
 /// Returns the last zxid in `log`, or zero if it is empty.
-pub fn last_zxid_of(log: &[EncodedTxn]) -> Zxid {
+pub fn last_zxid_of(log: &[SimEncodedTxn]) -> Zxid {
     log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid)
 }

@@ -181,7 +181,7 @@ mod long_runs {
 type CountLockOrLeaderHandoversFn = fn(&[InteropJournalLine]) -> (usize, usize);
 
 /// A finished contention run: its server and its journal.
-struct CuratorContentionResult {
+struct FinishedCuratorContentionRun {
     /// The server that the test started, if any. Dropping it would stop the server.
     _server: Option<ServerProcess>,
     hosts: String,
@@ -190,7 +190,7 @@ struct CuratorContentionResult {
     config: CuratorContentionConfig,
 }
 
-impl CuratorContentionResult {
+impl FinishedCuratorContentionRun {
     /// Checks that every set of simultaneous holders satisfies the predicate, and that the planned kills took place.
     fn check_holders(&self, is_allowed: impl Fn(&[InteropResourceHolder]) -> bool) -> TestResult {
         let died_holding = invariants::check_holders(&self.lines, is_allowed)?;
@@ -212,7 +212,7 @@ async fn contend(
     config: CuratorContentionConfig,
     handovers: CountLockOrLeaderHandoversFn,
     has_settled: fn(&[InteropJournalLine]) -> bool,
-) -> TestResult<Option<CuratorContentionResult>> {
+) -> TestResult<Option<FinishedCuratorContentionRun>> {
     let Some(curator) = CuratorInstall::find()? else { return Ok(None) };
     let (server, hosts) = server().await?;
     let peer = Path::new(env!("CARGO_BIN_EXE_harness"));
@@ -228,7 +228,7 @@ async fn contend(
     }
     peers.wait_until("enough handovers", |lines| handovers(lines).1 >= config.handovers)?;
     peers.wait_until("the journal has settled", has_settled)?;
-    Ok(Some(CuratorContentionResult { _server: server, hosts, lines: peers.finish()?, handovers, config }))
+    Ok(Some(FinishedCuratorContentionRun { _server: server, hosts, lines: peers.finish()?, handovers, config }))
 }
 
 /// Starts a Menagerie server, or creates a fresh chroot on the server in `MENAGERIE_TEST_CONNECT`. Returns the started

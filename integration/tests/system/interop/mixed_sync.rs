@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use menagerie_core::client::{Client, CreateOptions, ReconfigBuilder, Version};
 use menagerie_core::wire::CreateMode;
-use menagerie_integration::harness::ensemble::logs::MergedTxnLog;
+use menagerie_integration::harness::ensemble::logs::MergedEnsembleTxnLog;
 use menagerie_integration::harness::ensemble::{
     MemberProcess, MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder, TestMemberSpec, WAIT_TIMEOUT,
 };
@@ -80,7 +80,7 @@ async fn commits_with_one_follower(layout: &MixedEnsembleLayout) -> TestResult {
     assert_eq!(reader.get_data("/node").await?.1.version, 20, "{}", layout.name());
     assert_eq!(block_in_place(|| ensemble.wait_until_all_serve())?, leader, "{}", layout.name());
     // This check fails if two members' logs disagree about a transaction, or if the zxids have a gap.
-    block_in_place(|| MergedTxnLog::default().finish(&mut ensemble))?;
+    block_in_place(|| MergedEnsembleTxnLog::default().finish(&mut ensemble))?;
     Ok(())
 }
 

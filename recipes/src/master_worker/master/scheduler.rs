@@ -29,7 +29,7 @@ use crate::master_worker::batch::{
     ZnodeReadResult, is_conflict, optional,
 };
 use crate::master_worker::event::{MasterEvent, MasterWorkerEventCallback};
-use crate::master_worker::hidden_children::HiddenChildrenCheck;
+use crate::master_worker::hidden_children::UnreadableChildrenCheckTimer;
 use crate::master_worker::record::{TaskRecord, WorkerRegistrationData};
 use crate::master_worker::transition::{is_finished, is_obsolete, repair_id};
 
@@ -53,7 +53,7 @@ pub(super) struct MasterTaskScheduler<'a> {
     reader: ZnodeBatchReader,
     writer: SizeLimitedMultiWriter,
     needs_listing: bool,
-    hidden_tasks: HiddenChildrenCheck,
+    hidden_tasks: UnreadableChildrenCheckTimer,
     /// The czxid of `/tasks`. If it changes, the directory was recreated, and a known name may belong to a new task.
     tasks_czxid: Option<Zxid>,
     /// The tasks whose last read or write was rejected by an ACL or a quota. The master reads them again at the next
@@ -94,7 +94,7 @@ impl<'a> MasterTaskScheduler<'a> {
             reader: ZnodeBatchReader::new(),
             writer: SizeLimitedMultiWriter::new(),
             needs_listing: true,
-            hidden_tasks: HiddenChildrenCheck::new(),
+            hidden_tasks: UnreadableChildrenCheckTimer::new(),
             tasks_czxid: None,
             deferred: BTreeSet::new(),
             retried: BTreeSet::new(),

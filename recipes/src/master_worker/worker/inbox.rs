@@ -33,7 +33,7 @@ use crate::master_worker::batch::{
     MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader, ZnodeReadResult, optional,
 };
 use crate::master_worker::event::WorkerEvent;
-use crate::master_worker::hidden_children::HiddenChildrenCheck;
+use crate::master_worker::hidden_children::UnreadableChildrenCheckTimer;
 use crate::master_worker::paths::{ensure_directory, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRegistrationData, encode_progress};
 use crate::master_worker::transition::{PreparedAssignmentEnd, TaskAssignment, is_finished, is_obsolete};
@@ -55,7 +55,7 @@ pub(super) struct WorkerInboxLoop<'a> {
     marked_czxid: Option<Zxid>,
     watch: Option<PersistentWatch>,
     needs_listing: bool,
-    hidden_assignments: HiddenChildrenCheck,
+    hidden_assignments: UnreadableChildrenCheckTimer,
     entries: BTreeMap<String, AssignmentInboxEntry>,
     /// The tasks whose assignment must be read.
     stale: BTreeSet<String>,
@@ -79,10 +79,10 @@ pub(super) struct WorkerInboxLoop<'a> {
 /// An assignment in the inbox.
 struct AssignmentInboxEntry {
     czxid: Zxid,
-    phase: TaskAssignmentPhase,
+    phase: WorkerAssignmentPhase,
 }
 
-enum TaskAssignmentPhase {
+enum WorkerAssignmentPhase {
     /// The handler is running or waiting for a slot.
     Active(ActiveTaskAttempt),
     Ending(Box<PreparedAssignmentEnd>),
@@ -106,14 +106,14 @@ impl Drop for ActiveTaskAttempt {
 impl AssignmentInboxEntry {
     fn pending_ops(&self) -> Option<&[MasterWorkerMultiOp]> {
         match &self.phase {
-            TaskAssignmentPhase::Active(active) => active.progress.as_deref(),
-            TaskAssignmentPhase::Ending(transition) => Some(transition.ops()),
+            WorkerAssignmentPhase::Active(active) => active.progress.as_deref(),
+            WorkerAssignmentPhase::Ending(transition) => Some(transition.ops()),
         }
     }
 
     /// Returns `true` if the entry has an attempt whose outcome is not stored yet.
     fn has_work(&self) -> bool {
-        !matches!(&self.phase, TaskAssignmentPhase::Ending(transition) if !transition.ends_attempt())
+        !matches!(&self.phase, WorkerAssignmentPhase::Ending(transition) if !transition.ends_attempt())
     }
 }
 
@@ -186,7 +186,7 @@ impl<'a> WorkerInboxLoop<'a> {
             marked_czxid: None,
             watch: None,
             needs_listing: true,
-            hidden_assignments: HiddenChildrenCheck::new(),
+            hidden_assignments: UnreadableChildrenCheckTimer::new(),
             entries: BTreeMap::new(),
             stale: BTreeSet::new(),
             deferred: BTreeSet::new(),
@@ -232,8 +232,8 @@ impl<'a> WorkerInboxLoop<'a> {
             self.backoff = Backoff::new();
         }
         let has_progress = |entry: &AssignmentInboxEntry| match &entry.phase {
-            TaskAssignmentPhase::Active(active) => active.attempt.has_progress(),
-            TaskAssignmentPhase::Ending(_) => false,
+            WorkerAssignmentPhase::Active(active) => active.attempt.has_progress(),
+            WorkerAssignmentPhase::Ending(_) => false,
         };
         let progress_due = self.entries.values().any(has_progress).then_some(self.next_progress);
         let deadline = progress_due.into_iter().chain(self.retry_at).fold(self.hidden_assignments.due, Instant::min);
@@ -327,7 +327,7 @@ impl<'a> WorkerInboxLoop<'a> {
         self.drop_entry(task);
         let (worker, task) = (self.worker.name.clone(), task.to_owned());
         let Some((record, stat)) = unfinished else {
-            let phase = TaskAssignmentPhase::Ending(Box::new(PreparedAssignmentEnd::unassign(
+            let phase = WorkerAssignmentPhase::Ending(Box::new(PreparedAssignmentEnd::unassign(
                 &self.registration.paths,
                 &worker,
                 &task,
@@ -359,7 +359,7 @@ impl<'a> WorkerInboxLoop<'a> {
             if self.is_registration_deferred {
                 self.deferred.insert(task.clone());
             }
-            let phase = TaskAssignmentPhase::Ending(Box::new(assignment.hand_back(&self.registration.paths)));
+            let phase = WorkerAssignmentPhase::Ending(Box::new(assignment.hand_back(&self.registration.paths)));
             self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
             return;
         };
@@ -380,7 +380,7 @@ impl<'a> WorkerInboxLoop<'a> {
             }
         });
         self.handler_tasks.insert(handler.id(), task.clone());
-        let phase = TaskAssignmentPhase::Active(ActiveTaskAttempt { attempt, handler, progress: None });
+        let phase = WorkerAssignmentPhase::Active(ActiveTaskAttempt { attempt, handler, progress: None });
         self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
     }
 
@@ -399,7 +399,7 @@ impl<'a> WorkerInboxLoop<'a> {
             return;
         }
         for (task, entry) in &mut self.entries {
-            if let TaskAssignmentPhase::Active(active) = &mut entry.phase
+            if let WorkerAssignmentPhase::Active(active) = &mut entry.phase
                 && let Some(fraction) = active.attempt.take_progress()
             {
                 let ops = [
@@ -422,11 +422,11 @@ impl<'a> WorkerInboxLoop<'a> {
         if let Some(task) = self.handler_tasks.remove(&id)
             && let Some(result) = result
             && let Some(entry) = self.entries.get_mut(&task)
-            && let TaskAssignmentPhase::Active(active) = &entry.phase
+            && let WorkerAssignmentPhase::Active(active) = &entry.phase
             && active.handler.id() == id
         {
             let transition = active.attempt.assignment.clone().complete(&self.registration.paths, result);
-            entry.phase = TaskAssignmentPhase::Ending(Box::new(transition));
+            entry.phase = WorkerAssignmentPhase::Ending(Box::new(transition));
         }
     }
 
@@ -441,7 +441,7 @@ impl<'a> WorkerInboxLoop<'a> {
         }
         let mut attempts: Vec<(Zxid, &TaskAttempt)> = Vec::new();
         for entry in self.entries.values() {
-            if let TaskAssignmentPhase::Active(active) = &entry.phase {
+            if let WorkerAssignmentPhase::Active(active) = &entry.phase {
                 attempts.push((entry.czxid, &*active.attempt));
             }
         }
@@ -455,11 +455,11 @@ impl<'a> WorkerInboxLoop<'a> {
     /// Cancels the active attempts that `select` accepts, and queues their hand-back.
     fn hand_back(&mut self, select: impl Fn(&TaskAttempt) -> bool) {
         for entry in self.entries.values_mut() {
-            if let TaskAssignmentPhase::Active(active) = &entry.phase
+            if let WorkerAssignmentPhase::Active(active) = &entry.phase
                 && select(&active.attempt)
             {
                 let transition = active.attempt.assignment.clone().hand_back(&self.registration.paths);
-                entry.phase = TaskAssignmentPhase::Ending(Box::new(transition));
+                entry.phase = WorkerAssignmentPhase::Ending(Box::new(transition));
             }
         }
     }
@@ -470,7 +470,7 @@ impl<'a> WorkerInboxLoop<'a> {
         if *self.abandoned.borrow() == 0 {
             return;
         }
-        let is_active = |entry: &AssignmentInboxEntry| matches!(entry.phase, TaskAssignmentPhase::Active(_));
+        let is_active = |entry: &AssignmentInboxEntry| matches!(entry.phase, WorkerAssignmentPhase::Active(_));
         let newest = self.entries.values().filter_map(|entry| is_active(entry).then_some(entry.czxid)).max();
         if newest > self.marked_czxid {
             let (client, path) = (&self.registration.client, &self.path);
@@ -500,7 +500,7 @@ impl<'a> WorkerInboxLoop<'a> {
             return Ok(false);
         }
         // Progress goes last. It is reported again and again, so it could otherwise fill every multi.
-        pending.sort_by_key(|(_, entry, _)| matches!(entry.phase, TaskAssignmentPhase::Active(_)));
+        pending.sort_by_key(|(_, entry, _)| matches!(entry.phase, WorkerAssignmentPhase::Active(_)));
         let batch = self.writer.fit(pending.iter().map(|(_, _, ops)| *ops));
         let mut tasks: Vec<String> = pending.iter().take(batch.len()).map(|(task, ..)| (*task).clone()).collect();
         match self.writer.commit(client, &prefix, &batch).await? {
@@ -534,8 +534,8 @@ impl<'a> WorkerInboxLoop<'a> {
             }
             MasterWorkerMultiOutcome::TooLarge(limit) => {
                 match self.entries.get_mut(&tasks[0]).map(|entry| &mut entry.phase) {
-                    Some(TaskAssignmentPhase::Ending(transition)) => transition.shrink(paths, &limit),
-                    Some(TaskAssignmentPhase::Active(active)) => active.progress = None,
+                    Some(WorkerAssignmentPhase::Ending(transition)) => transition.shrink(paths, &limit),
+                    Some(WorkerAssignmentPhase::Active(active)) => active.progress = None,
                     None => {}
                 }
             }
@@ -547,7 +547,7 @@ impl<'a> WorkerInboxLoop<'a> {
     async fn make_room_for_dead_letter(&mut self, task: &str, error: &client::Error) -> bool {
         let (client, paths) = (&self.registration.client, &self.registration.paths);
         match self.entries.get_mut(task).map(|entry| &mut entry.phase) {
-            Some(TaskAssignmentPhase::Ending(transition)) => {
+            Some(WorkerAssignmentPhase::Ending(transition)) => {
                 transition.make_room_for_dead_letter(client, paths, error).await
             }
             _ => false,
@@ -556,8 +556,8 @@ impl<'a> WorkerInboxLoop<'a> {
 
     fn on_committed(&mut self, task: String) {
         match self.entries.get_mut(&task).map(|entry| &mut entry.phase) {
-            Some(TaskAssignmentPhase::Active(active)) => active.progress = None,
-            Some(TaskAssignmentPhase::Ending(transition)) => {
+            Some(WorkerAssignmentPhase::Active(active)) => active.progress = None,
+            Some(WorkerAssignmentPhase::Ending(transition)) => {
                 transition.report();
                 let is_final = transition.is_final();
                 self.entries.remove(&task);

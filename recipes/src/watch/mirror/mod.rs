@@ -23,7 +23,7 @@ use change_log::CacheMirrorChangeLog;
 use updater::ZnodeMirrorUpdater;
 
 pub use events::{CacheEvent, CacheEventStream};
-pub(crate) use scope::{CacheMirrorScope, PathFilter};
+pub(crate) use scope::{CacheMirrorScope, CachePathFilterFn};
 pub use snapshot::{CacheSnapshot, CachedNode};
 
 /// A function that decodes a znode's data.
@@ -31,7 +31,7 @@ pub(crate) type CacheDataDecodeFn<T> = Arc<dyn Fn(&Bytes) -> Result<T, CodecErro
 
 /// An in-memory copy of a subtree. A background task updates it while this handle or any of its [`CacheEventStream`]
 /// streams exists.
-pub(crate) struct TreeMirror<T> {
+pub(crate) struct SubtreeCacheMirror<T> {
     view: watch::Receiver<CacheMirrorState<T>>,
 }
 
@@ -50,13 +50,13 @@ struct CacheMirrorState<T> {
     fatal_error: Option<Error>,
 }
 
-impl<T: Send + Sync + 'static> TreeMirror<T> {
+impl<T: Send + Sync + 'static> SubtreeCacheMirror<T> {
     /// Spawns the updater task with `Client::spawn`. After a session expiry, the task continues in a new session,
     /// unless `client` is bound or single-session.
     pub(crate) fn start(client: &Client, scope: CacheMirrorScope, decode: CacheDataDecodeFn<T>) -> Self {
         let (sender, view) = watch::channel(CacheMirrorState::default());
         client.spawn(ZnodeMirrorUpdater::new(scope, decode, sender).run(client.clone()));
-        TreeMirror { view }
+        SubtreeCacheMirror { view }
     }
 
     /// Waits until the first full read has completed.
@@ -122,10 +122,10 @@ impl<T> CacheMirrorState<T> {
     }
 }
 
-impl<T> fmt::Debug for TreeMirror<T> {
+impl<T> fmt::Debug for SubtreeCacheMirror<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let view = self.view.borrow();
-        f.debug_struct("TreeMirror")
+        f.debug_struct("SubtreeCacheMirror")
             .field("znodes", &view.snapshot.len())
             .field("is_current", &view.is_current)
             .finish_non_exhaustive()

@@ -4,21 +4,21 @@ use std::fmt;
 use std::sync::Arc;
 
 /// A predicate on paths. Returning `false` excludes the znode and its whole subtree.
-pub(crate) type PathFilter = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+pub(crate) type CachePathFilterFn = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 /// The set of mirrored znodes: a root, a maximum depth and an optional filter.
 #[derive(Clone)]
 pub(crate) struct CacheMirrorScope {
     root: Arc<str>,
     max_depth: usize,
-    filter: Option<PathFilter>,
+    filter: Option<CachePathFilterFn>,
     has_root: bool,
     /// See [`CacheMirrorScope::retrying_refused_root`].
     pub(super) retries_refused_root: bool,
 }
 
 impl CacheMirrorScope {
-    pub(crate) fn new(root: &str, max_depth: usize, filter: Option<PathFilter>) -> Self {
+    pub(crate) fn new(root: &str, max_depth: usize, filter: Option<CachePathFilterFn>) -> Self {
         CacheMirrorScope { root: root.into(), max_depth, filter, has_root: true, retries_refused_root: false }
     }
 
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn filter_excludes_the_whole_subtree() {
-        let filter: PathFilter = Arc::new(|path| !path.ends_with("/tmp"));
+        let filter: CachePathFilterFn = Arc::new(|path| !path.ends_with("/tmp"));
         for root in ["/", "/tmp"] {
             let scope = CacheMirrorScope::new(root, usize::MAX, Some(Arc::clone(&filter)));
             let below = |name: &str| menagerie_core::wire::path::join(root, name);
@@ -134,7 +134,7 @@ mod tests {
     /// Regression test: a cache of `/` applied its filter to the root, and so ignored the root's changes.
     #[test]
     fn filter_is_not_applied_to_a_root_of_slash() {
-        let filter: PathFilter = Arc::new(|path| path.starts_with("/app"));
+        let filter: CachePathFilterFn = Arc::new(|path| path.starts_with("/app"));
         let scope = CacheMirrorScope::new("/", usize::MAX, Some(filter));
         assert!(scope.covers("/") && scope.covers("/app") && !scope.covers("/other"));
     }

@@ -1,6 +1,6 @@
 //! Definitions of the administrative commands: quotas and ensemble membership.
 
-use super::super::args::{FlagSpec, ParsedArgs};
+use super::super::args::{FlagSpec, ParsedShellArgs};
 use super::super::command::{ReconfigArgs, ShellCommand};
 use super::super::quota::{QuotaLimitField, QuotaLimitUpdates};
 use super::{JSON, ShellCommandSpec};
@@ -98,7 +98,7 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
     },
 ];
 
-fn limits(args: &ParsedArgs) -> Result<QuotaLimitUpdates, String> {
+fn limits(args: &ParsedShellArgs) -> Result<QuotaLimitUpdates, String> {
     let mut limits = QuotaLimitUpdates::default();
     for limit in QuotaLimitField::ALL {
         let flag = limit.flag();
@@ -111,7 +111,7 @@ fn limits(args: &ParsedArgs) -> Result<QuotaLimitUpdates, String> {
     Ok(limits)
 }
 
-fn reconfig(args: &ParsedArgs) -> Result<ReconfigArgs, String> {
+fn reconfig(args: &ParsedShellArgs) -> Result<ReconfigArgs, String> {
     // The server skips empty entries, so an unset variable in `-members "$A,$B,$C"` would remove a member.
     for flag in ["members", "add", "remove"] {
         if args.text(flag).is_some_and(|list| list.split(',').any(|entry| entry.trim().is_empty())) {

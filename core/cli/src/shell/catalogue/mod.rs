@@ -9,7 +9,7 @@ mod subtrees;
 mod watches;
 mod znodes;
 
-use super::args::{FlagSpec, ParsedArgs};
+use super::args::{FlagSpec, ParsedShellArgs};
 use super::command::ShellCommand;
 
 /// The syntax, help text and parser of one command.
@@ -22,7 +22,7 @@ pub(super) struct ShellCommandSpec {
     pub(super) summary: &'static str,
     /// Extra lines that `help <command>` prints below the flags.
     pub(super) notes: &'static str,
-    pub(super) parse: fn(&mut ParsedArgs) -> Result<ShellCommand, String>,
+    pub(super) parse: fn(&mut ParsedShellArgs) -> Result<ShellCommand, String>,
 }
 
 impl ShellCommandSpec {

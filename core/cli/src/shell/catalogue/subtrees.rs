@@ -1,6 +1,6 @@
 //! Definitions of the commands that operate on a whole subtree.
 
-use super::super::args::{FlagSpec, ParsedArgs};
+use super::super::args::{FlagSpec, ParsedShellArgs};
 use super::super::command::{ExportArgs, ImportArgs, ShellCommand, ShellDiffArgs};
 use super::super::find::FindFilter;
 use super::{JSON, ShellCommandSpec};
@@ -134,7 +134,7 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
     },
 ];
 
-fn import(args: &mut ParsedArgs) -> Result<ImportArgs, String> {
+fn import(args: &mut ParsedShellArgs) -> Result<ImportArgs, String> {
     let file = args.require("the export file")?;
     let to = if args.is_empty() { None } else { Some(args.path(false)?) };
     Ok(ImportArgs {

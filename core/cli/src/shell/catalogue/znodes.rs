@@ -5,7 +5,7 @@ use std::time::Duration;
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, acl};
 
-use super::super::args::{FlagSpec, ParsedArgs};
+use super::super::args::{FlagSpec, ParsedShellArgs};
 use super::super::command::{ShellCommand, ZnodeDataFormat};
 use super::{BASE64, IF_ACL_VERSION, IF_VERSION, JSON, STAT, ShellCommandSpec};
 
@@ -179,7 +179,7 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
     },
 ];
 
-fn create(args: &mut ParsedArgs) -> Result<ShellCommand, String> {
+fn create(args: &mut ParsedShellArgs) -> Result<ShellCommand, String> {
     let ttl = args.value::<u64>("t", "a number of milliseconds")?;
     let (sequential, ephemeral, container) = (args.has("s"), args.has("e"), args.has("c"));
     let mode = match (sequential, ephemeral, container, ttl) {
@@ -201,7 +201,7 @@ fn create(args: &mut ParsedArgs) -> Result<ShellCommand, String> {
     Ok(ShellCommand::Create { path, data, mode, ttl: ttl.map(Duration::from_millis), acl })
 }
 
-fn version(args: &ParsedArgs) -> Result<Version, String> {
+fn version(args: &ParsedShellArgs) -> Result<Version, String> {
     Ok(args.value::<i32>("v", "a version")?.map_or(Version::Any, Version::from))
 }
 
@@ -214,7 +214,7 @@ fn data(text: &str, base64: bool) -> Result<Vec<u8>, String> {
 }
 
 /// Consumes the trailing `watch` argument of ZooKeeper 3.4's deprecated syntax, and returns whether it was present.
-fn take_legacy_watch_arg(args: &mut ParsedArgs, old: &str, new: &str) -> bool {
+fn take_legacy_watch_arg(args: &mut ParsedShellArgs, old: &str, new: &str) -> bool {
     let word = args.next_if(|word| ["watch", "true", "1"].contains(&word));
     if word.is_some() {
         warn_deprecated(args, old, new);
@@ -222,6 +222,6 @@ fn take_legacy_watch_arg(args: &mut ParsedArgs, old: &str, new: &str) -> bool {
     word.is_some()
 }
 
-fn warn_deprecated(args: &mut ParsedArgs, old: &str, new: &str) {
+fn warn_deprecated(args: &mut ParsedShellArgs, old: &str, new: &str) {
     args.add_warning(format!("'{old}' has been deprecated. Please use '{new}' instead."));
 }

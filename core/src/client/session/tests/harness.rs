@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::super::{ClientConnectionPhase, ClientSessionStateMachine, SessionConfig, SessionOutput};
+use super::super::{ClientSessionStateMachine, ClientSideConnectionPhase, SessionConfig, SessionOutput};
 use crate::client::error::ClientErrorCause;
 use crate::client::event::{WatchedEvent, WatchedEventKind};
 use crate::client::net::four_letter::SrvrServingState;
@@ -217,7 +217,7 @@ impl ClientSessionHarness {
     /// Fails the open connection, or the latest connection attempt, with this error.
     pub(super) fn fail_connection_with(&mut self, kind: io::ErrorKind) {
         let host = self.session.host.clone().unwrap();
-        if matches!(self.session.connection_state, ClientConnectionPhase::Connecting { .. }) {
+        if matches!(self.session.connection_state, ClientSideConnectionPhase::Connecting { .. }) {
             self.session.on_connect_failed(self.now, &host, &kind.into());
         } else {
             self.session.on_disconnected(self.now, &kind.into());

@@ -18,7 +18,7 @@ use serde_json::json;
 use super::access;
 use super::output::{AdminError, block_on, blocking, success};
 use super::transfers::{
-    BackupRestoreTempDir, BackupTransferLock, RestoreStepGuard, failed_at, parameter, require_space,
+    BackupRestoreTempDir, BackupTransferLock, RestoreStepLockGuard, failed_at, parameter, require_space,
 };
 use crate::server::admin::request::{HttpConnectionInfo, HttpRequest};
 use crate::server::admin::response::HttpResponse;
@@ -62,7 +62,7 @@ fn admit(
     context: &ServerContext,
     transfers: &BackupTransferLock,
     request: &HttpRequest,
-) -> Result<Option<(RestoreHttpHandlerFn, RestoreStepGuard)>, AdminError> {
+) -> Result<Option<(RestoreHttpHandlerFn, RestoreStepLockGuard)>, AdminError> {
     if !context.config.admin.restore_enabled {
         return Err(AdminError::new(StatusCode::SERVICE_UNAVAILABLE, "disabled by admin.restore.enabled=false"));
     }

@@ -31,7 +31,7 @@ pub(super) struct AdminSnapshotRateLimitState {
 pub(super) type BackupTransferGuard = OwnedMutexGuard<AdminSnapshotRateLimitState>;
 
 /// The locks of one step of a restore.
-pub(super) struct RestoreStepGuard {
+pub(super) struct RestoreStepLockGuard {
     _restore: OwnedMutexGuard<()>,
     _transfer: Option<BackupTransferGuard>,
 }
@@ -47,9 +47,9 @@ impl BackupTransferLock {
         &self,
         context: &ServerContext,
         has_upload: bool,
-    ) -> Result<RestoreStepGuard, AdminError> {
+    ) -> Result<RestoreStepLockGuard, AdminError> {
         let transfer = has_upload.then(|| self.try_lock(context)).transpose()?;
-        Ok(RestoreStepGuard { _restore: try_lock(&self.restore, context)?, _transfer: transfer })
+        Ok(RestoreStepLockGuard { _restore: try_lock(&self.restore, context)?, _transfer: transfer })
     }
 
     /// Returns whether a step of a restore is running.

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use crate::inspect::activity::MemberReport;
 use crate::inspect::connections;
-use crate::inspect::split::SplitBrainCheckInput;
+use crate::inspect::split::SplitBrainCheckServerInfo;
 use crate::server::monitor::{four_letter, report};
 use crate::server::quorum::PeerDiagnosticsExchange;
 use crate::server::{FourLetterClient, ServerContext, ServerId};
@@ -153,7 +153,7 @@ impl MemberStatusCache {
     pub(super) fn confirm_disagreement(
         &self,
         context: &ServerContext,
-        servers: &[SplitBrainCheckInput<'_>],
+        servers: &[SplitBrainCheckServerInfo<'_>],
     ) -> Option<String> {
         let (config, now_ms) = (&context.config, context.clock.monotonic_ms());
         let sync_limit_ms = u64::from(config.tick_time_ms) * u64::from(config.sync_limit_ticks?);
@@ -252,9 +252,9 @@ impl MemberStatusCache {
 
 impl MemberDisagreementTimer {
     /// Returns the first disagreement between two of `servers`, and the milliseconds since it was first seen.
-    fn observe(&mut self, servers: &[SplitBrainCheckInput<'_>], now_ms: u64) -> Option<(String, u64)> {
+    fn observe(&mut self, servers: &[SplitBrainCheckServerInfo<'_>], now_ms: u64) -> Option<(String, u64)> {
         let mut pairs = servers.iter().enumerate().flat_map(|(index, b)| servers[..index].iter().map(move |a| (a, b)));
-        let epoch = |server: &SplitBrainCheckInput<'_>| server.report.map(|report| Zxid(report.zxid).epoch());
+        let epoch = |server: &SplitBrainCheckServerInfo<'_>| server.report.map(|report| Zxid(report.zxid).epoch());
         let current = pairs.find_map(|(a, b)| Some((a.disagreement(b)?, [epoch(a), epoch(b)])));
         if current != self.latest {
             self.latest.clone_from(&current);
@@ -290,7 +290,7 @@ mod tests {
                 zxid: zxid.0,
                 ..MemberReport::default()
             });
-            let servers = reports.each_ref().map(|report| SplitBrainCheckInput {
+            let servers = reports.each_ref().map(|report| SplitBrainCheckServerInfo {
                 name: format!("{:?}", report.id),
                 id: report.id,
                 role: "leader",

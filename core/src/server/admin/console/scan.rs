@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::params::MAX_PATH_BYTES;
 use crate::inspect::recipes::{
-    ChildZnodeSummary, DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, detect_by_contents, detect_by_names,
-    is_curator_lease, is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
+    DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, RecipeDetectionChildZnode, RecipeKind, detect_by_contents,
+    detect_by_names, is_curator_lease, is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
 };
 use crate::server::ServerContext;
 use crate::state::tree::{DataTree, NodeKind, NodeRef, SnapshotCursor, SnapshotTraversalStatus};
@@ -197,6 +197,6 @@ pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> O
         let child = ephemeral(first).or_else(|| tree.node(&path::join(path, first)).filter(may_be_instance))?;
         let data = child.data().filter(|data| data.len() <= MAX_SAMPLE_BYTES).unwrap_or_default();
         let all_ephemeral = node.children().take(SAMPLE_CHILDREN).all(|name| ephemeral(name).is_some());
-        detect_by_contents(&[], &[ChildZnodeSummary { name: first, is_ephemeral: all_ephemeral, data }])
+        detect_by_contents(&[], &[RecipeDetectionChildZnode { name: first, is_ephemeral: all_ephemeral, data }])
     })
 }

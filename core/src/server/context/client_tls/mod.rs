@@ -31,7 +31,7 @@ pub(crate) enum ClientPortTlsMode {
 }
 
 /// A connection that has finished any TLS handshake and is ready for the connect request.
-pub(crate) struct OpenedClientConnection {
+pub(crate) struct PostTlsClientConnection {
     pub(crate) socket: AcceptedClientSocket,
     /// Application data that was already received during the handshake.
     pub(crate) input: BytesMut,

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use tokio::net::TcpStream;
 
-use super::{ClientPortTlsMode, OpenedClientConnection};
+use super::{ClientPortTlsMode, PostTlsClientConnection};
 use crate::security::tls::TlsConfigError;
 use crate::server::{ServerConfig, ServerContext, ServerError};
 
@@ -36,7 +36,7 @@ impl ClientTlsAcceptor {
         _: TcpStream,
         _: SocketAddr,
         _: ClientPortTlsMode,
-    ) -> Option<OpenedClientConnection> {
+    ) -> Option<PostTlsClientConnection> {
         match self.0 {}
     }
 }

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use super::handshake_limiter::TlsHandshakeLimiter;
-use super::{ClientPortTlsMode, OpenedClientConnection};
+use super::{ClientPortTlsMode, PostTlsClientConnection};
 use crate::security::tls::{
     ReloadingTlsAcceptor, TlsHandshakeFailureReason, certificate_identity, certificate_matches_peer,
 };
@@ -68,7 +68,7 @@ impl ClientTlsAcceptor {
         stream: TcpStream,
         remote: SocketAddr,
         tls_mode: ClientPortTlsMode,
-    ) -> Option<OpenedClientConnection> {
+    ) -> Option<PostTlsClientConnection> {
         let metrics = &context.metrics;
         match self.try_open(context, stream, remote, tls_mode).await {
             Ok(opened) => {
@@ -106,14 +106,14 @@ impl ClientTlsAcceptor {
         stream: TcpStream,
         remote: SocketAddr,
         tls_mode: ClientPortTlsMode,
-    ) -> Result<OpenedClientConnection, TlsHandshakeError> {
+    ) -> Result<PostTlsClientConnection, TlsHandshakeError> {
         // One deadline covers all steps, so a slow client gets no more time than a silent one.
         let deadline = Instant::now() + Duration::from_millis(context.config.sessionless_cnxn_timeout_ms.into());
         // Wait for the first byte before taking a permit, so that idle connections hold none.
         let starts_with_tls =
             timeout_at(deadline, starts_with_tls(&stream)).await.map_err(|_| TlsHandshakeError::Abandoned)??;
         if tls_mode == ClientPortTlsMode::Unified && !starts_with_tls {
-            return Ok(OpenedClientConnection {
+            return Ok(PostTlsClientConnection {
                 socket: AcceptedClientSocket::Plain(stream),
                 input: BytesMut::new(),
                 ids: Vec::new(),
@@ -139,7 +139,7 @@ impl ClientTlsAcceptor {
         context: &ServerContext,
         stream: TcpStream,
         remote: SocketAddr,
-    ) -> io::Result<OpenedClientConnection> {
+    ) -> io::Result<PostTlsClientConnection> {
         let mut input = BytesMut::new();
         let socket = self.acceptor.accept_socket(stream, &mut input).await?;
         if context.config.tls.clients.verify_client_names
@@ -152,7 +152,7 @@ impl ClientTlsAcceptor {
                  ssl.clientHostnameVerification=false",
             ));
         }
-        Ok(OpenedClientConnection {
+        Ok(PostTlsClientConnection {
             ids: ids(context, socket.peer_certificate()),
             socket: AcceptedClientSocket::Tls(socket),
             input,

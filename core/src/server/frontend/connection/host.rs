@@ -7,11 +7,11 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::scheduler::{ConnectionFairnessThrottle, FairnessThrottleContext};
 use super::{LENGTH_BYTES, buffers};
-use crate::replica::fairness::FairnessWriteWindow;
+use crate::replica::fairness::InflightWriteCostBudget;
 use crate::replica::pipeline::{
     PipelineRequest, REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, RequestPipelineHost, WriteThrottleDecision,
 };
-use crate::replica::read::ReadRequestContext;
+use crate::replica::read::ReadRequestCaller;
 use crate::replica::{ConnId, RequestHandlerKind, route};
 use crate::server::ServerContext;
 use crate::server::context::connection_stats::{CompletedRequestSample, OP_NONE, op_abbreviation};
@@ -45,9 +45,9 @@ pub(super) struct PendingRequestContext {
     audit: Option<Box<PendingWriteAuditInfo>>,
     /// The throttle permit of a forwarded write. Empty for all other requests.
     pub(super) permit: InflightWritePermit,
-    /// The share of a forwarded write in the connection's [`FairnessWriteWindow`]. Zero for all other requests.
+    /// The share of a forwarded write in the connection's [`InflightWriteCostBudget`]. Zero for all other requests.
     cost: u64,
-    /// The result of [`FairnessWriteWindow::min_cost`] for a write. Zero for all other requests.
+    /// The result of [`InflightWriteCostBudget::min_cost`] for a write. Zero for all other requests.
     min_cost: u64,
     /// True once the scheduler has admitted a write.
     is_scheduled: bool,
@@ -233,8 +233,8 @@ impl ConnectionPipelineHost {
 impl RequestPipelineHost for ConnectionPipelineHost {
     type Tag = PendingRequestContext;
 
-    fn caller(&self) -> ReadRequestContext<'_> {
-        ReadRequestContext { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.context.auth }
+    fn caller(&self) -> ReadRequestCaller<'_> {
+        ReadRequestCaller { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.context.auth }
     }
 
     fn ids(&self) -> &Arc<[Id]> {
@@ -279,7 +279,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
             audit,
             permit: InflightWritePermit::default(),
             cost: 0,
-            min_cost: write.map_or(0, |op| FairnessWriteWindow::min_cost(op, body)),
+            min_cost: write.map_or(0, |op| InflightWriteCostBudget::min_cost(op, body)),
             is_scheduled: false,
             _large_request: large_request,
         }
@@ -287,7 +287,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
 
     fn admit(&mut self, op: OpCode, bytes: usize, tag: &mut PendingRequestContext) -> WriteThrottleDecision {
         let (cost, was_waiting) =
-            (FairnessWriteWindow::estimate(op, bytes).max(tag.min_cost), self.permits.is_waiting());
+            (InflightWriteCostBudget::estimate(op, bytes).max(tag.min_cost), self.permits.is_waiting());
         // A write passes the fairness scheduler first, and then acquires a write permit. A retry skips the scheduler
         // once it has been passed, because a second delay could tie up a permit that other clients need.
         let (scheduler, client) = self.scheduler_and_client();

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::replica::fairness::{FairnessDelayDecision, FairnessWriteWindow};
+use crate::replica::fairness::{FairnessDelayDecision, InflightWriteCostBudget};
 use crate::server::ServerContext;
 use crate::server::context::registry::ConnectionHandle;
 use crate::server::context::throttle::ClientBufferReservation;
@@ -34,7 +34,7 @@ pub(super) struct FairnessThrottleContext<'a> {
 /// The scheduling state of one connection.
 #[derive(Default)]
 pub(super) struct ConnectionFairnessThrottle {
-    pub(super) window: FairnessWriteWindow,
+    pub(super) window: InflightWriteCostBudget,
     wait: RequestWaitReason,
     /// The monotonic time at which the current wait began, in milliseconds.
     since_ms: u64,

@@ -19,7 +19,7 @@ use super::node::{NodeKind, StoredNode};
 use super::{DataTree, digest};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{Acl, StatPersisted, Zxid, path};
-use quotas::PendingQuotaChanges;
+use quotas::PendingQuotaZnodeStates;
 
 /// The state of a znode once all pending proposals are applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,7 +98,7 @@ pub struct PendingTreeOverlay {
     growth: i64,
     /// The number of entries that the write being validated has added to `size_changes`.
     new_size_changes: usize,
-    quotas: PendingQuotaChanges,
+    quotas: PendingQuotaZnodeStates,
 }
 
 impl PendingTreeOverlay {
@@ -118,7 +118,7 @@ impl PendingTreeOverlay {
             size_changes: VecDeque::new(),
             growth: 0,
             new_size_changes: 0,
-            quotas: PendingQuotaChanges::default(),
+            quotas: PendingQuotaZnodeStates::default(),
         }
     }
 

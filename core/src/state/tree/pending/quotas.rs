@@ -13,7 +13,7 @@ use crate::wire::quota::{self, ParseQuotaError, Quota, QuotaNodeKind};
 
 /// The quotas that pending proposals change. A *subject* is the path that a quota applies to.
 #[derive(Debug, Default)]
-pub(super) struct PendingQuotaChanges {
+pub(super) struct PendingQuotaZnodeStates {
     /// Each subject's state after each pending change, oldest first. No queue is empty.
     states: BTreeMap<Arc<str>, VecDeque<ParsedQuotaZnodes>>,
     /// The zxid and subject of each entry in `states`, in zxid order.
@@ -49,7 +49,7 @@ impl QuotaStatsZnodeState {
     }
 }
 
-impl PendingQuotaChanges {
+impl PendingQuotaZnodeStates {
     pub(super) fn begin(&mut self) {
         (self.new_states, self.recounted_znodes) = (0, 0);
     }

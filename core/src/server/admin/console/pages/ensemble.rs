@@ -6,7 +6,7 @@ use maud::{Markup, Render, html};
 
 use super::components::{ago, fact, number, size, table};
 use super::findings;
-use super::members::{self, MemberDisplayStatus, role};
+use super::members::{self, ConsoleMemberStatus, role};
 use crate::inspect::text::duration;
 use crate::server::ZabRole;
 use crate::server::admin::console::context::ConsoleRequest;
@@ -57,7 +57,7 @@ pub(super) fn page(request: &ConsoleRequest) -> Markup {
     }
 }
 
-fn member_table(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
+fn member_table(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
     let ensemble = request.context.members();
     let rows = members.iter().map(|member| {
         let addresses = ensemble.members.get(&member.id).into_iter().flat_map(|listed| &listed.addresses);

@@ -3,17 +3,17 @@
 use maud::{Markup, html};
 
 use super::components::badge;
-use super::members::MemberDisplayStatus;
+use super::members::ConsoleMemberStatus;
 use super::operator::button;
 use crate::inspect::diagnosis::{
     DiagnosticFinding, DiagnosticFindingKind, MemberDiagnosisInput, MemberQueryOutcome, diagnose,
 };
-use crate::inspect::split::SplitBrainCheckInput;
+use crate::inspect::split::SplitBrainCheckServerInfo;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::members::MemberStatusQueryResult;
 use crate::server::admin::console::params::link;
 
-pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
+pub(super) fn card(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
     // A `MemberReport` does not say whether possible data loss on any member, or a conflicting history, blocks the
     // election. Only this member's view of that is available here.
     let knows_of_damage = request.context.damage_explanation().is_some();
@@ -21,7 +21,7 @@ pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) ->
     let separate = conflict(request, members).as_deref().map(DiagnosticFinding::separate_ensembles);
     let findings: Vec<_> = separate.into_iter().chain(diagnose(&observations.collect::<Vec<_>>())).collect();
     let unchecked = members.iter().filter(|member| member.report().is_none_or(|report| !report.is_tracking));
-    let unchecked = unchecked.map(MemberDisplayStatus::label).collect::<Vec<_>>().join(", ");
+    let unchecked = unchecked.map(ConsoleMemberStatus::label).collect::<Vec<_>>().join(", ");
     html! {
         section.card id="findings" { ul.findings aria-label="Findings" {
             @if findings.is_empty() && unchecked.is_empty() {
@@ -48,23 +48,29 @@ pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) ->
 }
 
 /// Returns one sentence that shows that two members are not in the same ensemble, if there are such members.
-fn conflict(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Option<String> {
-    let servers: Vec<SplitBrainCheckInput<'_>> = members.iter().filter_map(compared).collect();
+fn conflict(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Option<String> {
+    let servers: Vec<SplitBrainCheckServerInfo<'_>> = members.iter().filter_map(compared).collect();
     let mut pairs = (0..servers.len()).flat_map(|b| (0..b).map(move |a| (a, b)));
     let confirmed = request.console.members.confirm_disagreement(&request.context, &servers);
     pairs.find_map(|(a, b)| servers[a].contradiction(&servers[b])).or(confirmed)
 }
 
 /// Returns the input of the split-brain check for `member`, or `None` if it has sent no report and is not serving.
-fn compared(member: &MemberDisplayStatus) -> Option<SplitBrainCheckInput<'_>> {
+fn compared(member: &ConsoleMemberStatus) -> Option<SplitBrainCheckServerInfo<'_>> {
     let report = member.report();
     let role = report.map(|report| report.role.as_str()).or(member.mode())?;
     // With `has_listed_address: false`, the check does not take a `srvr` reply as proof that `member.id` is the leader.
     // If the member's listed client address is a loopback address, the reply may have come from this server.
-    Some(SplitBrainCheckInput { name: member.label(), id: Some(member.id), role, report, has_listed_address: false })
+    Some(SplitBrainCheckServerInfo {
+        name: member.label(),
+        id: Some(member.id),
+        role,
+        report,
+        has_listed_address: false,
+    })
 }
 
-fn observation(member: &MemberDisplayStatus, reports_damage: bool) -> Option<MemberDiagnosisInput<'_>> {
+fn observation(member: &ConsoleMemberStatus, reports_damage: bool) -> Option<MemberDiagnosisInput<'_>> {
     let state = match &member.status {
         MemberStatusQueryResult::Report(report) => {
             return Some(MemberDiagnosisInput {

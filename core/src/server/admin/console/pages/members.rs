@@ -10,7 +10,7 @@ use crate::server::admin::console::members::MemberStatusQueryResult;
 use crate::server::monitor::report::restrict;
 use crate::wire::Zxid;
 
-pub(super) struct MemberDisplayStatus {
+pub(super) struct ConsoleMemberStatus {
     pub(super) id: ServerId,
     /// The position in the member list, which selects the member's colour.
     pub(super) position: usize,
@@ -22,20 +22,20 @@ pub(super) struct MemberDisplayStatus {
 }
 
 /// Returns all members by ascending id, without the paths and clients that the user may not see.
-pub(super) fn all(request: &ConsoleRequest) -> Vec<MemberDisplayStatus> {
+pub(super) fn all(request: &ConsoleRequest) -> Vec<ConsoleMemberStatus> {
     let context = &request.context;
     let own_id = context.config.server_id.filter(|_| context.config.is_distributed()).unwrap_or(0);
     let view = |(position, (id, mut status)): (usize, (ServerId, MemberStatusQueryResult))| {
         if let MemberStatusQueryResult::Report(report) = &mut status {
             restrict(report, context, &context.shared.tree(), &request.ids);
         }
-        MemberDisplayStatus { id, position, is_this: id == own_id, status, lag_txns: None }
+        ConsoleMemberStatus { id, position, is_this: id == own_id, status, lag_txns: None }
     };
     let mut members: Vec<_> = request.console.members.statuses(context).into_iter().enumerate().map(view).collect();
     let leader = members.iter().filter(|member| member.mode() == Some("leader")).max_by_key(|leader| leader.zxid());
-    let leader_zxid = leader.and_then(MemberDisplayStatus::zxid);
+    let leader_zxid = leader.and_then(ConsoleMemberStatus::zxid);
     let learners: Vec<LearnerLag> =
-        leader.and_then(MemberDisplayStatus::report).map(|report| report.learners.clone()).unwrap_or_default();
+        leader.and_then(ConsoleMemberStatus::report).map(|report| report.learners.clone()).unwrap_or_default();
     for member in &mut members {
         // Prefer the lag that the leader reports. The difference of the zxids is less exact, because the members read
         // them at different times.
@@ -46,7 +46,7 @@ pub(super) fn all(request: &ConsoleRequest) -> Vec<MemberDisplayStatus> {
     members
 }
 
-impl MemberDisplayStatus {
+impl ConsoleMemberStatus {
     pub(super) fn report(&self) -> Option<&MemberReport> {
         if let MemberStatusQueryResult::Report(report) = &self.status { Some(&**report) } else { None }
     }

@@ -10,7 +10,7 @@ use super::clients::SessionConnectionLookup;
 use super::components::{ago, decimal, fact, filter, number, paged, path_link, session_link, table};
 use super::data::preview;
 use super::operator;
-use super::sortable::{SortableColumn, SortableHtmlTable};
+use super::sortable::{ConsoleTableColumn, SortableHtmlTable};
 use crate::inspect::text::duration;
 use crate::replica::ConnId;
 use crate::server::admin::console::context::ConsoleRequest;
@@ -60,25 +60,25 @@ pub(super) fn list(request: &ConsoleRequest) -> Markup {
 fn columns<'a>(
     request: &'a ConsoleRequest,
     clients: &'a SessionConnectionLookup,
-) -> Vec<SortableColumn<'a, (i64, i32)>> {
+) -> Vec<ConsoleTableColumn<'a, (i64, i32)>> {
     type Row = (i64, i32);
     let (shared, now_ms) = (&request.context.shared, request.context.clock.monotonic_ms());
     let ephemerals = move |row: &Row| Some(shared.tree().ephemeral_count_of(row.0) as f64);
     let watches = move |row: &Row| Some(shared.watches().path_count_of(clients.local.get(&row.0)?.0) as f64);
     let idle_ms = move |row: &Row| Some(now_ms.saturating_sub(clients.local.get(&row.0)?.1.last_activity_ms()) as f64);
     vec![
-        SortableColumn::text("Session", |row: &Row| format!("{:016x}", row.0), |row: &Row| session_link(row.0)),
-        SortableColumn::text(
+        ConsoleTableColumn::text("Session", |row: &Row| format!("{:016x}", row.0), |row: &Row| session_link(row.0)),
+        ConsoleTableColumn::text(
             "From",
             move |row: &Row| clients.address(row.0).unwrap_or_default(),
             move |row: &Row| clients.origin(row.0),
         ),
-        SortableColumn::number("Requests/s", move |row: &Row| clients.sample(row.0)?.per_second, decimal),
-        SortableColumn::number("Requests", move |row: &Row| Some(clients.sample(row.0)?.received as f64), number),
-        SortableColumn::number("Ephemerals", ephemerals, number),
-        SortableColumn::number("Watches", watches, number),
-        SortableColumn::number("Idle for", idle_ms, |ms| duration(ms as i64)),
-        SortableColumn::number("Timeout", |row: &Row| Some(f64::from(row.1)), |ms| seconds(ms as i32)),
+        ConsoleTableColumn::number("Requests/s", move |row: &Row| clients.sample(row.0)?.per_second, decimal),
+        ConsoleTableColumn::number("Requests", move |row: &Row| Some(clients.sample(row.0)?.received as f64), number),
+        ConsoleTableColumn::number("Ephemerals", ephemerals, number),
+        ConsoleTableColumn::number("Watches", watches, number),
+        ConsoleTableColumn::number("Idle for", idle_ms, |ms| duration(ms as i64)),
+        ConsoleTableColumn::number("Timeout", |row: &Row| Some(f64::from(row.1)), |ms| seconds(ms as i32)),
     ]
 }
 

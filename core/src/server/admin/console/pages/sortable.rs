@@ -15,21 +15,21 @@ enum ColumnSortKeyFn<'a, T> {
     Text(TableCellGetter<'a, T, String>),
 }
 
-pub(super) struct SortableColumn<'a, T> {
+pub(super) struct ConsoleTableColumn<'a, T> {
     name: &'static str,
     key: Option<ColumnSortKeyFn<'a, T>>,
     cell: TableCellGetter<'a, T, Markup>,
 }
 
-impl<'a, T: 'a> SortableColumn<'a, T> {
+impl<'a, T: 'a> ConsoleTableColumn<'a, T> {
     /// Returns a column that cannot be sorted.
     pub(super) fn plain(name: &'static str, cell: impl Fn(&T) -> Markup + 'a) -> Self {
-        SortableColumn { name, key: None, cell: Box::new(cell) }
+        ConsoleTableColumn { name, key: None, cell: Box::new(cell) }
     }
 
     /// Returns a column that is sorted by the text `key`.
     pub(super) fn text(name: &'static str, key: impl Fn(&T) -> String + 'a, cell: impl Fn(&T) -> Markup + 'a) -> Self {
-        SortableColumn { name, key: Some(ColumnSortKeyFn::Text(Box::new(key))), cell: Box::new(cell) }
+        ConsoleTableColumn { name, key: Some(ColumnSortKeyFn::Text(Box::new(key))), cell: Box::new(cell) }
     }
 
     /// Returns a right-aligned column of numbers. A row without a value has an empty cell, and counts as the smallest.
@@ -39,7 +39,7 @@ impl<'a, T: 'a> SortableColumn<'a, T> {
         format: impl Fn(f64) -> String + 'a,
     ) -> Self {
         let cell = move |row: &T| value(row).map(&format).unwrap_or_default().render();
-        SortableColumn { name, key: Some(ColumnSortKeyFn::Number(Box::new(value))), cell: Box::new(cell) }
+        ConsoleTableColumn { name, key: Some(ColumnSortKeyFn::Number(Box::new(value))), cell: Box::new(cell) }
     }
 
     fn is_number(&self) -> bool {
@@ -52,7 +52,7 @@ pub(super) struct SortableHtmlTable<'a, T> {
     pub(super) id: &'static str,
     /// The name of the column that sorts the table by default. A leading `-` reverses the order.
     pub(super) default: &'static str,
-    pub(super) columns: Vec<SortableColumn<'a, T>>,
+    pub(super) columns: Vec<ConsoleTableColumn<'a, T>>,
 }
 
 impl<T> SortableHtmlTable<'_, T> {
@@ -85,7 +85,7 @@ impl<T> SortableHtmlTable<'_, T> {
         }
     }
 
-    fn heading(&self, request: &ConsoleRequest, column: &SortableColumn<'_, T>) -> Markup {
+    fn heading(&self, request: &ConsoleRequest, column: &ConsoleTableColumn<'_, T>) -> Markup {
         let (name, is_reversed) = self.order(request);
         let is_chosen = name == column.name;
         let direction = if column.is_number() == is_reversed { "ascending" } else { "descending" };

@@ -18,7 +18,7 @@ const HEIGHT: f64 = 200.0;
 const COLOURS: usize = 7;
 
 /// One line of a chart: the samples of one member.
-pub(super) struct ChartSeries {
+pub(super) struct ConsoleChartSeries {
     pub(super) label: String,
     /// The member's position in the member list, which selects the line's colour.
     pub(super) position: usize,
@@ -27,7 +27,7 @@ pub(super) struct ChartSeries {
 }
 
 /// Renders a card with one line per member.
-pub(super) fn chart(title: &str, unit: &str, series: &[ChartSeries]) -> Markup {
+pub(super) fn chart(title: &str, unit: &str, series: &[ConsoleChartSeries]) -> Markup {
     let points = || series.iter().flat_map(|series| &series.points).filter(|(age_s, _)| *age_s <= MAX_SPAN_S);
     let top = axis_top(points().map(|(_, value)| *value).fold(0.0, f64::max));
     // The span is a multiple of three minutes, so that each of the ticks is at a whole minute.

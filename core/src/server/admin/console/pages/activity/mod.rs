@@ -6,12 +6,12 @@ mod rankings;
 use maud::{Markup, html};
 
 use super::components::{decimal, number, size};
-use super::members::{self, MemberDisplayStatus};
-use super::sortable::{SortableColumn, SortableHtmlTable};
+use super::members::{self, ConsoleMemberStatus};
+use super::sortable::{ConsoleTableColumn, SortableHtmlTable};
 use super::{findings, operator};
 use crate::inspect::activity::{MemberLoadSample, MemberReport};
 use crate::server::admin::console::context::ConsoleRequest;
-use chart::{ChartSeries, chart, swatch};
+use chart::{ConsoleChartSeries, chart, swatch};
 
 pub(super) fn page(request: &ConsoleRequest) -> Markup {
     let members = members::all(request);
@@ -39,25 +39,29 @@ pub(super) fn page(request: &ConsoleRequest) -> Markup {
     }
 }
 
-fn load(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
+fn load(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
     let fsync_ms = |report: &MemberReport| Some(report.load.fsync.p99_ms.max(report.disk.fsync_in_progress_ms as f64));
     let columns = vec![
-        SortableColumn::text(
+        ConsoleTableColumn::text(
             "Member",
-            |member: &&MemberDisplayStatus| format!("{:020}", member.id),
-            |member: &&MemberDisplayStatus| html! { span.time { (swatch(member.position)) (member.name()) } },
+            |member: &&ConsoleMemberStatus| format!("{:020}", member.id),
+            |member: &&ConsoleMemberStatus| html! { span.time { (swatch(member.position)) (member.name()) } },
         ),
-        SortableColumn::plain("Role", |member: &&MemberDisplayStatus| member.role()),
+        ConsoleTableColumn::plain("Role", |member: &&ConsoleMemberStatus| member.role()),
         measure("Reads/s", |report| Some(report.load.reads_per_s), decimal),
         measure("Writes/s", |report| Some(report.load.writes_per_s), decimal),
         measure("Events/s", |report| Some(report.load.watch_events_per_s), decimal),
         measure("Read p99", |report| Some(report.load.read_latency.p99_ms), milliseconds),
         measure("Write p99", |report| Some(report.load.write_latency.p99_ms), milliseconds),
         measure("Fsync p99", fsync_ms, milliseconds),
-        SortableColumn::number("Lag", |member: &&MemberDisplayStatus| member.lag_txns.map(|lag| lag as f64), number),
-        SortableColumn::number(
+        ConsoleTableColumn::number(
+            "Lag",
+            |member: &&ConsoleMemberStatus| member.lag_txns.map(|lag| lag as f64),
+            number,
+        ),
+        ConsoleTableColumn::number(
             "Clients",
-            |member: &&MemberDisplayStatus| member.connections().map(|count| count as f64),
+            |member: &&ConsoleMemberStatus| member.connections().map(|count| count as f64),
             number,
         ),
         measure("Free disk", |report| report.disk.free_bytes.map(|free| free as f64), bytes),
@@ -82,17 +86,17 @@ fn measure<'a>(
     name: &'static str,
     value: fn(&MemberReport) -> Option<f64>,
     format: fn(f64) -> String,
-) -> SortableColumn<'a, &'a MemberDisplayStatus> {
-    SortableColumn::number(name, move |member: &&MemberDisplayStatus| member.report().and_then(value), format)
+) -> ConsoleTableColumn<'a, &'a ConsoleMemberStatus> {
+    ConsoleTableColumn::number(name, move |member: &&ConsoleMemberStatus| member.report().and_then(value), format)
 }
 
-fn graph(members: &[MemberDisplayStatus], title: &str, unit: &str, value: fn(&MemberLoadSample) -> f64) -> Markup {
+fn graph(members: &[ConsoleMemberStatus], title: &str, unit: &str, value: fn(&MemberLoadSample) -> f64) -> Markup {
     let series = members.iter().filter_map(|member| {
         let report = member.report()?;
         // Ages are relative to the member's own clock, so clock differences do not shift the lines.
         let age_s = |point: &MemberLoadSample| report.time_ms.saturating_sub(point.time_ms).max(0) as f64 / 1000.0;
         let points = report.history.iter().map(|point| (age_s(point), value(point))).collect();
-        Some(ChartSeries { label: member.label(), position: member.position, points })
+        Some(ConsoleChartSeries { label: member.label(), position: member.position, points })
     });
     chart(title, unit, &series.collect::<Vec<_>>())
 }

@@ -11,9 +11,9 @@ use crate::inspect::activity::{
 use crate::inspect::text::duration;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::pages::components::{decimal, path_link, shorten};
-use crate::server::admin::console::pages::members::MemberDisplayStatus;
+use crate::server::admin::console::pages::members::ConsoleMemberStatus;
 use crate::server::admin::console::pages::operator;
-use crate::server::admin::console::pages::sortable::{SortableColumn, SortableHtmlTable};
+use crate::server::admin::console::pages::sortable::{ConsoleTableColumn, SortableHtmlTable};
 use crate::server::admin::console::params::link;
 
 /// Rows shown per table, after sorting.
@@ -33,16 +33,16 @@ struct TrafficRow {
     is_subtree: bool,
 }
 
-struct SlowRequestTableRow<'a> {
+struct ConsoleSlowRequestRow<'a> {
     request: &'a SlowRequest,
     member: String,
     age_ms: i64,
 }
 
-pub(super) fn cards(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
+pub(super) fn cards(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
     let window = request.params.text("window");
     let reports = || members.iter().filter_map(|member| Some((member, member.report()?)));
-    let hitters: Vec<(&MemberDisplayStatus, &TrafficRankings)> = reports()
+    let hitters: Vec<(&ConsoleMemberStatus, &TrafficRankings)> = reports()
         .map(|(member, report)| (member, if window == "long" { &report.long } else { &report.short }))
         .collect();
     let is_restricted = reports().any(|(_, report)| !report.visibility.identities || !report.visibility.sessions);
@@ -69,7 +69,7 @@ pub(super) fn cards(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -
     }
 }
 
-fn clients(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRankings)]) -> Markup {
+fn clients(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRankings)]) -> Markup {
     let rows = hitters.iter().flat_map(|(member, hitters)| {
         hitters.clients.iter().map(move |entry| TrafficRow {
             client: entry.client.clone(),
@@ -81,21 +81,25 @@ fn clients(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficR
         })
     });
     let first = vec![
-        SortableColumn::text(
+        ConsoleTableColumn::text(
             "Client",
             |row: &TrafficRow| row.client.address.clone().unwrap_or_default(),
             |row: &TrafficRow| client(&row.client),
         ),
-        SortableColumn::text("Member", |row: &TrafficRow| row.member.clone(), |row: &TrafficRow| row.member.render()),
+        ConsoleTableColumn::text(
+            "Member",
+            |row: &TrafficRow| row.member.clone(),
+            |row: &TrafficRow| row.member.render(),
+        ),
     ];
-    let end = SortableColumn::plain("", |row: &TrafficRow| {
+    let end = ConsoleTableColumn::plain("", |row: &TrafficRow| {
         let button = |session| operator::button(request, "end-session", &[("id", session)], "End session");
         row.client.session.as_deref().map(button).unwrap_or_default()
     });
     ranking(request, ("clients", "Clients"), first, [mostly(), end], rows.collect())
 }
 
-fn identities(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRankings)]) -> Markup {
+fn identities(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRankings)]) -> Markup {
     let merged = IdentityTrafficReport::merge(hitters.iter().flat_map(|(_, hitters)| &hitters.identities));
     let rows = merged.into_iter().map(|entry| TrafficRow {
         client: ActivityReportClientInfo { identity: entry.identity, ..ActivityReportClientInfo::default() },
@@ -105,20 +109,20 @@ fn identities(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &Traff
         ..TrafficRow::default()
     });
     let name = |row: &TrafficRow| row.client.identity.clone().unwrap_or_default();
-    let first = vec![SortableColumn::text("Identity", name, |row: &TrafficRow| {
+    let first = vec![ConsoleTableColumn::text("Identity", name, |row: &TrafficRow| {
         html! {
             @if let Some(identity) = &row.client.identity { span.path { (shorten(identity, 80)) } }
             @else { small { "hidden identities" } }
         }
     })];
-    let limit = SortableColumn::plain("", |row: &TrafficRow| {
+    let limit = ConsoleTableColumn::plain("", |row: &TrafficRow| {
         let button = |identity| operator::button(request, "limit", &[("identity", identity)], "Limit");
         row.client.identity.as_deref().map(button).unwrap_or_default()
     });
     ranking(request, ("identities", "Identities"), first, [mostly(), limit], rows.collect())
 }
 
-fn paths(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRankings)]) -> Markup {
+fn paths(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRankings)]) -> Markup {
     let rows = hitters.iter().flat_map(|(_, hitters)| &hitters.paths).map(|entry| TrafficRow {
         client: entry.writer.clone().unwrap_or_default(),
         rates: entry.rates,
@@ -128,12 +132,12 @@ fn paths(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRan
         ..TrafficRow::default()
     });
     let name = |row: &TrafficRow| row.path.clone().unwrap_or_default();
-    let first = vec![SortableColumn::text("Path", name, |row: &TrafficRow| {
+    let first = vec![ConsoleTableColumn::text("Path", name, |row: &TrafficRow| {
         html! { (path(row.path.as_deref())) @if row.is_subtree { " " small.time { "and below" } } }
     })];
     let last = [
-        SortableColumn::plain("Mostly", |row: &TrafficRow| row.op.render()),
-        SortableColumn::plain("Main writer", |row: &TrafficRow| {
+        ConsoleTableColumn::plain("Mostly", |row: &TrafficRow| row.op.render()),
+        ConsoleTableColumn::plain("Main writer", |row: &TrafficRow| {
             html! { @if row.client != ActivityReportClientInfo::default() { (client(&row.client)) } }
         }),
     ];
@@ -165,16 +169,16 @@ fn merge_by_path(rows: impl Iterator<Item = TrafficRow>) -> Vec<TrafficRow> {
 fn ranking<'a>(
     request: &ConsoleRequest,
     (id, title): (&'static str, &str),
-    mut first: Vec<SortableColumn<'a, TrafficRow>>,
-    last: [SortableColumn<'a, TrafficRow>; 2],
+    mut first: Vec<ConsoleTableColumn<'a, TrafficRow>>,
+    last: [ConsoleTableColumn<'a, TrafficRow>; 2],
     mut rows: Vec<TrafficRow>,
 ) -> Markup {
     first.extend([
-        SortableColumn::number("Messages/s", |row: &TrafficRow| Some(row.rates.messages_per_s()), decimal),
-        SortableColumn::number("Requests/s", |row: &TrafficRow| Some(row.rates.requests_per_s), decimal),
-        SortableColumn::number("Writes/s", |row: &TrafficRow| Some(row.rates.writes_per_s), decimal),
-        SortableColumn::number("Events/s", |row: &TrafficRow| Some(row.rates.watch_events_per_s), decimal),
-        SortableColumn::number("Bytes/s", |row: &TrafficRow| Some(row.rates.bytes_per_s), bytes),
+        ConsoleTableColumn::number("Messages/s", |row: &TrafficRow| Some(row.rates.messages_per_s()), decimal),
+        ConsoleTableColumn::number("Requests/s", |row: &TrafficRow| Some(row.rates.requests_per_s), decimal),
+        ConsoleTableColumn::number("Writes/s", |row: &TrafficRow| Some(row.rates.writes_per_s), decimal),
+        ConsoleTableColumn::number("Events/s", |row: &TrafficRow| Some(row.rates.watch_events_per_s), decimal),
+        ConsoleTableColumn::number("Bytes/s", |row: &TrafficRow| Some(row.rates.bytes_per_s), bytes),
     ]);
     first.extend(last);
     let table = SortableHtmlTable { id, default: "Messages/s", columns: first };
@@ -185,14 +189,14 @@ fn ranking<'a>(
     }
 }
 
-fn mostly<'a>() -> SortableColumn<'a, TrafficRow> {
-    SortableColumn::plain("Mostly", |row: &TrafficRow| html! { (row.op) " " (path(row.path.as_deref())) })
+fn mostly<'a>() -> ConsoleTableColumn<'a, TrafficRow> {
+    ConsoleTableColumn::plain("Mostly", |row: &TrafficRow| html! { (row.op) " " (path(row.path.as_deref())) })
 }
 
-fn slow_requests(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
+fn slow_requests(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
     let mut rows = Vec::new();
     for (member, report) in members.iter().filter_map(|member| Some((member, member.report()?))) {
-        rows.extend(report.slow_requests.iter().map(|request| SlowRequestTableRow {
+        rows.extend(report.slow_requests.iter().map(|request| ConsoleSlowRequestRow {
             request,
             member: member.label(),
             age_ms: report.time_ms.saturating_sub(request.time_ms),
@@ -200,31 +204,31 @@ fn slow_requests(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> M
     }
     rows.retain(|row| row.age_ms <= MAX_SLOW_AGE_MS);
     let stage = |name, of: fn(LatencyBreakdown) -> u64| {
-        SortableColumn::number(
+        ConsoleTableColumn::number(
             name,
-            move |row: &SlowRequestTableRow<'_>| row.request.split.map(|split| of(split) as f64),
+            move |row: &ConsoleSlowRequestRow<'_>| row.request.split.map(|split| of(split) as f64),
             milliseconds,
         )
     };
     let columns = vec![
-        SortableColumn::plain(
+        ConsoleTableColumn::plain(
             "Request",
-            |row: &SlowRequestTableRow<'_>| html! { (row.request.op) " " (path(row.request.path.as_deref())) },
+            |row: &ConsoleSlowRequestRow<'_>| html! { (row.request.op) " " (path(row.request.path.as_deref())) },
         ),
-        SortableColumn::plain("Client", |row: &SlowRequestTableRow<'_>| client(&row.request.client)),
-        SortableColumn::text(
+        ConsoleTableColumn::plain("Client", |row: &ConsoleSlowRequestRow<'_>| client(&row.request.client)),
+        ConsoleTableColumn::text(
             "Member",
-            |row: &SlowRequestTableRow<'_>| row.member.clone(),
-            |row: &SlowRequestTableRow<'_>| row.member.render(),
+            |row: &ConsoleSlowRequestRow<'_>| row.member.clone(),
+            |row: &ConsoleSlowRequestRow<'_>| row.member.render(),
         ),
-        SortableColumn::number(
+        ConsoleTableColumn::number(
             "Age",
-            |row: &SlowRequestTableRow<'_>| Some(row.age_ms as f64),
+            |row: &ConsoleSlowRequestRow<'_>| Some(row.age_ms as f64),
             |ms| duration(ms as i64),
         ),
-        SortableColumn::number(
+        ConsoleTableColumn::number(
             "Total",
-            |row: &SlowRequestTableRow<'_>| Some(row.request.total_ms as f64),
+            |row: &ConsoleSlowRequestRow<'_>| Some(row.request.total_ms as f64),
             milliseconds,
         ),
         stage("Queue", |split| split.queue_ms),
@@ -235,7 +239,7 @@ fn slow_requests(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> M
     let table = SortableHtmlTable { id: "slow", default: "-Age", columns };
     table.sort(request, &mut rows);
     rows.truncate(MAX_ROWS);
-    let own = members.iter().find(|member| member.is_this).and_then(MemberDisplayStatus::report);
+    let own = members.iter().find(|member| member.is_this).and_then(ConsoleMemberStatus::report);
     html! {
         section.card id="slow" {
             header { h2 {
