@@ -45,14 +45,17 @@ struct DigestMismatchStreak {
 impl TreeDigestCheckState {
     /// Compares a recovered tree with the digest at the end of its log, if there is one. They differ if the log ends
     /// before all changes in a fuzzy snapshot.
-    pub(super) fn after_recovery(tree: &DataTree, log: &InMemoryTxnLogTail) -> Self {
+    ///
+    /// A leader's snapshot has no digest. So an unconfirmed copy of one counts as fuzzy unless a change was logged
+    /// after it.
+    pub(super) fn after_recovery(tree: &DataTree, log: &InMemoryTxnLogTail, is_unconfirmed_copy: bool) -> Self {
         let mut records = log.after(log.base()).rev().filter_map(|entry| TxnRecord::from_bytes(&entry.payload).ok());
         // An error transaction has no digest and changes nothing. Any other one makes the earlier digests outdated.
         let last = records.find(|record| !matches!(record.txn, Txn::Error { .. }));
         let logged = last.as_ref().and_then(digest_in);
         let differs = logged.is_some_and(|logged| logged != tree.digest());
         TreeDigestCheckState {
-            is_fuzzy: differs,
+            is_fuzzy: differs || (is_unconfirmed_copy && last.is_none()),
             mismatches: differs.then(DigestMismatchStreak::default),
             ..TreeDigestCheckState::default()
         }

@@ -288,7 +288,8 @@ impl Replica {
         shared: std::sync::Arc<SharedReplicaState>,
         now: MonotonicAndWallTime,
     ) -> Result<Self, EpochInconsistencyError> {
-        let digests = TreeDigestCheckState::after_recovery(&shared.tree(), &recovered.log);
+        let digests =
+            TreeDigestCheckState::after_recovery(&shared.tree(), &recovered.log, ensemble.is_unconfirmed_copy);
         let protects_sessions = config.session_secret.is_some();
         let ensemble = zab::ZabConfig {
             compares_digests: config.digest_enabled,

@@ -22,8 +22,8 @@ impl Default for SnapshotPolicy {
     }
 }
 
-/// The action that is due after a log sync.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The action that is due after a log sync. A greater action includes the lesser ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogRollOrSnapshotAction {
     /// No action is due.
     No,

@@ -55,10 +55,20 @@ fn recover(config: ReplicaConfig, payloads: Vec<Bytes>) -> Replica {
 
 /// Like [`recover`], but keeps only the last `max_entries` transactions in memory.
 fn recover_with_window(config: ReplicaConfig, payloads: Vec<Bytes>, max_entries: usize) -> Replica {
+    recover_member(config, payloads, max_entries, false)
+}
+
+fn recover_member(
+    config: ReplicaConfig,
+    payloads: Vec<Bytes>,
+    max_entries: usize,
+    is_unconfirmed_copy: bool,
+) -> Replica {
     let entries = (1..).zip(payloads).map(|(counter, payload)| LogEntry { zxid: Zxid::new(1, counter), payload });
     let log = InMemoryTxnLogTail::new(Zxid::ZERO, entries.collect::<Vec<_>>(), max_entries, 999);
     let recovered = RecoveredZabState { epochs: ZabEpochState::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO };
     let ensemble = zab::ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2".parse().unwrap());
+    let ensemble = zab::ZabConfig { is_unconfirmed_copy, ..ensemble };
     let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 0 };
     Replica::new_member(config, ensemble, recovered, Arc::new(SharedReplicaState::for_tests()), now).unwrap()
 }
@@ -72,6 +82,18 @@ fn tree_that_does_not_match_its_log_is_not_served_read_only() {
         replica.handle(MonotonicAndWallTime { monotonic_ms: 10_000, wall_ms: 0 }, ReplicaInput::Tick);
         assert_eq!(replica.serves_read_only(), is_exact);
         assert!(replica.poll_timeout() > 10_000);
+    }
+}
+
+/// Regression test: a member that restarted right after installing the leader's fuzzy snapshot served it read-only.
+#[test]
+fn leader_snapshot_without_a_log_is_not_served_read_only() {
+    let exact = claim(Zxid::new(1, 1), DataTree::new().digest().cast_signed());
+    for (is_copy, payloads, serves) in [(true, vec![], false), (false, vec![], true), (true, vec![exact], true)] {
+        let config = ReplicaConfig { read_only_mode_enabled: true, ..config(1) };
+        let mut replica = recover_member(config, payloads, 9, is_copy);
+        replica.handle(MonotonicAndWallTime { monotonic_ms: 10_000, wall_ms: 0 }, ReplicaInput::Tick);
+        assert_eq!(replica.serves_read_only(), serves);
     }
 }
 

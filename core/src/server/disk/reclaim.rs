@@ -53,6 +53,8 @@ pub(crate) struct DiskSpaceReclaimer {
     estimate: (u64, Instant),
     /// Whether the warning that purging is off was logged since space became low.
     has_warned: bool,
+    /// Whether a sync with a leader has replaced the tree since the server started.
+    is_tree_replaced: bool,
 }
 
 struct DiskSpaceReclaimJob {
@@ -107,6 +109,7 @@ impl DiskSpaceReclaimer {
             last_attempt: now,
             estimate: (0, now),
             has_warned: false,
+            is_tree_replaced: false,
         }
     }
 
@@ -166,13 +169,20 @@ impl DiskSpaceReclaimer {
             && self.job.shortage(self.estimate.0).is_some_and(|shortage| shortage.is_worth_reclaiming)
     }
 
-    /// Returns whether attempts to free space keep failing while the tree lags behind the log. No snapshot can then
-    /// cover the log, so the log cannot be purged.
-    pub(super) fn is_blocked_by_unapplied_log(&self, snapshotter: &Snapshotter) -> bool {
-        let durable = snapshotter.durable();
+    /// Records that a snapshot installation or a truncation is replacing the tree.
+    pub(super) fn on_tree_replaced(&mut self) {
+        self.is_tree_replaced = true;
+    }
+
+    /// Returns whether attempts to free space keep failing while a sync leaves the tree behind the log, or fuzzy. No
+    /// snapshot can then cover the log, so the log cannot be purged. A tree that is fuzzy since recovery does not
+    /// count, because a restart would not change it.
+    pub(super) fn is_blocked_by_sync(&self, snapshotter: &Snapshotter) -> bool {
+        let (durable, shared) = (snapshotter.durable(), &self.job.shared);
+        let is_fuzzy = self.is_tree_replaced && shared.tree_status() == TreeIntegrityStatus::Fuzzy;
         !snapshotter.is_busy()
             && self.job.failures.load(Ordering::Relaxed) >= MAX_FAILURES_WHILE_LAGGING
-            && self.job.shared.tree().last_zxid() < durable
+            && (is_fuzzy || shared.tree().last_zxid() < durable)
     }
 
     /// Acts as if the last attempts to free space had all failed.

@@ -270,6 +270,9 @@ impl DiskWriter {
             if std::mem::take(&mut is_first_refusal) {
                 self.reclaimer.request_check();
             }
+            if self.install_from_reserve(&mut tasks)? {
+                continue;
+            }
             // Under load, the tree is often briefly behind the log even if the member is in sync.
             if started.elapsed() >= self.sync_limit {
                 self.restart_if_deadlocked()?;
@@ -301,6 +304,17 @@ impl DiskWriter {
         }
     }
 
+    /// Executes `tasks` up to the installation of a received snapshot, if no log entry precedes it. Returns whether it
+    /// did. The snapshot is on disk already, and the files that it replaces can be purged only after its installation.
+    fn install_from_reserve(&mut self, tasks: &mut Vec<DiskTask>) -> Result<bool, DiskThreadExit> {
+        let is_install = |task: &DiskTask| {
+            matches!(task, DiskTask::Operation { operation: NonAppendDiskOperation::Install(..), .. })
+        };
+        let index = tasks.iter().take_while(|task| task.log_bytes() == 0).position(is_install);
+        let Some(index) = index.filter(|_| self.space.fits_in_reserve(0)) else { return Ok(false) };
+        self.execute(tasks.drain(..=index).collect()).map(|()| true)
+    }
+
     /// Executes a prefix of `tasks` that fits in the free space, and returns whether it executed any. Does nothing if a
     /// purge could free space first.
     ///
@@ -322,10 +336,10 @@ impl DiskWriter {
     }
 
     /// Requests a restart if a member cannot finish a sync for lack of space, and cannot purge its log because the tree
-    /// advances only after the sync. Recovery applies the whole log, so that a snapshot can then replace it.
+    /// is usable only after the sync. Recovery applies the whole log, so that a snapshot can then replace it.
     fn restart_if_deadlocked(&self) -> Result<(), DiskThreadExit> {
         match &self.restart_requested {
-            Some(restarts) if self.reclaimer.is_blocked_by_unapplied_log(&self.snapshotter) => {
+            Some(restarts) if self.reclaimer.is_blocked_by_sync(&self.snapshotter) => {
                 tracing::warn!(
                     "the disk filled up while syncing with the leader; restarting to apply the logged transactions, \
                      take a snapshot and purge old logs (no data is lost)"
@@ -375,6 +389,7 @@ impl DiskWriter {
                         // Block snapshots until the event loop has installed the reloaded state. This comes first, so
                         // that it also blocks the final snapshot if the event loop has exited.
                         self.snapshotter.suspend();
+                        self.reclaimer.on_tree_replaced();
                     }
                     self.notify(EventLoopInput::Persisted(seq))?;
                     if reload {
@@ -411,7 +426,7 @@ impl DiskWriter {
         if self.reclaimer.record_logged(bytes) {
             self.next_maintenance = Instant::now();
         }
-        self.due = self.trigger.record_sync(txns, bytes, self.store.file_bytes());
+        self.due = self.due.max(self.trigger.record_sync(txns, bytes, self.store.file_bytes()));
         Ok(())
     }
 
@@ -622,6 +637,7 @@ mod tests {
 
     use super::*;
     use crate::replica::SharedReplicaState;
+    use crate::replica::TreeIntegrityStatus;
     use crate::server::config::ServerConfig;
     use crate::server::disk::queue::DiskTaskSender;
     use crate::server::disk::recover::recover;
@@ -884,5 +900,62 @@ mod tests {
             writer.snapshotter.shutdown();
             assert_eq!(matches!(exit, Err(DiskThreadExit::RestartRequested)), should_restart);
         }
+    }
+
+    /// Queues the installation of an empty snapshot for `writer`, followed by `appends`, and closes the queue.
+    fn queue_install(writer: &DiskWriter, zxid: Zxid, appends: Vec<DiskTask>) {
+        let (tree, mut image) = (DataTree::new(), Vec::new());
+        snapshot::write_stream(&mut image, SnapshotCursor::new(&tree), &BTreeMap::new(), |visit| visit(&tree)).unwrap();
+        let (dir, options) = (&writer.space.gauge.snapshot_dir, storage::StorageRecoveryOptions::default());
+        let received = storage::receive_snapshot(&disk(), dir, 1, zxid, &mut &image[..], &options).unwrap();
+        let operation = NonAppendDiskOperation::Install(Box::new(received), SnapshotLineage::Descendant);
+        let mut tasks = vec![DiskTask::Operation { seq: 1, operation, reload: true }];
+        tasks.extend(appends);
+        DiskTaskSender(Arc::clone(&writer.queue)).send(&mut tasks).unwrap();
+    }
+
+    /// Regression test: if the leader's snapshot had used part of the reserve, it was never installed, although that
+    /// needs no space. The files that it replaces could then not be purged.
+    #[test]
+    fn received_snapshot_is_installed_while_writes_are_paused() {
+        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+        let mut writer = new_writer(home.path(), None, events);
+        writer.space.gauge.stats = |_| Some([10_000, 400_000, 100]);
+        let entries = vec![(Zxid(2), Bytes::from(vec![1_u8; 100]))];
+        queue_install(&writer, Zxid(1), vec![DiskTask::Append(TxnLogBatch { entries, through: 2, sent_ms: 0 })]);
+        assert!(matches!(writer.run_queued(), Err(DiskThreadExit::EventLoopStopped)));
+        assert_eq!(writer.snapshotter.durable(), Zxid(1), "the snapshot is installed, and the append still waits");
+    }
+
+    /// Regression test: if the disk filled between the end of a snapshot sync and the start of serving, the tree stayed
+    /// fuzzy. The member then neither took a snapshot nor restarted.
+    #[test]
+    fn full_disk_causes_a_restart_if_a_sync_has_left_the_tree_fuzzy() {
+        for has_synced in [false, true] {
+            let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+            let mut writer = new_writer(home.path(), None, events);
+            let shared = Arc::new(SharedReplicaState::with_tree_for_tests(DataTree::new(), TreeIntegrityStatus::Fuzzy));
+            writer.reclaimer =
+                DiskSpaceReclaimer::new(&ServerConfig::default(), &writer.space, &shared, &writer.metrics);
+            if has_synced {
+                queue_install(&writer, Zxid::ZERO, Vec::new());
+                assert!(writer.run_queued().is_ok());
+            }
+            writer.restart_requested = Some(Arc::default());
+            writer.reclaimer.record_failures_for_tests();
+            // A restart cannot help a tree that is fuzzy after recovery, and would repeat forever.
+            assert_eq!(writer.restart_if_deadlocked().is_err(), has_synced);
+        }
+    }
+
+    /// Regression test: the last part of a queue that was logged in parts cancelled a snapshot that was due.
+    #[test]
+    fn due_snapshot_survives_the_next_log_write() {
+        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+        let mut writer = new_writer(home.path(), Some(0), events);
+        writer.due = LogRollOrSnapshotAction::RollAndSnapshot;
+        let entries = vec![(Zxid(1), Bytes::from(vec![1_u8; 100]))];
+        assert!(writer.log(&[TxnLogBatch { entries, through: 1, sent_ms: 0 }]).is_ok());
+        assert_eq!(writer.due, LogRollOrSnapshotAction::RollAndSnapshot);
     }
 }
