@@ -430,6 +430,10 @@ impl Replica {
             zab::ZabOutput::ProbeAnswered => self.on_probe_answered(),
             zab::ZabOutput::DigestRequested { zxid } => self.on_digest_requested(zxid),
             zab::ZabOutput::TreeDigestVerdict { zxid, verdict } => self.on_digest_verdict(zxid, verdict),
+            zab::ZabOutput::MembersProposed(_) => {
+                self.limit_freshness();
+                self.outputs.push_back(ReplicaOutput::Zab(output));
+            }
             zab::ZabOutput::Activated(ref members) => {
                 // If the state is being reloaded, the config znode is updated when the reload finishes.
                 if self.pending_reload.is_none() {

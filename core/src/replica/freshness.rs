@@ -184,6 +184,13 @@ impl Replica {
         self.adopt_zab_role();
     }
 
+    /// Gives a leader that served without a deadline the usual one, if it is no longer a quorum by itself.
+    pub(super) fn limit_freshness(&mut self) {
+        if self.freshness.serves_until_ms == Some(u64::MAX) {
+            self.on_fresh_as_of(self.now.monotonic_ms);
+        }
+    }
+
     fn adopt_zab_role(&mut self) {
         if let Some(role) = self.freshness.role.filter(|role| *role != self.role) {
             self.on_role_changed(role);

@@ -217,6 +217,31 @@ fn single_voter_is_allowed_only_with_standalone_disabled() {
     }
 }
 
+/// Regression test: a sole voter serves without a deadline. After it had added voters, it kept doing so until its next
+/// probe was answered, so a stall of its event loop allowed reads of any age.
+#[test]
+fn sole_voter_gets_a_staleness_deadline_when_it_adds_voters() {
+    let mut ensemble = ReplicaTestEnsemble::with(|config| {
+        config.reconfig_enabled = true;
+        config.standalone_enabled = false;
+        config.auth.skip_acl = true;
+    });
+    let leader = ensemble.leader();
+    let others: Vec<i64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
+    let request = leaving(&format!("{},{}", others[0], others[1]));
+    assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::Ok);
+    ensemble.advance(2000);
+    let later_ms = ensemble.now.monotonic_ms + 2 * ensemble.members[&leader].replica.peer.sync_limit_ms();
+    assert!(ensemble.members[&leader].shared.is_fresh(later_ms));
+
+    let session = ensemble.connect(leader, CONN + 1, 0).unwrap().session_id;
+    let request = joining(&format!("server.{}=d:1:2,server.{}=e:1:2", others[0], others[1]));
+    ensemble.call(leader, CONN + 1, session, OpCode::Reconfig, &request);
+    assert!(config_znode(&ensemble, leader).0.contains("=d:1:2"));
+    let shared = &ensemble.members[&leader].shared;
+    assert!(shared.is_fresh(ensemble.now.monotonic_ms) && !shared.is_fresh(later_ms));
+}
+
 #[test]
 fn reconfig_requires_write_permission_and_reconfig_enabled() {
     let request = joining("server.4=d:1:2:observer;2181");
