@@ -26,6 +26,8 @@ pub(super) struct LearnerSendState {
     inflight: LearnerInflightBytes,
     /// Whether a read of the on-disk log is in progress for this learner.
     pub(super) is_reading_log: bool,
+    /// The time of the first tick during that read, in monotonic milliseconds.
+    pub(super) reading_since_ms: Option<u64>,
     /// Replies held back until the commit of the paired zxid has been sent, in zxid order.
     deferred_replies: VecDeque<(Zxid, ZabPacket)>,
     /// The zxid whose commit must be directly followed by a request for the learner's digest.
@@ -175,7 +177,7 @@ impl LearnerHandler {
 
     /// Requests the on-disk transactions between the learner's cursor and the in-memory window.
     pub(super) fn request_log_read(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId) {
-        self.feed.is_reading_log = true;
+        (self.feed.is_reading_log, self.feed.reading_since_ms) = (true, None);
         let begun = self.stage != LearnerHandlerStage::SearchingLog;
         core.emit(ZabOutput::ReadHistory { link, after: self.feed.sent, through: core.log.base(), begun });
     }

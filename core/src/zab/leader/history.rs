@@ -77,8 +77,11 @@ impl Leader {
     /// Falls back to a snapshot for each learner whose log search has used up half of `initLimit`. The learner receives
     /// nothing during the search, so it would time out, and so would a new leader whose quorum needs it.
     ///
-    /// A leader whose tree is suspect or disputed accepts these timeouts, and abandons no search.
-    pub(super) fn abandon_slow_log_searches(&mut self, core: &mut ZabPeerCore, now_ms: u64) {
+    /// Also disconnects each synced learner that has waited `initLimit` for one read. It keeps answering pings, so
+    /// nothing else would end the wait.
+    ///
+    /// A leader whose tree is suspect or disputed abandons no read.
+    pub(super) fn abandon_slow_log_reads(&mut self, core: &mut ZabPeerCore, now_ms: u64) {
         if core.tree.is_suspect || core.is_tree_disputed() {
             // The tree may be wrong, and a snapshot would copy the error.
             return;
@@ -89,6 +92,19 @@ impl Leader {
         {
             tracing::info!(link, "search of the on-disk log is too slow; syncing the learner with a snapshot");
             self.on_no_history(core, now_ms, link);
+        }
+        let mut stalled = Vec::new();
+        for (link, learner) in &mut self.learners {
+            if learner.stage == LearnerHandlerStage::Active
+                && learner.feed.is_reading_log
+                && now_ms >= *learner.feed.reading_since_ms.get_or_insert(now_ms) + core.config.init_ms()
+            {
+                self.needs_snapshot.insert(learner.id);
+                stalled.push(*link);
+            }
+        }
+        for link in stalled {
+            self.disconnect_learner(core, link, "reading the on-disk log for the learner took longer than initLimit");
         }
     }
 

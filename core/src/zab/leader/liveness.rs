@@ -33,7 +33,7 @@ impl Leader {
             self.disconnect_learner(core, link, "learner sent nothing within initLimit or syncLimit");
             self.check_at_ms = now_ms;
         }
-        self.abandon_slow_log_searches(core, now_ms);
+        self.abandon_slow_log_reads(core, now_ms);
         self.advance_digest_rounds(core);
         if self.is_established() && now_ms >= self.check_at_ms {
             self.check_at_ms = now_ms + core.config.tick_ms;
