@@ -283,9 +283,9 @@ impl ClientConnection {
         if self.pipeline.must_yield() && has_progressed {
             self.record_heartbeat();
         }
-        // Watch events can use up every iteration's budget for a long time, and then no request is taken.
-        let is_sending_events = self.pipeline.must_yield() && !has_progressed && !self.pipeline.is_closing();
-        if self.host.scheduler.is_stalled(self.host.now_ms) || (is_sending_events && self.has_required_auth()) {
+        // On a slow link, a backlog of watch events or replies can delay a ping for longer than the session timeout.
+        let has_backlog = self.pipeline.must_yield() && !self.pipeline.is_closing();
+        if self.host.scheduler.is_stalled(self.host.now_ms) || (has_backlog && self.has_required_auth()) {
             self.answer_pings();
         }
         self.send_to_replica();

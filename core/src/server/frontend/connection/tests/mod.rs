@@ -598,6 +598,18 @@ fn ping_is_answered_during_a_backlog_of_events() {
     assert_eq!(output_xids(&mut connection), [-1, -2]);
 }
 
+/// Regression test: a ping waited behind pipelined reads for as long as their replies took to transmit, so a client on
+/// a slow link considered its locks lost.
+#[test]
+fn ping_is_answered_during_a_backlog_of_reads() {
+    let (mut connection, _handle, _events) = default_connection();
+    connection.host.input.extend_from_slice(&read_request(1).repeat(20_000));
+    connection.host.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
+    connection.iterate(None);
+    let xids = output_xids(&mut connection);
+    assert!(xids.len() < 20_000 && xids.last() == Some(&-2));
+}
+
 /// Regression test: after a full queue dropped an event, later events and replies were still sent. The client then had
 /// a newer zxid, so `setWatches` did not report the missed change.
 #[test]
