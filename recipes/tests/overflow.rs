@@ -404,3 +404,28 @@ async fn message_with_a_lost_reply_is_renumbered_after_overflow() -> TestResult 
     assert!(names.len() == 2 && !names.iter().any(|name| name.ends_with("2147483647")), "{names:?}");
     Ok(())
 }
+
+/// Regression test: a put that was applied failed after a lost reply, because another producer's item was unreadable.
+#[tokio::test]
+async fn put_ignores_an_unreadable_item_of_another_producer() -> TestResult {
+    let preloaded = PreloadedZnode::start([
+        PreloadedZnode::directory("/q", CREATES_BEFORE_OVERFLOW),
+        PreloadedZnode::directory("/q-receipts", 0),
+    ])
+    .await?;
+    let (other, (client, proxy)) = (preloaded.service.client().await?, preloaded.service.client_with_proxy().await?);
+    let queue = Queue::<u32>::at("/q").layout(QueueLayout::Curator).on(&client);
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
+    let put_unreadable = async {
+        wait_for_partition(&proxy, &client).await?;
+        let item = other.create("/q/queue-", "", CreateMode::PersistentSequential).await?;
+        preloaded.service.set_permissions(&item.path, "cdw").await?;
+        proxy.heal();
+        TestResult::Ok(())
+    };
+    let (put, created) = tokio::join!(soon("`put` returns", queue.put(&1).into_future()), put_unreadable);
+    created?;
+    put??;
+    assert_eq!(other.get_children("/q").await?.len(), 2);
+    Ok(())
+}

@@ -21,8 +21,8 @@ use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::testing::FaultProxy;
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{
-    Counter, DoubleBarrier, Election, Error, Group, GuardLossReason, Lock, Partitioner, PersistentNodeStatus, Queue,
-    RwLock, SharedValue, Topic,
+    Counter, DoubleBarrier, Election, Error, Group, GuardLossReason, Lock, MissingParentPolicy, Partitioner,
+    PersistentNodeStatus, Queue, RwLock, SharedValue, Topic,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -758,5 +758,65 @@ async fn unreadable_lock_of_an_interrupted_claim_is_released_once_it_is_readable
     assert!(Queue::<u32>::at(&path).on(&client).try_take().await?.is_none());
     other.set_acl(&format!("{path}-locks/queue-0000000000"), vec![Acl::world(Perms::ALL)], -1).await?;
     assert_eq!(*soon("the item is free", queue.take()).await??.payload(), 1);
+    Ok(())
+}
+
+/// Regression test: each write that an ACL refused left a task that kept trying to delete its receipt, which had never
+/// been created. After 1,000 such writes, the session no longer retried a refused delete of a real znode.
+#[tokio::test]
+async fn refused_writes_leave_no_cleanups_behind() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (counter_path, lock_path) = (service.path("counter"), service.path("lock"));
+    let guard = Lock::acquire(&lock_path).on(&client).await?;
+    service.create_znode(&counter_path).await?;
+    client.set_data(&counter_path, 0_i64.to_be_bytes().to_vec(), -1).await?;
+    service.set_permissions(&counter_path, "ra").await?;
+    let counter = Counter::at(&counter_path).on(&client);
+    for _ in 0..1010 {
+        assert!(counter.add(1).await.is_err());
+    }
+    wait_for_requests(&proxy, OpCode::Delete, 1010).await?;
+    service.set_permissions(&lock_path, "crwa").await?;
+    assert!(guard.release().await.is_err());
+    service.set_permissions(&lock_path, "cdrwa").await?;
+    soon("the lock is free", Lock::acquire(&lock_path).on(&client).into_future()).await??.release().await?;
+    Ok(())
+}
+
+/// Regression test: every take failed on an item whose ACL denied the consumer, so the items behind it were never
+/// delivered.
+#[tokio::test]
+async fn item_with_a_restrictive_acl_does_not_block_the_queue() -> TestResult {
+    for (permissions, uses_stream) in [("cdwa", false), ("cdwa", true), ("ra", false), ("ra", true)] {
+        let (service, client, _proxy) = start_with_proxy().await?;
+        let path = service.path("queue");
+        let queue = Queue::<u32>::at(&path).layout(QueueLayout::Native).on(&client);
+        queue.put(&1).await?;
+        queue.put(&2).await?;
+        let denied = format!("{path}/items/{}", service.children(&format!("{path}/items")).await?[0]);
+        service.set_permissions(&denied, permissions).await?;
+        client.sync(&path).await?;
+        let delivery = if uses_stream {
+            soon("the stream yields", Box::pin(queue.clone().into_stream()).next())
+                .await?
+                .ok_or("the stream ended")??
+        } else {
+            soon("`take` returns", queue.take().into_future()).await??
+        };
+        assert_eq!(*delivery.payload(), 2, "{permissions}");
+        delivery.ack().await?;
+        assert_eq!(service.children(&format!("{path}/items")).await?.len(), 1, "the denied item stays");
+    }
+    Ok(())
+}
+
+/// Regression test: a `compare_and_set` that did not match got the error of a concurrent write.
+#[tokio::test]
+async fn mismatch_does_not_share_the_error_of_a_refused_create() -> TestResult {
+    let (service, client, _proxy) = start_with_proxy().await?;
+    let counter = Counter::at(service.path("missing/counter")).parents(MissingParentPolicy::Require).on(&client);
+    let (mismatch, added) = tokio::join!(counter.compare_and_set(5, 6), counter.add(1));
+    assert!(added.is_err());
+    assert_eq!(mismatch?, None);
     Ok(())
 }

@@ -3,14 +3,16 @@
 
 use std::sync::Arc;
 
-use crate::support::{ProxyFault, TestResult, TestService, soon, spawn, start_with_proxy, wait_for_children};
-use futures_util::StreamExt;
+use crate::support::{
+    ProxyFault, TestResult, TestService, soon, spawn, start_with_proxy, wait_for_children, wait_for_partition,
+};
+use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::queue::QueueLayout;
-use menagerie_recipes::{Error, Group, Lock, OptimisticTxnRunner, Queue};
+use menagerie_recipes::{Error, Group, Lock, OptimisticTxnRunner, Queue, SharedValue};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -188,5 +190,41 @@ async fn requeue_fails_if_the_copied_acl_makes_it_too_large() -> TestResult {
     let requeued = soon("the requeue fails", Box::pin(tasks.requeue_raw("task-old"))).await?.map(drop);
     assert!(matches!(requeued, Err(Error::TaskTooLarge { .. })), "{requeued:?}");
     assert!(client.exists("/dead/task-old").await?.is_some());
+    Ok(())
+}
+
+/// Regression test: a write that was no longer polled kept the mutex of the size probes. An oversized write was then
+/// resent forever, and broke the connection each time.
+#[tokio::test]
+async fn unpolled_write_does_not_block_the_size_probe_of_another() -> TestResult {
+    let (server, _) = start().await?;
+    let (client, proxy) = TestService::external(server.connect_string()).client_with_proxy().await?;
+    let queue = Queue::<String>::at("/queue").on(&client);
+    queue.put(&String::new()).await?;
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
+    let mut unpolled = Box::pin(queue.put(&"x".repeat(5000)).into_future());
+    tokio::select! {
+        biased;
+        outcome = &mut unpolled => return Err(format!("the put ended: {outcome:?}").into()),
+        partitioned = wait_for_partition(&proxy, &client) => partitioned?,
+    }
+    assert!((&mut unpolled).now_or_never().is_none());
+    proxy.heal();
+    let outcome = soon("`put` returns", queue.put(&large()).into_future()).await?;
+    assert!(outcome.as_ref().is_err_and(is_rejected), "{outcome:?}");
+    soon("the first `put` returns", unpolled).await??;
+    Ok(())
+}
+
+/// Regression test: a small value was never sent, and its caller got the error of a concurrent oversized one.
+#[tokio::test]
+async fn oversized_set_without_receipts_does_not_fail_a_concurrent_one() -> TestResult {
+    let (_server, client) = start().await?;
+    let value = SharedValue::<String>::open("/value", String::new()).without_receipts().on(&client).await?;
+    let (small, large) = ("small".to_owned(), large());
+    let sets = async { tokio::join!(value.set(&small), value.set(&large)) };
+    let (small_outcome, large_outcome) = soon("both calls return", Box::pin(sets)).await?;
+    assert!(small_outcome.is_ok() && large_outcome.is_err(), "{small_outcome:?}, {large_outcome:?}");
+    assert_eq!(client.get_data("/value").await?.0, "\"small\"");
     Ok(())
 }

@@ -509,3 +509,39 @@ async fn final_status_needs_no_permission_on_the_assignments() -> TestResult {
     assert_eq!(task.status().try_next().await?, Some(TaskStatus::Cancelled));
     Ok(())
 }
+
+/// Regression test: after a lost reply, a submitter whose task had been deleted got the task of another submitter,
+/// which had the same input but other options.
+#[tokio::test]
+async fn task_is_recognized_by_its_options_after_a_lost_reply() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    fill_backlog(&cluster.tasks().await?, 1).await?;
+    let (other, (client, proxy)) = (cluster.service.client().await?, cluster.service.client_with_proxy().await?);
+    let tasks = cluster.tasks_on(&client);
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
+    let delete_first = async {
+        wait_for_partition(&proxy, &client).await?;
+        let names = cluster.wait_for_children("tasks", 3).await?;
+        other.delete(&cluster.path(&format!("tasks/{}", names[1])), Version::Any).await?;
+        proxy.heal();
+        TestResult::Ok(names[2].clone())
+    };
+    let immediate = tasks.submit_raw("idle", "7").into_future();
+    let delayed = tasks.submit_raw("idle", "7").delay(Duration::from_hours(1)).into_future();
+    let (immediate, delayed, remaining) = tokio::join!(immediate, delayed, delete_first);
+    assert_eq!(delayed?.name(), remaining?);
+    assert!(matches!(immediate, Err(Error::Lost { .. })));
+    Ok(())
+}
+
+/// Regression test: two handles for the same cluster shared the chroot of the first, so the second could not create the
+/// ancestors of that chroot.
+#[tokio::test]
+async fn submit_does_not_use_the_chroot_of_another_handle() -> TestResult {
+    let service = TestService::start().await?;
+    let (client, root) = (service.client().await?, service.path("missing/cluster"));
+    let chrooted = TaskClient::new().on(&client.chroot(&root)?);
+    assert!(chrooted.submit_raw("idle", "").await.is_err());
+    TaskClient::new().on(&client).root(&root).submit_raw("idle", "").await?;
+    Ok(())
+}

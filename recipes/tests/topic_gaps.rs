@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use crate::support::{
-    PreloadedZnode, TestResult, TestService, spawn, start_with_client, start_with_proxy, wait_for_requests,
+    PreloadedZnode, ProxyFault, TestResult, TestService, spawn, start_with_client, start_with_proxy,
+    wait_for_partition, wait_for_requests,
 };
 use crate::topic::next;
 use futures_util::{StreamExt, poll};
@@ -193,5 +194,24 @@ async fn subscriber_at_the_retention_limit_still_receives_messages() -> TestResu
         client.sync("/").await?;
     }
     assert!(received[4..].iter().sum::<usize>() >= 360, "of 40 messages per round trip: {received:?}");
+    Ok(())
+}
+
+/// Regression test: after a lost connection, the pipelined reads were sent again one at a time, each after a pause.
+#[tokio::test]
+async fn pipelined_reads_are_resent_together_after_a_lost_connection() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let topic = Topic::<i32>::at(service.path("topic")).on(&client);
+    publish_all(&topic, 0..20).await?;
+    let mut messages = topic.subscribe(TopicStartPosition::Beginning).await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
+    assert!(poll!(messages.next()).is_pending());
+    wait_for_partition(&proxy, &client).await?;
+    let before = proxy.request_count(OpCode::GetData);
+    proxy.heal();
+    assert_eq!(next(&mut messages).await?.payload, 0);
+    // The subscription is not polled, so it sends nothing more.
+    client.sync("/").await?;
+    assert!(proxy.request_count(OpCode::GetData) - before >= 19);
     Ok(())
 }

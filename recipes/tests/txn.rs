@@ -561,3 +561,19 @@ async fn write_on_a_lagging_server(reads_first: bool) -> TestResult {
     assert_eq!(slow.get_data(path).await?.0, "new");
     Ok(())
 }
+
+/// Regression test: a session kept a witness under every chroot that it had ever committed in.
+#[tokio::test]
+async fn witnesses_are_kept_for_a_limited_number_of_chroots() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    service.create_znode(&service.path("tenants")).await?;
+    for tenant in 0..70 {
+        let chroot = service.path(&format!("tenants/{tenant}"));
+        client.create(&chroot, "", CreateMode::Persistent).await?;
+        OptimisticTxnRunner::new().on(&client.chroot(&chroot)?).run(|t| async move { t.write("/a", "1") }).await?;
+    }
+    let witnesses = || async { Ok(client.get_ephemerals("/").await?.len()) };
+    eventually("the oldest witnesses are deleted", witnesses, |count| *count == 64).await?;
+    assert_eq!(client.get_ephemerals(&service.path("tenants/69/txn-witnesses")).await?.len(), 1);
+    Ok(())
+}

@@ -2,11 +2,9 @@
 //!
 //! A server reports no error for such a request. It closes the connection, which can also have any other cause.
 
-use std::time::Duration;
-
 use menagerie_core::client::{self, Client, MultiBuilder, Version};
 use menagerie_core::wire::ErrorCode;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, oneshot};
 
 use super::error::Error;
 use super::retry::until_answered;
@@ -19,9 +17,9 @@ pub(crate) const SIZE_PROBES: u32 = 3;
 pub(crate) const MIN_SERVER_LIMIT_BYTES: usize = 4096;
 /// The encoded size of a multi with two checks and one `setData`, without the three paths and the data.
 const PROBE_OVERHEAD_BYTES: usize = 72;
-/// How long a caller waits for the mutex that serializes request size probes. The wait is limited because the future
-/// that holds the mutex may no longer be polled.
-const PROBE_LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Adds the operations that give a probe its size.
+type AddProbeOpsFn = Box<dyn Fn(MultiBuilder) -> MultiBuilder + Send>;
 
 /// Serializes the probes of a session. An oversized probe would otherwise make a concurrent smaller one fail too.
 #[derive(Default)]
@@ -51,8 +49,7 @@ pub(crate) async fn probe(client: &Client, error: &client::Error) -> Result<(), 
     }
     let padding = error.request_bytes().saturating_sub(PROBE_OVERHEAD_BYTES + 3 * client.complete_path("/").len());
     let pad = move |multi: MultiBuilder| multi.set_data("/", vec![0_u8; padding], Version::Any);
-    // Box this rare path, so that it does not enlarge the future of every write.
-    let is_too_large = Box::pin(send_probes(client, Some(error.request_bytes()), pad)).await;
+    let is_too_large = probe_in_background(client, Some(error.request_bytes()), Box::new(pad)).await;
     if is_too_large { Err(error.to_too_large()) } else { Ok(()) }
 }
 
@@ -60,15 +57,32 @@ pub(crate) async fn probe(client: &Client, error: &client::Error) -> Result<(), 
 ///
 /// Sends the multi up to `SIZE_PROBES` times, and returns `false` as soon as the server accepts its size. Before each
 /// try, waits for the reply to a small multi, so that an outage is not mistaken for a size limit.
-pub(crate) async fn exceeds_server_limit(client: &Client, add_ops: impl Fn(MultiBuilder) -> MultiBuilder) -> bool {
-    send_probes(client, None, add_ops).await
+pub(crate) async fn exceeds_server_limit(client: &Client, add_ops: AddProbeOpsFn) -> bool {
+    probe_in_background(client, None, add_ops).await
+}
+
+/// Runs [`send_probes`] in a task of the client, until this future is dropped. The caller may stop polling this future,
+/// and the probes of all other callers would then wait for the mutex forever.
+async fn probe_in_background(client: &Client, bytes: Option<usize>, add_ops: AddProbeOpsFn) -> bool {
+    let ((mut result, is_too_large), session) = (oneshot::channel(), client.clone());
+    client.spawn(async move {
+        tokio::select! {
+                    biased;
+                    () = result.closed() => {}
+                    is_too_large = send_probes(&session, bytes, add_ops) => {
+         let _ = result.send(is_too_large);
+        }
+                }
+    });
+    // The task is dropped only after the client has ended, which the caller's next request reports.
+    is_too_large.await.unwrap_or(false)
 }
 
 /// Implements [`exceeds_server_limit`]. If the size of the multi is known as `bytes`, sends nothing on a connection
 /// that has already accepted a probe of that size.
-async fn send_probes(client: &Client, bytes: Option<usize>, add_ops: impl Fn(MultiBuilder) -> MultiBuilder) -> bool {
+async fn send_probes(client: &Client, bytes: Option<usize>, add_ops: AddProbeOpsFn) -> bool {
     let lock = client.extension(RequestSizeProbeMutex::default);
-    let Ok(mut accepted) = tokio::time::timeout(PROBE_LOCK_TIMEOUT, lock.0.lock()).await else { return false };
+    let mut accepted = lock.0.lock().await;
     if accepted.connection == connection_id(client) && bytes.is_some_and(|bytes| bytes <= accepted.bytes) {
         return false;
     }

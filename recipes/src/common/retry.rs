@@ -109,8 +109,8 @@ pub(crate) async fn is_present(client: &Client, path: &str) -> Result<bool, Erro
     }
 }
 
-/// Like [`until_answered`], but the first attempt has already been sent. This lets the caller pipeline several requests
-/// in one round trip.
+/// Like [`until_answered`], but the first attempt has already been sent. This lets the caller pipeline a few requests
+/// in one round trip. Each is retried separately, so use `PipelinedReads` for more.
 pub(crate) async fn await_or_retry<T>(mut in_flight: Call<T>, mut resend: impl FnMut() -> Call<T>) -> Result<T, Error> {
     loop {
         match in_flight.await {

@@ -172,7 +172,8 @@ impl SizeLimitedMultiWriter {
         if let [item] = items
             && self.losses > 0
             && bytes > self.largest_accepted
-            && exceeds_server_limit(client, |multi| add_ops(add_ops(multi, prefix), item)).await
+            && let ops = [prefix, item].concat()
+            && exceeds_server_limit(client, Box::new(move |multi| add_ops(multi, &ops))).await
         {
             self.losses = 0;
             return Ok(MasterWorkerMultiOutcome::TooLarge(format!(

@@ -9,7 +9,8 @@ use menagerie_core::wire::{Stat, path};
 
 use super::step::ZnodeMigrationStep;
 use crate::common::error::Error;
-use crate::common::retry::{await_or_retry, until_answered};
+use crate::common::pipeline::PipelinedReads;
+use crate::common::retry::until_answered;
 use crate::reliable_write::mark;
 
 /// The records of one migration set, keyed by step name.
@@ -25,12 +26,11 @@ impl AppliedZnodeMigrationSteps {
             Err(error) if error.is_no_node() => Vec::new(),
             names => names?,
         };
-        // Pipeline the reads so that they share one round trip.
-        let read_record = |name: &str| client.get_data(&path::join(directory, name));
-        let reads: Vec<_> = names.into_iter().map(|name| (read_record(&name), name)).collect();
+        let read_record = |name: &String| client.get_data(&path::join(directory, name));
+        let mut reads = PipelinedReads::send(names, read_record);
         let mut by_name = BTreeMap::new();
-        for (call, name) in reads {
-            match await_or_retry(call, || read_record(&name)).await {
+        while let Some((name, result)) = reads.next(read_record).await {
+            match result {
                 Err(error) if error.is_no_node() => {}
                 found => drop(by_name.insert(name, found?)),
             }

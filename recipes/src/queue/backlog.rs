@@ -33,6 +33,8 @@ const CONTENDED_TAKES: usize = 64;
 /// How long items are skipped as too large. Network failures can make a healthy item seem too large, but each retry of
 /// an item above the server's limit closes the connection.
 const OVERSIZED_TIMEOUT: Duration = Duration::from_mins(10);
+/// The longest time for which an item is skipped after `NOAUTH`. No watch event reports a change of its ACL.
+const DENIED_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long takes wait for another take to refresh the view, before one of them builds its own. The wait is limited
 /// because the refreshing future may no longer be polled.
@@ -213,6 +215,16 @@ impl QueueBacklogCache {
         let retry_at = Instant::now() + OVERSIZED_TIMEOUT;
         self.oversized().insert(path::join(&self.directory, name), OversizedQueueItem { version_and_len, retry_at });
         self.skip(name, retry_at);
+    }
+
+    /// Skips an item whose ACL does not let this client read or claim it, so that it does not block the queue.
+    pub(super) fn skip_denied(&self, name: &str, error: &client::Error) {
+        warn!(
+            item = path::join(&self.directory, name),
+            %error,
+            "the queue item's ACL does not let this consumer claim it; skipping the item. Change its ACL, or delete it"
+        );
+        self.skip(name, Instant::now() + DENIED_TIMEOUT);
     }
 
     /// Skips an item until the next listing, and at most until `retry_at`.

@@ -8,9 +8,10 @@ use tracing::warn;
 use super::config::QueueConfig;
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
+use crate::common::pipeline::PipelinedReads;
 use crate::common::random;
 use crate::common::request_size;
-use crate::common::retry::{Backoff, await_or_retry, children_or_empty, pause_after, until_answered};
+use crate::common::retry::{Backoff, children_or_empty, pause_after, until_answered};
 use crate::reliable_write::acl::AclForZnodeCopy;
 use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
 
@@ -218,12 +219,11 @@ pub(super) async fn list<T>(
     let directory = config.dead_letters();
     let mut names = children_or_empty(client, &directory).await?;
     names.sort_unstable();
-    // Pipeline the reads so that they share one round trip.
-    let paths = names.iter().map(|name| path::join(&directory, name));
-    let reads: Vec<_> = paths.map(|path| (client.get_data(&path), path)).collect();
+    let read = |path: &String| client.get_data(path);
+    let mut reads = PipelinedReads::send(names.iter().map(|name| path::join(&directory, name)), read);
     let mut letters = Vec::with_capacity(reads.len());
-    for (read, path) in reads {
-        match await_or_retry(read, || client.get_data(&path)).await {
+    while let Some((path, result)) = reads.next(read).await {
+        match result {
             Ok((encoded, stat)) => {
                 let (reason, attempts, data) = decode(&encoded).unwrap_or((DeadLetterReason::Unknown, 0, encoded));
                 let payloads = config.layout.read(codec, &data).unwrap_or_default();

@@ -91,7 +91,7 @@ impl<T> QueueDelivery<T> {
     }
 
     /// Increments a prefetched item's delivery count on the server. Returns `false` if this consumer has lost the
-    /// item's lock, or if the item is too large to rewrite.
+    /// item's lock, or if the size or the ACL of the item prevents rewriting it.
     ///
     /// An item that was not prefetched had its count incremented when it was claimed, so this only checks its lock. If
     /// the connection has dropped, the check waits for a reconnect: releasing the item would waste a delivery attempt.
@@ -123,6 +123,10 @@ impl<T> QueueDelivery<T> {
                 // consumer still holds the lock.
                 Some((0, ErrorCode::BadVersion)) if may_have_applied => break,
                 Some((_, ErrorCode::BadVersion | ErrorCode::NoNode)) => return Ok(false),
+                Some((1, ErrorCode::NoAuth)) => {
+                    backlog.skip_denied(path::name(&self.item), &error);
+                    return Ok(false);
+                }
                 _ if error.code() == Some(ErrorCode::BadArguments) => {
                     backlog.mark_oversized(&self.config, path::name(&self.item), (previous, self.data.len()), &error);
                     return Ok(false);

@@ -34,6 +34,9 @@
 //!
 //! # Access control
 //!
+//! A consumer needs the read and write permissions on an item. It skips other items with a warning, and tries them
+//! again after at most a minute.
+//!
 //! An item keeps its ACL when it is delayed, handed back, moved to the dead letters or put back. Copying an ACL with
 //! `digest` entries needs admin permission on the item. Without it, the item gets the moving client's default ACL.
 //! The move fails if that default is open although the item's ACL restricts reading or writing, or if the servers no

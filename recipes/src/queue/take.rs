@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tracing::{Instrument, debug_span, warn};
 
 use super::backlog::{QueueBacklogCache, QueueBacklogKeepAlive, QueueItemReservation, QueueItemSearchResult};
-use super::claim::QueueItemClaimAttempt;
+use super::claim::{QueueItemClaimAttempt, is_item_denied};
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
 use super::delivery::QueueDelivery;
@@ -151,6 +151,10 @@ impl<T> QueueItemTaker<T> {
                 reserved.record_miss();
                 return Ok(QueueTakeOutcome::Missed);
             }
+            Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
+                reserved.backlog.skip_denied(&reserved.name, &error);
+                return Ok(QueueTakeOutcome::Missed);
+            }
             read => read?,
         };
         let version_and_len = (stat.version, data.len());
@@ -198,11 +202,18 @@ impl<T> QueueItemTaker<T> {
                 return Ok(QueueTakeOutcome::Missed);
             }
         };
-        let Some(claimed) =
-            (QueueItemClaimAttempt { client, config, name, data: data.clone(), stat, is_prefetch }).acquire().await?
-        else {
-            reserved.record_lost_race();
-            return Ok(QueueTakeOutcome::Missed);
+        let attempt = QueueItemClaimAttempt { client, config, name, data: data.clone(), stat, is_prefetch };
+        let claimed = match attempt.acquire().await {
+            Ok(Some(claimed)) => claimed,
+            Ok(None) => {
+                reserved.record_lost_race();
+                return Ok(QueueTakeOutcome::Missed);
+            }
+            Err(Error::Client(error)) if is_item_denied(&error) => {
+                reserved.backlog.skip_denied(name, &error);
+                return Ok(QueueTakeOutcome::Missed);
+            }
+            Err(error) => return Err(error),
         };
         Ok(QueueTakeOutcome::Taken(Box::new(QueueDelivery::new(claimed, Arc::clone(config), data, first, rest))))
     }

@@ -406,7 +406,7 @@ async fn run_cleanup(
             None => remove(&request.client, &listings, &mut request.target).await,
         };
         request.first_attempt = None;
-        match removal {
+        match missing_if_denied(&request.client, &request.target, removal).await {
             // An earlier attempt whose reply was lost may have deleted the znode.
             Ok(ZnodeCleanupOutcome::Missing) if may_have_deleted => break Ok(ZnodeCleanupOutcome::Removed),
             Err(error) if error.is_retryable() || error.is_bad_version() => {
@@ -459,7 +459,8 @@ async fn retry_denied(mut request: ZnodeCleanupRequest, listings: &CoalescedChil
     let Some(mut states) = request.client.upgrade().map(|client| client.states()) else { return };
     let mut delay = RETRY_DELAY;
     while tokio::time::timeout(delay, states.ended()).await.is_err() {
-        match remove(&request.client, listings, &mut request.target).await {
+        let removal = remove(&request.client, listings, &mut request.target).await;
+        match missing_if_denied(&request.client, &request.target, removal).await {
             Err(error) if is_denied(&error) || error.is_retryable() || error.is_bad_version() => {
                 delay = (delay * 2).min(MAX_DENIED_BACKOFF);
             }
@@ -468,6 +469,31 @@ async fn retry_denied(mut request: ZnodeCleanupRequest, listings: &CoalescedChil
                 return;
             }
         }
+    }
+}
+
+/// Replaces `NOAUTH` with [`ZnodeCleanupOutcome::Missing`] if `target` does not exist. The server checks the parent's
+/// ACL first, so it also refuses to delete a znode whose create it has refused.
+async fn missing_if_denied(
+    client: &WeakClient,
+    target: &ZnodeCleanupTarget,
+    removal: BackgroundDeleteResult,
+) -> BackgroundDeleteResult {
+    // The other targets are read before they are deleted.
+    let (ZnodeCleanupTarget::Unique(path)
+    | ZnodeCleanupTarget::UnmodifiedTree { path, .. }
+    | ZnodeCleanupTarget::WithLastSibling { path, .. }) = target
+    else {
+        return removal;
+    };
+    if !removal.as_ref().is_err_and(is_denied) {
+        return removal;
+    }
+    // The refused delete went through the leader, so this read is not stale.
+    match call_weak(client, |client| client.exists(path)).await {
+        Some(Ok(None)) => Ok(ZnodeCleanupOutcome::Missing),
+        Some(Err(error)) if error.is_retryable() => Err(error),
+        _ => removal,
     }
 }
 

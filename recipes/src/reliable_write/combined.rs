@@ -138,12 +138,12 @@ async fn commit_batch(
             // Create the znode with the initial value, not with `data`. After a lost reply, `create_if_missing` cannot
             // tell which client created the znode, so an increment that was included in `data` would be applied again.
             (Some(_), None) => match create_initial(register, first).await {
-                // The create contains only the first caller's value.
-                Err(error) if is_too_large(&error) || matches!(error, Error::Indeterminate { .. }) => {
-                    *batch = vec![*creator];
+                Err(error) => {
+                    // The create contains only one caller's value. An update that returned `None` did not need it.
+                    let is_own = is_too_large(&error) || matches!(error, Error::Indeterminate { .. });
+                    *batch = writers.iter().take(if is_own { 1 } else { usize::MAX }).map(|(id, _)| *id).collect();
                     return Err(error);
                 }
-                Err(error) => return Err(error),
                 Ok(false) => false,
                 Ok(true) if data == first.initial => true,
                 Ok(true) => {
@@ -185,7 +185,8 @@ async fn create_initial(register: &ZnodeCasRegister<'_>, update: &CasUpdateReque
 
 /// Returns `true` if a quota or the request size limit refused a write.
 fn is_too_large(error: &Error) -> bool {
-    error.is_quota_exceeded() || matches!(error, Error::Client(error) if error.code() == Some(ErrorCode::BadArguments))
+    let (Error::Client(source) | Error::Indeterminate { source, .. }) = error else { return false };
+    error.is_quota_exceeded() || source.code() == Some(ErrorCode::BadArguments)
 }
 
 /// Applies `updates` to the `current` value, or to the initial value of `first` if the znode is missing.

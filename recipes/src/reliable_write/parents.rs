@@ -23,6 +23,9 @@ pub enum MissingParentPolicy {
     /// Creates missing parents as container znodes, which the server deletes after their last child is gone. Falls back
     /// to persistent znodes on servers older than 3.5.
     ///
+    /// If a call is cancelled or refused before it has created its own znode, a new container stays empty. Servers
+    /// delete such a container only if `znode.container.maxNeverUsedIntervalMs` is set.
+    ///
     /// A client cannot recognize a container. If a recipe that stores data, such as a shared value, later uses the path
     /// of such a parent, the server still deletes that znode with its data. Give each recipe a path of its own.
     #[default]

@@ -92,6 +92,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
 
     /// Like [`Self::renumber_overflowed`], but fails with [`Error::SessionExpired`] if the session expires.
     pub(crate) async fn renumber_all(&self, created: Option<Vec<MultiOpOutcome>>) -> Result<(), Error> {
+        let may_be_foreign = created.is_none();
         let names = match created {
             Some(outcomes) => outcomes.into_iter().filter_map(created_name).collect(),
             None if self.is_before_overflow().await => return Ok(()),
@@ -108,7 +109,13 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         overflowed.retain(|(number, _)| is_overflowed(*number));
         overflowed.sort_unstable();
         for (_, name) in overflowed {
-            self.renumber(&name).await?;
+            match self.renumber(&name).await {
+                // The append has been applied, so it must not fail because of another producer's znode.
+                Err(error) if may_be_foreign && !error.is_session_over() => {
+                    debug!(path = self.directory, name, %error, "cannot renumber a znode; skipping it");
+                }
+                renumbered => drop(renumbered?),
+            }
         }
         Ok(())
     }

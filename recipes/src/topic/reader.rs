@@ -1,16 +1,17 @@
 //! The subscriber side of a topic, which reads messages in order across reconnects and deleted directories.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use menagerie_core::client::{self, Call, Client};
+use menagerie_core::client::{self, Client};
 use menagerie_core::wire::{Stat, Zxid, path};
+use tokio::time::Instant;
 
 use super::message_name::{sequence_number, sorted_messages};
 use super::position::{SkippedTopicMessages, TopicReaderPosition, end_of};
@@ -18,7 +19,8 @@ use super::{TopicResumeToken, TopicStartPosition};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::number::{SequenceNumber, is_from_counter};
-use crate::common::retry::{await_or_retry, until_answered};
+use crate::common::pipeline::PipelinedReads;
+use crate::common::retry::until_answered;
 use crate::common::server_clock::created_at;
 use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::watch::child_tracker::{ChildChange, ChildZnodeTracker};
@@ -104,7 +106,7 @@ impl<T> fmt::Debug for TopicSubscription<T> {
 struct PendingTopicMessageRead {
     sequence: SequenceNumber,
     path: String,
-    call: Call<(Bytes, Stat)>,
+    sent: Instant,
 }
 
 /// The state of a subscription: its position and the messages that are listed but not yet delivered.
@@ -123,8 +125,9 @@ pub(super) struct TopicReader<T> {
     /// The higher of the directory's pzxid and mzxid at the last listing. A message with a czxid up to this one belongs
     /// to the listed directory, and not to a recreated one.
     listed_at: Zxid,
-    pending_reads: VecDeque<PendingTopicMessageRead>,
-    /// The number of reads that found their message deleted. It decreases while all known messages are requested.
+    pending_reads: PipelinedReads<PendingTopicMessageRead, (Bytes, Stat)>,
+    /// The number of reads that found their message deleted. It decreases while all known messages are requested, or
+    /// while the link is saturated.
     late_reads: usize,
     /// The size in bytes of the largest recent message. It decays with each message.
     max_message_bytes: usize,
@@ -149,7 +152,7 @@ impl<T: Send + 'static> TopicReader<T> {
             next_read: 0,
             next_created: 0,
             listed_at: Zxid(0),
-            pending_reads: VecDeque::new(),
+            pending_reads: PipelinedReads::default(),
             late_reads: 0,
             max_message_bytes: 1,
             is_finished: false,
@@ -199,33 +202,29 @@ impl<T: Send + 'static> TopicReader<T> {
         {
             if sequence >= self.next_read {
                 let path = path::join(&self.messages, &name);
-                self.pending_reads.push_back(PendingTopicMessageRead {
-                    sequence,
-                    call: self.client.get_data(&path),
-                    path,
-                });
+                let call = self.client.get_data(&path);
+                self.pending_reads.push(call, PendingTopicMessageRead { sequence, path, sent: Instant::now() });
                 self.next_read = sequence + 1;
             }
         }
-        if let Some(PendingTopicMessageRead { sequence, path, call }) = self.pending_reads.pop_front() {
-            let (data, stat) = match await_or_retry(call, || self.client.get_data(&path)).await {
-                // The message was deleted before it was read. The next message reports it as missed.
-                Err(error) if error.is_no_node() => {
-                    self.late_reads = MAX_READ_AHEAD.min(self.late_reads + 1);
-                    self.apply_events(&mut Context::from_waker(Waker::noop()));
-                    return Ok(None);
-                }
-                read => read?,
-            };
-            if self.listed.is_empty() {
-                self.late_reads = self.late_reads.saturating_sub(1);
-            }
-            self.max_message_bytes = data.len().max(self.max_message_bytes - self.max_message_bytes / 16);
+        let (client, is_caught_up) = (&self.client, self.listed.is_empty());
+        if let Some((read, result)) = self.pending_reads.next(|read| client.get_data(&read.path)).await {
             // A watch event arrives before any reply that shows its change. If the message came from a recreated
             // directory, applying the events therefore makes the tracker stale.
             self.apply_events(&mut Context::from_waker(Waker::noop()));
-            if !self.names.is_stale() || stat.czxid <= self.listed_at {
-                return Ok(Some(self.deliver(sequence, &path, &data, &stat)));
+            match result {
+                // The message was deleted before it was read. The next message reports it as missed.
+                Err(error) if error.is_no_node() => self.record_late_read(read.sent.elapsed()),
+                Err(error) => return Err(error),
+                Ok((data, stat)) => {
+                    if is_caught_up {
+                        self.late_reads = self.late_reads.saturating_sub(1);
+                    }
+                    self.max_message_bytes = data.len().max(self.max_message_bytes - self.max_message_bytes / 16);
+                    if !self.names.is_stale() || stat.czxid <= self.listed_at {
+                        return Ok(Some(self.deliver(read.sequence, &read.path, &data, &stat)));
+                    }
+                }
             }
         } else {
             poll_fn(|context| {
@@ -235,7 +234,7 @@ impl<T: Send + 'static> TopicReader<T> {
             .await;
         }
         if self.names.is_stale() {
-            self.pending_reads.clear();
+            self.pending_reads = PipelinedReads::default();
             match self.list().await {
                 Ok(directory) => {
                     self.position.enter(&directory, &self.listed);
@@ -254,6 +253,16 @@ impl<T: Send + 'static> TopicReader<T> {
     fn read_ahead(&self) -> usize {
         let limit = (MAX_READ_AHEAD_BYTES / self.max_message_bytes).clamp(READ_AHEAD, MAX_READ_AHEAD);
         (READ_AHEAD + self.late_reads).min(limit)
+    }
+
+    /// Adjusts the number of reads in flight after a read found its message deleted. If that read took long, the link
+    /// is saturated. More reads would then only delay the session's other requests and its heartbeats.
+    fn record_late_read(&mut self, took: Duration) {
+        self.late_reads = if took < self.client.negotiated_timeout() / 4 {
+            MAX_READ_AHEAD.min(self.late_reads + 1)
+        } else {
+            self.late_reads.saturating_sub(1)
+        };
     }
 
     fn apply_events(&mut self, context: &mut Context<'_>) {
@@ -305,5 +314,36 @@ impl<T: Send + 'static> TopicReader<T> {
         // write the directory's data with each message, which advances its mzxid.
         self.listed_at = stat.pzxid.max(stat.mzxid);
         Ok(stat)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use menagerie_core::embedded::Server;
+
+    use super::*;
+    use crate::common::codec::JsonCodec;
+
+    /// Regression test: on a saturated link, every late read added another one, until each request of the session
+    /// waited for longer than the session timeout.
+    #[tokio::test]
+    async fn read_ahead_shrinks_while_late_reads_are_slow() -> Result<(), Box<dyn std::error::Error>> {
+        let server = Server::start().await?;
+        let (client, parents) = (Client::connect(server.connect_string()).await?, MissingParentPolicy::Container);
+        let timeout = client.negotiated_timeout();
+        let mut reader = TopicReader::<u32>::start(
+            client,
+            "/messages".into(),
+            Arc::new(JsonCodec),
+            parents,
+            TopicStartPosition::Now,
+        )
+        .await?;
+        (0..10).for_each(|_| reader.record_late_read(Duration::ZERO));
+        (0..3).for_each(|_| reader.record_late_read(timeout / 2));
+        assert_eq!(reader.read_ahead(), READ_AHEAD + 7);
+        Ok(())
     }
 }

@@ -8,8 +8,9 @@ use tracing::debug;
 
 use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
 use crate::common::error::Error;
+use crate::common::pipeline::PipelinedReads;
 use crate::common::random;
-use crate::common::retry::{self, Backoff, await_or_retry, until_answered};
+use crate::common::retry::{self, Backoff, until_answered};
 use crate::watch::children::ChildrenCache;
 
 /// The znode version of an undecided transaction, and of a participant that has not voted.
@@ -163,11 +164,11 @@ impl TwoPhaseTxnZnode {
         }
         // Give up the cache's watches, which other recipes may need.
         *cache = ChildrenCache::new(self.client.clone(), self.path.clone());
-        let read = |name: &String| self.client.get_data(&self.participant_path(name));
-        let calls: Vec<_> = names.iter().map(|name| (name, read(name))).collect();
+        let read = |name: &&String| self.client.get_data(&self.participant_path(name));
+        let mut reads = PipelinedReads::send(names, read);
         let mut znodes = Vec::new();
-        for (name, call) in calls {
-            match await_or_retry(call, || read(name)).await {
+        while let Some((_, result)) = reads.next(read).await {
+            match result {
                 Err(error) if error.is_no_node() => znodes.push(None),
                 znode => znodes.push(Some(znode?)),
             }
@@ -308,12 +309,11 @@ impl TwoPhaseTxnZnode {
     /// Returns the participants that have not acknowledged, with the versions of their znodes. The version is `None` if
     /// an ACL hides it. Such a participant may have voted.
     async fn unacknowledged<'a>(&self, record: &'a TwoPhaseRecord) -> Result<Vec<(&'a String, Option<i32>)>, Error> {
-        // Pipeline the reads so that they share one round trip.
-        let read_stat = |name: &String| self.client.exists(&self.participant_path(name));
-        let reads: Vec<_> = record.participants.iter().map(|name| (name, read_stat(name))).collect();
+        let read_stat = |name: &&String| self.client.exists(&self.participant_path(name));
+        let mut reads = PipelinedReads::send(&record.participants, read_stat);
         let mut unacknowledged = Vec::new();
-        for (name, call) in reads {
-            match await_or_retry(call, || read_stat(name)).await {
+        while let Some((name, result)) = reads.next(read_stat).await {
+            match result {
                 Err(error) if error.code() == Some(ErrorCode::NoAuth) => unacknowledged.push((name, None)),
                 stat => unacknowledged.extend(stat?.map(|stat| (name, Some(stat.version)))),
             }

@@ -49,8 +49,9 @@
 //! # Znode layout
 //!
 //! The data znodes belong to the application. Witnesses are `/txn-witnesses/<uuid>`, unless
-//! [`OptimisticTxnRunner::witnesses`] sets another directory. A session keeps as many witnesses as its peak number of
-//! concurrent commits.
+//! [`OptimisticTxnRunner::witnesses`] sets another directory. A session keeps as many witnesses in a directory as its
+//! peak number of concurrent commits there. Each chroot has its own directory, and only the witnesses of the 64 most
+//! recently used directories are kept.
 //!
 //! ZooKeeper has no operation that checks for the absence of a znode, so the commit creates and deletes each znode that
 //! was missing when the transaction read or deleted it. This needs the `CREATE` and `DELETE` permissions on its parent,

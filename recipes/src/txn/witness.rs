@@ -3,7 +3,7 @@
 //! Each commit's multi writes a GUID to a witness, conditional on the witness's version. The GUID is therefore present
 //! if and only if the multi was applied, and a delayed duplicate of the multi fails its version check.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use menagerie_core::client::{self, Client};
@@ -14,6 +14,10 @@ use crate::common::random;
 use crate::common::retry::{until_answered, until_writable};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, MissingParentPolicy};
+
+/// The number of directories in which a session keeps unused witnesses. A client may commit under any number of
+/// chroots.
+const MAX_POOLED_DIRECTORIES: usize = 64;
 
 /// A witness znode, used by one commit at a time.
 ///
@@ -40,14 +44,15 @@ type CommitWitnessPoolKey = (String, String);
 #[derive(Debug, Default)]
 struct CommitWitnessZnodePool(Mutex<UnusedWitnessZnodesByDir>);
 
-type UnusedWitnessZnodesByDir = BTreeMap<CommitWitnessPoolKey, Vec<CommitWitnessZnode>>;
+/// The most recently used directory comes first.
+type UnusedWitnessZnodesByDir = VecDeque<(CommitWitnessPoolKey, Vec<CommitWitnessZnode>)>;
 
 impl CommitWitnessZnodeGuard {
     /// Takes an unused witness from the session's pool, or creates one.
     pub(super) async fn acquire(client: &Client, directory: &str) -> Result<Self, Error> {
         let pool = client.extension(CommitWitnessZnodePool::default);
         let key = (client.complete_path("/"), directory.to_owned());
-        let pooled = pool.lock().get_mut(&key).and_then(Vec::pop);
+        let pooled = pool.lock().iter_mut().find(|(other, _)| *other == key).and_then(|(_, nodes)| nodes.pop());
         let node = match pooled {
             Some(pooled) => pooled,
             None => create(client, directory).await?,
@@ -84,7 +89,12 @@ impl CommitWitnessZnodeGuard {
     /// Returns the witness to the pool when no multi has changed it.
     pub(super) fn recycle_unused(self) {
         let CommitWitnessZnodeGuard { node, pool, key } = self;
-        pool.lock().entry(key).or_default().push(node);
+        let mut unused = pool.lock();
+        let index = unused.iter().position(|(other, _)| *other == key);
+        let (key, mut nodes) = index.and_then(|index| unused.remove(index)).unwrap_or((key, Vec::new()));
+        nodes.push(node);
+        unused.push_front((key, nodes));
+        unused.truncate(MAX_POOLED_DIRECTORIES);
     }
 
     /// Deletes the znode and waits for the deletion. After that, no multi that uses this witness can be applied.

@@ -14,7 +14,8 @@ use menagerie_core::wire::{Stat, path};
 use super::queue::sorted_contenders;
 use crate::common::error::Error;
 use crate::common::number::{is_from_counter, is_overflowed};
-use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
+use crate::common::pipeline::PipelinedReads;
+use crate::common::retry::{children_or_empty, until_answered};
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::guard::owner::DurableLockOwnerHeader;
@@ -200,12 +201,11 @@ impl ContenderStreamState {
         let queue = sorted_contenders(client, naming.as_ref(), directory, names).await?;
         let paths: Vec<_> = queue.iter().map(|name| path::join(directory, name)).collect();
         known.retain(|_, (_, watch)| watch.poll_changed(&mut Context::from_waker(Waker::noop())).is_pending());
-        // Send all reads before awaiting any, so that they share one round trip.
-        let unknown = paths.iter().filter(|path| !known.contains_key(*path));
-        let reads: Vec<_> = unknown.map(|path| (client.get_data_and_watch(path), path.clone())).collect();
+        let read = |path: &String| client.get_data_and_watch(path);
+        let mut reads = PipelinedReads::send(paths.iter().filter(|path| !known.contains_key(*path)).cloned(), read);
         let mut missing = Vec::new();
-        for (read, path) in reads {
-            match await_or_retry(read, || client.get_data_and_watch(&path)).await {
+        while let Some((path, result)) = reads.next(read).await {
+            match result {
                 Ok((data, stat, watch)) => drop(known.insert(path.clone(), (decode(path, &data, &stat), watch))),
                 Err(error) if error.is_no_node() => missing.push(path::name(&path).to_owned()),
                 Err(error) => return Err(error.into()),
@@ -228,17 +228,18 @@ async fn read_contenders(
     queue: &[String],
     is_last: &(dyn Fn(&ContenderInfo, Option<&str>) -> bool + Sync),
 ) -> Result<(Vec<ContenderInfo>, Vec<String>), Error> {
-    // Send all reads before awaiting any, so that they share one round trip.
-    let reads: Vec<_> =
-        queue.iter().map(|name| path::join(directory, name)).map(|path| (client.get_data(&path), path)).collect();
+    let read = |path: &String| client.get_data(path);
+    let mut reads = PipelinedReads::send(queue.iter().map(|name| path::join(directory, name)), read);
     let (mut found, mut missing) = (Vec::with_capacity(reads.len()), Vec::new());
-    for (index, (read, path)) in reads.into_iter().enumerate() {
-        match await_or_retry(read, || client.get_data(&path)).await {
+    let mut successors = queue.iter().skip(1);
+    while let Some((path, result)) = reads.next(read).await {
+        let successor = successors.next().map(String::as_str);
+        match result {
             Ok((data, stat)) => found.push(decode(path, &data, &stat)),
             Err(error) if error.is_no_node() => missing.push(path::name(&path).to_owned()),
             Err(error) => return Err(error.into()),
         }
-        if found.last().is_some_and(|last| is_last(last, queue.get(index + 1).map(String::as_str))) {
+        if found.last().is_some_and(|last| is_last(last, successor)) {
             break;
         }
     }

@@ -14,7 +14,7 @@ use menagerie_core::wire::{Stat, path};
 use super::child_tracker::{ChildChange, ChildZnodeTracker};
 use crate::common::error::Error;
 use crate::common::paths::is_system_znode;
-use crate::common::retry::await_or_retry;
+use crate::common::pipeline::PipelinedReads;
 
 /// A znode's children and their data as last read, with a watch on each.
 pub(crate) struct ChildrenCache {
@@ -72,10 +72,10 @@ impl ChildrenCache {
             self.unread.extend(listed.into_iter().filter(|name| !self.cached.contains_key(name)));
         }
         // Send all reads before awaiting any, so that they share one round trip.
-        let read = |name: &str| self.client.get_data_and_watch(&path::join(&self.path, name));
-        let reads: Vec<_> = self.unread.iter().map(|name| (name.clone(), read(name))).collect();
-        for (name, call) in reads {
-            match await_or_retry(call, || read(&name)).await {
+        let read = |name: &String| self.client.get_data_and_watch(&path::join(&self.path, name));
+        let mut reads = PipelinedReads::send(self.unread.iter().cloned(), read);
+        while let Some((name, result)) = reads.next(read).await {
+            match result {
                 Ok((data, stat, watch)) => {
                     on_read(&name, Some((&data, &stat)));
                     self.cached.insert(name.clone(), (data, stat));

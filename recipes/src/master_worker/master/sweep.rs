@@ -9,7 +9,8 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::term::MasterTerm;
-use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
+use crate::common::pipeline::PipelinedReads;
+use crate::common::retry::{children_or_empty, until_answered};
 use crate::master_worker::batch::{
     MAX_READ_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter,
 };
@@ -47,9 +48,10 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
     let (mut expired, mut newest) = (Vec::new(), 0);
     for chunk in paths.chunks(MAX_READ_ITEMS) {
         // A multi cannot read a `Stat` without the data, so pipeline single requests.
-        let reads: Vec<_> = chunk.iter().map(|path| (path, term.client.exists(path))).collect();
-        for (path, read) in reads {
-            if let Some(stat) = skip_denied(await_or_retry(read, || term.client.exists(path)).await)?
+        let read = |path: &&String| term.client.exists(path);
+        let mut reads = PipelinedReads::send(chunk, read);
+        while let Some((path, result)) = reads.next(read).await {
+            if let Some(stat) = skip_denied(result)?
                 && Duration::from_millis(now_ms.saturating_sub(stat.ctime.unsigned_abs())) >= ttl
                 && let Some(deletes) = skip_denied(plan_deletes(term, path, &stat).await)?
             {

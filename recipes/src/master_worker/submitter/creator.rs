@@ -345,11 +345,14 @@ impl<'a> TaskZnodeCreator<'a> {
     }
 }
 
-/// Returns `true` if two task records have the same kind and input. Ignores the options and the history, because a
-/// retry changes them.
-fn is_same_task(one: &Bytes, other: &Bytes) -> bool {
-    let (one, other) = (TaskRecord::decode(one), TaskRecord::decode(other));
-    one.kind == other.kind && one.payload == other.payload
+/// Returns `true` if the record `stored` may be the `submitted` one. Ignores the history, and the delay once the end of
+/// an assignment may have replaced it.
+fn is_same_task(stored: &Bytes, submitted: &Bytes) -> bool {
+    let (mut stored, submitted) = (TaskRecord::decode(stored), TaskRecord::decode(submitted));
+    if stored.options.delay.is_zero() || stored.history.attempts() > 0 {
+        stored.options.delay = submitted.options.delay;
+    }
+    stored.kind == submitted.kind && stored.payload == submitted.payload && stored.options == submitted.options
 }
 
 #[cfg(test)]

@@ -18,8 +18,8 @@ use crate::master_worker::paths::{MasterWorkerPaths, STATUS};
 use crate::master_worker::record::{TaskOutcomeRecord, is_keyed};
 use crate::reliable_write::acl::AclForZnodeCopy;
 
-/// A client's batching tasks, by the server path of the cluster's root.
-type TaskBatcherRegistry = WeakValueMap<String, TaskBatcherHandle>;
+/// A client's batching tasks, by the chroot and the cluster's root.
+type TaskBatcherRegistry = WeakValueMap<(String, String), TaskBatcherHandle>;
 
 /// A handle to the background task that creates, reads and deletes tasks in batches. The background task ends when this
 /// handle is dropped or the client ends.
@@ -56,7 +56,8 @@ impl TaskBatcherHandle {
         } else {
             client.client_extension(TaskBatcherRegistry::new)
         };
-        drivers.get_or_create(client.complete_path(root), || Self::start(client.clone(), MasterWorkerPaths::new(root)))
+        let key = (client.complete_path("/"), root.to_owned());
+        drivers.get_or_create(key, || Self::start(client.clone(), MasterWorkerPaths::new(root)))
     }
 
     fn start(client: Client, paths: Arc<MasterWorkerPaths>) -> Self {

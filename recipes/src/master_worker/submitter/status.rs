@@ -13,8 +13,9 @@ use tracing::warn;
 
 use super::driver::TaskBatcherHandle;
 use crate::common::error::Error;
+use crate::common::pipeline::PipelinedReads;
 use crate::common::pipeline::pipelined;
-use crate::common::retry::{await_or_retry, children_or_empty, is_watch_limit, until_answered};
+use crate::common::retry::{children_or_empty, is_watch_limit, until_answered};
 use crate::master_worker::batch::{ZnodeBatchReader, optional};
 use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths};
 use crate::master_worker::record::{
@@ -321,11 +322,11 @@ impl TaskStatusWatcher {
             return Ok(None);
         };
         self.watches.push(watch);
-        let assignments: Vec<_> = workers.iter().map(|worker| paths.assignment(worker, &self.task)).collect();
-        let calls: Vec<_> = assignments.iter().map(|path| client.exists_and_watch(path)).collect();
+        let read = |worker: &String| client.exists_and_watch(&paths.assignment(worker, &self.task));
+        let mut reads = PipelinedReads::send(workers, read);
         let mut holder = None;
-        for ((worker, path), call) in workers.into_iter().zip(&assignments).zip(calls) {
-            let (found, watch) = await_or_retry(call, || client.exists_and_watch(path)).await?;
+        while let Some((worker, result)) = reads.next(read).await {
+            let (found, watch) = result?;
             self.watches.push(watch);
             holder = found.map(|_| worker).or(holder);
         }
