@@ -164,7 +164,7 @@ impl QueueItemClaimAttempt<'_> {
 }
 
 /// Returns `true` if the item's own ACL has refused a claim. The first two operations of a claim create and write the
-/// lock, and a refusal of those would apply to every item.
+/// lock. If they are refused, no item can be claimed.
 pub(super) fn is_item_denied(error: &client::Error) -> bool {
     matches!(error.multi_failure(), Some((2.., ErrorCode::NoAuth)))
 }
