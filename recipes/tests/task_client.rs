@@ -106,10 +106,9 @@ async fn failover_during_pending_submits_costs_few_requests() -> TestResult {
     completed(&other.submit_raw("echo", "").await?).await?;
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     let tasks = cluster.tasks_on(&client);
-    let requests = || proxy.total_requests() + master.proxy.total_requests();
     for (round, fault) in LOST_MESSAGES.into_iter().enumerate() {
         cluster.wait_for_children("receipts", 0).await?;
-        let before = requests();
+        let before = (proxy.total_requests(), master.proxy.total_requests());
         proxy.inject_partition(fault);
         let outage = async {
             wait_for_fault(&proxy).await?;
@@ -124,7 +123,10 @@ async fn failover_during_pending_submits_costs_few_requests() -> TestResult {
         outage?;
         // The master has caught up once it has assigned a new task.
         completed(&other.submit_raw("echo", "").await?).await?;
-        assert!(requests() - before < 100, "{} requests after {fault:?}", requests() - before);
+        let requests = (proxy.total_requests() - before.0, master.proxy.total_requests() - before.1);
+        // After a reconnect, the master rereads all tasks in the background, in about 170 batches. How many of them it
+        // has sent by now depends on timing.
+        assert!(requests.0 < 50 && requests.1 < 600, "{requests:?} requests after {fault:?}");
         for (number, handle) in handles??.iter().enumerate() {
             let (data, _) = client.get_data(&cluster.path(&format!("tasks/{}", handle.name()))).await?;
             assert!(data.ends_with(format!("idle {round}-{number}").as_bytes()), "{data:?}");
@@ -514,6 +516,11 @@ async fn final_status_needs_no_permission_on_the_assignments() -> TestResult {
 /// which had the same input but other options.
 #[tokio::test]
 async fn task_is_recognized_by_its_options_after_a_lost_reply() -> TestResult {
+    check_second_task_is_recognized(Duration::ZERO, Duration::from_hours(1)).await?;
+    check_second_task_is_recognized(Duration::from_hours(1), Duration::ZERO).await
+}
+
+async fn check_second_task_is_recognized(first_delay: Duration, second_delay: Duration) -> TestResult {
     let cluster = MasterWorkerFixture::start().await?;
     fill_backlog(&cluster.tasks().await?, 1).await?;
     let (other, (client, proxy)) = (cluster.service.client().await?, cluster.service.client_with_proxy().await?);
@@ -526,11 +533,10 @@ async fn task_is_recognized_by_its_options_after_a_lost_reply() -> TestResult {
         proxy.heal();
         TestResult::Ok(names[2].clone())
     };
-    let immediate = tasks.submit_raw("idle", "7").into_future();
-    let delayed = tasks.submit_raw("idle", "7").delay(Duration::from_hours(1)).into_future();
-    let (immediate, delayed, remaining) = tokio::join!(immediate, delayed, delete_first);
-    assert_eq!(delayed?.name(), remaining?);
-    assert!(matches!(immediate, Err(Error::Lost { .. })));
+    let submit = |delay| tasks.submit_raw("idle", "7").delay(delay).into_future();
+    let (first, second, remaining) = tokio::join!(submit(first_delay), submit(second_delay), delete_first);
+    assert_eq!(second?.name(), remaining?);
+    assert!(matches!(first, Err(Error::Lost { .. })));
     Ok(())
 }
 

@@ -311,8 +311,8 @@ impl<'a> TaskZnodeCreator<'a> {
                 return Ok(path::name(path).to_owned());
             }
             // If some tasks have already finished and been deleted, the others are recognized by their content.
-            let task = found.pop_front_if(|(_, data)| is_complete || is_same_task(data, &request.data));
-            task.map(|(name, _)| name).ok_or_else(|| Error::lost(&paths.tasks, GuardLossReason::NodeDeleted))
+            let task = found.pop_front_if(|(_, data, stat)| is_complete || is_same_task(data, stat, &request.data));
+            task.map(|(name, ..)| name).ok_or_else(|| Error::lost(&paths.tasks, GuardLossReason::NodeDeleted))
         });
     }
 
@@ -347,9 +347,9 @@ impl<'a> TaskZnodeCreator<'a> {
 
 /// Returns `true` if the record `stored` may be the `submitted` one. Ignores the history, and the delay once the end of
 /// an assignment may have replaced it.
-fn is_same_task(stored: &Bytes, submitted: &Bytes) -> bool {
+fn is_same_task(stored: &Bytes, stat: &Stat, submitted: &Bytes) -> bool {
     let (mut stored, submitted) = (TaskRecord::decode(stored), TaskRecord::decode(submitted));
-    if stored.options.delay.is_zero() || stored.history.attempts() > 0 {
+    if stat.mzxid != stat.czxid {
         stored.options.delay = submitted.options.delay;
     }
     stored.kind == submitted.kind && stored.payload == submitted.payload && stored.options == submitted.options

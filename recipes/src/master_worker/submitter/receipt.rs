@@ -137,7 +137,7 @@ pub(super) async fn find_tasks(
     zxid: Zxid,
     lowest: u32,
     count: u32,
-) -> Result<Vec<(String, Bytes)>, Error> {
+) -> Result<Vec<(String, Bytes, Stat)>, Error> {
     let end = until_answered(|| client.exists(&paths.tasks)).await?.map_or(0, |stat| next_number(&stat));
     // The numbers start again if `/tasks` was recreated.
     let mut range = if lowest < end { lowest } else { 0 }..end;
@@ -166,7 +166,7 @@ pub(super) async fn find_tasks(
             if let Ok(Some((data, stat))) = read
                 && stat.czxid == zxid
             {
-                found.push((names[next].clone(), data));
+                found.push((names[next].clone(), data, stat));
             }
             next += 1;
         }
