@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::support::task_cluster::MasterWorkerFixture;
 use crate::support::{
-    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, eventually, lead_until_lost, soon, start_with_proxy,
-    start_with_watch_limit, total_requests, wait_for_children, wait_for_partition, wait_for_requests,
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, eventually, lead_until_lost, skip_time, soon,
+    start_with_proxy, start_with_watch_limit, total_requests, wait_for_children, wait_for_partition, wait_for_requests,
 };
 use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{Client, CreateOptions};
@@ -818,5 +818,33 @@ async fn mismatch_does_not_share_the_error_of_a_refused_create() -> TestResult {
     let (mismatch, added) = tokio::join!(counter.compare_and_set(5, 6), counter.add(1));
     assert!(added.is_err());
     assert_eq!(mismatch?, None);
+    Ok(())
+}
+
+/// Regression test: no event reports the deletion of an unreadable item. The consumer kept trying to claim it, took
+/// each failure for a lost race, and therefore picked the other items in random order.
+#[tokio::test]
+async fn deleted_unreadable_item_does_not_reorder_the_queue() -> TestResult {
+    let (service, client, _proxy) = start_with_proxy().await?;
+    let (path, items) = (service.path("queue"), service.path("queue/items"));
+    let queue = Queue::<u32>::at(&path).layout(QueueLayout::Native).on(&client);
+    for number in 0..12 {
+        queue.put(&number).await?;
+    }
+    let denied = format!("{items}/{}", service.children(&items).await?[0]);
+    service.set_permissions(&denied, "cdwa").await?;
+    client.sync(&path).await?;
+    queue.take().await?.ack().await?;
+    client.delete(&denied, -1).await?;
+    // Advance in steps, because a reconnect would cause a listing.
+    for _ in 0..7 {
+        skip_time(Duration::from_secs(10)).await?;
+        client.sync(&path).await?;
+    }
+    for number in 2..12 {
+        let delivery = queue.take().await?;
+        assert_eq!(*delivery.payload(), number);
+        delivery.ack().await?;
+    }
     Ok(())
 }

@@ -66,15 +66,14 @@ pub(crate) async fn exceeds_server_limit(client: &Client, add_ops: AddProbeOpsFn
 async fn probe_in_background(client: &Client, bytes: Option<usize>, add_ops: AddProbeOpsFn) -> bool {
     let ((mut result, is_too_large), session) = (oneshot::channel(), client.clone());
     client.spawn(async move {
-        tokio::select! {
-                    biased;
-                    () = result.closed() => {}
-                    is_too_large = send_probes(&session, bytes, add_ops) => {
-         let _ = result.send(is_too_large);
-        }
-                }
+        let is_too_large = tokio::select! {
+            biased;
+            () = result.closed() => return,
+            is_too_large = send_probes(&session, bytes, add_ops) => is_too_large,
+        };
+        let _ = result.send(is_too_large);
     });
-    // The task is dropped only after the client has ended, which the caller's next request reports.
+    // The task is dropped if the client ends or its runtime shuts down. The caller's next request reports that.
     is_too_large.await.unwrap_or(false)
 }
 

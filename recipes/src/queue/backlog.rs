@@ -33,7 +33,7 @@ const CONTENDED_TAKES: usize = 64;
 /// How long items are skipped as too large. Network failures can make a healthy item seem too large, but each retry of
 /// an item above the server's limit closes the connection.
 const OVERSIZED_TIMEOUT: Duration = Duration::from_mins(10);
-/// The longest time for which an item is skipped after `NOAUTH`. No watch event reports a change of its ACL.
+/// How long an item is skipped after `NOAUTH`. No watch event reports a change of its ACL.
 const DENIED_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long takes wait for another take to refresh the view, before one of them builds its own. The wait is limited
@@ -109,7 +109,7 @@ struct QueueBacklogState {
     claimed: BTreeSet<String>,
     /// The items that are skipped until the next listing, because they can be neither claimed nor moved.
     skipped: BTreeSet<String>,
-    /// The time at which `skipped` is cleared even without a listing.
+    /// The time from which the next pick clears `skipped` and lists the items again.
     skipped_until: Option<Instant>,
     /// The items that seemed free but could not be claimed. The next pick treats them as locked, unless a watch event
     /// explains the failure.
@@ -284,6 +284,10 @@ impl QueueBacklogCache {
             return Ok(Err(QueueStateToFetch::SharedLists(deadline)));
         }
         let mut view = state.view.take().unwrap_or_else(|| Box::new(CachedQueueView::new(config)));
+        if state.clear_expired_skips() {
+            // Servers send no event for the deletion of an unreadable item, so only a listing removes it.
+            view.items.invalidate();
+        }
         let waker = Waker::from(Arc::clone(&self.notifier));
         let mut context = Context::from_waker(&waker);
         if !view.apply_item_events(config, &mut context)? {
@@ -345,10 +349,16 @@ impl QueueBacklogState {
         QueueStateToFetch::Lists(view)
     }
 
-    fn choose(&mut self, index: &QueueItemIndex, tried: &BTreeSet<String>) -> Option<String> {
-        if self.skipped_until.take_if(|until| *until <= Instant::now()).is_some() {
+    /// Clears `skipped` if its time is up, and returns whether it was.
+    fn clear_expired_skips(&mut self) -> bool {
+        let is_expired = self.skipped_until.take_if(|until| *until <= Instant::now()).is_some();
+        if is_expired {
             self.skipped.clear();
         }
+        is_expired
+    }
+
+    fn choose(&mut self, index: &QueueItemIndex, tried: &BTreeSet<String>) -> Option<String> {
         let excluded = [&self.claimed, &self.skipped, tried];
         let is_allowed = |name: &str| excluded.iter().all(|names| !names.contains(name));
         let preferred = self.preferred.take().filter(|name| index.is_free(name) && is_allowed(name));
@@ -493,6 +503,7 @@ mod tests {
         backlog.mark_oversized(&QueueConfig::new(None, "/queue".to_owned()), name, (0, 5000), &error);
         assert_eq!(backlog.state().choose(&index, &BTreeSet::new()), None);
         tokio::time::advance(Duration::from_hours(1)).await;
+        assert!(backlog.state().clear_expired_skips());
         let name = backlog.state().choose(&index, &BTreeSet::new()).unwrap();
         let reserved = QueueItemReservation { name, backlog };
         assert!(!reserved.skip_if_oversized((0, 5000)));

@@ -35,7 +35,7 @@
 //! # Access control
 //!
 //! A consumer needs the read and write permissions on an item. It skips other items with a warning, and tries them
-//! again after at most a minute.
+//! again a minute or two later.
 //!
 //! An item keeps its ACL when it is delayed, handed back, moved to the dead letters or put back. Copying an ACL with
 //! `digest` entries needs admin permission on the item. Without it, the item gets the moving client's default ACL.

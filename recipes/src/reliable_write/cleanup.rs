@@ -401,12 +401,14 @@ async fn run_cleanup(
     let mut backoff = Backoff::new();
     let mut may_have_deleted = false;
     let outcome = loop {
-        let removal = match &mut request.first_attempt {
-            Some(first_attempt) => removal(Some(first_attempt.await)),
-            None => remove(&request.client, &listings, &mut request.target).await,
+        let removal = match (&mut request.first_attempt, &mut request.target) {
+            (Some(first_attempt), ZnodeCleanupTarget::Unique(path)) => {
+                missing_if_denied(&request.client, path, removal(Some(first_attempt.await))).await
+            }
+            (_, target) => remove(&request.client, &listings, target).await,
         };
         request.first_attempt = None;
-        match missing_if_denied(&request.client, &request.target, removal).await {
+        match removal {
             // An earlier attempt whose reply was lost may have deleted the znode.
             Ok(ZnodeCleanupOutcome::Missing) if may_have_deleted => break Ok(ZnodeCleanupOutcome::Removed),
             Err(error) if error.is_retryable() || error.is_bad_version() => {
@@ -459,8 +461,7 @@ async fn retry_denied(mut request: ZnodeCleanupRequest, listings: &CoalescedChil
     let Some(mut states) = request.client.upgrade().map(|client| client.states()) else { return };
     let mut delay = RETRY_DELAY;
     while tokio::time::timeout(delay, states.ended()).await.is_err() {
-        let removal = remove(&request.client, listings, &mut request.target).await;
-        match missing_if_denied(&request.client, &request.target, removal).await {
+        match remove(&request.client, listings, &mut request.target).await {
             Err(error) if is_denied(&error) || error.is_retryable() || error.is_bad_version() => {
                 delay = (delay * 2).min(MAX_DENIED_BACKOFF);
             }
@@ -469,31 +470,6 @@ async fn retry_denied(mut request: ZnodeCleanupRequest, listings: &CoalescedChil
                 return;
             }
         }
-    }
-}
-
-/// Replaces `NOAUTH` with [`ZnodeCleanupOutcome::Missing`] if `target` does not exist. The server checks the parent's
-/// ACL first, so it also refuses to delete a znode whose create it has refused.
-async fn missing_if_denied(
-    client: &WeakClient,
-    target: &ZnodeCleanupTarget,
-    removal: BackgroundDeleteResult,
-) -> BackgroundDeleteResult {
-    // The other targets are read before they are deleted.
-    let (ZnodeCleanupTarget::Unique(path)
-    | ZnodeCleanupTarget::UnmodifiedTree { path, .. }
-    | ZnodeCleanupTarget::WithLastSibling { path, .. }) = target
-    else {
-        return removal;
-    };
-    if !removal.as_ref().is_err_and(is_denied) {
-        return removal;
-    }
-    // The refused delete went through the leader, so this read is not stale.
-    match call_weak(client, |client| client.exists(path)).await {
-        Some(Ok(None)) => Ok(ZnodeCleanupOutcome::Missing),
-        Some(Err(error)) if error.is_retryable() => Err(error),
-        _ => removal,
     }
 }
 
@@ -558,7 +534,9 @@ async fn delete_unmodified(client: &WeakClient, path: &str, children: &[String])
     };
     match call_weak(client, delete).await {
         Some(Ok(_)) => Ok(ZnodeCleanupOutcome::Removed),
-        Some(Err(error)) if !error.is_no_node() && !error.is_bad_version() => Err(error),
+        Some(Err(error)) if !error.is_no_node() && !error.is_bad_version() => {
+            missing_if_denied(client, path, Err(error)).await
+        }
         _ => Ok(ZnodeCleanupOutcome::Missing),
     }
 }
@@ -588,7 +566,21 @@ async fn delete_if(
 }
 
 async fn delete(client: &WeakClient, path: &str, version: Version) -> BackgroundDeleteResult {
-    removal(call_weak(client, |client| client.delete(path, version)).await)
+    missing_if_denied(client, path, removal(call_weak(client, |client| client.delete(path, version)).await)).await
+}
+
+/// Replaces `NOAUTH` with [`ZnodeCleanupOutcome::Missing`] if `path` does not exist. The server checks the parent's
+/// ACL first, so it also refuses to delete a znode whose create it has refused.
+async fn missing_if_denied(client: &WeakClient, path: &str, removal: BackgroundDeleteResult) -> BackgroundDeleteResult {
+    if !removal.as_ref().is_err_and(is_denied) {
+        return removal;
+    }
+    // The refused delete went through the leader, so this read is not stale.
+    match call_weak(client, |client| client.exists(path)).await {
+        Some(Ok(None)) => Ok(ZnodeCleanupOutcome::Missing),
+        Some(Err(error)) if error.is_retryable() => Err(error),
+        _ => removal,
+    }
 }
 
 fn removal(deleted: Option<Result<(), client::Error>>) -> BackgroundDeleteResult {

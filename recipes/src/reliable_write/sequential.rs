@@ -110,9 +110,12 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         overflowed.sort_unstable();
         for (_, name) in overflowed {
             match self.renumber(&name).await {
-                // The append has been applied, so it must not fail because of another producer's znode.
-                Err(error) if may_be_foreign && !error.is_session_over() => {
-                    debug!(path = self.directory, name, %error, "cannot renumber a znode; skipping it");
+                // The append has been applied, so it must not fail because another producer's znode is unreadable. A
+                // refused multi is still an error: the directory's ACL would refuse it for this producer's znode too.
+                Err(Error::Client(error))
+                    if may_be_foreign && error.code() == Some(ErrorCode::NoAuth) && error.multi_failure().is_none() =>
+                {
+                    debug!(path = self.directory, name, %error, "cannot read a znode to renumber it; skipping it");
                 }
                 renumbered => drop(renumbered?),
             }

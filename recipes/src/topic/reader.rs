@@ -214,7 +214,12 @@ impl<T: Send + 'static> TopicReader<T> {
             self.apply_events(&mut Context::from_waker(Waker::noop()));
             match result {
                 // The message was deleted before it was read. The next message reports it as missed.
-                Err(error) if error.is_no_node() => self.record_late_read(read.sent.elapsed()),
+                Err(error) if error.is_no_node() => {
+                    self.record_late_read(read.sent.elapsed());
+                    // Keep the other reads even if the tracker is stale. On a busy topic, the first read after each
+                    // listing may be late.
+                    return Ok(None);
+                }
                 Err(error) => return Err(error),
                 Ok((data, stat)) => {
                     if is_caught_up {

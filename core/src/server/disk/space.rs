@@ -90,9 +90,18 @@ impl DiskSpaceMonitor {
     /// Returns whether `bytes` fit on the log's file system if the log may use the reserve (`minFreeDiskInKb`) too.
     /// Only an eighth of the default reserve, and of the reserved inodes, must stay free.
     pub(super) fn fits_in_reserve(&self, bytes: u64) -> bool {
-        self.gauge
-            .measure(&self.gauge.log_dir)
-            .is_none_or(|log| log.free > bytes + log.default_reserve / 8 && log.free_inodes > RESERVED_INODES / 8)
+        self.fits_in_reserve_of(&self.gauge.log_dir, bytes)
+    }
+
+    /// Returns whether both file systems have the minimum of [`Self::fits_in_reserve`] left, to move files aside.
+    pub(super) fn can_install_snapshot(&self) -> bool {
+        self.fits_in_reserve(0) && self.fits_in_reserve_of(&self.gauge.snapshot_dir, 0)
+    }
+
+    fn fits_in_reserve_of(&self, directory: &Path, bytes: u64) -> bool {
+        self.gauge.measure(directory).is_none_or(|space| {
+            space.free > bytes + space.default_reserve / 8 && space.free_inodes > RESERVED_INODES / 8
+        })
     }
 
     /// Returns whether `bytes` may be written now, and subtracts them from the allowance. Calls `purge` before the

@@ -311,7 +311,7 @@ impl DiskWriter {
             matches!(task, DiskTask::Operation { operation: NonAppendDiskOperation::Install(..), .. })
         };
         let index = tasks.iter().take_while(|task| task.log_bytes() == 0).position(is_install);
-        let Some(index) = index.filter(|_| self.space.fits_in_reserve(0)) else { return Ok(false) };
+        let Some(index) = index.filter(|_| self.space.can_install_snapshot()) else { return Ok(false) };
         self.execute(tasks.drain(..=index).collect()).map(|()| true)
     }
 
