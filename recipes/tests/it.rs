@@ -28,6 +28,7 @@ mod lock;
 mod lock_faults;
 mod lock_options;
 mod mass_cancellation;
+mod master_repairs;
 mod master_worker;
 mod migration;
 mod observability;

@@ -207,3 +207,16 @@ fn token_round_trips_inside_a_tagged_enum() -> TestResult {
     assert_eq!(serde_json::from_str::<TopicCheckpoint>(&serde_json::to_string(&saved)?)?, saved);
     Ok(())
 }
+
+/// Regression test: a publisher took a name collision for an overflow of the counter, and chose a huge number. The
+/// subscribers then ignored all later messages.
+#[tokio::test]
+async fn publish_fails_if_the_counter_is_behind_the_messages() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    for path in ["topic", "topic/messages", "topic/messages/message-0000000001"] {
+        service.create_znode(&service.path(path)).await?;
+    }
+    let published = Topic::<i32>::at(service.path("topic")).on(&client).publish(&1).await;
+    assert!(matches!(published, Err(Error::Malformed { .. })), "{published:?}");
+    Ok(())
+}

@@ -746,3 +746,28 @@ async fn transaction_finishes_at_the_watch_limit() -> TestResult {
     assert_eq!(late.decision().await?, aborted("no vote in time from a"));
     Ok(())
 }
+
+/// Regression test: `decision` retried its commit forever, without a pause.
+#[tokio::test]
+async fn rewritten_transaction_without_a_decision_is_malformed() -> TestResult {
+    let (_service, client, transactions) = setup().await?;
+    let tx = transactions.coordinate(["a"]).begin().await?;
+    vote(&join(&transactions, &tx, &["a"]).await?, TwoPhaseVote::Yes).await?;
+    client.set_data(tx.path(), client.get_data(tx.path()).await?.0, Version::Any).await?;
+    let decision = soon("`decision` returns", tx.decision()).await?;
+    assert!(matches!(decision, Err(Error::Malformed { .. })), "{decision:?}");
+    Ok(())
+}
+
+/// Regression test: an unreadable child that was no participant prevented the commit.
+#[tokio::test]
+async fn unreadable_stray_child_does_not_prevent_a_commit() -> TestResult {
+    let (service, client, transactions) = setup().await?;
+    let tx = transactions.coordinate(["a"]).begin().await?;
+    vote(&join(&transactions, &tx, &["a"]).await?, TwoPhaseVote::Yes).await?;
+    let stray = client.create(&format!("{}/note", tx.path()), "", CreateMode::Persistent).await?;
+    service.set_permissions(&stray.path, "cdwa").await?;
+    client.sync(tx.path()).await?;
+    assert_eq!(soon("`decision` returns", tx.decision()).await??, TwoPhaseDecision::Committed);
+    Ok(())
+}

@@ -124,7 +124,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
     }
 
     /// Returns `true` if the parent's counter is known not to have overflowed. This is much cheaper than a listing.
-    async fn is_before_overflow(&self) -> bool {
+    pub(crate) async fn is_before_overflow(&self) -> bool {
         let parent = until_answered(|| self.client.exists(self.directory)).await;
         matches!(parent, Ok(Some(stat)) if is_from_counter(children_created(&stat)))
     }

@@ -154,6 +154,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
     /// # Errors
     /// - [`Error::Indeterminate`] if the session ended before the outcome was known.
     /// - [`Error::Payload`] if the message cannot be encoded.
+    /// - [`Error::Malformed`] if the next number is taken, because messages were copied without their sequence counter.
     /// - [`Error::Client`] if the server rejects the request.
     /// - [`Error::Client`] if the message is [too large](Error#oversized-writes).
     pub async fn publish(&self, message: &T) -> Result<(), Error> {
@@ -193,6 +194,14 @@ impl<T: Send + Sync + 'static> Topic<T> {
         let mut tail = None;
         loop {
             match once.commit(&description, |multi| series.append(multi, &name, [payload], tail.as_ref())).await {
+                // A number from the client would be above the counter's, so subscribers would ignore later messages.
+                Err(Error::Client(error))
+                    if error.is_node_exists() && tail.is_none() && series.is_before_overflow().await =>
+                {
+                    let detail = "a message has a number that the sequence counter has not reached yet; delete the \
+                                  messages that were created by hand or copied without the counter";
+                    return Err(Error::Malformed { path: messages.clone(), detail });
+                }
                 // The directory's sequence counter has overflowed, or another publisher took the next number.
                 Err(Error::Client(error)) if error.is_node_exists() || error.is_bad_version() => {
                     tail = series.tail().await?;

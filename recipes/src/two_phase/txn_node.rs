@@ -147,8 +147,9 @@ impl TwoPhaseTxnZnode {
         }
     }
 
-    /// Reads the participants' znodes through `cache`. At the server's limit on watches, reads them directly instead
-    /// and drops the watch of `state`, so that the caller polls.
+    /// Reads the participants' znodes through `cache`. At the server's limit on watches, or if a child is
+    /// unreadable, reads them directly instead and drops the watch of `state`, so that the caller polls. The unreadable
+    /// child may not be a participant.
     async fn read_votes(
         &self,
         state: &mut WatchedTwoPhaseRecord,
@@ -158,7 +159,11 @@ impl TwoPhaseTxnZnode {
         if state.watch.is_some() {
             match cache.refresh().await {
                 Ok(()) => return Ok(names.iter().map(|name| cache.get(name).cloned()).collect()),
-                Err(Error::Client(error)) if retry::is_watch_limit(&error) => state.watch = None,
+                Err(Error::Client(error))
+                    if retry::is_watch_limit(&error) || error.code() == Some(ErrorCode::NoAuth) =>
+                {
+                    state.watch = None;
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -207,7 +212,12 @@ impl TwoPhaseTxnZnode {
                 Err(error) if error.is_retryable() => retry::pause_after(&error).await,
                 Err(error) if error.is_bad_version() || error.is_no_node() => {
                     debug!(path = self.path, %error, "commit not applied; rereading the transaction");
-                    return Ok(self.read_latest().await?.record.decision);
+                    let WatchedTwoPhaseRecord { record, stat, .. } = self.read_latest().await?;
+                    if record.decision.is_none() && stat.version != INITIAL_VERSION {
+                        // The write may have replaced a decision, so it is not safe to decide again.
+                        return Err(self.missing_decision());
+                    }
+                    return Ok(record.decision);
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -220,7 +230,10 @@ impl TwoPhaseTxnZnode {
     }
 
     fn missing_decision(&self) -> Error {
-        Error::Malformed { path: self.path.clone(), detail: "expected a decision" }
+        Error::Malformed {
+            path: self.path.clone(),
+            detail: "the transaction was rewritten without a decision; write one, or delete the transaction",
+        }
     }
 
     fn tally(&self, record: &TwoPhaseRecord, znodes: &TwoPhaseParticipantZnodeReads) -> TwoPhaseVoteTally {

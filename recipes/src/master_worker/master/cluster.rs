@@ -200,6 +200,11 @@ impl MasterSchedulingState {
         self.stale_tasks.insert(task);
     }
 
+    /// Queues the workers whose inboxes have `task` to be read again.
+    pub(super) fn mark_holders_stale(&mut self, task: &TaskName) {
+        self.stale_workers.extend(self.holders.get(task).into_iter().flatten().cloned());
+    }
+
     fn remove_task(&mut self, task: &TaskName) {
         self.unschedule(task);
         self.tasks.remove(task);

@@ -38,6 +38,8 @@ use crate::master_worker::transition::{is_finished, is_obsolete, repair_id};
 const TICK: Duration = Duration::from_secs(1);
 /// How often the master lists the workers, to find any that no watch event has reported.
 const WORKER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// How often one task's repair may conflict within a tick before it is deferred.
+const MAX_REPAIR_CONFLICTS: u32 = 3;
 
 /// The index of the task's version check among the operations of an assignment.
 const CHECK_TASK_OP: usize = 1;
@@ -66,6 +68,8 @@ pub(super) struct MasterTaskScheduler<'a> {
     /// Whether the last multi failed because an ACL or a quota denied a repair, which is a write that ends an
     /// assignment or deletes an expired task. If so, the next multi prefers other work.
     was_repair_denied: bool,
+    /// How often each task's repair has conflicted with the znodes since the last tick.
+    repair_conflicts: BTreeMap<TaskName, u32>,
     unhandled: TaskKindsWithoutWorker,
     next_tick: Instant,
     next_worker_check: Instant,
@@ -100,6 +104,7 @@ impl<'a> MasterTaskScheduler<'a> {
             retried: BTreeSet::new(),
             unreadable_workers: BTreeSet::new(),
             was_repair_denied: false,
+            repair_conflicts: BTreeMap::new(),
             unhandled: TaskKindsWithoutWorker::default(),
             next_tick: Instant::now() + TICK,
             next_worker_check: Instant::now() + WORKER_CHECK_INTERVAL,
@@ -146,7 +151,8 @@ impl<'a> MasterTaskScheduler<'a> {
         Ok(None)
     }
 
-    /// If the check is due, looks for workers whose registration caused no event, because their znodes were unreadable.
+    /// If the check is due, looks for workers that joined or left without an event, because their znodes were
+    /// unreadable.
     async fn find_hidden_workers(&mut self) {
         let MasterTerm { client, paths, .. } = self.term;
         if self.next_worker_check > Instant::now() {
@@ -154,9 +160,12 @@ impl<'a> MasterTaskScheduler<'a> {
         }
         self.next_worker_check = Instant::now() + WORKER_CHECK_INTERVAL;
         // Ignore errors: the next check repeats the listing, and the watch reports the end of the session.
-        let mut workers = children_or_empty(client, &paths.workers).await.unwrap_or_default();
-        workers.retain(|worker| !self.cluster.workers.contains_key(worker.as_str()));
-        self.cluster.stale_workers.extend(workers.into_iter().map(WorkerName::from));
+        let Ok(listed) = children_or_empty(client, &paths.workers).await else { return };
+        let listed: BTreeSet<_> = listed.into_iter().map(WorkerName::from).collect();
+        let known = &self.cluster.workers;
+        let joined = listed.iter().filter(|name| !known.contains_key(*name));
+        let left = known.iter().filter(|(name, worker)| worker.registration.is_some() && !listed.contains(*name));
+        self.cluster.stale_workers.extend(joined.chain(left.map(|(name, _)| name)).cloned());
     }
 
     fn apply_events(&mut self) {
@@ -185,6 +194,7 @@ impl<'a> MasterTaskScheduler<'a> {
         if self.next_tick <= now {
             self.next_tick = now + TICK;
             self.cluster.ready.report(now);
+            self.repair_conflicts.clear();
             for kind in self.unhandled.due(&self.cluster, now) {
                 warn!(%kind, "tasks are waiting, but no worker handles their kind; start a worker with a handler");
             }
@@ -481,6 +491,20 @@ impl<'a> MasterTaskScheduler<'a> {
         Ok(None)
     }
 
+    /// Counts a conflict of the repair of `task`, and returns whether to try again at once.
+    ///
+    /// Reading the task again normally resolves a conflict. If it does not, an assignment may have been deleted without
+    /// an event, because it was unreadable, so the inboxes are read too. A repair that still fails must be deferred,
+    /// or it would fail every multi.
+    fn record_repair_conflict(&mut self, task: &TaskName) -> bool {
+        let conflicts = self.repair_conflicts.entry(Arc::clone(task)).or_default();
+        *conflicts += 1;
+        if *conflicts > 1 {
+            self.cluster.mark_holders_stale(task);
+        }
+        *conflicts <= MAX_REPAIR_CONFLICTS
+    }
+
     async fn on_rejection(&mut self, change: &PlannedMasterWrite, op: usize, error: &Error) {
         let MasterTerm { client, paths, .. } = self.term;
         debug!(%error, "master's multi was rejected");
@@ -494,7 +518,7 @@ impl<'a> MasterTaskScheduler<'a> {
                 };
                 if !can_retry {
                     self.cluster.repairs.remove(task);
-                    if is_obsolete(paths, error) {
+                    if is_obsolete(paths, error) && self.record_repair_conflict(task) {
                         self.cluster.mark_stale(Arc::clone(task));
                     } else {
                         self.was_repair_denied = true;

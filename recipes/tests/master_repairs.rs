@@ -1,0 +1,62 @@
+//! Tests that one znode with an unexpected ACL or content does not stop the master.
+
+use std::time::Duration;
+
+use crate::support::task_cluster::{MasterWorkerFixture, completed};
+use crate::support::{TestResult, skip_time};
+use menagerie_core::wire::CreateMode;
+
+/// Regression test: the master got no event for the deletion of an unreadable assignment. It tried to delete that znode
+/// in every multi, so no task was assigned any more.
+#[tokio::test]
+async fn assignment_that_becomes_unreadable_does_not_stop_the_master() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (_master, mut worker, tasks) =
+        (cluster.master("m1").await?, cluster.worker("w1").await?, cluster.tasks().await?);
+    let task = tasks.submit_raw("square", "3").await?;
+    worker.started().await?;
+    cluster.set_permissions(&format!("assign/w1/{}", task.name()), "cdwa").await?;
+    cluster.allow_completions(1);
+    completed(&task).await?;
+    for _ in 0..3 {
+        completed(&tasks.submit_raw("echo", "").await?).await?;
+    }
+    Ok(())
+}
+
+/// Regression test: every multi of the master tried to delete an `id-` child that did not exist.
+#[tokio::test]
+async fn expired_task_that_cannot_be_deleted_does_not_stop_the_master() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (operator, mut worker) = (cluster.service.client().await?, cluster.worker("w1").await?);
+    worker.registered().await?;
+    for (path, data) in [
+        ("tasks/task-x", "id=00000000-0000-4000-8000-000000000001 result_ttl_ms=0 echo"),
+        ("tasks/task-x/status", "cancelled"),
+        ("tasks/task-x/note", ""),
+    ] {
+        operator.create(&cluster.path(path), data, CreateMode::Persistent).await?;
+    }
+    let (_master, tasks) = (cluster.master("m1").await?, cluster.tasks().await?);
+    for _ in 0..3 {
+        completed(&tasks.submit_raw("echo", "").await?).await?;
+    }
+    Ok(())
+}
+
+/// Regression test: the master got no event for the deletion of an unreadable registration, so it never recovered the
+/// worker's tasks.
+#[tokio::test]
+async fn death_of_a_worker_with_an_unreadable_registration_is_noticed() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (_master, mut first, tasks) =
+        (cluster.master("m1").await?, cluster.worker("w1").await?, cluster.tasks().await?);
+    let _task = tasks.submit_raw("hang", "").await?;
+    first.started().await?;
+    cluster.set_permissions("workers/w1", "cdwa").await?;
+    first.crash(&cluster.service).await?;
+    let mut second = cluster.worker("w2").await?;
+    second.registered().await?;
+    skip_time(Duration::from_secs(10)).await?;
+    second.started().await.map(drop)
+}
