@@ -411,3 +411,20 @@ async fn dropping_a_client_with_a_missing_chroot_closes_it() {
     tokio::time::sleep(TIMEOUT).await;
     assert!(weak.upgrade().is_none());
 }
+
+/// Regression test: the client watched its missing chroot. Before ZooKeeper 3.9, that ends the application's persistent
+/// watch on the same path.
+#[tokio::test]
+async fn missing_chroot_is_checked_without_a_watch() {
+    use menagerie_core::wire::jute::Decode;
+
+    let server = crate::scripted::ScriptedServer::start().await;
+    let hosts = format!("{}/app", server.listener.local_addr().unwrap());
+    let (client, (mut connection, _)) = tokio::join!(server.builder().hosts(hosts).connect(), server.accept_session());
+    let _client = client.unwrap();
+    for _ in 0..2 {
+        let request = connection.expect(OpCode::Exists).await;
+        assert!(!menagerie_core::wire::proto::WatchableReadRequest::from_bytes(&request.record).unwrap().watch);
+        connection.reply(request.xid, 1, -101, &[]).await;
+    }
+}

@@ -207,3 +207,21 @@ async fn call_during_an_outage_asks_the_next_server_for_extensions() {
     let (mut connection, _) = server.accept_session().await;
     connection.expect(OpCode::GetData).await;
 }
+
+/// Regression test: each prefetched listing reported the same lost connection, and was then sent again by itself.
+#[tokio::test]
+async fn walk_reports_a_lost_connection_once() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let tree = tree(&[("/", &["a", "b", "c"]), ("/a", &[]), ("/b", &[]), ("/c", &[])]);
+    let lines = tokio::spawn(lines_of(client.walk("/")));
+    answer_one(&mut connection, &tree).await;
+    for _ in 0..3 {
+        connection.expect(OpCode::GetChildren2).await;
+    }
+    connection.disconnect().await;
+    serve(server.accept_session().await.0, tree);
+    let lines = lines.await.unwrap();
+    assert!(lines[1].contains("connection lost"), "{lines:?}");
+    assert_eq!(lines[2..], ["1 /a 0", "1 /b 0", "1 /c 0"]);
+}

@@ -95,6 +95,10 @@ impl TreeWalk {
                 Err(error) if error.is_no_node() && depth > 0 => continue,
                 Err(error) => {
                     if error.is_retryable() {
+                        if error.is_connection_loss() || error.is_session_expired() {
+                            // The prefetched listings have failed too. Send them again together, and report one error.
+                            self.stack.iter_mut().for_each(|pending| pending.children = None);
+                        }
                         self.stack.push(UnvisitedNode { path, depth, children: None });
                     }
                     Err(error)
