@@ -368,3 +368,19 @@ async fn denied_request_names_its_cause() {
     assert!(output.status.code() == Some(3) && stderr.contains("getAcl"), "{output:?}");
     assert!(!stderr.contains("is a server running") && !stderr.contains("deleteall"), "{stderr}");
 }
+
+/// Regression test: the cleanup ended at the first lost connection, and left the remaining znodes behind.
+#[tokio::test(flavor = "multi_thread")]
+#[allow(clippy::disallowed_methods, reason = "the proxy ends with the runtime of the test")]
+async fn cleanup_continues_after_a_lost_connection() {
+    let server = Server::start().await.unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut command = menagerie();
+    command.args(["bench", "--connect", &listener.local_addr().unwrap().to_string()]);
+    command.args(["--znodes", "20", "--connections", "1"]);
+    tokio::spawn(crate::export::proxy(listener, server.connect_string(), OpCode::Delete, 5, None));
+    let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    assert_eq!(client.get_children("/").await.unwrap(), ["zookeeper"], "{output:?}");
+    assert!(output.status.success(), "{output:?}");
+}

@@ -3,6 +3,8 @@
 
 use std::path::Path;
 use std::process::Output;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
@@ -17,25 +19,25 @@ const ZNODES: usize = 40;
 
 /// Proxies connections to `server`, and drops the connection instead of forwarding `op` request number `nth`. With a
 /// `replacement`, forwards that request under the other opcode instead, so that the client cannot decode the reply.
-async fn proxy(listener: TcpListener, server: String, op: OpCode, nth: usize, replacement: Option<OpCode>) {
-    let mut requests = 0;
+pub(crate) async fn proxy(listener: TcpListener, server: String, op: OpCode, nth: usize, replacement: Option<OpCode>) {
+    let requests = Arc::new(AtomicUsize::new(0));
     while let Ok((client, _)) = listener.accept().await {
         let (mut from_client, mut to_client) = client.into_split();
         let (mut from_server, mut to_server) = TcpStream::connect(&server).await.unwrap().into_split();
         let replies = tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
-        while let Ok(length) = from_client.read_u32().await {
-            let mut frame = vec![0; length as usize];
-            from_client.read_exact(&mut frame).await.unwrap();
-            if frame[4..8] == op.code().to_be_bytes() {
-                requests += 1;
-                if requests == nth {
+        let requests = Arc::clone(&requests);
+        tokio::spawn(async move {
+            while let Ok(length) = from_client.read_u32().await {
+                let mut frame = vec![0; length as usize];
+                from_client.read_exact(&mut frame).await.unwrap();
+                if frame[4..8] == op.code().to_be_bytes() && requests.fetch_add(1, Ordering::Relaxed) + 1 == nth {
                     let Some(replacement) = replacement else { break };
                     frame[4..8].copy_from_slice(&replacement.code().to_be_bytes());
                 }
+                to_server.write_all(&[&length.to_be_bytes()[..], &frame].concat()).await.unwrap();
             }
-            to_server.write_all(&[&length.to_be_bytes()[..], &frame].concat()).await.unwrap();
-        }
-        replies.abort();
+            replies.abort();
+        });
     }
 }
 
@@ -637,6 +639,17 @@ async fn move_warns_about_quotas_that_stay_behind() {
         assert!(!run(args), "{args}");
     }
     assert!(run("mv /a /b"));
+}
+
+/// Regression test: after a lost connection, `mv` skipped the rest of the quotas and their warnings.
+#[tokio::test(flavor = "multi_thread")]
+async fn move_warns_about_quotas_after_a_lost_connection() {
+    let server = Server::start().await.unwrap();
+    for args in ["create /a", "create /a/x", "setquota -n 5 /a/x"] {
+        checked_output(&server, Path::new("."), args, 0);
+    }
+    let output = interrupted_output(&server, Path::new("."), "mv /a /b", OpCode::GetChildren2, 1).await;
+    assert!(stderr(&output).contains("the quota of /a/x was not moved"), "{output:?}");
 }
 
 /// Regression test: the shell could export a znode above 1 MiB, but had no way to write it back.

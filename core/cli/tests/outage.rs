@@ -150,3 +150,23 @@ async fn diff_exits_when_the_second_ensemble_is_down() {
     let message = stderr(&output);
     assert!(message.starts_with("error: no connection for ") && message.contains(&hosts), "{message}");
 }
+
+/// Regression test: a script that only waited for watch events printed nothing when its session expired, and exited 0.
+#[tokio::test(flavor = "multi_thread")]
+async fn script_reports_that_an_expiry_has_ended_its_watches() {
+    let server = ScriptedServer::start().await;
+    let mut command = cli(&server.listener.local_addr().unwrap().to_string());
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    child.stdin.as_mut().unwrap().write_all(b"get -w /a\n").unwrap();
+    let (mut connection, _) = server.accept_session().await;
+    let request = connection.expect(OpCode::GetData).await;
+    connection.answer(&request, 3, &data("2")).await;
+    connection.disconnect().await;
+    let (mut connection, _) = server.accept().await;
+    connection.grant(0).await;
+    let mut errors = stderr_lines(&mut child);
+    let reported = tokio::task::spawn_blocking(move || read_until(&mut errors, "the session has expired"));
+    tokio::time::timeout(Duration::from_mins(1), reported).await.unwrap().unwrap();
+    drop(child.stdin.take());
+    assert_eq!(child.wait().unwrap().code(), Some(3));
+}

@@ -96,26 +96,39 @@ impl BenchRootZnode {
             return Ok(());
         }
         let directories = std::mem::take(&mut *self.directories());
-        let mut pipeline = BenchCallPipeline::new(PIPELINE_DEPTH);
-        for (directory, children) in &directories {
-            for number in 0..*children {
-                pipeline.push(client.delete(&format!("{directory}/n{number}"), -1)).await?;
-                self.removed.fetch_add(1, Ordering::Relaxed);
-            }
-            pipeline.push(client.delete(directory, -1)).await?;
+        let in_directories = directories.into_iter().flat_map(|(directory, children)| {
+            let parent = directory.clone();
+            (0..children).map(move |number| format!("{parent}/n{number}")).chain([directory])
+        });
+        let keys = (0..self.keys.load(Ordering::Relaxed)).map(|number| format!("{}/k{number}", self.root));
+        let below_root = in_directories.chain(keys).inspect(|_| {
             self.removed.fetch_add(1, Ordering::Relaxed);
-        }
-        for number in 0..self.keys.load(Ordering::Relaxed) {
-            pipeline.push(client.delete(&format!("{}/k{number}", self.root), -1)).await?;
-            self.removed.fetch_add(1, Ordering::Relaxed);
-        }
-        pipeline.push(client.delete(&self.root, -1)).await?;
-        pipeline.finish().await
+        });
+        delete_in_order(client, below_root.chain([self.root.clone()])).await
     }
 }
 
-/// A bounded queue of calls in flight, awaited in order. Ignores `NONODE`, which deletes get for znodes that do not
-/// exist.
+/// Deletes `paths` in order, with pipelining. Ignores missing znodes, and continues after a lost connection.
+async fn delete_in_order(client: &Client, mut paths: impl Iterator<Item = String>) -> Result<(), Error> {
+    let mut in_flight = VecDeque::with_capacity(PIPELINE_DEPTH);
+    loop {
+        let room = PIPELINE_DEPTH - in_flight.len();
+        in_flight.extend(paths.by_ref().take(room).map(|path| (client.delete(&path, -1), path)));
+        let Some((oldest, _)) = in_flight.front_mut() else { return Ok(()) };
+        match oldest.await {
+            // Send all of them again, so that children still precede their parent.
+            Err(error) if error.is_connection_loss() => {
+                for (call, path) in &mut in_flight {
+                    *call = client.delete(path, -1);
+                }
+            }
+            Err(error) if !error.is_no_node() => return Err(error),
+            _ => drop(in_flight.pop_front()),
+        }
+    }
+}
+
+/// A bounded queue of calls in flight, awaited in order.
 pub(super) struct BenchCallPipeline<T> {
     calls: VecDeque<Call<T>>,
     depth: usize,
@@ -143,7 +156,7 @@ impl<T> BenchCallPipeline<T> {
 
     async fn finish_one(&mut self) -> Result<(), Error> {
         match self.calls.pop_front() {
-            Some(call) => call.await.map(drop).or_else(|error| if error.is_no_node() { Ok(()) } else { Err(error) }),
+            Some(call) => call.await.map(drop),
             None => Ok(()),
         }
     }

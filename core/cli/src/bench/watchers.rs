@@ -193,6 +193,14 @@ impl BenchWatcherClient {
                 tracker.remove_watcher(last);
                 break;
             };
+            if event.kind == WatchedEventKind::Resynced {
+                // The reply shows that the server has restored the watch. The next change must not come earlier, or no
+                // event would report it and the run would stall.
+                tokio::select! {
+                    _answered = self.client.exists(&event.path) => {}
+                    () = window.closed() => break,
+                }
+            }
             let changed_at = tracker.record_event(&mut last);
             if event.kind == WatchedEventKind::Resynced {
                 // The watcher missed events, because it lost its connection or fell behind.

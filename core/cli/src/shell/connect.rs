@@ -91,6 +91,14 @@ pub(super) async fn wait_for_outage(client: &Client, options: &ShellOptions, add
     }
 }
 
+/// Resolves with an error once the session has expired. Never resolves if it ends in another way.
+pub(super) async fn wait_for_expiry(client: &Client) -> ShellError {
+    if client.states().ended().await != SessionState::Expired {
+        return std::future::pending().await;
+    }
+    ShellError::no_connection(format_args!("the session has expired, so its watches report no further events"))
+}
+
 /// Reports through `report` why the client is disconnected, at doubling intervals while the outage lasts. Never
 /// resolves.
 pub(super) async fn report_outages(client: &Client, report: impl Fn(&str)) -> ShellError {

@@ -82,6 +82,11 @@ impl Shell {
         &self.client
     }
 
+    /// Returns whether a command has set a watch in the current session.
+    pub(super) fn has_used_watches(&self) -> bool {
+        self.watches.is_used()
+    }
+
     /// Returns the current znode, which `cd` changes. Empty after a `cd` has failed in a script.
     pub(super) fn directory(&self) -> &str {
         &self.directory

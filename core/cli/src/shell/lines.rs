@@ -9,6 +9,8 @@ pub(super) struct LineReader<R> {
     input: R,
     number: u64,
     has_failed: bool,
+    /// The start of the next line. It is kept here so that `next` is cancel safe.
+    partial_line: Vec<u8>,
 }
 
 /// A line that could not be read, or that is not UTF-8.
@@ -20,7 +22,7 @@ pub(super) struct ReadLineError {
 
 impl<R: AsyncBufRead + Unpin> LineReader<R> {
     pub(super) fn new(input: R) -> Self {
-        Self { input, number: 0, has_failed: false }
+        Self { input, number: 0, has_failed: false, partial_line: Vec::new() }
     }
 
     /// Returns the next line without its terminator.
@@ -30,9 +32,8 @@ impl<R: AsyncBufRead + Unpin> LineReader<R> {
         if self.has_failed {
             return None;
         }
-        let mut line = Vec::new();
-        match self.input.read_until(b'\n', &mut line).await {
-            Ok(0) => return None,
+        match self.input.read_until(b'\n', &mut self.partial_line).await {
+            Ok(_) if self.partial_line.is_empty() => return None,
             Ok(_) => self.number += 1,
             Err(error) => {
                 self.has_failed = true;
@@ -40,6 +41,7 @@ impl<R: AsyncBufRead + Unpin> LineReader<R> {
                 return Some(Err(ReadLineError { text: String::new(), error }));
             }
         }
+        let line = std::mem::take(&mut self.partial_line);
         let line = line.strip_suffix(b"\n").unwrap_or(&line);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         let number = self.number;

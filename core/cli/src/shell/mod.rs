@@ -40,7 +40,7 @@ use tokio::io::{BufReader, Stdin};
 use tokio::runtime::Handle;
 
 use command::ShellCommand;
-use connect::{SERVER_OPTION, wait_for_outage, wait_for_session};
+use connect::{SERVER_OPTION, wait_for_expiry, wait_for_outage, wait_for_session};
 use lines::{LineReader, ReadLineError};
 use parser::parse_command;
 use style::TerminalStyle;
@@ -148,12 +148,22 @@ const LOOKAHEAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5)
 async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: TerminalStyle) -> u8 {
     let mut out = std::io::stdout();
     let mut lines = LineReader::new(BufReader::new(tokio::io::stdin()));
-    let mut code = exit_code::OK;
+    let (mut code, mut reported_session) = (exit_code::OK, None);
     loop {
         // Fetch the client on every iteration, because `connect` replaces it.
         let client = shell.client().clone();
         let run_next = async {
-            match lines.next().await {
+            // No command would report the end of the watches while the script only waits for their events.
+            let must_report = shell.has_used_watches() && reported_session != Some(client.session_id());
+            let line = tokio::select! {
+                biased;
+                failure = wait_for_expiry(&client), if must_report => {
+                    reported_session = Some(client.session_id());
+                    return Err(failure);
+                }
+                line = lines.next() => line,
+            };
+            match line {
                 Some(line) => run_line(shell, line, &mut out).await,
                 None => Ok(ShellControlFlow::Quit),
             }

@@ -41,6 +41,8 @@ pub(super) struct ShellWatches {
     /// Requests for the task that owns the watches. Holds at most one request per watch, plus one per waiting command.
     requests: mpsc::UnboundedSender<ShellWatchTaskMessage>,
     tasks: JoinSet<()>,
+    /// Whether a watch has been added in this session.
+    is_used: AtomicBool,
 }
 
 impl ShellWatches {
@@ -52,7 +54,7 @@ impl ShellWatches {
         tasks.spawn(
             ShellWatchTask { watches: SelectAll::new(), persistent_count: 0, output: output.clone() }.run(receiver),
         );
-        Self { output, requests, tasks }
+        Self { output, requests, tasks, is_used: AtomicBool::new(false) }
     }
 
     /// Starts printing the session's state changes.
@@ -73,6 +75,11 @@ impl ShellWatches {
     /// Returns whether events are printed.
     pub(super) fn is_printing(&self) -> bool {
         self.output.printing.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a watch has been added in this session.
+    pub(super) fn is_used(&self) -> bool {
+        self.is_used.load(Ordering::Relaxed)
     }
 
     /// Registers a one-shot watch and prints its event when it fires.
@@ -108,6 +115,7 @@ impl ShellWatches {
     }
 
     fn add_stream(&self, path: &str, target: ShellWatchScope, events: BoxStream<'static, WatchedEvent>) {
+        self.is_used.store(true, Ordering::Relaxed);
         self.send(ShellWatchTaskMessage::Add(ShellWatch { path: path.to_owned(), target, events }));
     }
 

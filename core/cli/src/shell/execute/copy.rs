@@ -49,12 +49,17 @@ pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) ->
     Ok(())
 }
 
-/// Returns the paths at or below `root` that have a quota. Stops at the first error, because a session that may not
-/// read the quotas can still move znodes.
+/// Returns the paths at or below `root` that have a quota. Stops at the first error other than a lost connection,
+/// because a session that may not read the quotas can still move znodes.
 async fn paths_with_quotas(client: &Client, root: &str) -> Vec<String> {
     let quota_root = quota_path(&client.complete_path(root));
     let (mut walk, mut paths) = (client.whole_tree().walk(&quota_root), Vec::new());
-    while let Some(Ok(node)) = walk.next().await {
+    while let Some(node) = walk.next().await {
+        let node = match node {
+            Ok(node) => node,
+            Err(error) if error.is_connection_loss() => continue,
+            Err(_) => break,
+        };
         if path::name(&node.path) == LIMITS_NODE
             && let Some(below) = path::parent(&node.path).strip_prefix(quota_root.as_str())
         {
