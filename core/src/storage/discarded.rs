@@ -137,12 +137,14 @@ pub fn superseded_directories(dir: &Path) -> [PathBuf; 2] {
     [REPLACED, TRUNCATED].map(|prefix| dir.join(latest(prefix)))
 }
 
-/// Deletes the files that were kept with [`DiscardedHistoryRetention::Latest`].
-///
-/// # Errors
-/// Returns [`Error::Io`]. Some files may already have been deleted.
-pub fn purge_superseded(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {
-    [snap_dir, log_dir].into_iter().flat_map(superseded_directories).try_for_each(|dir| clear(disk, &dir))
+/// Deletes the files that were kept with [`DiscardedHistoryRetention::Latest`]. Only logs a failure, so that the caller
+/// goes on to purge snapshots and logs.
+pub fn purge_superseded(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) {
+    for dir in [snap_dir, log_dir].into_iter().flat_map(superseded_directories) {
+        if let Err(error) = clear(disk, &dir) {
+            tracing::warn!(%error, "cannot delete the files that a sync with the leader moved aside; delete them by hand");
+        }
+    }
 }
 
 fn latest(prefix: &str) -> String {

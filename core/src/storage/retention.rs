@@ -34,7 +34,7 @@ pub fn purge(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, retain: usize) ->
     let first_log = logs.iter().rposition(|(zxid, _)| *zxid <= oldest).unwrap_or(0);
     if snapshots.first().is_some_and(|file| file.zxid < oldest) {
         // The superseded files that a sync set aside are kept only until the next purge that deletes a snapshot.
-        purge_superseded(disk, snap_dir, log_dir)?;
+        purge_superseded(disk, snap_dir, log_dir);
     }
     let mut removed = Vec::new();
     for (file, next) in snapshots.iter().zip(&snapshots[1..]).filter(|(file, _)| file.zxid < oldest) {

@@ -302,7 +302,7 @@ fn only_the_latest_superseded_data_is_kept() {
     fixture.install(2, &SnapSyncTestSnapshot::new(Zxid(60), 9)).unwrap();
     let replaced = Path::new(SNAP).join("replaced.latest");
     assert_eq!(fixture.disk.list(&replaced).unwrap(), ["snapshot.3b"]);
-    purge_superseded(&fixture.mem, Path::new(SNAP), Path::new(LOG)).unwrap();
+    purge_superseded(&fixture.mem, Path::new(SNAP), Path::new(LOG));
     assert_eq!(fixture.disk.list(&replaced).unwrap(), [""; 0]);
     assert_eq!(logged(&fixture, &["/truncated.b", "/truncated.latest", "/replaced.latest"]), [12, 13].into());
 }

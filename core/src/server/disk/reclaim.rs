@@ -210,10 +210,15 @@ impl DiskSpaceReclaimer {
         // Count the attempt as failed until it succeeds, because it may not even start.
         job.failures.fetch_add(1, Ordering::Relaxed);
         if job.shared.tree_status() == TreeIntegrityStatus::Fuzzy {
-            // The job will be skipped, and the tree stays fuzzy until there is space to log more transactions. Free
-            // that space by deleting the files that the leader's snapshot has replaced.
+            // No snapshot can be taken, and the tree stays fuzzy until there is space to log more transactions. Free
+            // that space by deleting the files that the leader's snapshot has replaced, and the older snapshots.
             let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &job.gauge;
-            snapshotter.run_purge(|| storage::purge_superseded(disk().as_ref(), snapshot_dir, log_dir));
+            snapshotter.run_purge(|| {
+                storage::purge_superseded(disk().as_ref(), snapshot_dir, log_dir);
+                Ok(())
+            });
+            return snapshotter
+                .spawn(move |snapshotter| snapshotter.run_purge(|| job.purge(snapshotter, &events, log_end)));
         }
         snapshotter.start_job(move |snapshotter| job.run(snapshotter, &events, log_end, reservation));
     }
@@ -284,7 +289,7 @@ impl DiskSpaceReclaimJob {
     ) -> Result<(), storage::Error> {
         let (disk, FreeDiskSpaceProbe { snapshot_dir, log_dir, .. }) = (disk(), &self.gauge);
         let Some(configured) = snapshotter.retained_snapshots() else { return Ok(()) };
-        storage::purge_superseded(disk.as_ref(), snapshot_dir, log_dir)?;
+        storage::purge_superseded(disk.as_ref(), snapshot_dir, log_dir);
         let snapshots = storage::snapshot_files(disk.as_ref(), snapshot_dir)?;
         // Verify a snapshot first, because the purge may delete all older ones.
         let Some(newest) = self.newest_intact(&snapshots)? else { return Ok(()) };
@@ -551,6 +556,29 @@ mod tests {
         reclaim(home.path(), TreeIntegrityStatus::Fuzzy, None, UNCOMPRESSED_PERMILLE);
         assert!(!replaced.join("log.1").exists());
         assert!(dir.join("snapshot.1").exists() && dir.join("log.2").exists() && !dir.join("snapshot.1.gz").exists());
+    }
+
+    /// Regression test: a member that restarted on a full disk with a fuzzy tree kept its old snapshots. It could not
+    /// sync without space, so the tree stayed fuzzy.
+    #[test]
+    fn old_snapshots_are_purged_while_the_recovered_tree_is_fuzzy() {
+        let home = tempfile::tempdir().unwrap();
+        let server = LowSpaceServer::new(home.path(), TreeIntegrityStatus::Fuzzy, None);
+        server.copy_snapshot("snapshot.0");
+        assert!(server.reclaim(UNCOMPRESSED_PERMILLE));
+        assert!(!server.dir.join("snapshot.0").exists() && server.dir.join("snapshot.1").exists());
+    }
+
+    /// Regression test: a failure to delete the files that a sync had moved aside ended every purge.
+    #[test]
+    fn purge_continues_if_superseded_files_cannot_be_deleted() {
+        let home = tempfile::tempdir().unwrap();
+        let server = LowSpaceServer::new(home.path(), TreeIntegrityStatus::Exact, None);
+        server.copy_snapshot("snapshot.0");
+        let [replaced, _] = storage::superseded_directories(&server.dir);
+        std::fs::write(replaced, "not a directory").unwrap();
+        assert!(server.reclaim(UNCOMPRESSED_PERMILLE));
+        assert!(!server.dir.join("snapshot.0").exists());
     }
 
     /// Regression test: only a timer triggered the check, so a fast writer could fill a small disk between two checks.

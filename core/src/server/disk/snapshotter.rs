@@ -121,6 +121,15 @@ impl Snapshotter {
             tracing::info!("skipping snapshot: the state is being reloaded, or the tree is still fuzzy");
             return;
         }
+        self.spawn(job);
+    }
+
+    /// Runs `job` on a new snapshot thread, unless one is running or the state is being reloaded. The tree may be
+    /// fuzzy, so use [`Snapshotter::start_job`] for a job that takes a snapshot.
+    pub(super) fn spawn(self: &Arc<Self>, job: impl FnOnce(&Snapshotter) + Send + 'static) {
+        if self.pending_reloads.load(Ordering::Acquire) > 0 {
+            return;
+        }
         if self.busy.swap(true, Ordering::AcqRel) {
             tracing::debug!("a snapshot is still being written; not starting another");
             return;
