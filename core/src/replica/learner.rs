@@ -270,6 +270,33 @@ impl Replica {
         }
         self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Touched(touches));
     }
+
+    /// Closes the connections that have been silent from one check to the next, which is the maximum session timeout.
+    ///
+    /// Such a session would have expired unless it has moved to another member. The leader does not announce a move,
+    /// and the client's FIN may have been lost.
+    pub(super) fn close_silent_connections(&mut self) {
+        let now_ms = self.now.monotonic_ms;
+        if now_ms < self.learning.silence_checked_ms + u64::from(self.config.max_session_timeout_ms.unsigned_abs()) {
+            return;
+        }
+        self.learning.silence_checked_ms = now_ms;
+        let was_silent = std::mem::take(&mut self.learning.silent);
+        for (session, owner) in self.clients.owners.sorted() {
+            // The activity of a local session is not reported. It cannot move, and expires on this member.
+            if let SessionOwner::Local { conn, timeout_ms, reported_ms } = *owner
+                && now_ms > reported_ms + u64::from(timeout_ms.unsigned_abs())
+                && self.clients.local.check(session).is_err()
+            {
+                if was_silent.get(&conn) == Some(&reported_ms) {
+                    tracing::info!(conn, session = format_args!("0x{session:x}"), "closing a silent client connection");
+                    self.outputs.push_back(ReplicaOutput::Close { conn });
+                } else {
+                    self.learning.silent.insert(conn, reported_ms);
+                }
+            }
+        }
+    }
 }
 
 fn create2_indexes(multi: &MultiRequest) -> Vec<usize> {

@@ -524,7 +524,7 @@ impl Replica {
         }
         if !self.is_leader() {
             self.learning.touch_timer = SessionTouchTimer::new(now, &self.config);
-            return;
+            return self.close_silent_connections();
         }
         // The learners' session reports may be waiting behind the backlog. A learner answers its clients' pings for at
         // most `syncLimit` without a reply from this leader, so a longer grace period would not help.

@@ -206,6 +206,10 @@ pub(super) struct ReplicaLearnerState {
     pub(super) touch_timer: SessionTouchTimer,
     /// The former owners of the sessions whose connections have closed since activity was last reported to the leader.
     pub(super) disconnected: BTreeMap<i64, SessionOwner>,
+    /// The connections that were silent at the last check, each with the time of its last reported activity.
+    pub(super) silent: BTreeMap<ConnId, u64>,
+    /// The time of the last check for silent connections, in monotonic milliseconds.
+    pub(super) silence_checked_ms: u64,
 }
 
 impl ReplicaLearnerState {
@@ -217,6 +221,8 @@ impl ReplicaLearnerState {
             catching_up: BTreeMap::new(),
             touch_timer: SessionTouchTimer::new(now, config),
             disconnected: BTreeMap::new(),
+            silent: BTreeMap::new(),
+            silence_checked_ms: now.monotonic_ms,
         }
     }
 

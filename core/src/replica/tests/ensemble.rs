@@ -300,6 +300,25 @@ fn resuming_a_session_elsewhere_closes_its_old_connection() {
     ensemble.assert_same_digest();
 }
 
+/// Regression test: if a session moved away without closing its connection, a follower kept that connection for as long
+/// as the session lived. It counted towards `maxClientCnxns`, and kept its watches.
+#[test]
+fn follower_closes_the_silent_connection_of_a_session_that_has_moved() {
+    let mut ensemble = ReplicaTestEnsemble::new();
+    let (leader, follower) = (ensemble.leader(), ensemble.follower());
+    let moved = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let active = ensemble.connect(follower, CONN + 1, 0).unwrap().session_id;
+    ensemble.connect(leader, CONN + 2, moved).unwrap();
+    for _ in 0..300 {
+        let now_ms = ensemble.now.monotonic_ms;
+        ensemble.input(leader, ReplicaInput::Touched(vec![(moved, now_ms)]));
+        ensemble.input(follower, ReplicaInput::Touched(vec![(active, now_ms)]));
+        ensemble.advance(500);
+    }
+    assert!(!ensemble.was_closed(leader, CONN + 2) && !ensemble.was_closed(follower, CONN + 1));
+    assert!(ensemble.was_closed(follower, CONN));
+}
+
 /// Regression test: a session moved to the leader and got a longer timeout. A follower's late report of the previous
 /// connection's activity restored the shorter one, so the session expired between two pings.
 #[test]
