@@ -32,6 +32,8 @@ pub(super) struct ZabPeerCore {
     pub(super) outputs: VecDeque<ZabOutput>,
     pub(super) disk: PendingDiskWrites,
     pub(super) tree: DigestCheckState,
+    /// When this member last handed over its leadership because a copied tree was outvoted, in milliseconds.
+    pub(super) handed_over_ms: Option<u64>,
     /// The time of the last input, in milliseconds.
     pub(super) now_ms: u64,
     touches: BTreeMap<i64, i32>,
@@ -56,6 +58,7 @@ impl ZabPeerCore {
             oldest_snapshot: Zxid::ZERO,
             outputs: VecDeque::new(),
             disk: PendingDiskWrites::default(),
+            handed_over_ms: None,
             now_ms: 0,
             touches: BTreeMap::new(),
             touches_taken_ms: 0,

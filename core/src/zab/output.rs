@@ -146,6 +146,9 @@ pub enum ZabOutput {
         /// Whether the DIFF has already started. If so, the caller must not prefer a snapshot, however large the range
         /// is.
         begun: bool,
+        /// Whether this leader sends no snapshots, because its tree is disputed. If so, the range may also have any
+        /// size.
+        is_snapshot_withheld: bool,
     },
     /// Close the link after sending its queued packets. No further input about the link is needed.
     Disconnect {

@@ -115,14 +115,14 @@ impl ZabNetworkDriver {
             }
             zab::ZabOutput::Flush { link } => self.quorum.notify_when_flushed(link),
             zab::ZabOutput::SetReading { link, on } => self.quorum.set_read_enabled(link, on),
-            zab::ZabOutput::ReadHistory { link, after, through, begun } => {
+            zab::ZabOutput::ReadHistory { link, after, through, begun, is_snapshot_withheld } => {
                 // Estimate the snapshot size from the live tree, because the newest snapshot on disk may be outdated.
                 let snapshot_bytes = || shared.tree().approximate_data_size() as f64;
                 let max_bytes = (!begun).then(|| (snapshot_bytes() * self.snapshot_size_factor) as u64);
                 // If this member's tree may be wrong, sync from the log at any size, because a snapshot would copy the
                 // error to the learner.
-                let max_bytes = max_bytes
-                    .map(|max| if shared.tree_status() == TreeIntegrityStatus::Exact { max } else { u64::MAX });
+                let may_send_snapshot = !is_snapshot_withheld && shared.tree_status() == TreeIntegrityStatus::Exact;
+                let max_bytes = max_bytes.map(|max| if may_send_snapshot { max } else { u64::MAX });
                 self.history.read(link, LogRangeRequest { after, through, max_bytes });
             }
             zab::ZabOutput::Disconnect { link } => {

@@ -12,6 +12,10 @@ use crate::zab::core::ZabPeerCore;
 use crate::zab::digests::quorum_digest;
 use crate::zab::{QuorumLinkId, ServerId, ZabOutput};
 
+/// The minimum time between two leadership transfers of one member after an outvoted copy. If the fault is in the
+/// copy's own machine, no transfer helps, and each one disconnects all clients.
+const HANDOVER_INTERVAL_MS: u64 = 3_600_000;
+
 /// The leader's state for comparing tree digests: the round in progress, and when the next one starts.
 #[derive(Debug, Default)]
 pub(super) struct TreeDigestCheckScheduler {
@@ -119,6 +123,12 @@ impl Leader {
                 _ => TreeDigestVerdict::Unopposed,
             };
             self.log_verdict(&round, id, link, verdict);
+            if verdict == TreeDigestVerdict::Outvoted
+                && own == winner
+                && round.votes.get(&id).is_some_and(|vote| vote.is_copy)
+            {
+                self.hand_over_after_wrong_copy(core, &round, id);
+            }
             match link {
                 None => core.on_digest_verdict(round.zxid, verdict),
                 Some(link) if self.learners.contains_key(&link) => {
@@ -129,6 +139,29 @@ impl Leader {
             }
         }
         (!is_complete && !self.digests.is_urgent).then_some(round)
+    }
+
+    /// Transfers the leadership to a voter that agreed with this leader, after the copied tree of `member` was
+    /// outvoted.
+    ///
+    /// A tree's digest uses cached checksums, so data that was damaged in this leader's memory shows only in its
+    /// copies. Every further snapshot from this leader would be outvoted too.
+    fn hand_over_after_wrong_copy(&mut self, core: &mut ZabPeerCore, round: &DigestComparisonRound, member: ServerId) {
+        if core.handed_over_ms.is_some_and(|at_ms| core.now_ms < at_ms + HANDOVER_INTERVAL_MS) {
+            return;
+        }
+        let own = round.votes.get(&core.config.server_id).and_then(|vote| vote.digest);
+        let mut agreeing = round.votes.iter().filter(|(_, vote)| vote.digest == own && !vote.is_copy);
+        if let Some((&successor, _)) = agreeing.find(|(id, _)| self.check_transfer(core, Some(**id)).is_ok()) {
+            tracing::warn!(
+                member,
+                successor,
+                "a tree copied from a leader's snapshot was outvoted, so this leader's memory may be faulty; \
+                 transferring the leadership, so that the member gets its next snapshot from another server"
+            );
+            core.handed_over_ms = Some(core.now_ms);
+            self.begin_transfer(core, Some(successor));
+        }
     }
 
     /// Logs the digests of all members if `member` was outvoted, or if the leader's own tree has just become disputed.
@@ -206,6 +239,22 @@ mod tests {
             leader.on_digest_vote(&mut core, Some(3), ZXID, vote(last_digest));
             assert_eq!(has_sent(&core), is_confirmed);
             assert!(core.tree.disputes.is_empty(), "a remaining dispute would keep the next leader from repairing it");
+        }
+    }
+
+    /// Regression test: a bit that flips in the leader's memory changes only the digests of its copies. The leader sent
+    /// one snapshot after another to a member that was outvoted each time.
+    #[test]
+    fn leader_hands_over_once_if_a_copy_is_outvoted() {
+        let (mut core, mut leader) = leader_with_a_new_observer();
+        for (is_copy, hands_over) in [(false, false), (true, true), (true, false)] {
+            leader.transfer = None;
+            leader.compare_digests_soon(&mut core);
+            for link in [None, Some(2)] {
+                leader.on_digest_vote(&mut core, link, ZXID, MemberTreeDigest { digest: Some(7), is_copy: false });
+            }
+            leader.on_digest_vote(&mut core, Some(3), ZXID, MemberTreeDigest { digest: Some(9), is_copy });
+            assert_eq!(leader.transfer.is_some(), hands_over);
         }
     }
 }

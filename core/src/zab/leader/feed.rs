@@ -179,7 +179,8 @@ impl LearnerHandler {
     pub(super) fn request_log_read(&mut self, core: &mut ZabPeerCore, link: QuorumLinkId) {
         (self.feed.is_reading_log, self.feed.reading_since_ms) = (true, None);
         let begun = self.stage != LearnerHandlerStage::SearchingLog;
-        core.emit(ZabOutput::ReadHistory { link, after: self.feed.sent, through: core.log.base(), begun });
+        let (after, through, is_snapshot_withheld) = (self.feed.sent, core.log.base(), core.is_tree_disputed());
+        core.emit(ZabOutput::ReadHistory { link, after, through, begun, is_snapshot_withheld });
     }
 
     /// Sends NEWLEADER once the learner has been sent the whole history.

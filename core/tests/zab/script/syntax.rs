@@ -289,7 +289,7 @@ pub(crate) fn output(output: &ZabOutput) -> String {
         ZabOutput::Connect { leader } => format!("connect {leader}"),
         ZabOutput::Send { link, packet } => format!("send {link}: {}", show_packet(packet)),
         ZabOutput::SendSnapshot { link, zxid } => format!("send {link}: SNAP {} with snapshot", show(*zxid)),
-        ZabOutput::ReadHistory { link, after, through, begun } => {
+        ZabOutput::ReadHistory { link, after, through, begun, .. } => {
             let begun = if *begun { ", DIFF in progress" } else { "" };
             format!("read log for {link} after {} through {}{begun}", show(*after), show(*through))
         }

@@ -76,6 +76,36 @@ async fn disputed_leader_sends_no_snapshot() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a restarted leader learned of a dispute from its only follower, and withheld the snapshot. It also
+/// refused a DIFF because of its size, so no quorum ever formed.
+#[tokio::test(flavor = "multi_thread")]
+async fn restarted_leader_syncs_a_disputing_follower_from_its_log() -> TestResult {
+    let mut ensemble = start(three()?).await?;
+    stop_with_complete_logs(&mut ensemble)?;
+    [2, 3].into_iter().try_for_each(|id| corrupt(ensemble.member(id)))?;
+    std::fs::write(ensemble.member(2).version_dir().join("unconfirmedCopy"), "")?;
+    ensemble.start_members(&[1, 3])?;
+    assert_eq!(ensemble.wait_until_all_serve()?, 3);
+    ensemble.rejoin(2)?;
+    assert!(wait::until(VERDICT_TIMEOUT, || is_disputed(ensemble.member(1))), "{}", ensemble.log_tails());
+
+    ensemble.member(1).pause()?;
+    let learners = |ensemble: &ProcessEnsemble| ensemble.member(3).metric("learners").ok().flatten();
+    assert!(wait::until(VERDICT_TIMEOUT, || learners(&ensemble).as_deref() == Some("1")), "{}", ensemble.log_tails());
+    let client = ensemble.connect_to(&[3]).await?;
+    let writes: Vec<_> = (0..2000).map(|_| client.set_data("/", "", Version::Any)).collect();
+    for write in writes {
+        write.await?;
+    }
+    client.close().await?;
+    ensemble.kill_members(&[2, 3])?;
+    ensemble.member_mut(3).start()?;
+    ensemble.member(1).resume()?;
+    ensemble.wait_until_all_serve()?;
+    assert_eq!(read(&ensemble, 1).await?, "right");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_member_is_no_witness() -> TestResult {
     let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
@@ -114,6 +144,17 @@ async fn start(builder: ProcessEnsembleBuilder) -> TestResult<ProcessEnsemble> {
 
 /// Stops all members, corrupts member 3, and starts only members 1 and 3. Member 3 leads, because its id is higher.
 async fn restart_with_diverged_leader(ensemble: &mut ProcessEnsemble) -> TestResult {
+    stop_with_complete_logs(ensemble)?;
+    corrupt(ensemble.member(3))?;
+    ensemble.start_members(&[1, 3])?;
+    assert_eq!(ensemble.wait_until_all_serve()?, 3);
+    // `read` opens and closes a session, which commits transactions that carry the diverged leader's digests.
+    assert_eq!(read(ensemble, 1).await?, "right");
+    Ok(())
+}
+
+/// Kills all members once they have logged the same transactions.
+fn stop_with_complete_logs(ensemble: &mut ProcessEnsemble) -> TestResult {
     // A member can apply a transaction before it has logged it, so wait until every log reaches the last zxid.
     let last = ensemble.wait_until_in_sync()?;
     ensemble.wait("a log is incomplete", |ensemble| {
@@ -127,11 +168,6 @@ async fn restart_with_diverged_leader(ensemble: &mut ProcessEnsemble) -> TestRes
     })?;
     ensemble.members().iter().try_for_each(MemberProcess::pause)?;
     ensemble.kill_members(&[1, 2, 3])?;
-    corrupt(ensemble.member(3))?;
-    ensemble.start_members(&[1, 3])?;
-    assert_eq!(ensemble.wait_until_all_serve()?, 3);
-    // `read` opens and closes a session, which commits transactions that carry the diverged leader's digests.
-    assert_eq!(read(ensemble, 1).await?, "right");
     Ok(())
 }
 
