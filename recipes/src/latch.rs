@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, Version};
+use menagerie_core::wire::path;
 use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
@@ -148,15 +149,23 @@ impl Latch {
             if *first_czxid.get_or_insert(stat.czxid) != stat.czxid {
                 return Ok(());
             }
-            let has_only_receipts = children.iter().all(|child| child.starts_with(RECEIPT_PREFIX));
             match client.delete(&self.path, Version::Any).await {
-                Err(error) if error.is_retryable() || (error.is_not_empty() && has_only_receipts) => {
+                Err(error) if error.is_retryable() => backoff.pause().await,
+                Err(error) if error.is_not_empty() && self.are_receipts(&client, &children).await => {
                     backoff.pause().await;
                 }
                 Err(error) if !error.is_no_node() => return Err(error.into()),
                 _ => return Ok(()),
             }
         }
+    }
+
+    /// Returns whether all of `children` are receipts, which go away by themselves. Reads only the first one, to
+    /// detect a receipt that an import has made persistent. Such a child becomes the first once the others are gone.
+    async fn are_receipts(&self, client: &Client, children: &[String]) -> bool {
+        let Some(first) = children.first() else { return true };
+        children.iter().all(|child| child.starts_with(RECEIPT_PREFIX))
+            && !matches!(client.exists(&path::join(&self.path, first)).await, Ok(Some(stat)) if stat.ephemeral_owner == 0)
     }
 
     async fn wait_for_zero(&self) -> Result<(), Error> {

@@ -157,3 +157,15 @@ async fn open_latch_needs_no_watch() -> TestResult {
     latch.count_down().await?;
     Ok(latch.wait().await?)
 }
+
+/// Regression test: `reset` waited forever for a receipt that an import had recreated as a persistent znode.
+#[tokio::test]
+async fn reset_fails_on_a_persistent_receipt() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let latch = Latch::at(service.path("latch"), 2).on(&client);
+    latch.count_down().await?;
+    service.create_znode(&service.path("latch/_r_00000000-0000-4000-8000-000000000001")).await?;
+    let reset = soon("`reset` returns", latch.reset()).await?;
+    assert!(matches!(&reset, Err(Error::Client(error)) if error.is_not_empty()), "{reset:?}");
+    Ok(())
+}

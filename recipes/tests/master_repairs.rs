@@ -60,3 +60,17 @@ async fn death_of_a_worker_with_an_unreadable_registration_is_noticed() -> TestR
     skip_time(Duration::from_secs(10)).await?;
     second.started().await.map(drop)
 }
+
+/// Regression test: if the attempt failed, the master kept counting the deleted assignment, and never retried the task.
+#[tokio::test]
+async fn task_is_retried_after_its_assignment_became_unreadable() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (_master, mut worker, tasks) =
+        (cluster.master("m1").await?, cluster.worker("w1").await?, cluster.tasks().await?);
+    // The handler fails with a retryable error on input that is not UTF-8.
+    let task = tasks.submit_raw("square", vec![0xff_u8]).await?;
+    worker.started().await?;
+    cluster.set_permissions(&format!("assign/w1/{}", task.name()), "cdwa").await?;
+    cluster.allow_completions(1);
+    worker.started().await.map(drop)
+}

@@ -3,7 +3,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::support::{PreloadedZnode, ProxyFault, TestResult, poll_once, soon, wait_for_fault, wait_for_partition};
+use crate::support::{
+    PreloadedZnode, ProxyFault, TestResult, poll_once, soon, start_with_client, wait_for_fault, wait_for_partition,
+};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
 use menagerie_core::client::{Version, WatchedEventKind};
@@ -427,5 +429,18 @@ async fn put_ignores_an_unreadable_item_of_another_producer() -> TestResult {
     created?;
     put??;
     assert_eq!(other.get_children("/q").await?.len(), 2);
+    Ok(())
+}
+
+/// Regression test: a put took a name collision for an overflow of the counter, and chose a huge number. All later
+/// items then overtook it.
+#[tokio::test]
+async fn put_fails_if_the_counter_is_behind_the_items() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    for path in ["q", "q/queue-0000000001"] {
+        service.create_znode(&service.path(path)).await?;
+    }
+    let put = Queue::<u32>::at(service.path("q")).layout(QueueLayout::Curator).on(&client).put(&1).await;
+    assert!(matches!(put, Err(Error::Malformed { .. })), "{put:?}");
     Ok(())
 }

@@ -771,3 +771,27 @@ async fn unreadable_stray_child_does_not_prevent_a_commit() -> TestResult {
     assert_eq!(soon("`decision` returns", tx.decision()).await??, TwoPhaseDecision::Committed);
     Ok(())
 }
+
+/// Regression test: `mv` and `import` reset all versions to 0. An abort then replaced the commit, and the first
+/// acknowledgement deleted the transaction, because the other participant seemed not to have voted.
+#[tokio::test]
+async fn copied_transaction_keeps_its_commit_until_all_have_acknowledged() -> TestResult {
+    let (service, client, transactions) = setup().await?;
+    let tx = transactions.coordinate(["a", "b"]).begin().await?;
+    vote(&join(&transactions, &tx, &["a", "b"]).await?, TwoPhaseVote::Yes).await?;
+    assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
+    service.create_znode(&service.path("copy")).await?;
+    for child in ["", "/a", "/b"] {
+        let (data, _) = client.get_data(&format!("{}{child}", tx.path())).await?;
+        client.create(&service.path(&format!("copy/{}{child}", tx.id())), data, CreateMode::Persistent).await?;
+    }
+    let copy = TwoPhaseCommit::at(service.path("copy")).on(&client);
+    assert_eq!(copy.resume(tx.id()).await?.abort("late").await?, TwoPhaseDecision::Committed);
+    for name in ["a", "b"] {
+        let participant = copy.participant(tx.id(), name).await?;
+        assert_eq!(participant.decision().await?, TwoPhaseDecision::Committed);
+        participant.done().await?;
+    }
+    assert!(copy.unfinished().await?.is_empty());
+    Ok(())
+}

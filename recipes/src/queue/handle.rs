@@ -226,6 +226,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// - [`Error::Full`] if the queue is bounded, and either it has no space and `fail_when_full` is set, or the put
     ///   has more items than the limit.
     /// - [`Error::Invalid`] if the layout does not support one of the options.
+    /// - [`Error::Malformed`] if the next number is taken, because items were copied without their sequence counter.
     /// - [`Error::Client`] if the item is [too large](Error#oversized-writes).
     pub fn put(&self, item: &T) -> QueuePutBuilder {
         self.put_all(std::slice::from_ref(item))

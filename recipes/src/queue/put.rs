@@ -174,8 +174,9 @@ impl PreparedQueuePut {
                         tail = series.tail().await?;
                     }
                 }
-                // The directory's sequence counter has overflowed, so choose the numbers on the client.
-                Err(Error::Client(error)) if error.is_node_exists() => tail = series.tail().await?,
+                Err(Error::Client(error)) if error.is_node_exists() => {
+                    tail = series.tail_after_collision(tail.is_some(), items.len()).await?;
+                }
                 Err(Error::Client(error)) if error.is_no_node() => {
                     config.create_missing_dir(client, &directory, error.clone()).await?;
                     config.create_missing_dir(client, &config.receipts(), error).await?;

@@ -76,6 +76,25 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         }
     }
 
+    /// Returns the tail with which to retry an append of `count` znodes that failed with `NODEEXISTS`. `had_tail` is
+    /// whether that append chose its own numbers.
+    ///
+    /// # Errors
+    /// [`Error::Malformed`] unless the server's counter has just overflowed. A number from the client would then sort
+    /// after all later numbers from the counter, or collide again.
+    pub(crate) async fn tail_after_collision(
+        &self,
+        had_tail: bool,
+        count: usize,
+    ) -> Result<Option<OverflowedSequenceParent>, Error> {
+        if had_tail || self.has_numbers_left(count).await {
+            let detail = "a child already has the next sequence number, because it was created by hand or copied \
+                          without the sequence counter; delete or consume such children";
+            return Err(Error::Malformed { path: self.directory.to_owned(), detail });
+        }
+        Ok(self.tail().await?)
+    }
+
     fn claim_tail(&self, multi: MultiBuilder, tail: &OverflowedSequenceParent) -> MultiBuilder {
         multi.set_data(self.directory, tail.data.clone(), Version::Is(tail.version))
     }
@@ -95,7 +114,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         let may_be_foreign = created.is_none();
         let names = match created {
             Some(outcomes) => outcomes.into_iter().filter_map(created_name).collect(),
-            None if self.is_before_overflow().await => return Ok(()),
+            None if self.has_numbers_left(0).await => return Ok(()),
             None => match children_or_empty(self.client, self.directory).await {
                 Err(error) if is_session_over(&error) => return Err(Error::SessionExpired),
                 // The append has been applied, so it must not fail only because this client cannot list the directory.
@@ -123,10 +142,11 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         Ok(())
     }
 
-    /// Returns `true` if the parent's counter is known not to have overflowed. This is much cheaper than a listing.
-    pub(crate) async fn is_before_overflow(&self) -> bool {
+    /// Returns `true` if the parent's counter is known not to overflow within `count` further creates. This is much
+    /// cheaper than a listing.
+    async fn has_numbers_left(&self, count: usize) -> bool {
         let parent = until_answered(|| self.client.exists(self.directory)).await;
-        matches!(parent, Ok(Some(stat)) if is_from_counter(children_created(&stat)))
+        matches!(parent, Ok(Some(stat)) if is_from_counter(children_created(&stat) + count as SequenceNumber))
     }
 
     fn options(&self, mode: CreateMode, acl: &AclForZnodeCopy) -> CreateOptions {

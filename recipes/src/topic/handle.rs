@@ -194,18 +194,11 @@ impl<T: Send + Sync + 'static> Topic<T> {
         let mut tail = None;
         loop {
             match once.commit(&description, |multi| series.append(multi, &name, [payload], tail.as_ref())).await {
-                // A number from the client would be above the counter's, so subscribers would ignore later messages.
-                Err(Error::Client(error))
-                    if error.is_node_exists() && tail.is_none() && series.is_before_overflow().await =>
-                {
-                    let detail = "a message has a number that the sequence counter has not reached yet; delete the \
-                                  messages that were created by hand or copied without the counter";
-                    return Err(Error::Malformed { path: messages.clone(), detail });
+                Err(Error::Client(error)) if error.is_node_exists() => {
+                    tail = series.tail_after_collision(tail.is_some(), 1).await?;
                 }
-                // The directory's sequence counter has overflowed, or another publisher took the next number.
-                Err(Error::Client(error)) if error.is_node_exists() || error.is_bad_version() => {
-                    tail = series.tail().await?;
-                }
+                // The directory's sequence counter has overflowed, and another publisher took the next number.
+                Err(Error::Client(error)) if error.is_bad_version() => tail = series.tail().await?,
                 Err(Error::Client(error)) if error.is_no_node() => {
                     parents::create_missing_parents(&client, &receipts, self.parents, error.clone()).await?;
                     parents::create_missing_parents(&client, &messages, self.messages_policy(), error).await?;

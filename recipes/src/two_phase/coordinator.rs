@@ -244,6 +244,10 @@ impl TwoPhaseCoordinator {
     /// If the future is dropped, the transaction may or may not be aborted.
     pub async fn abort(&self, reason: &str) -> Result<TwoPhaseDecision, Error> {
         let reason = &reason[..reason.floor_char_boundary(MAX_ABORT_REASON_BYTES)];
+        // The version check of the write is not enough: a copy of a decided transaction has version 0 again.
+        if let Some(decision) = self.node.read_latest().await?.record.decision {
+            return Ok(decision);
+        }
         self.node.abort(&self.record, reason.to_owned()).await
     }
 

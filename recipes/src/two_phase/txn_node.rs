@@ -285,7 +285,7 @@ impl TwoPhaseTxnZnode {
             let unacknowledged = self.unacknowledged(&state.record).await?;
             // Only participants that voted need to acknowledge. In a committed transaction, that is all of them.
             let must_acknowledge =
-                |(name, version): &&(&String, Option<i32>)| !scope.includes(name) && *version != Some(INITIAL_VERSION);
+                |(name, has_voted): &&(&String, Option<bool>)| !scope.includes(name) && *has_voted != Some(false);
             let remaining: Vec<_> = unacknowledged.iter().filter(must_acknowledge).collect();
             let is_last = remaining.is_empty();
             let to_delete = unacknowledged.iter().filter(|(name, _)| is_last || scope.includes(name));
@@ -294,7 +294,7 @@ impl TwoPhaseTxnZnode {
                 return Ok(Some(state));
             }
             let multi = paths.iter().fold(self.client.multi(), |multi, path| multi.delete(path, Version::Any));
-            let readable: Vec<_> = remaining.iter().filter(|(_, version)| version.is_some()).collect();
+            let readable: Vec<_> = remaining.iter().filter(|(_, has_voted)| has_voted.is_some()).collect();
             let multi = if is_last {
                 multi.delete(&self.path, Version::Is(state.stat.version))
             } else if readable.is_empty() {
@@ -319,16 +319,18 @@ impl TwoPhaseTxnZnode {
         }
     }
 
-    /// Returns the participants that have not acknowledged, with the versions of their znodes. The version is `None` if
-    /// an ACL hides it. Such a participant may have voted.
-    async fn unacknowledged<'a>(&self, record: &'a TwoPhaseRecord) -> Result<Vec<(&'a String, Option<i32>)>, Error> {
+    /// Returns the participants that have not acknowledged, each with whether it has voted. That is `None` if an ACL
+    /// hides it.
+    async fn unacknowledged<'a>(&self, record: &'a TwoPhaseRecord) -> Result<Vec<(&'a String, Option<bool>)>, Error> {
+        // A copied znode has its data, but not its version.
+        let has_voted = |stat: Stat| stat.version != INITIAL_VERSION || stat.data_length > 0;
         let read_stat = |name: &&String| self.client.exists(&self.participant_path(name));
         let mut reads = PipelinedReads::send(&record.participants, read_stat);
         let mut unacknowledged = Vec::new();
         while let Some((name, result)) = reads.next(read_stat).await {
             match result {
                 Err(error) if error.code() == Some(ErrorCode::NoAuth) => unacknowledged.push((name, None)),
-                stat => unacknowledged.extend(stat?.map(|stat| (name, Some(stat.version)))),
+                stat => unacknowledged.extend(stat?.map(|stat| (name, Some(has_voted(stat))))),
             }
         }
         Ok(unacknowledged)

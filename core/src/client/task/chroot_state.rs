@@ -16,7 +16,7 @@ use crate::wire::ErrorCode;
 pub(crate) struct ChrootStatus {
     path: Box<str>,
     is_missing: AtomicBool,
-    /// Whether a task still watches for the chroot's creation. Without that task, `is_missing` could stay set forever.
+    /// Whether a task still polls for the chroot's creation. Without that task, `is_missing` could stay set forever.
     is_watched: AtomicBool,
 }
 
@@ -33,7 +33,7 @@ impl ChrootStatus {
         self.is_watched.load(Ordering::Relaxed) && self.is_missing.load(Ordering::Relaxed)
     }
 
-    /// Records that no task watches the chroot any more. It is never reported as missing afterwards.
+    /// Records that no task polls the chroot any more. It is never reported as missing afterwards.
     pub(crate) fn mark_unwatched(&self) {
         self.is_watched.store(false, Ordering::Relaxed);
     }

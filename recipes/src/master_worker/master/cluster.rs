@@ -265,6 +265,9 @@ impl MasterSchedulingState {
         let result_ttl = record.options.result_ttl.unwrap_or(self.default_result_ttl);
         // An unchanged task keeps its age, which cannot be computed again without the server's time.
         let unchanged = self.tasks.get(task).filter(|old| (old.rank.czxid, old.version) == (stat.czxid, stat.version));
+        // The end of an assignment rewrites the task. If the task still seems assigned, the assignment may have been
+        // unreadable, so that no event reported its deletion.
+        let may_be_unassigned = !is_finished && unchanged.is_none() && self.tasks.contains_key(task);
         let ready_since = match unchanged {
             Some(old) if server_ms.is_none() => old.ready_since,
             _ => now.checked_sub(age.saturating_sub(delay)).unwrap_or(now),
@@ -288,6 +291,9 @@ impl MasterSchedulingState {
             self.risks.insert(Arc::clone(task), entry.risk);
         }
         self.tasks.insert(Arc::clone(task), entry);
+        if may_be_unassigned {
+            self.mark_holders_stale(task);
+        }
         match (is_finished, holders.is_empty()) {
             (true, false) => self.unassign(task, &holders),
             (true, true) => {

@@ -38,7 +38,7 @@ use crate::master_worker::transition::{is_finished, is_obsolete, repair_id};
 const TICK: Duration = Duration::from_secs(1);
 /// How often the master lists the workers, to find any that no watch event has reported.
 const WORKER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// How often one task's repair may conflict within a tick before it is deferred.
+/// How often one task's repair may conflict before it is deferred.
 const MAX_REPAIR_CONFLICTS: u32 = 3;
 
 /// The index of the task's version check among the operations of an assignment.
@@ -68,7 +68,7 @@ pub(super) struct MasterTaskScheduler<'a> {
     /// Whether the last multi failed because an ACL or a quota denied a repair, which is a write that ends an
     /// assignment or deletes an expired task. If so, the next multi prefers other work.
     was_repair_denied: bool,
-    /// How often each task's repair has conflicted with the znodes since the last tick.
+    /// How often each task's repair has conflicted with the znodes. Each tick removes the settled tasks.
     repair_conflicts: BTreeMap<TaskName, u32>,
     unhandled: TaskKindsWithoutWorker,
     next_tick: Instant,
@@ -194,7 +194,8 @@ impl<'a> MasterTaskScheduler<'a> {
         if self.next_tick <= now {
             self.next_tick = now + TICK;
             self.cluster.ready.report(now);
-            self.repair_conflicts.clear();
+            let MasterSchedulingState { stale_tasks, repairs, .. } = &self.cluster;
+            self.repair_conflicts.retain(|task, _| stale_tasks.contains(task) || repairs.contains_key(task));
             for kind in self.unhandled.due(&self.cluster, now) {
                 warn!(%kind, "tasks are waiting, but no worker handles their kind; start a worker with a handler");
             }
