@@ -41,7 +41,7 @@ pub(super) struct DiscardedHistoryDir<'a> {
 
 impl<'a> DiscardedHistoryDir<'a> {
     /// Chooses a subdirectory name that is unused in both `dirs`. For [`DiscardedHistoryRetention::Latest`], reuses
-    /// `<prefix>.latest` and deletes its earlier contents.
+    /// `<prefix>.latest` and deletes its earlier contents, unless that fails.
     pub(super) fn new(
         disk: &'a dyn Disk,
         dirs: [&Path; 2],
@@ -51,8 +51,10 @@ impl<'a> DiscardedHistoryDir<'a> {
     ) -> Result<Self, Error> {
         if retention == DiscardedHistoryRetention::Latest {
             let name = latest(prefix);
-            dirs.iter().try_for_each(|dir| clear(disk, &dir.join(&name)))?;
-            return Ok(DiscardedHistoryDir { disk, name, retention });
+            match dirs.iter().try_for_each(|dir| clear(disk, &dir.join(&name))) {
+                Ok(()) => return Ok(DiscardedHistoryDir { disk, name, retention }),
+                Err(error) => warn_undeletable(&error),
+            }
         }
         let (mut name, mut attempt) = (format!("{prefix}.{:x}", zxid.0), 1);
         let is_used = |dir: &Path, name: &str| list_file_names(disk, &dir.join(name)).map(|files| !files.is_empty());
@@ -142,9 +144,13 @@ pub fn superseded_directories(dir: &Path) -> [PathBuf; 2] {
 pub fn purge_superseded(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) {
     for dir in [snap_dir, log_dir].into_iter().flat_map(superseded_directories) {
         if let Err(error) = clear(disk, &dir) {
-            tracing::warn!(%error, "cannot delete the files that a sync with the leader moved aside; delete them by hand");
+            warn_undeletable(&error);
         }
     }
+}
+
+fn warn_undeletable(error: &Error) {
+    tracing::warn!(%error, "cannot delete the files that a sync with the leader moved aside; delete them by hand");
 }
 
 fn latest(prefix: &str) -> String {
@@ -157,4 +163,21 @@ fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
         disk.remove(&path).map_err(Error::io("remove", &path))?;
     }
     if files.is_empty() { Ok(()) } else { disk.sync_dir(dir).map_err(Error::io("sync", dir)) }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use crate::storage::RealDisk;
+
+    /// Regression test: if `truncated.latest` could not be emptied, every truncation failed, also after a restart.
+    #[test]
+    fn new_directory_is_used_if_the_latest_one_cannot_be_emptied() {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::write(home.path().join(latest(TRUNCATED)), "not a directory").unwrap();
+        let retention = DiscardedHistoryRetention::Latest;
+        let dir = DiscardedHistoryDir::new(&RealDisk, [home.path(); 2], TRUNCATED, Zxid(5), retention).unwrap();
+        assert_eq!(dir.name, "truncated.5");
+    }
 }

@@ -1,6 +1,6 @@
 //! State shared by all roles of a member: epochs, log window, pending disk writes and the output queue.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use super::epoch::{NO_HISTORY, ZabEpochState};
 use super::members::EnsembleMembership;
 use super::pending_writes::PendingDiskWrites;
 use super::recent_log::{InMemoryTxnLogTail, LogEntry};
-use super::{DiskWriteSeq, QuorumLinkId, ZabConfig, ZabDiskWrite, ZabOutput};
+use super::{DiskWriteSeq, QuorumLinkId, ServerId, ZabConfig, ZabDiskWrite, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{SessionTouch, TreeDigestVerdict, ZabPacket};
@@ -32,8 +32,11 @@ pub(super) struct ZabPeerCore {
     pub(super) outputs: VecDeque<ZabOutput>,
     pub(super) disk: PendingDiskWrites,
     pub(super) tree: DigestCheckState,
-    /// When this member last handed over its leadership because a copied tree was outvoted, in milliseconds.
-    pub(super) handed_over_ms: Option<u64>,
+    /// The number of this member's copies of a leader's tree that were outvoted in a row.
+    pub(super) outvoted_copies: u32,
+    /// The members for whose outvoted copy this member has handed over its leadership, and that it has not seen
+    /// confirmed since. If the fault is in their own machine, another transfer would only disconnect all clients again.
+    pub(super) handed_over_for: BTreeSet<ServerId>,
     /// The time of the last input, in milliseconds.
     pub(super) now_ms: u64,
     touches: BTreeMap<i64, i32>,
@@ -58,7 +61,8 @@ impl ZabPeerCore {
             oldest_snapshot: Zxid::ZERO,
             outputs: VecDeque::new(),
             disk: PendingDiskWrites::default(),
-            handed_over_ms: None,
+            outvoted_copies: 0,
+            handed_over_for: BTreeSet::new(),
             now_ms: 0,
             touches: BTreeMap::new(),
             touches_taken_ms: 0,
@@ -149,6 +153,11 @@ impl ZabPeerCore {
     /// Records the result of a digest comparison for this member's tree, and emits it as an output.
     pub(super) fn on_digest_verdict(&mut self, zxid: Zxid, verdict: TreeDigestVerdict) {
         let was_copy = self.tree.is_copy;
+        match verdict {
+            TreeDigestVerdict::Confirmed => self.outvoted_copies = 0,
+            TreeDigestVerdict::Outvoted if was_copy => self.outvoted_copies = self.outvoted_copies.saturating_add(1),
+            _ => {}
+        }
         self.tree.record(verdict);
         if was_copy && !self.tree.is_copy {
             self.emit(ZabOutput::UnconfirmedCopy(false));

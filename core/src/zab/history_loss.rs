@@ -5,6 +5,9 @@ use super::peer::{ZabPeer, ZabRoleState, ZabShutdownState};
 use super::{RoleExitReason, ServerId, UnavailableVoters, ZabOutput};
 use crate::wire::quorum::VoteNotification;
 
+/// The longest delay before a member whose copies keep being outvoted rejoins, as a multiple of `initLimit`.
+const MAX_REJOIN_DELAY_INIT_LIMITS: u64 = 16;
+
 impl ZabPeer {
     /// Returns the voters that cannot help to elect a leader, if this member is in an election, knows of a voter that
     /// may have lost data, and the intact voters that respond do not form a quorum.
@@ -52,7 +55,44 @@ impl ZabPeer {
         self.leave_role(RoleExitReason::Damaged);
         self.core.lose_history(reason);
         if self.resignation == ZabShutdownState::None {
-            self.start_election(now_ms, now_ms);
+            self.start_election(now_ms, now_ms + self.rejoin_delay_ms());
         }
+    }
+
+    /// Returns how long to wait before asking for another snapshot. If this member's memory is faulty, every copy is
+    /// outvoted, and each one costs the leader a snapshot and this member the space for its old files.
+    fn rejoin_delay_ms(&self) -> u64 {
+        let (config, Some(doublings)) = (&self.core.config, self.core.outvoted_copies.checked_sub(1)) else { return 0 };
+        config
+            .tick_ms
+            .saturating_mul(2_u64.saturating_pow(doublings))
+            .min(MAX_REJOIN_DELAY_INIT_LIMITS * config.init_ms())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use crate::wire::Zxid;
+    use crate::wire::quorum::TreeDigestVerdict;
+    use crate::zab::{InMemoryTxnLogTail, RecoveredZabState, ZabConfig, ZabEpochState};
+
+    /// Regression test: a member whose memory damaged every tree requested one snapshot after another.
+    #[test]
+    fn rejoining_is_delayed_while_copies_keep_being_outvoted() {
+        let config = ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2".parse().unwrap());
+        let (tick_ms, max_ms) = (config.tick_ms, MAX_REJOIN_DELAY_INIT_LIMITS * config.init_ms());
+        let (epochs, log) = (ZabEpochState::new(1, 1).unwrap(), InMemoryTxnLogTail::new(Zxid(1), Vec::new(), 9, 99));
+        let mut peer = ZabPeer::new(config, RecoveredZabState { epochs, log, oldest_snapshot: Zxid::ZERO }, 0).unwrap();
+        let mut delay_after = |is_copy, verdict| {
+            peer.core.tree.is_copy = is_copy;
+            peer.core.on_digest_verdict(Zxid(1), verdict);
+            peer.rejoin_delay_ms()
+        };
+        assert_eq!(delay_after(false, TreeDigestVerdict::Outvoted), 0);
+        let delays: Vec<_> = (0..100).map(|_| delay_after(true, TreeDigestVerdict::Outvoted)).collect();
+        assert_eq!((&delays[..3], delays[99]), (&[tick_ms, 2 * tick_ms, 4 * tick_ms][..], max_ms));
+        assert_eq!(delay_after(true, TreeDigestVerdict::Confirmed), 0);
     }
 }

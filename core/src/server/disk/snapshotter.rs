@@ -383,6 +383,11 @@ impl Snapshotter {
     }
 
     fn purge_retaining(&self, count: Result<usize, storage::Error>, is_stopped: impl FnOnce() -> bool) {
+        // The newest snapshots may all be damaged. An early purge for lack of space still runs, because it verifies
+        // one.
+        if self.metrics.scrub.is_damaged.load(Ordering::Relaxed) {
+            return;
+        }
         self.run_purge(|| {
             // Check under the lock, so that `shutdown` either waits for this purge or prevents it.
             if !is_stopped() {
@@ -541,6 +546,26 @@ mod tests {
             snapshotter.keep_log_after(sent);
             snapshotter.purge_unless(|| false);
             assert_eq!(storage::log_files(disk().as_ref(), &dir).unwrap()[0].0, Zxid(oldest_log));
+        }
+    }
+
+    /// Regression test: on a disk that damages every new file, each failed repair added a snapshot. The next purge then
+    /// deleted the last intact one.
+    #[test]
+    fn periodic_purge_waits_until_damage_is_repaired() {
+        let home = tempfile::tempdir().unwrap();
+        let (data_dir, data_log_dir, dir) = (home.path().to_owned(), home.path().to_owned(), version_dir(home.path()));
+        let config = ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() };
+        std::fs::create_dir(&dir).unwrap();
+        let snapshotter = Snapshotter::new(&config, None, Arc::new(SharedReplicaState::for_tests()), Arc::default());
+        snapshotter.write().unwrap();
+        for number in 1..=3 {
+            std::fs::copy(dir.join("snapshot.0"), dir.join(format!("snapshot.{number}"))).unwrap();
+        }
+        for is_damaged in [true, false] {
+            snapshotter.metrics.scrub.is_damaged.store(is_damaged, Ordering::Relaxed);
+            snapshotter.purge_unless(|| false);
+            assert_eq!(dir.join("snapshot.0").exists(), is_damaged);
         }
     }
 

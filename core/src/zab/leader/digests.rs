@@ -12,10 +12,6 @@ use crate::zab::core::ZabPeerCore;
 use crate::zab::digests::quorum_digest;
 use crate::zab::{QuorumLinkId, ServerId, ZabOutput};
 
-/// The minimum time between two leadership transfers of one member after an outvoted copy. If the fault is in the
-/// copy's own machine, no transfer helps, and each one disconnects all clients.
-const HANDOVER_INTERVAL_MS: u64 = 3_600_000;
-
 /// The leader's state for comparing tree digests: the round in progress, and when the next one starts.
 #[derive(Debug, Default)]
 pub(super) struct TreeDigestCheckScheduler {
@@ -25,6 +21,8 @@ pub(super) struct TreeDigestCheckScheduler {
     is_urgent: bool,
     /// Whether the current dispute has been logged.
     has_logged_dispute: bool,
+    /// Whether this leader has begun a transfer after an outvoted copy. If it still leads, it may try again.
+    has_tried_handover: bool,
 }
 
 /// One comparison. Members are identified by their links, and the leader by `None`, so that a verdict never reaches a
@@ -123,10 +121,11 @@ impl Leader {
                 _ => TreeDigestVerdict::Unopposed,
             };
             self.log_verdict(&round, id, link, verdict);
-            if verdict == TreeDigestVerdict::Outvoted
-                && own == winner
-                && round.votes.get(&id).is_some_and(|vote| vote.is_copy)
-            {
+            let is_own_copy = round.votes.get(&id).is_some_and(|vote| vote.is_copy)
+                && link.and_then(|link| self.learners.get(&link)).is_some_and(|learner| learner.was_sent_snapshot);
+            if verdict == TreeDigestVerdict::Confirmed {
+                core.handed_over_for.remove(&id);
+            } else if verdict == TreeDigestVerdict::Outvoted && own == winner && is_own_copy {
                 self.hand_over_after_wrong_copy(core, &round, id);
             }
             match link {
@@ -147,7 +146,7 @@ impl Leader {
     /// A tree's digest uses cached checksums, so data that was damaged in this leader's memory shows only in its
     /// copies. Every further snapshot from this leader would be outvoted too.
     fn hand_over_after_wrong_copy(&mut self, core: &mut ZabPeerCore, round: &DigestComparisonRound, member: ServerId) {
-        if core.handed_over_ms.is_some_and(|at_ms| core.now_ms < at_ms + HANDOVER_INTERVAL_MS) {
+        if core.handed_over_for.contains(&member) && !self.digests.has_tried_handover {
             return;
         }
         let own = round.votes.get(&core.config.server_id).and_then(|vote| vote.digest);
@@ -156,10 +155,11 @@ impl Leader {
             tracing::warn!(
                 member,
                 successor,
-                "a tree copied from a leader's snapshot was outvoted, so this leader's memory may be faulty; \
+                "a copy of this leader's tree was outvoted, so this leader's memory may be faulty; \
                  transferring the leadership, so that the member gets its next snapshot from another server"
             );
-            core.handed_over_ms = Some(core.now_ms);
+            core.handed_over_for.insert(member);
+            self.digests.has_tried_handover = true;
             self.begin_transfer(core, Some(successor));
         }
     }
@@ -246,15 +246,23 @@ mod tests {
     /// one snapshot after another to a member that was outvoted each time.
     #[test]
     fn leader_hands_over_once_if_a_copy_is_outvoted() {
-        let (mut core, mut leader) = leader_with_a_new_observer();
-        for (is_copy, hands_over) in [(false, false), (true, true), (true, false)] {
-            leader.transfer = None;
-            leader.compare_digests_soon(&mut core);
+        fn hands_over(core: &mut ZabPeerCore, leader: &mut Leader, digest: u64, was_sent_snapshot: bool) -> bool {
+            leader.learners.get_mut(&3).unwrap().was_sent_snapshot = was_sent_snapshot;
+            leader.compare_digests_soon(core);
             for link in [None, Some(2)] {
-                leader.on_digest_vote(&mut core, link, ZXID, MemberTreeDigest { digest: Some(7), is_copy: false });
+                leader.on_digest_vote(core, link, ZXID, MemberTreeDigest { digest: Some(7), is_copy: false });
             }
-            leader.on_digest_vote(&mut core, Some(3), ZXID, MemberTreeDigest { digest: Some(9), is_copy });
-            assert_eq!(leader.transfer.is_some(), hands_over);
+            leader.on_digest_vote(core, Some(3), ZXID, MemberTreeDigest { digest: Some(digest), is_copy: true });
+            leader.transfer.take().is_some()
         }
+        let (mut core, mut leader) = leader_with_a_new_observer();
+        assert!(!hands_over(&mut core, &mut leader, 9, false), "another leader sent the snapshot");
+        assert!(hands_over(&mut core, &mut leader, 9, true));
+        assert!(hands_over(&mut core, &mut leader, 9, true), "the first transfer was abandoned");
+
+        let (_, mut reelected) = leader_with_a_new_observer();
+        assert!(!hands_over(&mut core, &mut reelected, 9, true));
+        assert!(!hands_over(&mut core, &mut reelected, 7, true));
+        assert!(hands_over(&mut core, &mut reelected, 9, true), "the member was confirmed meanwhile");
     }
 }

@@ -83,6 +83,7 @@ impl Leader {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.stage = LearnerHandlerStage::CatchingUp { until, by_snapshot };
         learner.feed.begin_after(after);
+        learner.was_sent_snapshot = by_snapshot;
         if by_snapshot {
             learner.add_inflight(core, link, core.config.max_inflight_bytes);
         }

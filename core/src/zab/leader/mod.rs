@@ -90,6 +90,8 @@ struct LearnerHandler {
     ignores_reconfig: bool,
     /// Whether the learner waits for a snapshot that the leader withholds because its tree is disputed.
     is_snapshot_withheld: bool,
+    /// Whether the sync on this link began with a snapshot.
+    was_sent_snapshot: bool,
     pings: LearnerPingTracker,
     /// Whether the learner is a voter that has offered its log, in case it is more recent than the leader's.
     offers_history: bool,
@@ -319,6 +321,7 @@ impl Leader {
             protects_sessions: false,
             ignores_reconfig: false,
             is_snapshot_withheld: false,
+            was_sent_snapshot: false,
             pings: LearnerPingTracker::default(),
             offers_history: false,
             newer_history: None,

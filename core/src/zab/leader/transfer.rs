@@ -1,4 +1,4 @@
-//! The transfer of leadership to a follower, at an operator's request.
+//! The transfer of leadership to a follower, at an operator's request or after a copy of this tree was outvoted.
 //!
 //! First the follower and a quorum must acknowledge the proposals so far within half a tick. Writes continue meanwhile,
 //! so naming a follower that is stalled or far behind has no effect. Then the leader stops proposing, waits until that
