@@ -789,6 +789,7 @@ async fn copied_transaction_keeps_its_commit_until_all_have_acknowledged() -> Te
     assert_eq!(copy.resume(tx.id()).await?.abort("late").await?, TwoPhaseDecision::Committed);
     for name in ["a", "b"] {
         let participant = copy.participant(tx.id(), name).await?;
+        assert!(matches!(participant.vote(TwoPhaseVote::No, "").await, Err(Error::Invalid(_))));
         assert_eq!(participant.decision().await?, TwoPhaseDecision::Committed);
         participant.done().await?;
     }

@@ -755,12 +755,28 @@ async fn import_pipelines_its_acl_changes() {
 
 /// Regression test: `import` gave no warning although sequential creates failed afterwards.
 #[tokio::test(flavor = "multi_thread")]
-async fn import_warns_until_the_sequence_counter_is_restored() {
+async fn import_warns_if_it_cannot_restore_a_sequence_counter() {
     let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
     create_queue_without_its_head(&server, home.path());
-    assert_exit_code(&server, home.path(), "export /q q.jsonl", 0);
-    let warns = |args| stderr(&checked_output(&server, home.path(), args, 0)).contains("sequential creates in /r");
-    assert!(warns("import q.jsonl /r"));
+    for args in ["setAcl /q world:anyone:ra", "export /q q.jsonl"] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    let warns = |args| stderr(&checked_output(&server, home.path(), args, 0)).contains("sequential creates in /");
+    assert!(warns("import q.jsonl /denied"));
     assert!(!warns("import -counters q.jsonl /r") && !warns("import q.jsonl /r"));
+    assert_exit_code(&server, home.path(), "setAcl /r world:anyone:cdrwa", 0);
     assert_exit_code(&server, home.path(), "create -s /r/item-", 0);
+}
+
+/// Regression test: after an import, new sequential znodes sorted before the imported ones. A new contender could then
+/// acquire a durable lock beside its holder.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_restores_the_counter_of_numbered_children() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    create_queue_without_its_head(&server, home.path());
+    for args in ["export /q q.jsonl", "import q.jsonl /r"] {
+        assert!(!stderr(&checked_output(&server, home.path(), args, 0)).contains("warning"));
+    }
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    assert_eq!(client.create("/r/", "", CreateMode::PersistentSequential).await.unwrap().path, "/r/0000000002");
 }

@@ -90,7 +90,7 @@ impl Replica {
         if self.freshness.serves_until_ms.take_if(|until_ms| *until_ms <= now_ms).is_some() {
             tracing::warn!(
                 "this member may be more than syncLimit behind; not serving until it has caught up or, if it is the \
-                 leader, until a quorum responds"
+                 leader, until a quorum responds. Closing all client connections"
             );
             self.outputs.extend(self.clients.connections.sorted().map(|(conn, _)| ReplicaOutput::Close { conn }));
         }

@@ -62,7 +62,7 @@ impl<'a> DiscardedHistoryDir<'a> {
             attempt += 1;
             name = format!("{prefix}.{:x}.{attempt}", zxid.0);
         }
-        Ok(DiscardedHistoryDir { disk, name, retention })
+        Ok(DiscardedHistoryDir { disk, name, retention: DiscardedHistoryRetention::Permanent })
     }
 
     /// Durably moves `files`, which are in `dir`, into this subdirectory of `dir`.
@@ -168,6 +168,7 @@ fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    #![allow(clippy::disallowed_methods, reason = "the test damages a real directory")]
     use super::*;
     use crate::storage::RealDisk;
 

@@ -1,6 +1,6 @@
 //! State shared by all roles of a member: epochs, log window, pending disk writes and the output queue.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
@@ -35,8 +35,8 @@ pub(super) struct ZabPeerCore {
     /// The number of this member's copies of a leader's tree that were outvoted in a row.
     pub(super) outvoted_copies: u32,
     /// The members for whose outvoted copy this member has handed over its leadership, and that it has not seen
-    /// confirmed since. If the fault is in their own machine, another transfer would only disconnect all clients again.
-    pub(super) handed_over_for: BTreeSet<ServerId>,
+    /// confirmed since. Each has the time of the last transfer and the wait until the next, in milliseconds.
+    pub(super) handed_over_for: BTreeMap<ServerId, (u64, u64)>,
     /// The time of the last input, in milliseconds.
     pub(super) now_ms: u64,
     touches: BTreeMap<i64, i32>,
@@ -62,7 +62,7 @@ impl ZabPeerCore {
             outputs: VecDeque::new(),
             disk: PendingDiskWrites::default(),
             outvoted_copies: 0,
-            handed_over_for: BTreeSet::new(),
+            handed_over_for: BTreeMap::new(),
             now_ms: 0,
             touches: BTreeMap::new(),
             touches_taken_ms: 0,

@@ -55,7 +55,14 @@ impl ZabPeer {
         self.leave_role(RoleExitReason::Damaged);
         self.core.lose_history(reason);
         if self.resignation == ZabShutdownState::None {
-            self.start_election(now_ms, now_ms + self.rejoin_delay_ms());
+            let delay_ms = self.rejoin_delay_ms();
+            if delay_ms > 0 {
+                tracing::warn!(
+                    delay_ms,
+                    "this member's copy of the leader's tree was outvoted; waiting before it rejoins"
+                );
+            }
+            self.start_election(now_ms, now_ms + delay_ms);
         }
     }
 

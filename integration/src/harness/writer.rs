@@ -17,7 +17,7 @@ use crate::TestResult;
 /// Number of creates in each pipelined batch. A batch also contains one `setData`.
 const CREATES_PER_BATCH: usize = 8;
 
-/// The outcome of a write, as far as the client knows.
+/// The outcome of a write as the client knows it: acknowledged, possibly applied, or never sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ObservedWriteOutcome {
     /// The create succeeded and returned this path.

@@ -95,7 +95,7 @@ struct MarkHandlerAbandonedOnDrop(Option<Arc<TaskHandlerPermit>>);
 impl Drop for MarkHandlerAbandonedOnDrop {
     fn drop(&mut self) {
         if let Some(slot) = &self.0 {
-            warn!("blocking handler cannot be stopped; its slot stays occupied until it returns");
+            warn!("blocking handler cannot be stopped if it has started; its slot stays occupied until it returns");
             slot.is_abandoned.store(true, Ordering::Relaxed);
             slot.abandoned.send_modify(|count| *count += 1);
         }

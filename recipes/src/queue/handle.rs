@@ -407,6 +407,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the dead letter's ACL [cannot be copied](super#access-control).
+    /// - [`Error::Malformed`] as for [`Queue::put`].
     /// - [`Error::Invalid`] if the dead letter belongs to another queue.
     /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
     /// - [`Error::Client`] if the server rejects a request, for example if this client may not read the dead letter.

@@ -124,6 +124,14 @@ impl TwoPhaseParticipant {
     async fn cast(&self, vote: TwoPhaseVote, reason: &str) -> Result<TwoPhaseVoteOutcome, Error> {
         let (client, vote_path) = (&self.node.client, self.node.participant_path(&self.name));
         let data = vote.encode(&reason[..reason.floor_char_boundary(MAX_VOTE_REASON_BYTES)]);
+        // The version checks are not enough, because a copy of the transaction has version 0 again. A failed read is
+        // left to the write to report.
+        if let Ok(state) = self.node.read().await
+            && let Ok(earlier) = self.node.vote_of(&self.name).await
+            && let Some(outcome) = self.outcome_without_write(vote, earlier, state.record.decision)
+        {
+            return outcome;
+        }
         loop {
             let multi = client.multi().check(&self.node.path, INITIAL_VERSION).set_data(
                 &vote_path,
@@ -153,12 +161,25 @@ impl TwoPhaseParticipant {
             Some((TXN_CHECK_OP, _)) => Some(self.node.read_decision().await?),
             _ => None,
         };
-        match (self.node.vote_of(&self.name).await?, decision) {
-            (Some((earlier, _)), _) if earlier == vote => Ok(TwoPhaseVoteOutcome::Counted),
-            (Some((earlier, _)), _) => Err(Error::Invalid(format!("{} has already voted {earlier}", self.name))),
-            (None, Some(decision)) => Ok(TwoPhaseVoteOutcome::TooLate(decision)),
+        match self.outcome_without_write(vote, self.node.vote_of(&self.name).await?, decision) {
+            Some(outcome) => outcome,
             // Another handle for this participant has voted and then acknowledged the decision.
-            (None, None) => Ok(TwoPhaseVoteOutcome::TooLate(self.node.read_decision().await?)),
+            None => Ok(TwoPhaseVoteOutcome::TooLate(self.node.read_decision().await?)),
+        }
+    }
+
+    /// Returns the outcome of `vote` if an `earlier` vote or a `decision` already determines it. The decision must have
+    /// been read first.
+    fn outcome_without_write(
+        &self,
+        vote: TwoPhaseVote,
+        earlier: Option<(TwoPhaseVote, String)>,
+        decision: Option<TwoPhaseDecision>,
+    ) -> Option<Result<TwoPhaseVoteOutcome, Error>> {
+        match earlier {
+            Some((earlier, _)) if earlier == vote => Some(Ok(TwoPhaseVoteOutcome::Counted)),
+            Some((earlier, _)) => Some(Err(Error::Invalid(format!("{} has already voted {earlier}", self.name)))),
+            None => decision.map(|decision| Ok(TwoPhaseVoteOutcome::TooLate(decision))),
         }
     }
 

@@ -29,7 +29,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct EvictingConnectionLimiter {
     /// The name of the port, for the log.
     port: &'static str,
-    /// One permit per open socket. An evicted connection holds its permit until it has closed.
+    /// One permit per free slot. An evicted connection keeps its slot until it has closed.
     free: Arc<Semaphore>,
     max_kept: usize,
     table: Mutex<ConnectionEvictionTable>,

@@ -16,7 +16,7 @@ use crate::storage::ReceivedSnapshot;
 use crate::wire::Zxid;
 use crate::zab::DiskWriteSeq;
 
-/// A disk write. Tasks run in the order of their write sequence numbers.
+/// A task for the disk writer. Tasks run in queue order, so their write sequence numbers never decrease.
 #[derive(Debug)]
 pub(crate) enum DiskTask {
     /// Appends entries to the transaction log.

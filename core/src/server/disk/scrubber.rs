@@ -7,7 +7,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
@@ -54,6 +54,8 @@ pub(crate) struct DiskScrubber {
     compression: Option<SnapshotCompression>,
     interval: Duration,
     bytes_per_second: f64,
+    /// The number of repairs in a row that failed with a storage error. Each may leave a damaged snapshot behind.
+    failed_repairs: AtomicU32,
 }
 
 /// The reason why damage has not been repaired yet.
@@ -76,7 +78,15 @@ impl DiskScrubber {
         let files = ScrubDirectories { disk: disk(), snap_dir, log_dir, max_entry_bytes: config.max_entry_bytes() };
         let bytes_per_second = f64::from(config.scrub_rate_kb.max(1)) * 1024.0;
         let (space, compression) = (FreeDiskSpaceProbe::new(config), config.snapshot_compression);
-        Some(DiskScrubber { server, files, space, compression, interval: config.scrub_interval?, bytes_per_second })
+        Some(DiskScrubber {
+            server,
+            files,
+            space,
+            compression,
+            interval: config.scrub_interval?,
+            bytes_per_second,
+            failed_repairs: AtomicU32::new(0),
+        })
     }
 
     /// Scrubs until the server stops. The first pass waits too, because recovery has just read the files. A pass starts
@@ -95,10 +105,16 @@ impl DiskScrubber {
             } else {
                 // Reload `found`. A repair makes the disk thread check for missing files, which can increment the
                 // counter, and that increment would otherwise start the next pass without the retry delay.
-                (delay, seen) = (self.interval.min(RETRY_DELAY), missing.found.load(Ordering::Acquire));
+                (delay, seen) = (self.retry_delay(), missing.found.load(Ordering::Acquire));
             }
             last_pass = Instant::now();
         }
+    }
+
+    /// Returns the delay after a pass without a result. It doubles from the second failed repair on.
+    fn retry_delay(&self) -> Duration {
+        let doublings = self.failed_repairs.load(Ordering::Relaxed).saturating_sub(1);
+        RETRY_DELAY.saturating_mul(2_u32.saturating_pow(doublings)).min(self.interval)
     }
 
     /// Verifies the files once, and repairs any damage. Returns whether the files are now known to be intact.
@@ -137,6 +153,8 @@ impl DiskScrubber {
                         tracing::warn!(?directories, "damage repaired with a new snapshot; old files were moved aside");
                     }
                     Err(error) => {
+                        self.failed_repairs
+                            .fetch_add(matches!(error, ScrubRepairError::Storage(_)).into(), Ordering::Relaxed);
                         tracing::warn!(%error, "cannot repair the damage yet; do not restart this server");
                         return false;
                     }
@@ -145,6 +163,7 @@ impl DiskScrubber {
         }
         metrics.is_damaged.store(false, Ordering::Relaxed);
         snapshotter.missing.is_log_damaged.store(false, Ordering::Release);
+        self.failed_repairs.store(0, Ordering::Relaxed);
         metrics.passes.add(1);
         true
     }

@@ -600,7 +600,8 @@ impl DiskWriter {
     }
 }
 
-/// Like [`DiskWriter::timed`], for a free-space check. `check` gets a callback that purges with the timer stopped.
+/// Runs the free-space `check` so that `/livez` fails if it hangs, like [`DiskWriter::timed`]. `check` gets a purge
+/// callback that suspends this watchdog, because a purge can be slow on a healthy disk.
 fn timed_except_purge<T>(
     snapshotter: &Snapshotter,
     metrics: &ServerMetrics,

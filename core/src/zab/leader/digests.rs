@@ -12,6 +12,10 @@ use crate::zab::core::ZabPeerCore;
 use crate::zab::digests::quorum_digest;
 use crate::zab::{QuorumLinkId, ServerId, ZabOutput};
 
+/// The time after which a server hands over again for the same member. It doubles each time, because no transfer helps
+/// if the fault is in that member's own machine, and each one disconnects all clients.
+const FIRST_HANDOVER_WAIT_MS: u64 = 3_600_000;
+
 /// The leader's state for comparing tree digests: the round in progress, and when the next one starts.
 #[derive(Debug, Default)]
 pub(super) struct TreeDigestCheckScheduler {
@@ -146,9 +150,12 @@ impl Leader {
     /// A tree's digest uses cached checksums, so data that was damaged in this leader's memory shows only in its
     /// copies. Every further snapshot from this leader would be outvoted too.
     fn hand_over_after_wrong_copy(&mut self, core: &mut ZabPeerCore, round: &DigestComparisonRound, member: ServerId) {
-        if core.handed_over_for.contains(&member) && !self.digests.has_tried_handover {
-            return;
-        }
+        let wait_ms = match core.handed_over_for.get(&member) {
+            None => FIRST_HANDOVER_WAIT_MS,
+            Some(&(_, wait_ms)) if self.digests.has_tried_handover => wait_ms,
+            Some(&(at_ms, wait_ms)) if core.now_ms >= at_ms.saturating_add(wait_ms) => wait_ms.saturating_mul(2),
+            Some(_) => return,
+        };
         let own = round.votes.get(&core.config.server_id).and_then(|vote| vote.digest);
         let mut agreeing = round.votes.iter().filter(|(_, vote)| vote.digest == own && !vote.is_copy);
         if let Some((&successor, _)) = agreeing.find(|(id, _)| self.check_transfer(core, Some(**id)).is_ok()) {
@@ -158,7 +165,7 @@ impl Leader {
                 "a copy of this leader's tree was outvoted, so this leader's memory may be faulty; \
                  transferring the leadership, so that the member gets its next snapshot from another server"
             );
-            core.handed_over_for.insert(member);
+            core.handed_over_for.insert(member, (core.now_ms, wait_ms));
             self.digests.has_tried_handover = true;
             self.begin_transfer(core, Some(successor));
         }
@@ -259,6 +266,11 @@ mod tests {
         assert!(!hands_over(&mut core, &mut leader, 9, false), "another leader sent the snapshot");
         assert!(hands_over(&mut core, &mut leader, 9, true));
         assert!(hands_over(&mut core, &mut leader, 9, true), "the first transfer was abandoned");
+
+        for (hours, is_due) in [(0, false), (1, true), (2, false), (3, true)] {
+            core.now_ms = hours * FIRST_HANDOVER_WAIT_MS;
+            assert_eq!(hands_over(&mut core, &mut leader_with_a_new_observer().1, 9, true), is_due, "{hours}");
+        }
 
         let (_, mut reelected) = leader_with_a_new_observer();
         assert!(!hands_over(&mut core, &mut reelected, 9, true));

@@ -50,7 +50,7 @@ impl FileDamageKind {
                 files.retain(|path| {
                     may_change_evidence || !(path.ends_with(WATERMARKS_FILE) || path.ends_with(DAMAGED_FILE))
                 });
-                // Logs are the most interesting, and recovery reads only the newest of them.
+                // Prefer the newest log. Recovery skips logs that the snapshot covers, so damage there may go unseen.
                 let newest_log = files.iter().rfind(|path| has_prefix(path, "log.")).filter(|_| rng.bool());
                 let Some(path) = newest_log.or_else(|| rng.choice(&files)) else { return Ok(None) };
                 self.apply_to_file(disk, path, rng)?;

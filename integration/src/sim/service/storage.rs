@@ -73,8 +73,8 @@ impl SimMemberDataDir {
         if run.planted_bug == Some(ServerSimBug::RecoveryNotSynced) {
             disk.ignore_sync_file();
         }
-        // Preallocate little, so that crashes often hit a log file while it grows.
         let force_sync = run.planted_bug != Some(ServerSimBug::LogNotSynced);
+        // Preallocate little, so that crashes often hit a log file while it grows.
         let log = TxnLogOptions { pre_alloc_bytes: 4096, force_sync, ..TxnLogOptions::default() };
         let options = StorageStartOptions {
             is_member: true,

@@ -215,7 +215,8 @@ impl<'a> TaskZnodeCreator<'a> {
 
     fn on_rejection(&mut self, item: usize, error: client::Error) {
         if error.is_node_exists() && self.queue[item].name.is_none() {
-            // A sequential name already exists only if the server's counter has overflowed.
+            // The server's counter has overflowed, or tasks were copied without it. Numbers from the client are safe in
+            // both cases, because tasks are ordered by czxid.
             self.has_overflowed = true;
         } else if let Some(request) = self.queue.remove(item) {
             let existing = request.name.filter(|_| error.is_node_exists());

@@ -52,7 +52,8 @@ pub(super) async fn throttle_login(context: &ServerContext, request: &HttpReques
         context.audit.log(|| AuditRecord::for_client(0, &[], ip, "login", result).identity("digest", user));
         tracing::warn!(
             remote = %request.peer.address,
-            "admin command login failed: not the super user's password; allowing only commands that need no login"
+            "admin command login failed: the credentials do not match superDigest, or it is not set; allowing only \
+             commands that need no login"
         );
     }
     context.registry.failed_logins.record_and_wait(ip, has_failed).await;

@@ -252,7 +252,8 @@ impl ClientConnection {
             .send(EventLoopInput::Requests { requests: vec![request], sent_ms: context.clock.monotonic_ms() });
     }
 
-    /// Fails if the client may have given up on this connection, on which it last got a reply at `replied_ms`.
+    /// Fails if the client has hung up, or has sent requests and may have timed out since its last reply at
+    /// `replied_ms`.
     async fn check_client_is_waiting(
         &mut self,
         stream: &mut AcceptedClientSocket,
@@ -330,7 +331,8 @@ impl ClientConnection {
         tracing::warn!(
             remote = %self.host.handle.remote,
             session = format_args!("0x{:x}", self.host.session),
-            "refusing to resume session: the client did not authenticate as its owner"
+            "refusing to resume session: the client did not authenticate as its owner. It used another identity, or \
+             sent a request before authenticating"
         );
     }
 

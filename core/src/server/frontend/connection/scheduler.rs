@@ -1,7 +1,8 @@
 //! Delays one connection's costly requests in favour of other clients.
 //!
 //! [`crate::replica::fairness`] decides how long a heavy client waits, and the read gate orders expensive reads. This
-//! module does the waiting. A connection waits for at most one request, and takes no further request meanwhile.
+//! module does the waiting. At most one request per connection is delayed at a time. Later requests wait behind it,
+//! except for pings.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -145,21 +145,29 @@ impl SubtreeImport<'_> {
         Ok(())
     }
 
-    /// Restores the sequence counter of `path` with `-counters`. Otherwise warns if the counter of its parent would
-    /// repeat its sequence number.
+    /// Restores the sequence counter of `path` with `-counters`. Otherwise restores only the counter of its parent, and
+    /// only if that would repeat the sequence number of `path`.
     async fn restore_counter(&mut self, path: &str, stat: &Stat, exported: u32) -> Result<(), Error> {
-        let current = counter(stat.cversion, stat.num_children);
+        let (current, is_dry_run) = (counter(stat.cversion, stat.num_children), self.options.dry_run);
         if self.options.counters {
-            return advance(self.client, path, exported.saturating_sub(current), self.options.dry_run).await;
+            return advance(self.client, path, exported.saturating_sub(current), is_dry_run).await;
         }
-        if self.collisions.visit(path, current..exported).is_some() && self.counter_warnings < MAX_REPORTED {
-            self.counter_warnings += 1;
-            note!(
-                "warning: sequential creates in {} can fail, because its counter would repeat imported numbers; \
-                 import again with -counters",
-                parent(path)
-            );
+        let Some(behind) = self.collisions.visit(path, current..exported) else { return Ok(()) };
+        match advance(self.client, parent(path), behind, is_dry_run).await {
+            // The parent already has its final ACL.
+            Err(error) if is_denied(&error) => {
+                self.counter_warnings += 1;
+                if self.counter_warnings <= MAX_REPORTED {
+                    note!(
+                        "warning: sequential creates in {} can fail or sort before imported znodes, because its ACL \
+                         does not allow restoring its counter; import with -counters as a user who may create and \
+                         delete there",
+                        parent(path)
+                    );
+                }
+                Ok(())
+            }
+            advanced => advanced,
         }
-        Ok(())
     }
 }
