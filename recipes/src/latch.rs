@@ -37,7 +37,7 @@ use crate::reliable_write::combined::{BatchingCasRegister, CasVersionCheckMode};
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::RecipeWaitTimeout;
+use crate::session::timeout::RecipeWaitContext;
 
 /// A countdown latch that any process can decrement or wait for.
 ///
@@ -249,7 +249,7 @@ impl IntoFuture for LatchWaitBuilder {
     fn into_future(self) -> Self::IntoFuture {
         let LatchWaitBuilder { latch, timeout } = self;
         let span = debug_span!("latch.wait", path = latch.path);
-        let wait_timeout = RecipeWaitTimeout::new("latch", latch.client.as_ref(), &latch.path, timeout);
+        let wait_timeout = RecipeWaitContext::new("latch", latch.client.as_ref(), &latch.path, timeout);
         Box::pin(async move { wait_timeout.apply(latch.wait_for_zero()).await }.instrument(span))
     }
 }

@@ -44,7 +44,7 @@ use crate::node_keeper::keeper::{NodeKeepAliveGuard, NodeKeeper};
 use crate::node_keeper::spec::{MaintainedZnodeSpec, NodeConflictPolicy, PersistentNodeStatus, TOUCH};
 use crate::reliable_write::parents::{MissingParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::RecipeWaitTimeout;
+use crate::session::timeout::RecipeWaitContext;
 
 /// How many times the `touch` child is written per TTL period.
 const TOUCHES_PER_TTL: u32 = 2;
@@ -256,7 +256,7 @@ impl IntoFuture for PersistentNodeBuilder {
     /// has the same effect. A non-ephemeral znode can remain if the reply to the create had not arrived and another
     /// client has overwritten the data.
     fn into_future(self) -> Self::IntoFuture {
-        let wait_timeout = RecipeWaitTimeout::new("persistent node", self.client.as_ref(), &self.path, self.timeout);
+        let wait_timeout = RecipeWaitContext::new("persistent node", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(wait_timeout.apply(self.begin()))
     }
 }

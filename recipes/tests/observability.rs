@@ -24,13 +24,13 @@ struct RecordingSubscriber(Arc<Mutex<RecordedTelemetry>>);
 
 #[derive(Default)]
 struct RecordedTelemetry {
-    metrics: Vec<RecordedMetric>,
+    metrics: Vec<CapturedMetricSample>,
     spans: Vec<RecordedSpan>,
     /// The stack of entered spans, innermost last.
     entered: Vec<Id>,
 }
 
-struct RecordedMetric {
+struct CapturedMetricSample {
     name: String,
     /// The formatted value, followed by the `loss` field if the event has one.
     value: String,
@@ -121,7 +121,7 @@ impl Subscriber for RecordingSubscriber {
             fields.remove("outcome");
             let loss = fields.remove("loss").map(|loss| format!(" {loss}")).unwrap_or_default();
             let recipe = fields.remove("recipe");
-            let metric = |(name, value): (String, String)| RecordedMetric {
+            let metric = |(name, value): (String, String)| CapturedMetricSample {
                 name,
                 value: format!("{value}{loss}"),
                 recipe: recipe.clone(),

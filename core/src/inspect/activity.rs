@@ -181,13 +181,13 @@ pub struct LearnerLag {
     pub lag_ms: u64,
     /// The time from a proposal to the learner's acknowledgement, over the last five seconds. Observers have no
     /// samples.
-    pub ack_latency: LatencyStats,
+    pub ack_latency: LatencyPercentiles,
 }
 
 /// A latency distribution. Latencies are rounded down to a histogram bucket. All fields are 0 if there are no samples.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct LatencyStats {
+pub struct LatencyPercentiles {
     /// The number of samples.
     pub count: u64,
     /// The median, in milliseconds.
@@ -215,11 +215,11 @@ pub struct MemberLoadStats {
     /// Slow requests per second.
     pub slow_requests_per_s: f64,
     /// The latency of reads and pings, in whole milliseconds.
-    pub read_latency: LatencyStats,
+    pub read_latency: LatencyPercentiles,
     /// The latency of writes, in whole milliseconds.
-    pub write_latency: LatencyStats,
+    pub write_latency: LatencyPercentiles,
     /// The duration of completed fsyncs. See also [`DiskStatus::fsync_in_progress_ms`].
-    pub fsync: LatencyStats,
+    pub fsync: LatencyPercentiles,
 }
 
 /// The heaviest clients, identities and paths of a time window. Pings and requests for reports are not counted.

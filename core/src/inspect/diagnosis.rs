@@ -486,7 +486,7 @@ fn milliseconds(ms: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::inspect::activity::{LatencyStats, LearnerLag, PathTrafficReport};
+    use crate::inspect::activity::{LatencyPercentiles, LearnerLag, PathTrafficReport};
 
     /// Returns the reports of an idle ensemble that member 3 leads.
     fn ensemble() -> [MemberReport; 3] {
@@ -498,8 +498,8 @@ mod tests {
         })
     }
 
-    fn fsyncs(count: u64, ms: f64) -> LatencyStats {
-        LatencyStats { count, p50_ms: ms, p99_ms: ms, max_ms: ms }
+    fn fsyncs(count: u64, ms: f64) -> LatencyPercentiles {
+        LatencyPercentiles { count, p50_ms: ms, p99_ms: ms, max_ms: ms }
     }
 
     fn client(number: u32) -> ActivityReportClientInfo {
@@ -605,7 +605,7 @@ mod tests {
         assert_eq!(causes(&reports), ["Member 2 is 1.5 s and 40 transactions behind the leader."]);
         reports[1].load.fsync = fsyncs(20, 200.0);
         assert_eq!(causes(&reports), ["Member 2 (follower) takes 200 ms per fsync, against 2.0 ms on member 1."]);
-        reports[1].load.fsync = LatencyStats::default();
+        reports[1].load.fsync = LatencyPercentiles::default();
         reports[1].disk.fsync_in_progress_ms = 4000;
         assert!(causes(&reports)[0].contains("has been in one fsync for 4.0 s"));
     }
@@ -636,7 +636,8 @@ mod tests {
     #[test]
     fn slow_writes_are_reported_unless_another_finding_explains_them() {
         let mut reports = ensemble();
-        reports[0].load.write_latency = LatencyStats { count: 50, p50_ms: 600.0, ..LatencyStats::default() };
+        reports[0].load.write_latency =
+            LatencyPercentiles { count: 50, p50_ms: 600.0, ..LatencyPercentiles::default() };
         assert_eq!(causes(&reports), ["Member 1 takes 600 ms per write, but no client, path or disk stands out."]);
         reports[2].load.fsync = fsyncs(20, 500.0);
         let kinds: Vec<_> = findings(&reports).iter().map(|finding| finding.kind).collect();

@@ -21,7 +21,7 @@ use crate::state::auth::AclVerdictCache;
 use crate::state::session::{RELEASE_MARKER_SESSION, password};
 use crate::state::tree::{DataTree, NodeKind, TreeChange, TxnOutcome};
 use crate::state::watch::TriggeredWatchEvent;
-use crate::wire::jute::{Decode, Encode, JuteWrite};
+use crate::wire::jute::{Decode, Encode, JuteBufMutExt};
 use crate::wire::proto::{MultiResponse, MultiResult};
 use crate::wire::txn::{SessionPassword, Txn, TxnHeader, TxnRecord};
 use crate::wire::{ErrorCode, OpCode, WatchEventType, Zxid};

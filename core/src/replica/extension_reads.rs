@@ -11,7 +11,7 @@ use super::extension_state::ProtocolExtensionsState;
 use super::read_cost::{OPERATION_COST, SingleReadCostMeter};
 use super::session_identity::hidden_child;
 use crate::state::tree::{NodeKind, NodeRef};
-use crate::wire::jute::{Decode, Encode, JuteReader, JuteWrite};
+use crate::wire::jute::{Decode, Encode, JuteBufMutExt, JuteReader};
 use crate::wire::proto::{
     ChildrenPageRequest, EXTENSIONS_PATH, KEEPER_FEATURE_FLAGS_PATH, MEMBER_EXTENSIONS_PATH, MultiHeader, MultiResponse,
 };

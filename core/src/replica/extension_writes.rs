@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use super::reply::put_reply;
 use super::validate::WriteValidator;
 use crate::state::tree::{DataTree, TxnOutcome};
-use crate::wire::jute::{Encode, JuteWrite};
+use crate::wire::jute::{Encode, JuteBufMutExt};
 use crate::wire::proto::{
     CreateRequest, MultiOp, MultiRequest, MultiResponse, MultiResult, PathVersionRequest, RemoveRecursiveRequest,
 };

@@ -20,7 +20,7 @@ use super::{ConnId, SharedReplicaState};
 use crate::state::auth::{self, AuthConfig};
 use crate::state::tree::{DataTree, NodeRef};
 use crate::state::watch::{OneShotWatchKind, WatchLimitExceeded};
-use crate::wire::jute::{DecodeError, Encode, JuteReader, JuteWrite};
+use crate::wire::jute::{DecodeError, Encode, JuteBufMutExt, JuteReader};
 use crate::wire::proto::xid::PING;
 use crate::wire::proto::{
     AddWatchRequest, CheckOrRemoveWatchesRequest, ChildrenPageRequest, ClientInfo, ErrorResponse, GetEphemeralsRequest,

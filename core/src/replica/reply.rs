@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::shared::ReplyAndWatchEventSink;
 use super::{ConnId, ReplicaClientRequest};
-use crate::wire::jute::{Encode, JuteWrite};
+use crate::wire::jute::{Encode, JuteBufMutExt};
 use crate::wire::proto::{ConnectResponse, ReplyHeader, WatcherEvent, xid};
 use crate::wire::txn::SessionPassword;
 use crate::wire::{ErrorCode, KeeperState, Zxid, frame};

@@ -149,7 +149,7 @@ mod tests {
 
     use super::*;
     use crate::storage::RealDisk;
-    use crate::wire::jute::{Encode, JuteWrite};
+    use crate::wire::jute::{Encode, JuteBufMutExt};
     use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 
     /// Skipping a hole must not miss a record after it, or corruption would be mistaken for the end of the log.

@@ -2,7 +2,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::jute::{Encode, JuteWrite};
+use super::jute::{Encode, JuteBufMutExt};
 
 /// An invalid frame length. The stream cannot be resynchronized, so the connection must be closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

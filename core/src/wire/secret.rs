@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use bytes::{Bytes, BytesMut};
 
-use super::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
+use super::jute::{Decode, DecodeError, Encode, JuteBufMutExt, JuteReader};
 
 /// A password, token or other credential. Its `Debug` output reveals neither the bytes nor their length.
 ///

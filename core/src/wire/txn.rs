@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
+use super::jute::{Decode, DecodeError, Encode, JuteBufMutExt, JuteReader};
 use super::proto::PASSWORD_LENGTH;
 use super::{Acl, OpCode, Zxid, frame};
 

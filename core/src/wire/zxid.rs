@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 
-use super::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
+use super::jute::{Decode, DecodeError, Encode, JuteBufMutExt, JuteReader};
 
 /// A transaction id, with the epoch in the high 32 bits and a counter in the low 32 bits.
 ///

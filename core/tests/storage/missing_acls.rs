@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{self, Backup, Disk, MemDisk, StorageRecoveryOptions, TxnLog, TxnLogOptions};
-use menagerie_core::wire::jute::{Encode, JuteWrite};
+use menagerie_core::wire::jute::{Encode, JuteBufMutExt};
 use menagerie_core::wire::persistence::{FORMAT_VERSION, FileHeader, SNAPSHOT_MAGIC};
 use menagerie_core::wire::txn::DIGEST_VERSION;
 use menagerie_core::wire::{Acl, Perms, Zxid};

@@ -12,7 +12,7 @@ use crate::common::error::Error;
 use crate::guard::held::{GuardLifetimeOptions, HeldResource, with};
 use crate::reliable_write::parents::{MissingParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::RecipeWaitTimeout;
+use crate::session::timeout::RecipeWaitContext;
 use crate::wait_queue::exclusive::EphemeralNodeClaimParams;
 
 /// A builder for holding a barrier. Await it to raise the barrier and get a guard.
@@ -88,7 +88,7 @@ impl IntoFuture for BarrierHoldBuilder {
     /// Dropping the future leaves no znode or watch behind.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("barrier.hold", path = self.path);
-        let wait_timeout = RecipeWaitTimeout::new("barrier", self.client.as_ref(), &self.path, self.timeout);
+        let wait_timeout = RecipeWaitContext::new("barrier", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.hold()).await }.instrument(span))
     }
 }

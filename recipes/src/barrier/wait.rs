@@ -9,7 +9,7 @@ use tracing::{Instrument, debug, debug_span};
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::RecipeWaitTimeout;
+use crate::session::timeout::RecipeWaitContext;
 
 /// A builder for waiting on a barrier. Await it to wait until the barrier is lifted.
 ///
@@ -76,7 +76,7 @@ impl IntoFuture for BarrierWaitBuilder {
     /// Dropping the future leaves no watch behind.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("barrier.wait", path = self.path);
-        let wait_timeout = RecipeWaitTimeout::new("barrier", self.client.as_ref(), &self.path, self.timeout);
+        let wait_timeout = RecipeWaitContext::new("barrier", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.wait()).await }.instrument(span))
     }
 }

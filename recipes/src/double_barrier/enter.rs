@@ -19,7 +19,7 @@ use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, MissingParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::RecipeWaitTimeout;
+use crate::session::timeout::RecipeWaitContext;
 
 /// The maximum number of members. The multi that opens the barrier checks every member's znode, and must fit within the
 /// default `jute.maxbuffer`.
@@ -343,7 +343,7 @@ impl IntoFuture for DoubleBarrierBuilder {
     /// Dropping the future deletes this member's znode, so that it no longer counts towards `n`.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("double_barrier.enter", path = self.path, size = self.size);
-        let wait_timeout = RecipeWaitTimeout::new("double barrier", self.client.as_ref(), &self.path, self.timeout);
+        let wait_timeout = RecipeWaitContext::new("double barrier", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.enter()).await }.instrument(span))
     }
 }

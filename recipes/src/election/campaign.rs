@@ -11,7 +11,7 @@ use super::candidate::{CandidateOptions, candidate_options};
 use crate::common::error::{Error, GuardLossReason};
 use crate::guard::held::with;
 use crate::session::binding::across_sessions;
-use crate::session::timeout::RecipeWaitTimeout;
+use crate::session::timeout::RecipeWaitContext;
 
 /// A builder for one campaign. Await it to wait until this candidate is the leader.
 ///
@@ -86,7 +86,7 @@ impl IntoFuture for CampaignBuilder {
     fn into_future(self) -> Self::IntoFuture {
         let span = self.candidate.span();
         let wait_timeout =
-            RecipeWaitTimeout::new("election", self.candidate.client.as_ref(), &self.candidate.path, self.timeout);
+            RecipeWaitContext::new("election", self.candidate.client.as_ref(), &self.candidate.path, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.win()).await }.instrument(span))
     }
 }

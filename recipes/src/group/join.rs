@@ -18,7 +18,7 @@ use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::{MaintainedZnodeSpec, NodeConflictPolicy, PersistentNodeStatus};
 use crate::reliable_write::parents::{MissingParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::RecipeWaitTimeout;
+use crate::session::timeout::RecipeWaitContext;
 
 /// A builder for joining a group. Await it to join.
 ///
@@ -128,7 +128,7 @@ impl<T: 'static> IntoFuture for GroupJoinBuilder<T> {
     /// Dropping the future leaves no znode or watch behind.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("group.join", path = self.path, id = self.id);
-        let wait_timeout = RecipeWaitTimeout::new("group", self.client.as_ref(), &self.path, self.timeout);
+        let wait_timeout = RecipeWaitContext::new("group", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.join()).await }.instrument(span))
     }
 }

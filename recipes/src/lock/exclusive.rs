@@ -12,7 +12,7 @@ use crate::guard::held::{GuardLifetimeOptions, HeldResource, with};
 use crate::guard::revocation_request::check_payload;
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::RecipeWaitTimeout;
+use crate::session::timeout::RecipeWaitContext;
 use crate::wait_queue::exclusive::EphemeralNodeClaimParams;
 
 /// A naive lock that consists of one ephemeral znode. The process that creates it holds the lock, and all others watch
@@ -120,7 +120,7 @@ impl IntoFuture for ExclusiveLockBuilder {
     /// # Cancel safety
     /// Dropping the future leaves no znode or watch behind.
     fn into_future(self) -> Self::IntoFuture {
-        let wait_timeout = RecipeWaitTimeout::new("lock", self.lock.client.as_ref(), &self.lock.path, self.timeout);
+        let wait_timeout = RecipeWaitContext::new("lock", self.lock.client.as_ref(), &self.lock.path, self.timeout);
         Box::pin(wait_timeout.apply(self.wait()))
     }
 }

@@ -23,7 +23,7 @@ use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::{MaintainedZnodeSpec, NodeConflictPolicy};
 use crate::reliable_write::parents::{MissingParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::RecipeWaitTimeout;
+use crate::session::timeout::RecipeWaitContext;
 
 /// The default delay between a membership change and the rebalance. It is long enough to batch processes that start
 /// together, and short enough to go unnoticed by users.
@@ -186,7 +186,7 @@ impl IntoFuture for PartitionJoinBuilder {
     /// Dropping the future leaves no znode or watch behind.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("partition.join", path = self.path, id = self.id);
-        let wait_timeout = RecipeWaitTimeout::new("partition", self.client.as_ref(), &self.path, self.timeout);
+        let wait_timeout = RecipeWaitContext::new("partition", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.join()).await }.instrument(span))
     }
 }

@@ -21,7 +21,7 @@ use super::item_name::QueueItemSortKey;
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::weak_value_map::WeakValueMap;
-use crate::watch::child_tracker::{ChildChange, ChildZnodeTracker};
+use crate::watch::child_tracker::{ChildChange, ChildChangeWatch};
 
 /// Under contention, a consumer picks at random from this many of the first free items, so that consumers do not all
 /// compete for the same one.
@@ -122,8 +122,8 @@ struct QueueBacklogState {
 
 #[derive(Debug)]
 struct CachedQueueView {
-    items: ChildZnodeTracker,
-    locks: ChildZnodeTracker,
+    items: ChildChangeWatch,
+    locks: ChildChangeWatch,
     index: QueueItemIndex,
     hidden: UnreadableQueueItemLocks,
 }
@@ -385,7 +385,7 @@ fn pick_random<'a>(
 
 impl CachedQueueView {
     fn new(config: &QueueConfig) -> Self {
-        let (items, locks) = (ChildZnodeTracker::new(config.items()), ChildZnodeTracker::new(config.locks()));
+        let (items, locks) = (ChildChangeWatch::new(config.items()), ChildChangeWatch::new(config.locks()));
         CachedQueueView {
             items,
             locks,

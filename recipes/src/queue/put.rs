@@ -19,8 +19,8 @@ use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::sequential::OverflowedSequenceParent;
 use crate::session::binding::across_sessions;
 use crate::session::combiner::{self, CallCombinerReceiver};
-use crate::session::timeout::RecipeWaitTimeout;
-use crate::watch::child_tracker::ChildZnodeTracker;
+use crate::session::timeout::RecipeWaitContext;
+use crate::watch::child_tracker::ChildChangeWatch;
 
 /// How long a put waits for space before it checks again. Servers send no event for an item that this client may not
 /// read.
@@ -197,7 +197,7 @@ async fn wait_for_space(
     limit: usize,
 ) -> Result<(Bytes, i32), Error> {
     let directory = config.items();
-    let mut names = ChildZnodeTracker::new(directory.clone());
+    let mut names = ChildChangeWatch::new(directory.clone());
     loop {
         if config.fail_when_full {
             // Sync before failing: the connected server may not have applied recent removals yet.
@@ -224,7 +224,7 @@ impl IntoFuture for QueuePutBuilder {
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("queue.put", path = self.config.root);
         let wait_timeout =
-            RecipeWaitTimeout::new("queue", self.config.client.as_ref(), &self.config.root, self.timeout);
+            RecipeWaitContext::new("queue", self.config.client.as_ref(), &self.config.root, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.put()).await }.instrument(span))
     }
 }

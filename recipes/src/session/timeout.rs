@@ -8,7 +8,7 @@ use crate::common::error::Error;
 use crate::session::ambient;
 
 /// An optional timeout for a whole acquisition, and the recipe and path to name in diagnostics.
-pub(crate) struct RecipeWaitTimeout {
+pub(crate) struct RecipeWaitContext {
     /// The client that the wait uses, for diagnostics. `None` if that is the ambient client and it does not exist yet.
     client: Option<Client>,
     recipe: &'static str,
@@ -16,11 +16,11 @@ pub(crate) struct RecipeWaitTimeout {
     timeout: Option<Duration>,
 }
 
-impl RecipeWaitTimeout {
+impl RecipeWaitContext {
     /// Creates the timeout. Pass `None` as `client` to use the ambient client.
     pub(crate) fn new(recipe: &'static str, client: Option<&Client>, path: &str, timeout: Option<Duration>) -> Self {
         let client = client.cloned().or_else(ambient::existing);
-        RecipeWaitTimeout { client, recipe, path: path.to_owned(), timeout }
+        RecipeWaitContext { client, recipe, path: path.to_owned(), timeout }
     }
 
     /// Runs `work`, and cancels it when the timeout elapses. `work` must be cancel safe at every await point.

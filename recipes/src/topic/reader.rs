@@ -23,7 +23,7 @@ use crate::common::pipeline::PipelinedReads;
 use crate::common::retry::until_answered;
 use crate::common::server_clock::created_at;
 use crate::reliable_write::parents::{self, MissingParentPolicy};
-use crate::watch::child_tracker::{ChildChange, ChildZnodeTracker};
+use crate::watch::child_tracker::{ChildChange, ChildChangeWatch};
 
 /// The number of message reads that are normally pipelined ahead of the subscriber.
 const READ_AHEAD: usize = 32;
@@ -115,7 +115,7 @@ pub(super) struct TopicReader<T> {
     messages: String,
     codec: DynCodec<T>,
     position: TopicReaderPosition,
-    names: ChildZnodeTracker,
+    names: ChildChangeWatch,
     /// The known messages that have not been requested yet.
     listed: BTreeMap<SequenceNumber, String>,
     /// The lowest sequence number that has not been requested.
@@ -144,7 +144,7 @@ impl<T: Send + 'static> TopicReader<T> {
     ) -> Result<Self, Error> {
         let mut reader = TopicReader {
             client,
-            names: ChildZnodeTracker::new(messages.clone()),
+            names: ChildChangeWatch::new(messages.clone()),
             messages,
             codec,
             position: TopicReaderPosition::default(),

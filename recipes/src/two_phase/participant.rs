@@ -128,7 +128,7 @@ impl TwoPhaseParticipant {
         // left to the write to report.
         if let Ok(state) = self.node.read().await
             && let Ok(earlier) = self.node.vote_of(&self.name).await
-            && let Some(outcome) = self.outcome_without_write(vote, earlier, state.record.decision)
+            && let Some(outcome) = self.outcome_without_write(vote, earlier.as_ref(), state.record.decision)
         {
             return outcome;
         }
@@ -161,7 +161,7 @@ impl TwoPhaseParticipant {
             Some((TXN_CHECK_OP, _)) => Some(self.node.read_decision().await?),
             _ => None,
         };
-        match self.outcome_without_write(vote, self.node.vote_of(&self.name).await?, decision) {
+        match self.outcome_without_write(vote, self.node.vote_of(&self.name).await?.as_ref(), decision) {
             Some(outcome) => outcome,
             // Another handle for this participant has voted and then acknowledged the decision.
             None => Ok(TwoPhaseVoteOutcome::TooLate(self.node.read_decision().await?)),
@@ -173,11 +173,11 @@ impl TwoPhaseParticipant {
     fn outcome_without_write(
         &self,
         vote: TwoPhaseVote,
-        earlier: Option<(TwoPhaseVote, String)>,
+        earlier: Option<&(TwoPhaseVote, String)>,
         decision: Option<TwoPhaseDecision>,
     ) -> Option<Result<TwoPhaseVoteOutcome, Error>> {
         match earlier {
-            Some((earlier, _)) if earlier == vote => Some(Ok(TwoPhaseVoteOutcome::Counted)),
+            Some((earlier, _)) if *earlier == vote => Some(Ok(TwoPhaseVoteOutcome::Counted)),
             Some((earlier, _)) => Some(Err(Error::Invalid(format!("{} has already voted {earlier}", self.name)))),
             None => decision.map(|decision| Ok(TwoPhaseVoteOutcome::TooLate(decision))),
         }

@@ -14,7 +14,7 @@ use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::protected::ContenderNamingScheme;
 use crate::session::ambient;
 use crate::session::binding::across_sessions;
-use crate::session::timeout::RecipeWaitTimeout;
+use crate::session::timeout::RecipeWaitContext;
 
 /// The options for one acquisition.
 #[derive(Debug, Clone)]
@@ -39,8 +39,8 @@ impl AcquireOptions {
         AcquireOptions { client, path, timeout: None, payload: Bytes::new(), parents: None, hold_options, mode }
     }
 
-    pub(crate) fn wait_timeout(&self) -> RecipeWaitTimeout {
-        RecipeWaitTimeout::new(self.hold_options.recipe, self.client.as_ref(), &self.path, self.timeout)
+    pub(crate) fn wait_timeout(&self) -> RecipeWaitContext {
+        RecipeWaitContext::new(self.hold_options.recipe, self.client.as_ref(), &self.path, self.timeout)
     }
 
     /// Calls `attempt` with options whose client is bound to a session, and again in the next session after an expiry.

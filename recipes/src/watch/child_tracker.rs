@@ -11,7 +11,7 @@ use crate::common::retry::{await_or_retry, pause_after, until_answered};
 
 /// A watch on a directory that reports each created or deleted child.
 #[derive(Debug)]
-pub(crate) struct ChildZnodeTracker {
+pub(crate) struct ChildChangeWatch {
     directory: String,
     watch: ChildTrackerWatch,
     /// Whether the children must be listed again.
@@ -36,16 +36,16 @@ enum ChildTrackerWatch {
     Oneshot(OneshotWatch),
 }
 
-impl ChildZnodeTracker {
+impl ChildChangeWatch {
     pub(crate) fn new(directory: String) -> Self {
-        ChildZnodeTracker { directory, watch: ChildTrackerWatch::Missing, is_stale: true, is_oneshot_only: false }
+        ChildChangeWatch { directory, watch: ChildTrackerWatch::Missing, is_stale: true, is_oneshot_only: false }
     }
 
     /// Creates a tracker that uses only one-shot watches, so every change requires a new listing. Use it if the client
     /// also watches the directory elsewhere: before ZooKeeper 3.9, a persistent watch replaces the client's other
     /// watches on the same znode.
     pub(crate) fn with_oneshot_watches(directory: String) -> Self {
-        ChildZnodeTracker { is_oneshot_only: true, ..ChildZnodeTracker::new(directory) }
+        ChildChangeWatch { is_oneshot_only: true, ..ChildChangeWatch::new(directory) }
     }
 
     /// Makes the tracker stale, so that its owner lists the children again.
@@ -116,7 +116,7 @@ impl ChildZnodeTracker {
         }
     }
 
-    /// Lists the children and sets the watch if necessary. [`ChildZnodeTracker::poll`] reports later changes.
+    /// Lists the children and sets the watch if necessary. [`ChildChangeWatch::poll`] reports later changes.
     ///
     /// If the future is dropped, the tracker stays stale.
     ///
@@ -126,7 +126,7 @@ impl ChildZnodeTracker {
         Ok(self.list_with_stat(client).await?.0)
     }
 
-    /// Like [`ChildZnodeTracker::list`], but also returns the directory's `Stat`.
+    /// Like [`ChildChangeWatch::list`], but also returns the directory's `Stat`.
     pub(crate) async fn list_with_stat(&mut self, client: &Client) -> Result<(Vec<String>, Stat), Error> {
         self.is_stale = true;
         let names = self.read_list(client).await;
@@ -212,7 +212,7 @@ mod tests {
     type TestResult = Result<(), Box<dyn std::error::Error>>;
 
     /// Drains the tracker and returns a description of each listing and change.
-    async fn drain(names: &mut ChildZnodeTracker, client: &Client) -> Result<Vec<String>, Error> {
+    async fn drain(names: &mut ChildChangeWatch, client: &Client) -> Result<Vec<String>, Error> {
         let mut observed = Vec::new();
         let mut context = Context::from_waker(Waker::noop());
         loop {
@@ -238,7 +238,7 @@ mod tests {
         let server = Server::start().await?;
         let client = Client::connect(server.connect_string()).await?;
         for is_oneshot_only in [false, true] {
-            let mut names = ChildZnodeTracker { is_oneshot_only, ..ChildZnodeTracker::new("/a".to_owned()) };
+            let mut names = ChildChangeWatch { is_oneshot_only, ..ChildChangeWatch::new("/a".to_owned()) };
             assert_eq!(drain(&mut names, &client).await?, ["missing"]);
             assert!(drain(&mut names, &client).await?.is_empty());
             client.create("/a", "", CreateMode::Persistent).await?;
@@ -268,7 +268,7 @@ mod tests {
         let address = listener.local_addr()?.to_string();
         let observe = async {
             let client = Client::connect(address).await?;
-            assert_eq!(drain(&mut ChildZnodeTracker::new("/a".to_owned()), &client).await?, ["list b"]);
+            assert_eq!(drain(&mut ChildChangeWatch::new("/a".to_owned()), &client).await?, ["list b"]);
             TestResult::Ok(())
         };
         tokio::select! {

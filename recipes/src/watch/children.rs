@@ -11,7 +11,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use menagerie_core::client::Client;
 use menagerie_core::wire::{Stat, path};
 
-use super::child_tracker::{ChildChange, ChildZnodeTracker};
+use super::child_tracker::{ChildChange, ChildChangeWatch};
 use crate::common::error::Error;
 use crate::common::paths::is_system_znode;
 use crate::common::pipeline::PipelinedReads;
@@ -20,7 +20,7 @@ use crate::common::pipeline::PipelinedReads;
 pub(crate) struct ChildrenCache {
     client: Client,
     path: String,
-    names: ChildZnodeTracker,
+    names: ChildChangeWatch,
     /// The cached children, keyed by name.
     cached: BTreeMap<String, (Bytes, Stat)>,
     /// The children that may have been created, written or deleted since they were last read.
@@ -33,14 +33,14 @@ impl ChildrenCache {
     /// Creates a cache that lists the children again whenever one is created or deleted. It sets only one-shot watches,
     /// so the caller may watch the parent too.
     pub(crate) fn new(client: Client, path: String) -> Self {
-        let names = ChildZnodeTracker::with_oneshot_watches(path.clone());
+        let names = ChildChangeWatch::with_oneshot_watches(path.clone());
         let (cached, unread, watches) = Default::default();
         ChildrenCache { client, path, names, cached, unread, watches }
     }
 
     /// Creates a cache that lists the children only once per connection, if the server has persistent watches.
     pub(crate) fn incremental(client: Client, path: String) -> Self {
-        ChildrenCache { names: ChildZnodeTracker::new(path.clone()), ..ChildrenCache::new(client, path) }
+        ChildrenCache { names: ChildChangeWatch::new(path.clone()), ..ChildrenCache::new(client, path) }
     }
 
     pub(crate) fn client(&self) -> &Client {

@@ -9,7 +9,7 @@ use menagerie_core::storage::{self, Backup, Disk, RealDisk};
 use menagerie_core::wire::Zxid;
 
 use super::error::BackupCommandError;
-use super::upload::OnlineRestoreOptions;
+use super::upload::RestoreToServersArgs;
 use super::{RestoreHistoryOptions, describe};
 use crate::owner::{self, DirectoryUserAndGroup};
 
@@ -32,7 +32,7 @@ pub struct RestoreCommandOptions {
     #[arg(value_name = "zoo.cfg", required_unless_present = "server", conflicts_with = "server")]
     pub(super) config: Option<String>,
     #[command(flatten)]
-    pub(super) upload: OnlineRestoreOptions,
+    pub(super) upload: RestoreToServersArgs,
     #[command(flatten)]
     pub(super) history: RestoreHistoryOptions,
     /// Proceed although other members are running; use only if they were restored from the same file

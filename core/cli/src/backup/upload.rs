@@ -33,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The arguments of `menagerie restore` for running servers.
 #[derive(Debug, clap::Args)]
-pub(super) struct OnlineRestoreOptions {
+pub(super) struct RestoreToServersArgs {
     /// URLs of the HTTP ports of all members, separated by commas
     #[arg(long, alias = "connect", value_name = "URL", value_delimiter = ',')]
     server: Vec<Uri>,
@@ -71,7 +71,7 @@ struct RestoreStatusResponse {
 pub(super) async fn run(
     file: &Path,
     history: &RestoreHistoryOptions,
-    options: &OnlineRestoreOptions,
+    options: &RestoreToServersArgs,
 ) -> Result<String, BackupCommandError> {
     // The handlers stay installed, so that a signal cannot end the process between two commits.
     let mut signals = SignalReceiver::install().unwrap_or_default();
@@ -99,7 +99,7 @@ pub(super) async fn run(
     Ok(summary)
 }
 
-impl OnlineRestoreOptions {
+impl RestoreToServersArgs {
     /// Checks the servers and uploads the backup to each. Returns the zxid of the new history, and the text to print
     /// once the restore is complete. Sets `has_uploaded` when the first upload starts.
     async fn stage(
@@ -367,9 +367,9 @@ mod tests {
     #[tokio::test]
     async fn incomplete_restore_names_every_failed_member() {
         let urls = "http://127.0.0.1:1,http://127.0.0.1:2";
-        let command = OnlineRestoreOptions::augment_args(clap::Command::new("restore"));
+        let command = RestoreToServersArgs::augment_args(clap::Command::new("restore"));
         let matches = command.get_matches_from(["restore", "--server", urls]);
-        let options = OnlineRestoreOptions::from_arg_matches(&matches).unwrap();
+        let options = RestoreToServersArgs::from_arg_matches(&matches).unwrap();
         let error = options.commit(Zxid::ZERO).await.unwrap_err().to_string();
         assert!(urls.split(',').all(|url| error.contains(url)), "{error}");
     }
@@ -378,9 +378,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn restore_names_every_member_that_is_not_serving() {
         let urls = "http://127.0.0.1:1,http://127.0.0.1:2";
-        let command = OnlineRestoreOptions::augment_args(clap::Command::new("restore"));
+        let command = RestoreToServersArgs::augment_args(clap::Command::new("restore"));
         let matches = command.get_matches_from(["restore", "--server", urls, "--timeout", "1"]);
-        let options = OnlineRestoreOptions::from_arg_matches(&matches).unwrap();
+        let options = RestoreToServersArgs::from_arg_matches(&matches).unwrap();
         let mut signals = SignalReceiver::default();
         let error = options.wait_until_all_serve(Zxid::ZERO, &mut signals).await.unwrap_err().to_string();
         assert!(urls.split(',').all(|url| error.contains(url)), "{error}");

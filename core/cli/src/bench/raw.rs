@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::select_ok;
-use menagerie_core::wire::jute::{Decode, Encode, JuteWrite};
+use menagerie_core::wire::jute::{Decode, Encode, JuteBufMutExt};
 use menagerie_core::wire::proto::{ConnectRequest, ReplyHeader, RequestHeader};
 use menagerie_core::wire::{Acl, ErrorCode, OpCode, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::locks::ContendedLockSampler;
 use super::namespaces;
 use crate::inspect::activity::{
-    ActivityReportClientInfo, LatencyBreakdown, LatencyStats, LearnerLag, MemberLoadSample, MemberLoadStats,
+    ActivityReportClientInfo, LatencyBreakdown, LatencyPercentiles, LearnerLag, MemberLoadSample, MemberLoadStats,
     MemberReport, SlowRequest,
 };
 use crate::replica::MonotonicAndWallTime;
@@ -198,12 +198,12 @@ impl CumulativeMetricsSample {
 }
 
 /// Returns the distribution of the samples that a histogram has gained between two readings of its buckets.
-fn latency_since(buckets: &[u64], earlier: &[u64], units_per_ms: f64) -> LatencyStats {
+fn latency_since(buckets: &[u64], earlier: &[u64], units_per_ms: f64) -> LatencyPercentiles {
     let earlier = earlier.iter().copied().chain(std::iter::repeat(0));
     let recent: Vec<u64> = buckets.iter().zip(earlier).map(|(now, then)| now.saturating_sub(then)).collect();
     let count: u64 = recent.iter().sum();
     let percentile = |percent: u64| nth_sample(&recent, (count * percent).div_ceil(100)) as f64 / units_per_ms;
-    LatencyStats { count, p50_ms: percentile(50), p99_ms: percentile(99), max_ms: percentile(100) }
+    LatencyPercentiles { count, p50_ms: percentile(50), p99_ms: percentile(99), max_ms: percentile(100) }
 }
 
 fn history_point(
@@ -268,8 +268,8 @@ mod tests {
         histogram.add_many(250, 1_000);
         let earlier = histogram.counts();
         (1..=200).for_each(|us| histogram.add(us));
-        let expected = LatencyStats { count: 200, p50_ms: 0.1, p99_ms: 0.198, max_ms: 0.2 };
+        let expected = LatencyPercentiles { count: 200, p50_ms: 0.1, p99_ms: 0.198, max_ms: 0.2 };
         assert_eq!(latency_since(&histogram.counts(), &earlier, 1000.0), expected);
-        assert_eq!(latency_since(&earlier, &earlier, 1000.0), LatencyStats::default());
+        assert_eq!(latency_since(&earlier, &earlier, 1000.0), LatencyPercentiles::default());
     }
 }

@@ -24,7 +24,7 @@ use super::snapshots::LearnerSnapshotSource;
 use super::{QuorumTransportState, login};
 use crate::server::capacity::slots::PortConnectionPermit;
 use crate::wire::Zxid;
-use crate::wire::jute::JuteWrite;
+use crate::wire::jute::JuteBufMutExt;
 use crate::wire::quorum::{SNAPSHOT_SIGNATURE, ZabPacket, missing_packet_bytes, take_packet};
 use crate::zab::{QuorumLinkId, ServerId, ZabInput};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use slab::Slab;
 
-use crate::wire::jute::JuteWrite;
+use crate::wire::jute::JuteBufMutExt;
 use crate::wire::{Acl, Perms};
 
 /// The index of an ACL in the table, as stored in a node. A key can be reused once no node refers to it.

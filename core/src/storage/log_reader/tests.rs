@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use super::*;
 use crate::storage::MemDisk;
 use crate::storage::log_format::{MIN_ENTRY_BYTES, ZXID_OFFSET};
-use crate::wire::jute::JuteWrite;
+use crate::wire::jute::JuteBufMutExt;
 use crate::wire::txn::TxnHeader;
 
 const LIMIT: usize = 4096;

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use crate::state::tree::{DataTree, SnapshotCursor, SnapshotNode, SnapshotTraversalStatus};
 use crate::storage::Error;
 use crate::wire::Acl;
-use crate::wire::jute::{Encode, JuteWrite};
+use crate::wire::jute::{Encode, JuteBufMutExt};
 
 /// A batch ends once it reaches this many bytes, even if it has fewer nodes than the limit.
 const BATCH_BYTES: usize = 64 << 10;

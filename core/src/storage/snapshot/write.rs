@@ -13,7 +13,7 @@ use crate::storage::compression::{CompressingWriter, SnapshotCompression};
 use crate::storage::disk::{self, WritableFile};
 use crate::storage::{Disk, Error, SnapshotFile, checksum, file_names};
 use crate::wire::Zxid;
-use crate::wire::jute::{Encode, JuteWrite};
+use crate::wire::jute::{Encode, JuteBufMutExt};
 use crate::wire::persistence::{FORMAT_VERSION, FileHeader, SNAPSHOT_MAGIC};
 use crate::wire::txn::DIGEST_VERSION;
 

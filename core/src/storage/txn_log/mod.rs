@@ -12,7 +12,7 @@ use super::log_format::{RECORD_END, header};
 use super::log_reader::{LogReader, logs_to_truncate};
 use super::{DEFAULT_MAX_ENTRY_BYTES, Disk, Error, checksum, file_names};
 use crate::wire::Zxid;
-use crate::wire::jute::{Encode, JuteWrite};
+use crate::wire::jute::{Encode, JuteBufMutExt};
 
 /// The write buffer is freed after a sync if a large batch has grown it beyond this many bytes.
 const MAX_RETAINED_BUFFER_BYTES: usize = 4 << 20;

@@ -12,7 +12,7 @@ mod writer;
 pub use error::DecodeError;
 pub use pack::ChunkedJuteEncoder;
 pub use reader::JuteReader;
-pub use writer::JuteWrite;
+pub use writer::JuteBufMutExt;
 
 use bytes::{Bytes, BytesMut};
 

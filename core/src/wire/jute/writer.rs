@@ -5,7 +5,7 @@ use bytes::BytesMut;
 use super::Encode;
 
 /// Extension methods that append Jute primitives to a buffer.
-pub trait JuteWrite {
+pub trait JuteBufMutExt {
     /// Appends a boolean as one byte, 0 or 1.
     fn put_bool(&mut self, value: bool);
     /// Appends a big-endian 32-bit integer.
@@ -22,7 +22,7 @@ pub trait JuteWrite {
     fn put_vector<T: Encode>(&mut self, values: &[T]);
 }
 
-impl JuteWrite for BytesMut {
+impl JuteBufMutExt for BytesMut {
     fn put_bool(&mut self, value: bool) {
         self.extend_from_slice(&[u8::from(value)]);
     }

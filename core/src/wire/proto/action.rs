@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 
-use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteBufMutExt, JuteReader};
 
 /// An action that only the super user may perform.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::fmt;
 use bytes::{Bytes, BytesMut};
 
 use crate::wire::Zxid;
-use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteBufMutExt, JuteReader};
 
 /// Length of a session password in bytes.
 pub const PASSWORD_LENGTH: usize = 16;

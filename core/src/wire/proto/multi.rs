@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use super::{
     CreateRequest, CreateTtlRequest, PathVersionRequest, RemoveRecursiveRequest, SetDataRequest, WatchableReadRequest,
 };
-use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteBufMutExt, JuteReader};
 use crate::wire::{OpCode, Stat};
 
 records! {

@@ -4,7 +4,7 @@
 use bytes::{Buf, BytesMut};
 
 use crate::wire::Secret;
-use crate::wire::jute::{Encode, JuteWrite};
+use crate::wire::jute::{Encode, JuteBufMutExt};
 
 /// The magic number that starts each `QuorumAuthPacket`. It cannot be mistaken for a valid notification length or
 /// quorum packet type.

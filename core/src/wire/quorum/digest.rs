@@ -6,7 +6,7 @@
 
 use bytes::BytesMut;
 
-use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteBufMutExt, JuteReader};
 
 /// Flags that Menagerie sets in the protocol version of FOLLOWERINFO, OBSERVERINFO and LEADERINFO.
 pub mod version_flags {

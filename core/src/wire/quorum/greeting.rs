@@ -6,7 +6,7 @@
 use bytes::{Buf, BytesMut};
 
 use crate::wire::HostPort;
-use crate::wire::jute::{Encode, JuteWrite};
+use crate::wire::jute::{Encode, JuteBufMutExt};
 
 /// Maximum length in bytes of the address list in a greeting.
 pub const MAX_GREETING_ADDRESS_BYTES: usize = 2048;

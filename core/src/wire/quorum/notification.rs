@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::wire::Zxid;
-use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteBufMutExt, JuteReader};
 
 /// Maximum size of a notification in bytes, excluding the frame's length prefix.
 pub const MAX_NOTIFICATION_BYTES: usize = 512 * 1024;

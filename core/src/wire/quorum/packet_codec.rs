@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::digest::TreeDigestMessage;
 use super::packet::{ForwardedRequest, LearnerInfo, QuorumPacket, SessionTouch, ZabPacket, kind};
-use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteBufMutExt, JuteReader};
 use crate::wire::{Zxid, frame};
 
 /// The zxid sent in packets that do not use the zxid field.

@@ -27,7 +27,7 @@ const BATCH_SIZE: usize = 500;
 const MAX_ROUND_SECONDS: u64 = 10;
 
 /// The consumer processes of one client library, and the znode layout of its queue.
-struct QueueBenchConsumers {
+struct QueueBenchConsumerProcesses {
     name: &'static str,
     layout: QueueLayout,
     consumers: Vec<InteractiveProcess>,
@@ -61,7 +61,7 @@ pub(crate) async fn run(args: &QueueThroughputBenchArgs) -> TestResult {
         "{:>8} {:>10}  {}",
         "backlog",
         "consumers",
-        groups.iter().map(QueueBenchConsumers::title).collect::<String>()
+        groups.iter().map(QueueBenchConsumerProcesses::title).collect::<String>()
     );
     for &backlog in &args.backlogs {
         for consumers in [1, CONSUMERS] {
@@ -76,31 +76,33 @@ pub(crate) async fn run(args: &QueueThroughputBenchArgs) -> TestResult {
     Ok(())
 }
 
-fn start_consumer_groups(hosts: &str) -> TestResult<Vec<QueueBenchConsumers>> {
+fn start_consumer_groups(hosts: &str) -> TestResult<Vec<QueueBenchConsumerProcesses>> {
     let menagerie = |prefetch: &str| -> TestResult<Command> {
         let mut program = Command::new(std::env::current_exe()?);
         program.args(["queue-consumer", prefetch]);
         Ok(program)
     };
     let mut groups = vec![
-        QueueBenchConsumers::start("menagerie", QueueLayout::Curator, hosts, || menagerie("0"))?,
-        QueueBenchConsumers::start("menagerie, 16 ahead", QueueLayout::Curator, hosts, || menagerie("16"))?,
+        QueueBenchConsumerProcesses::start("menagerie", QueueLayout::Curator, hosts, || menagerie("0"))?,
+        QueueBenchConsumerProcesses::start("menagerie, 16 ahead", QueueLayout::Curator, hosts, || menagerie("16"))?,
     ];
     if let Some(curator) = CuratorInstall::find()?.map(CuratorInstall::for_benchmarks) {
-        groups.push(QueueBenchConsumers::start("Curator", QueueLayout::Curator, hosts, || Ok(curator.consumer()?))?);
+        groups.push(QueueBenchConsumerProcesses::start("Curator", QueueLayout::Curator, hosts, || {
+            Ok(curator.consumer()?)
+        })?);
     }
     if let Some(kazoo) = KazooInstall::find()? {
-        groups.push(QueueBenchConsumers::start("Kazoo, locking", QueueLayout::Kazoo, hosts, || {
+        groups.push(QueueBenchConsumerProcesses::start("Kazoo, locking", QueueLayout::Kazoo, hosts, || {
             Ok(kazoo.consumer("locking"))
         })?);
-        groups.push(QueueBenchConsumers::start("Kazoo, plain", QueueLayout::KazooPlain, hosts, || {
+        groups.push(QueueBenchConsumerProcesses::start("Kazoo, plain", QueueLayout::KazooPlain, hosts, || {
             Ok(kazoo.consumer("plain"))
         })?);
     }
     Ok(groups)
 }
 
-impl QueueBenchConsumers {
+impl QueueBenchConsumerProcesses {
     fn start(
         name: &'static str,
         layout: QueueLayout,
@@ -112,7 +114,11 @@ impl QueueBenchConsumers {
             program.arg(hosts);
             Ok(InteractiveProcess::start(program)?)
         };
-        Ok(QueueBenchConsumers { name, layout, consumers: (0..CONSUMERS).map(start).collect::<TestResult<_>>()? })
+        Ok(QueueBenchConsumerProcesses {
+            name,
+            layout,
+            consumers: (0..CONSUMERS).map(start).collect::<TestResult<_>>()?,
+        })
     }
 
     fn title(&self) -> String {

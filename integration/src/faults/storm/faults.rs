@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use super::processes::RecipeWorkloadProcesses;
+use super::processes::StormClientChildProcesses;
 use crate::harness::ensemble::ProcessEnsemble;
 use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryRecorder};
 
@@ -94,7 +94,7 @@ pub fn inject_member_faults(
 /// # Errors
 /// Fails if a client process exits unexpectedly.
 pub fn inject_client_faults(
-    processes: &mut RecipeWorkloadProcesses,
+    processes: &mut StormClientChildProcesses,
     journal: &RecipeHistoryRecorder,
     mut rng: fastrand::Rng,
     stop: &FaultInjectionStopFlag,

@@ -14,7 +14,7 @@ const CLIENTS_PER_PROCESS: usize = 4;
 
 /// The storm test's client processes. They are killed on drop.
 #[derive(Debug)]
-pub struct RecipeWorkloadProcesses {
+pub struct StormClientChildProcesses {
     /// The parameters shared by all processes. `process` is incremented for each new one.
     config: RecipeWorkloadProcessConfig,
     /// Comma-separated names of the recipes to run, or `None` for all.
@@ -28,11 +28,11 @@ struct RecipeWorkloadProcess {
     numbers: Range<usize>,
 }
 
-impl RecipeWorkloadProcesses {
+impl StormClientChildProcesses {
     /// Starts enough processes to run `config.actors` clients.
     pub fn start(config: RecipeWorkloadProcessConfig, recipes: Option<String>) -> io::Result<Self> {
         let actors = config.actors;
-        let mut processes = RecipeWorkloadProcesses { config, recipes, all: Vec::new() };
+        let mut processes = StormClientChildProcesses { config, recipes, all: Vec::new() };
         for from in (0..actors).step_by(CLIENTS_PER_PROCESS) {
             let numbers = from..actors.min(from + CLIENTS_PER_PROCESS);
             let child = processes.spawn(&numbers)?;

@@ -12,7 +12,7 @@ use menagerie_core::wire::CreateMode;
 use super::client::{CANCEL_FILE, FINAL_PASS_FILE, FINAL_PASS_SUFFIX, RecipeWorkloadProcessConfig};
 use super::faults::{self, FaultInjectionStopFlag};
 use super::leaks;
-use super::processes::RecipeWorkloadProcesses;
+use super::processes::StormClientChildProcesses;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::harness::software::ServerSoftware;
 use crate::scenarios::actor::RecipeScenarioActor;
@@ -75,7 +75,7 @@ pub fn run(software: &ServerSoftware, options: &RecipeStormOptions) -> TestResul
         actors,
         seed: options.seed,
     };
-    let mut processes = RecipeWorkloadProcesses::start(config, options.recipes.clone())?;
+    let mut processes = StormClientChildProcesses::start(config, options.recipes.clone())?;
     let mut progress = RecipeStormProgressReporter::new(RecipeHistoryFileReader::open(folder.path())?);
     inject_faults(options, &mut ensemble, &mut processes, &journal, &mut progress)?;
 
@@ -116,7 +116,7 @@ pub(crate) async fn prepare(hosts: &str, scenarios: &[Box<dyn DynRecipeScenario>
 fn inject_faults(
     options: &RecipeStormOptions,
     ensemble: &mut ProcessEnsemble,
-    processes: &mut RecipeWorkloadProcesses,
+    processes: &mut StormClientChildProcesses,
     journal: &RecipeHistoryRecorder,
     progress: &mut RecipeStormProgressReporter,
 ) -> TestResult {

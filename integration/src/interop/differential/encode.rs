@@ -1,7 +1,7 @@
 //! Encodes the requests of a script as frames, field by field, according to [`super::schema`].
 
 use bytes::{Bytes, BytesMut};
-use menagerie_core::wire::jute::{Encode, JuteWrite};
+use menagerie_core::wire::jute::{Encode, JuteBufMutExt};
 use menagerie_core::wire::proto::{ConnectRequest, PASSWORD_LENGTH};
 use menagerie_core::wire::{Acl, Zxid, frame};
 

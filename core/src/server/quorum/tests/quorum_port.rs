@@ -3,7 +3,7 @@
 use tokio::io::AsyncWriteExt;
 
 use super::*;
-use crate::wire::jute::{Encode, JuteWrite};
+use crate::wire::jute::{Encode, JuteBufMutExt};
 
 fn commit(counter: u32) -> ZabPacket {
     ZabPacket::Commit { zxid: Zxid::new(1, counter) }
