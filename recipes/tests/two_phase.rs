@@ -196,11 +196,14 @@ async fn duplicate_vote_after_acknowledgement_returns_the_decision() -> TestResu
     let tx = transactions.coordinate(["a", "b"]).begin().await?;
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
     let slow = TwoPhaseCommit::at(service.path("tx")).on(&client).participant(tx.id(), "a").await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+    let voting = spawn(async move { slow.vote(TwoPhaseVote::Yes, "").await });
+    wait_for_fault(&proxy).await?;
     vote(&participants, TwoPhaseVote::Yes).await?;
     // The duplicate vote fails with BADVERSION, and `slow` then reads the stored vote. Block that read until the other
     // handle of participant "a" has acknowledged the decision, which deletes the stored vote.
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
-    let voting = spawn(async move { slow.vote(TwoPhaseVote::Yes, "").await });
+    proxy.heal();
     wait_for_fault(&proxy).await?;
     assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
     participants[0].done().await?;

@@ -758,14 +758,19 @@ async fn import_pipelines_its_acl_changes() {
 async fn import_warns_if_it_cannot_restore_a_sequence_counter() {
     let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
     create_queue_without_its_head(&server, home.path());
+    // The counter of `/r` is behind, and its ACL allows no further children.
     for args in ["setAcl /q world:anyone:ra", "export /q q.jsonl"] {
         assert_exit_code(&server, home.path(), args, 0);
     }
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    let child = client.get_children("/q").await.unwrap().remove(0);
+    let (data, _) = client.get_data(&format!("/q/{child}")).await.unwrap();
+    client.create("/r", "", CreateMode::Persistent).await.unwrap();
+    client.create(&format!("/r/{child}"), data, CreateMode::Persistent).await.unwrap();
+    assert_exit_code(&server, home.path(), "setAcl /r world:anyone:ra", 0);
     let warns = |args| stderr(&checked_output(&server, home.path(), args, 0)).contains("sequential creates in /");
-    assert!(warns("import q.jsonl /denied"));
-    assert!(!warns("import -counters q.jsonl /r") && !warns("import q.jsonl /r"));
-    assert_exit_code(&server, home.path(), "setAcl /r world:anyone:cdrwa", 0);
-    assert_exit_code(&server, home.path(), "create -s /r/item-", 0);
+    assert!(warns("import q.jsonl /r"));
+    assert!(!warns("import q.jsonl /new"), "the counter is restored before the final ACL is set");
 }
 
 /// Regression test: after an import, new sequential znodes sorted before the imported ones. A new contender could then

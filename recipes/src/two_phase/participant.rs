@@ -126,7 +126,7 @@ impl TwoPhaseParticipant {
         let data = vote.encode(&reason[..reason.floor_char_boundary(MAX_VOTE_REASON_BYTES)]);
         // The version checks are not enough, because a copy of the transaction has version 0 again. A failed read is
         // left to the write to report.
-        if let Ok(state) = self.node.read().await
+        if let Ok(state) = self.node.read_latest().await
             && let Ok(earlier) = self.node.vote_of(&self.name).await
             && let Some(outcome) = self.outcome_without_write(vote, earlier.as_ref(), state.record.decision)
         {

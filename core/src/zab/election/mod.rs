@@ -208,7 +208,8 @@ impl FastLeaderElection {
         candidacy: CandidateEligibility,
         out: &mut VecDeque<ZabOutput>,
     ) {
-        self.monitor.begin(now_ms);
+        // A deliberate delay is no reason to warn.
+        self.monitor.begin(now_ms.max(not_before_ms));
         self.began_ms = now_ms;
         self.own = self.vote_for(self.me, last, epoch);
         self.candidacy = candidacy;
@@ -340,9 +341,8 @@ impl FastLeaderElection {
     /// Runs the election timers: withdraws an expired candidacy, abandons a round without a winner, and resends the
     /// vote with exponential backoff.
     pub(super) fn tick(&mut self, now_ms: u64, out: &mut VecDeque<ZabOutput>) {
-        // Skip the warning while this server refuses a candidate: it would wrongly blame the network. The same
-        // applies while it delays the election on purpose.
-        if now_ms >= self.not_before_ms && self.excluded.values().all(|until_ms| now_ms >= *until_ms) {
+        // Skip the warning while this server refuses a candidate: it would wrongly blame the network.
+        if self.excluded.values().all(|until_ms| now_ms >= *until_ms) {
             self.warn_if_stalled(now_ms);
         }
         let has_timed_out = self.round_deadline_ms().is_some_and(|at| now_ms >= at);

@@ -123,7 +123,7 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
             FlagSpec::switch("o", "overwrite existing znodes that have different data or ACLs"),
             FlagSpec::switch("p", "create missing parents of the path"),
             FlagSpec::switch("e", "create ephemeral znodes as persistent ones instead of skipping them"),
-            FlagSpec::switch("counters", "restore the counters of sequential names"),
+            FlagSpec::switch("counters", "restore all sequence counters"),
             JSON,
         ],
         args: "file [path]",

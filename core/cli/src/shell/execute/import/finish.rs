@@ -10,10 +10,10 @@ use menagerie_core::wire::{Acl, Stat};
 use super::super::super::contents::{has_masked_digest, is_denied};
 use super::super::super::progress::show_count;
 use super::super::super::record::{ExportedZnode, counter};
-use super::super::counter::advance;
+use super::super::counter::{SequenceCollisionFinder, advance};
 use super::super::diff::{is_same_acl, may_differ_only_in_masked_digests};
-use super::{MAX_REPORTED, ShellExecutionError, SubtreeImport, ZnodeImportOutcome};
-use crate::shell::error::ShellError;
+use super::{MAX_REPORTED, ShellExecutionError, SubtreeImport, ZnodeImportOutcome, is_interruption};
+use crate::shell::error::{ShellError, describe};
 
 /// Maximum number of reads in flight, and of writes.
 const MAX_INFLIGHT: usize = 64;
@@ -35,6 +35,9 @@ struct PendingAclWrite {
 
 impl SubtreeImport<'_> {
     pub(super) async fn finish_all(&mut self) -> Result<(), ShellExecutionError> {
+        if !self.options.counters {
+            self.restore_counters_of_numbered_children().await?;
+        }
         let mut writes = VecDeque::new();
         let outcome = self.finish_records(&mut writes).await;
         // After an error, count the changes that were already confirmed. Do not wait, because the server may be gone.
@@ -64,7 +67,8 @@ impl SubtreeImport<'_> {
         self.complete_acl_writes(writes, 0).await
     }
 
-    /// Restores a znode's counter, compares its ACL, and adds the request that changes the ACL to `writes`.
+    /// Restores a znode's counter with `-counters`, compares its ACL, and adds the request that changes the ACL to
+    /// `writes`.
     async fn finish_one(
         &mut self,
         next: Option<PendingAclRead>,
@@ -82,7 +86,9 @@ impl SubtreeImport<'_> {
             return Ok(());
         }
         let lacks_exported_data = self.outcomes.get(index) == Some(&Some(ZnodeImportOutcome::Failed));
-        if let Err(error) = self.restore_counter(&path, &stat, record.counter).await {
+        if self.options.counters
+            && let Err(error) = self.restore_counter(&path, &stat, record.counter).await
+        {
             self.record_failure(index, &path, error)?;
         }
         let wanted = record.acl().map_err(ShellError::refused)?;
@@ -145,29 +151,35 @@ impl SubtreeImport<'_> {
         Ok(())
     }
 
-    /// Restores the sequence counter of `path` with `-counters`. Otherwise restores only the counter of its parent, and
-    /// only if that would repeat the sequence number of `path`.
-    async fn restore_counter(&mut self, path: &str, stat: &Stat, exported: u32) -> Result<(), Error> {
-        let (current, is_dry_run) = (counter(stat.cversion, stat.num_children), self.options.dry_run);
-        if self.options.counters {
-            return advance(self.client, path, exported.saturating_sub(current), is_dry_run).await;
-        }
-        let Some(behind) = self.collisions.visit(path, current..exported) else { return Ok(()) };
-        match advance(self.client, parent(path), behind, is_dry_run).await {
-            // The parent already has its final ACL.
-            Err(error) if is_denied(&error) => {
-                self.counter_warnings += 1;
-                if self.counter_warnings <= MAX_REPORTED {
-                    note!(
-                        "warning: sequential creates in {} can fail or sort before imported znodes, because its ACL \
-                         does not allow restoring its counter; import with -counters as a user who may create and \
-                         delete there",
-                        parent(path)
-                    );
-                }
-                Ok(())
+    /// Restores the sequence counter of each znode that has a numbered child. This must precede the final ACLs, which
+    /// may not let this session create and delete children.
+    async fn restore_counters_of_numbered_children(&mut self) -> Result<(), ShellExecutionError> {
+        let (mut reader, mut collisions, mut failures) = (self.file.open()?, SequenceCollisionFinder::default(), 0);
+        while let Some((record, path)) = self.next_record(&mut reader)? {
+            let Some(exported) = collisions.visit(&path, 0..record.counter) else { continue };
+            let directory = parent(&path);
+            let restored = match self.client.exists(directory).await {
+                Ok(Some(stat)) => self.restore_counter(directory, &stat, exported).await,
+                missing => missing.map(drop),
+            };
+            let Err(error) = restored else { continue };
+            if is_interruption(&error) {
+                return Err(error.into());
             }
-            advanced => advanced,
+            failures += 1;
+            if failures <= MAX_REPORTED {
+                let cause = describe(&error, directory);
+                note!(
+                    "warning: sequential creates in {directory} can fail, because its counter was not restored: {cause}"
+                );
+            }
         }
+        Ok(())
+    }
+
+    /// Advances the sequence counter of `path` to `exported`, if it is behind.
+    async fn restore_counter(&self, path: &str, stat: &Stat, exported: u32) -> Result<(), Error> {
+        let behind = exported.saturating_sub(counter(stat.cversion, stat.num_children));
+        advance(self.client, path, behind, self.options.dry_run).await
     }
 }

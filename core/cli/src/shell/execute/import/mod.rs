@@ -19,7 +19,7 @@ use super::super::command::ImportArgs;
 use super::super::contents::is_denied;
 use super::super::progress::amount;
 use super::super::record::{ExportedZnode, ExportedZnodeKind};
-use super::counter::{SequenceCollisionFinder, scratch_child};
+use super::counter::scratch_child;
 use super::{ShellCommandRunner, ShellExecutionError, create_if_missing, sync_unless_read_only};
 use crate::shell::error::{PERMISSION_HINT, describe, is_session_gone};
 use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
@@ -44,9 +44,6 @@ struct SubtreeImport<'a> {
     unverified_acls: u64,
     /// Whether a znode failed because the session lacks a permission.
     was_denied: bool,
-    collisions: SequenceCollisionFinder,
-    /// Number of warnings so far about a sequence counter that was not restored.
-    counter_warnings: u64,
 }
 
 /// The result of importing one znode. If the data and the ACL have different results, the greater one applies.
@@ -107,8 +104,6 @@ impl ShellCommandRunner<'_> {
             uncreatable: BTreeSet::new(),
             unverified_acls: 0,
             was_denied: false,
-            collisions: SequenceCollisionFinder::default(),
-            counter_warnings: 0,
         };
         match job.run().await {
             Ok(()) => self.print_imported(&job, out)?,
@@ -242,11 +237,9 @@ impl SubtreeImport<'_> {
         self.outcomes[index] = Some(outcome);
     }
 
-    /// Counts and reports a znode that could not be imported. Returns the error instead, which aborts the import, if it
-    /// is retryable, if the write may have been applied, or if the session has ended.
+    /// Counts and reports a znode that could not be imported. Returns the error instead if it aborts the import.
     fn record_failure(&mut self, index: usize, path: &str, error: Error) -> Result<(), ShellExecutionError> {
-        let has_session_ended = error.is_session_expired() || error.is_closed() || error.is_auth_failed();
-        if error.is_retryable() || error.may_have_applied() || has_session_ended {
+        if is_interruption(&error) {
             return Err(error.into());
         }
         self.was_denied |= is_denied(&error);
@@ -303,4 +296,11 @@ async fn interim_acl(client: &Client, is_dry_run: bool) -> Result<Option<Vec<Acl
         }
     }
     Ok(Some(acl))
+}
+
+/// Returns whether `error` aborts the import: it is retryable, the write may have been applied, or the session has
+/// ended.
+fn is_interruption(error: &Error) -> bool {
+    let has_session_ended = error.is_session_expired() || error.is_closed() || error.is_auth_failed();
+    error.is_retryable() || error.may_have_applied() || has_session_ended
 }
