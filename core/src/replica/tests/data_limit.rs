@@ -16,10 +16,6 @@ fn set(path: &str, bytes: usize) -> SetDataRequest {
     SetDataRequest { path: path.into(), data: Some(vec![0; bytes].into()), version: -1 }
 }
 
-fn delete(path: &str) -> PathVersionRequest {
-    PathVersionRequest { path: path.into(), version: -1 }
-}
-
 #[test]
 fn pending_writes_count_towards_the_limit() {
     // Each of these znodes takes three bytes.
@@ -27,7 +23,7 @@ fn pending_writes_count_towards_the_limit() {
     for path in ["/a", "/b", "/c"] {
         member.send(CONN, session, OpCode::Create, &create(path, 0));
     }
-    member.send(CONN, session, OpCode::Delete, &delete("/a"));
+    member.send(CONN, session, OpCode::Delete, &any_version("/a"));
     member.send(CONN, session, OpCode::Create, &create("/d", 0));
     member.send(CONN, session, OpCode::SetData, &set("/d", 2));
     member.run_until_idle();
@@ -48,14 +44,11 @@ fn only_growth_is_refused_above_the_limit() {
     for (bytes, expected) in [(50, ErrorCode::Ok), (40, ErrorCode::Ok), (41, ErrorCode::QuotaExceeded)] {
         assert_eq!(err(&member.call(session, OpCode::SetData, &set("/a", bytes))), expected, "{bytes}");
     }
-    let mut replace = |old: &str, new: &str| {
-        let ops = vec![MultiOp::Create(OpCode::Create, create(new, 0)), MultiOp::Delete(delete(old))];
-        MultiResponse::from_bytes(&member.call(session, OpCode::Multi, &MultiRequest { ops }).1).unwrap().results
-    };
+    let mut replace = |old, new| member.multi(session, vec![create_op(new), MultiOp::Delete(any_version(old))]);
     assert_eq!(replace("/a", "/b")[1], MultiResult::Deleted, "a multi is judged by its net effect");
     let expected = [ErrorCode::QuotaExceeded, ErrorCode::RuntimeInconsistency];
     assert_eq!(replace("/b", "/longer"), expected.map(|code| MultiResult::Error { err: code.code() }));
-    assert_eq!(err(&member.call(session, OpCode::Delete, &delete("/b"))), ErrorCode::Ok);
+    assert_eq!(err(&member.call(session, OpCode::Delete, &any_version("/b"))), ErrorCode::Ok);
 }
 
 /// Regression test: the limit refused the record of a new session's identity, so the session was not bound to it.
@@ -64,12 +57,11 @@ fn session_identity_is_recorded_above_the_limit() {
     for pick in [ReplicaTestEnsemble::leader, ReplicaTestEnsemble::follower] {
         let mut ensemble = ReplicaTestEnsemble::with(|config| config.max_data_bytes = Some(1));
         let id = pick(&ensemble);
-        let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
+        let session = ensemble.open_session(id, CONN);
         let identity = HashedSessionIdentity::of(&Id::new("sasl", "alice"));
         let body = identity.clone().into_body();
         let request = ReplicaClientRequest { conn: CONN, session, ids: [].into(), xid: 0, op: OpCode::Auth, body };
-        ensemble.input(id, ReplicaInput::Request(request));
-        ensemble.run_until_idle();
+        ensemble.process(id, ReplicaInput::Request(request));
         assert_eq!(HashedSessionIdentity::recorded(&ensemble.member(id).shared, session), Some(identity));
         ensemble.assert_same_digest();
     }
@@ -94,10 +86,10 @@ fn reserved_znodes_are_exempt_from_quotas_and_the_data_limit() {
     for (op, body) in [(OpCode::Auth, identity.clone().into_body()), (OpCode::OperatorAction, action.to_bytes())] {
         let request =
             ReplicaClientRequest { conn: CONN, session, ids: [Id::new("super", "")].into(), xid: 0, op, body };
-        member.replica.handle(member.now, ReplicaInput::Request(request));
+        member.handle(ReplicaInput::Request(request));
         member.run_until_idle();
     }
-    let is_limited = member.shared.tree().node("/zookeeper/limits/sasl:alice").is_some();
+    let is_limited = member.has_znode("/zookeeper/limits/sasl:alice");
     assert_eq!((HashedSessionIdentity::recorded(&member.shared, session), is_limited), (Some(identity), true));
 }
 
@@ -106,20 +98,17 @@ fn reserved_znodes_are_exempt_from_quotas_and_the_data_limit() {
 #[test]
 fn refused_multi_with_a_recursive_delete_reports_the_write() {
     let (mut member, session) = TestReplica::connected();
-    for path in ["/t", "/t/a", "/old"] {
-        member.call(session, OpCode::Create, &create(path, 0));
-    }
+    member.create_all(session, ["/t", "/t/a", "/old"], 0);
     member.replica.config.max_data_bytes = Some(1);
     let ops = vec![
         MultiOp::RemoveRecursive(RemoveRecursiveRequest { path: "/t".into(), limit: -1 }),
-        MultiOp::Create(OpCode::Create, create("/longer-than-the-subtree", 0)),
+        create_op("/longer-than-the-subtree"),
         MultiOp::Create(OpCode::CreateIfNotExists, create("/old", 0)),
     ];
-    let (_, body) = member.call(session, OpCode::Multi, &MultiRequest { ops });
-    let results = MultiResponse::from_bytes(&body).unwrap().results;
+    let results = member.multi(session, ops);
     let expected = [ErrorCode::Ok, ErrorCode::QuotaExceeded, ErrorCode::RuntimeInconsistency];
     assert_eq!(results, expected.map(|code| MultiResult::Error { err: code.code() }));
-    assert!(member.shared.tree().node("/t/a").is_some());
+    assert!(member.has_znode("/t/a"));
 }
 
 /// Regression test: the error was reported for the last operation other than a delete or a check, even if that
@@ -137,8 +126,7 @@ fn refused_multi_reports_the_operation_that_exceeded_the_limit() {
         let (mut member, session) = with_room(20);
         member.call(session, OpCode::Create, &create("/a", 0));
         let ops = sizes.into_iter().map(|bytes| MultiOp::SetData(set("/a", bytes))).collect();
-        let (_, body) = member.call(session, OpCode::Multi, &MultiRequest { ops });
-        let results = MultiResponse::from_bytes(&body).unwrap().results;
+        let results = member.multi(session, ops);
         assert_eq!(results, expected.map(|code| MultiResult::Error { err: code.code() }), "{sizes:?}");
     }
 }

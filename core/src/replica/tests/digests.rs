@@ -30,11 +30,8 @@ fn wrong_digests_from_the_leader_discard_no_tree() {
     let mut ensemble = ReplicaTestEnsemble::new();
     assert_eq!(commit_claims(&mut ensemble, 3, 7), 3);
     let follower = ensemble.follower();
-    assert_eq!(
-        ensemble.member(follower).shared.tree_status(),
-        TreeIntegrityStatus::Exact,
-        "a quorum has confirmed the tree"
-    );
+    let status = ensemble.member(follower).shared.tree_status();
+    assert_eq!(status, TreeIntegrityStatus::Exact, "a quorum has confirmed the tree");
     assert!(ensemble.connect(follower, CONN, 0).is_some());
 }
 
@@ -48,16 +45,17 @@ fn under_a_leader_that_cannot_compare_trees_only_lasting_mismatches_are_counted(
     assert!(ensemble.connect(1, CONN, 0).is_some());
 }
 
+/// Returns the configuration of member 1 with `readonlymode.enabled=true`.
+fn read_only_config() -> ReplicaConfig {
+    ReplicaConfig { read_only_mode_enabled: true, ..config(1) }
+}
+
 /// Starts a member with an empty tree, and with a log whose zxids start at the first one of epoch 1.
 fn recover(config: ReplicaConfig, payloads: Vec<Bytes>) -> Replica {
-    recover_with_window(config, payloads, 9)
+    recover_member(config, payloads, 9, false)
 }
 
-/// Like [`recover`], but keeps only the last `max_entries` transactions in memory.
-fn recover_with_window(config: ReplicaConfig, payloads: Vec<Bytes>, max_entries: usize) -> Replica {
-    recover_member(config, payloads, max_entries, false)
-}
-
+/// Like [`recover`], but keeps only the last `max_entries` transactions in memory, and sets `is_unconfirmed_copy`.
 fn recover_member(
     config: ReplicaConfig,
     payloads: Vec<Bytes>,
@@ -77,8 +75,7 @@ fn recover_member(
 #[test]
 fn tree_that_does_not_match_its_log_is_not_served_read_only() {
     for (digest, is_exact) in [(DataTree::new().digest().cast_signed(), true), (7, false)] {
-        let config = ReplicaConfig { read_only_mode_enabled: true, ..config(1) };
-        let mut replica = recover(config, vec![claim(Zxid::new(1, 1), digest)]);
+        let mut replica = recover(read_only_config(), vec![claim(Zxid::new(1, 1), digest)]);
         replica.handle(MonotonicAndWallTime { monotonic_ms: 10_000, wall_ms: 0 }, ReplicaInput::Tick);
         assert_eq!(replica.serves_read_only(), is_exact);
         assert!(replica.poll_timeout() > 10_000);
@@ -90,8 +87,7 @@ fn tree_that_does_not_match_its_log_is_not_served_read_only() {
 fn leader_snapshot_without_a_log_is_not_served_read_only() {
     let exact = claim(Zxid::new(1, 1), DataTree::new().digest().cast_signed());
     for (is_copy, payloads, serves) in [(true, vec![], false), (false, vec![], true), (true, vec![exact], true)] {
-        let config = ReplicaConfig { read_only_mode_enabled: true, ..config(1) };
-        let mut replica = recover_member(config, payloads, 9, is_copy);
+        let mut replica = recover_member(read_only_config(), payloads, 9, is_copy);
         replica.handle(MonotonicAndWallTime { monotonic_ms: 10_000, wall_ms: 0 }, ReplicaInput::Tick);
         assert_eq!(replica.serves_read_only(), serves);
     }
@@ -125,7 +121,7 @@ fn uncommitted_close_is_not_reported_as_an_expiry_in_read_only_mode() {
     let txn = Txn::CloseSession { paths: Some(Vec::new()) };
     let header = TxnHeader { client_id: 9, zxid: Zxid::new(1, 2), kind: txn.kind().code(), ..TxnHeader::default() };
     let log = vec![claim(Zxid::new(1, 1), 0), TxnRecord { header, txn, digest: None }.to_bytes()];
-    let mut replica = recover(ReplicaConfig { read_only_mode_enabled: true, ..config(1) }, log);
+    let mut replica = recover(read_only_config(), log);
     let now = MonotonicAndWallTime { monotonic_ms: 10_000, wall_ms: 0 };
     replica.handle(now, ReplicaInput::Tick);
     assert!(replica.serves_read_only());
@@ -143,7 +139,7 @@ fn uncommitted_close_is_not_reported_as_an_expiry_in_read_only_mode() {
 #[test]
 fn expiry_of_own_read_only_session_is_reported_after_a_restart_with_a_long_log() {
     let log = (1..=3).map(|counter| claim(Zxid::new(1, counter), DataTree::new().digest().cast_signed())).collect();
-    let mut replica = recover_with_window(ReplicaConfig { read_only_mode_enabled: true, ..config(1) }, log, 1);
+    let mut replica = recover_member(read_only_config(), log, 1, false);
     let mut connect = |monotonic_ms, conn, session_id| {
         let now = MonotonicAndWallTime { monotonic_ms, wall_ms: 0 };
         replica.handle(now, ReplicaInput::Tick);

@@ -5,7 +5,7 @@ use crate::replica::pipeline::tests::TestPipelineHost;
 use crate::replica::pipeline::{LazyTreeReadGuard, RequestPipeline};
 use crate::wire::proto::{RequestHeader, WatchableReadRequest};
 use crate::wire::quorum::{ForwardedRequest, PROBE_SESSION, SessionTouch, ZabPacket};
-use crate::zab::{InMemoryTxnLogTail, QuorumLinkId, ZabDiskWrite, ZabEpochState};
+use crate::zab::{InMemoryTxnLogTail, QuorumLinkId, ZabDiskWrite, ZabEpochState, ZabInput, ZabOutput};
 
 pub(super) struct ReplicaTestEnsemble {
     pub(super) members: BTreeMap<i64, TestReplica>,
@@ -19,8 +19,32 @@ pub(super) struct ReplicaTestEnsemble {
     /// Whether removed servers echo every election notification, as if they agreed with the vote.
     pub(super) echo_votes: bool,
     /// A member that receives nothing from the others, and the inputs that are withheld from it.
-    pub(super) lagging: Option<(i64, Vec<zab::ZabInput>)>,
+    pub(super) lagging: Option<(i64, Vec<ZabInput>)>,
     pub(super) now: MonotonicAndWallTime,
+}
+
+/// An ensemble with the default configuration, the ids of two members, and a session on `CONN`.
+pub(super) struct SessionFixture {
+    pub(super) ensemble: ReplicaTestEnsemble,
+    pub(super) leader: i64,
+    pub(super) follower: i64,
+    pub(super) session: i64,
+}
+
+/// Starts an ensemble and opens a session on its leader.
+pub(super) fn session_on_leader() -> SessionFixture {
+    session_on(ReplicaTestEnsemble::leader)
+}
+
+/// Starts an ensemble and opens a session on a follower.
+pub(super) fn session_on_follower() -> SessionFixture {
+    session_on(ReplicaTestEnsemble::follower)
+}
+
+fn session_on(pick_member: fn(&ReplicaTestEnsemble) -> i64) -> SessionFixture {
+    let mut ensemble = ReplicaTestEnsemble::new();
+    let session = ensemble.open_session(pick_member(&ensemble), CONN);
+    SessionFixture { leader: ensemble.leader(), follower: ensemble.follower(), ensemble, session }
 }
 
 impl ReplicaTestEnsemble {
@@ -41,11 +65,7 @@ impl ReplicaTestEnsemble {
     /// Like [`ReplicaTestEnsemble::with`], with `lines` appended to the member list.
     fn with_config_lines(lines: &str, change: impl Fn(&mut ReplicaConfig)) -> Self {
         let text = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n{lines}");
-        let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1_000 };
         let member = |id: i64| {
-            let recorded = RecordingReplyAndEventSink::default();
-            let shared =
-                Arc::new(SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(recorded.clone())));
             let mut config = config(u8::try_from(id).unwrap());
             change(&mut config);
             let parse_reconfig: fn(&Bytes) -> _ = decode_reconfig;
@@ -53,8 +73,8 @@ impl ReplicaTestEnsemble {
             let zab_config = zab::ZabConfig { parse_reconfig, ..zab::ZabConfig::new(id, text.parse().unwrap()) };
             let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 20_000, 4 << 20);
             let recovered = RecoveredZabState { epochs: ZabEpochState::default(), log, oldest_snapshot: Zxid::ZERO };
-            let replica = Replica::new_member(config, zab_config, recovered, Arc::clone(&shared), now);
-            (id, TestReplica { replica: replica.unwrap(), shared, recorded, now, xid: 0 })
+            let create_replica = |shared| Replica::new_member(config, zab_config, recovered, shared, START).unwrap();
+            (id, TestReplica::start(DataTree::new(), create_replica))
         };
         let members = [1, 2, 3].map(member).into();
         let mut ensemble = ReplicaTestEnsemble {
@@ -65,47 +85,72 @@ impl ReplicaTestEnsemble {
             drop_probe_answers: false,
             echo_votes: false,
             lagging: None,
-            now,
+            now: START,
         };
         for id in [1, 2, 3] {
             for peer in [1, 2, 3].into_iter().filter(|peer| *peer != id) {
-                ensemble.zab_input(id, zab::ZabInput::ElectionLinkUp { peer });
+                ensemble.zab_input(id, ZabInput::ElectionLinkUp { peer });
             }
         }
         ensemble.run_until_idle();
-        for _ in 0..50 {
-            ensemble.advance(100);
-        }
+        ensemble.advance_in_steps(50, 100);
         ensemble
     }
 
     pub(super) fn input(&mut self, id: i64, input: ReplicaInput) {
-        let now = self.now;
         if let Some(member) = self.members.get_mut(&id) {
-            member.now = now;
-            member.replica.handle(now, input);
+            member.now = self.now;
+            member.handle(input);
         }
     }
 
-    pub(super) fn zab_input(&mut self, id: i64, input: zab::ZabInput) {
+    /// Delivers `input` to member `id` and runs the ensemble until it is idle.
+    pub(super) fn process(&mut self, id: i64, input: ReplicaInput) {
+        self.input(id, input);
+        self.run_until_idle();
+    }
+
+    /// Reports to member `id` that the client of `session` is active now.
+    pub(super) fn touch(&mut self, id: i64, session: i64) {
+        self.input(id, ReplicaInput::Touched(vec![(session, self.now.monotonic_ms)]));
+    }
+
+    pub(super) fn zab_input(&mut self, id: i64, input: ZabInput) {
         match &mut self.lagging {
             Some((lagging, withheld)) if *lagging == id => withheld.push(input),
             _ => self.input(id, ReplicaInput::Zab(input)),
         }
     }
 
-    pub(super) fn advance(&mut self, ms: u64) {
-        self.now.monotonic_ms += ms;
-        let due: Vec<i64> = self
-            .members
-            .iter()
-            .filter(|(_, member)| member.replica.poll_timeout() <= self.now.monotonic_ms)
-            .map(|(id, _)| *id)
-            .collect();
-        for id in due {
-            self.input(id, ReplicaInput::Tick);
+    /// Delivers the inputs that were withheld from the lagging member, and runs the ensemble until it is idle.
+    pub(super) fn end_lag(&mut self) {
+        let (id, withheld) = self.lagging.take().unwrap();
+        for input in withheld {
+            self.zab_input(id, input);
         }
         self.run_until_idle();
+    }
+
+    pub(super) fn advance(&mut self, ms: u64) {
+        self.now.monotonic_ms += ms;
+        for member in self.members.values_mut().filter(|it| it.replica.poll_timeout() <= self.now.monotonic_ms) {
+            member.now = self.now;
+            member.handle(ReplicaInput::Tick);
+        }
+        self.run_until_idle();
+    }
+
+    /// Advances the clock `steps` times by `step_ms`.
+    pub(super) fn advance_in_steps(&mut self, steps: usize, step_ms: u64) {
+        (0..steps).for_each(|_| self.advance(step_ms));
+    }
+
+    /// Like [`ReplicaTestEnsemble::advance_in_steps`], but touches `session` on member `id` before each step.
+    pub(super) fn advance_while_active(&mut self, id: i64, session: i64, steps: usize, step_ms: u64) {
+        for _ in 0..steps {
+            self.touch(id, session);
+            self.advance(step_ms);
+        }
     }
 
     /// Performs the members' outputs until all of them are idle.
@@ -127,49 +172,50 @@ impl ReplicaTestEnsemble {
     }
 
     fn perform(&mut self, id: i64, output: ReplicaOutput) {
-        let other = |links: &BTreeMap<QuorumLinkId, (i64, i64)>, link: QuorumLinkId| {
-            links.get(&link).map(|(learner, leader)| if id == *learner { *leader } else { *learner })
-        };
         match output {
             ReplicaOutput::Persist { seq, write } => {
                 let plain = !matches!(write, ZabDiskWrite::Truncate { .. } | ZabDiskWrite::InstallSnapshot { .. });
                 assert!(plain, "unexpected TRUNC or SNAP: members start empty and never lag");
                 self.input(id, ReplicaInput::Persisted { through: seq });
             }
-            ReplicaOutput::Zab(zab::ZabOutput::Notify { to, notification })
-                if self.echo_votes && !self.members.contains_key(&to) =>
-            {
-                self.zab_input(id, zab::ZabInput::Notification { from: to, notification });
+            ReplicaOutput::Zab(output) => self.perform_zab(id, output),
+            other => self.outputs.push((id, other)),
+        }
+    }
+
+    /// Performs a Zab output of member `id` as the network would.
+    fn perform_zab(&mut self, id: i64, output: ZabOutput) {
+        let other_end =
+            |link| self.links.get(&link).map(|&(learner, leader)| if id == learner { leader } else { learner });
+        match output {
+            ZabOutput::Notify { to, notification } if self.echo_votes && !self.members.contains_key(&to) => {
+                self.zab_input(id, ZabInput::Notification { from: to, notification });
             }
-            ReplicaOutput::Zab(zab::ZabOutput::Notify { to, notification }) => {
-                self.zab_input(to, zab::ZabInput::Notification { from: id, notification });
+            ZabOutput::Notify { to, notification } => {
+                self.zab_input(to, ZabInput::Notification { from: id, notification });
             }
-            ReplicaOutput::Zab(zab::ZabOutput::Connect { leader }) if self.members.contains_key(&leader) => {
+            ZabOutput::Connect { leader } if self.members.contains_key(&leader) => {
                 let link = self.links.len() as QuorumLinkId + 1;
                 self.links.insert(link, (id, leader));
-                self.zab_input(leader, zab::ZabInput::Accepted { link });
-                self.zab_input(id, zab::ZabInput::Connected { link, leader });
+                self.zab_input(leader, ZabInput::Accepted { link });
+                self.zab_input(id, ZabInput::Connected { link, leader });
             }
-            ReplicaOutput::Zab(zab::ZabOutput::Connect { leader }) => {
-                self.zab_input(id, zab::ZabInput::ConnectFailed { leader });
-            }
-            ReplicaOutput::Zab(zab::ZabOutput::Send { packet: ZabPacket::Commit { .. }, .. }) if self.drop_commits => {}
-            ReplicaOutput::Zab(zab::ZabOutput::Send {
-                packet: ZabPacket::Revalidated { session: PROBE_SESSION, .. },
-                ..
-            }) if self.drop_probe_answers => {}
-            ReplicaOutput::Zab(zab::ZabOutput::Send { link, packet }) => {
-                if let Some(to) = other(&self.links, link) {
-                    self.zab_input(to, zab::ZabInput::Packet { link, packet });
+            ZabOutput::Connect { leader } => self.zab_input(id, ZabInput::ConnectFailed { leader }),
+            ZabOutput::Send { packet: ZabPacket::Commit { .. }, .. } if self.drop_commits => {}
+            ZabOutput::Send { packet: ZabPacket::Revalidated { session: PROBE_SESSION, .. }, .. }
+                if self.drop_probe_answers => {}
+            ZabOutput::Send { link, packet } => {
+                if let Some(to) = other_end(link) {
+                    self.zab_input(to, ZabInput::Packet { link, packet });
                 }
             }
-            ReplicaOutput::Zab(zab::ZabOutput::Flush { link }) => self.zab_input(id, zab::ZabInput::Flushed { link }),
-            ReplicaOutput::Zab(zab::ZabOutput::Disconnect { link }) => {
-                if let Some(to) = other(&self.links, link) {
-                    self.zab_input(to, zab::ZabInput::LinkClosed { link });
+            ZabOutput::Flush { link } => self.zab_input(id, ZabInput::Flushed { link }),
+            ZabOutput::Disconnect { link } => {
+                if let Some(to) = other_end(link) {
+                    self.zab_input(to, ZabInput::LinkClosed { link });
                 }
             }
-            other => self.outputs.push((id, other)),
+            other => self.outputs.push((id, ReplicaOutput::Zab(other))),
         }
     }
 
@@ -178,20 +224,18 @@ impl ReplicaTestEnsemble {
         self.members.remove(&killed);
         for (link, _) in self.links.clone() {
             for id in [1, 2, 3] {
-                self.zab_input(id, zab::ZabInput::LinkClosed { link });
+                self.zab_input(id, ZabInput::LinkClosed { link });
             }
         }
         for id in [1, 2, 3] {
-            self.zab_input(id, zab::ZabInput::ElectionLinkDown { peer: killed });
+            self.zab_input(id, ZabInput::ElectionLinkDown { peer: killed });
         }
         self.run_until_idle();
     }
 
     /// Advances time far enough for an election to finish, but not for sessions to expire.
     pub(super) fn wait_for_election(&mut self) {
-        for _ in 0..20 {
-            self.advance(100);
-        }
+        self.advance_in_steps(20, 100);
     }
 
     pub(super) fn member(&mut self, id: i64) -> &mut TestReplica {
@@ -213,6 +257,17 @@ impl ReplicaTestEnsemble {
         *self.members.iter().find(|(_, member)| follows(member)).unwrap().0
     }
 
+    /// Opens a session on member `id` and returns the session id.
+    pub(super) fn open_session(&mut self, id: i64, conn: ConnId) -> i64 {
+        self.connect(id, conn, 0).unwrap().session_id
+    }
+
+    /// Resumes `session` on member `id`, and asserts that the member accepts it.
+    #[track_caller]
+    pub(super) fn resume(&mut self, id: i64, conn: ConnId, session: i64) {
+        assert_eq!(self.connect(id, conn, session).unwrap().session_id, session);
+    }
+
     pub(super) fn connect(&mut self, id: i64, conn: ConnId, session_id: i64) -> Option<ConnectResponse> {
         self.connect_as(id, conn, session_id, None)
     }
@@ -224,11 +279,8 @@ impl ReplicaTestEnsemble {
         session_id: i64,
         read_only: Option<bool>,
     ) -> Option<ConnectResponse> {
-        let password = Some(Bytes::copy_from_slice(&crate::state::session::password(session_id)));
-        let request =
-            ConnectRequest { timeout_ms: 4_000, session_id, password, read_only, ..ConnectRequest::default() };
-        self.input(id, ReplicaInput::Connect { conn, request });
-        self.run_until_idle();
+        let request = ConnectRequest { timeout_ms: 4_000, read_only, ..resume_request(session_id) };
+        self.process(id, ReplicaInput::Connect { conn, request });
         self.outputs.iter().rev().find_map(|(of, output)| match output {
             ReplicaOutput::Connected { conn: to, response } if (*of, *to) == (id, conn) => Some(response.clone()),
             _ => None,
@@ -252,9 +304,7 @@ impl ReplicaTestEnsemble {
 
 #[test]
 fn a_write_through_a_follower_is_applied_everywhere_and_answered_once_in_order() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let follower = ensemble.follower();
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, follower, session, .. } = session_on_follower();
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
@@ -262,7 +312,7 @@ fn a_write_through_a_follower_is_applied_everywhere_and_answered_once_in_order()
     member.send(CONN, session, OpCode::Create, &create("/b", 1));
     ensemble.run_until_idle();
     assert_eq!(ensemble.reply_codes(follower), [0, ErrorCode::NodeExists.code(), 0, 0]);
-    assert!(ensemble.members.values().all(|member| member.shared.tree().node("/b").is_some()));
+    assert!(ensemble.members.values().all(|member| member.has_znode("/b")));
     ensemble.assert_same_digest();
 }
 
@@ -272,11 +322,8 @@ fn a_write_through_a_follower_is_applied_everywhere_and_answered_once_in_order()
 fn a_multi_is_answered_alike_by_leader_and_follower() {
     let mut ensemble = ReplicaTestEnsemble::new();
     let results = [(ensemble.leader(), "/a"), (ensemble.follower(), "/b")].map(|(id, path)| {
-        let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
-        let ops = vec![
-            MultiOp::Create(OpCode::Create2, create(path, 0)),
-            MultiOp::Create(OpCode::Create, create(&format!("{path}/c"), 0)),
-        ];
+        let session = ensemble.open_session(id, CONN);
+        let ops = vec![MultiOp::Create(OpCode::Create2, create(path, 0)), create_op(&format!("{path}/c"))];
         ensemble.call(id, CONN, session, OpCode::Multi, &MultiRequest { ops });
         let (_, body) = split(&ensemble.members[&id].replies().first().unwrap().frame);
         let results = MultiResponse::from_bytes(&body).unwrap().results;
@@ -287,16 +334,14 @@ fn a_multi_is_answered_alike_by_leader_and_follower() {
 
 #[test]
 fn resuming_a_session_elsewhere_closes_its_old_connection() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
-    assert_eq!(ensemble.connect(follower, CONN, session).unwrap().session_id, session);
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_leader();
+    ensemble.resume(follower, CONN, session);
     assert!(ensemble.was_closed(leader, CONN));
-    assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
+    ensemble.resume(leader, 8, session);
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
     assert!(ensemble.was_closed(follower, CONN), "the session has moved");
     assert!(ensemble.reply_codes(follower).is_empty());
-    assert!(ensemble.members[&leader].shared.tree().node("/a").is_none());
+    assert!(!ensemble.members[&leader].has_znode("/a"));
     ensemble.assert_same_digest();
 }
 
@@ -304,15 +349,12 @@ fn resuming_a_session_elsewhere_closes_its_old_connection() {
 /// as the session lived. It counted towards `maxClientCnxns`, and kept its watches.
 #[test]
 fn follower_closes_the_silent_connection_of_a_session_that_has_moved() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let moved = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    let active = ensemble.connect(follower, CONN + 1, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, follower, session: moved } = session_on_follower();
+    let active = ensemble.open_session(follower, CONN + 1);
     ensemble.connect(leader, CONN + 2, moved).unwrap();
     for _ in 0..300 {
-        let now_ms = ensemble.now.monotonic_ms;
-        ensemble.input(leader, ReplicaInput::Touched(vec![(moved, now_ms)]));
-        ensemble.input(follower, ReplicaInput::Touched(vec![(active, now_ms)]));
+        ensemble.touch(leader, moved);
+        ensemble.touch(follower, active);
         ensemble.advance(500);
     }
     assert!(!ensemble.was_closed(leader, CONN + 2) && !ensemble.was_closed(follower, CONN + 1));
@@ -326,16 +368,12 @@ fn late_touch_from_a_follower_does_not_restore_the_previous_timeout() {
     let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let ConnectResponse { session_id, password, .. } = ensemble.connect(follower, CONN, 0).unwrap();
-    let ping = |ensemble: &mut ReplicaTestEnsemble, id| {
-        let at_ms = ensemble.now.monotonic_ms;
-        ensemble.input(id, ReplicaInput::Touched(vec![(session_id, at_ms)]));
-    };
-    ping(&mut ensemble, follower);
+    ensemble.touch(follower, session_id);
     let request = ConnectRequest { timeout_ms: 20_000, session_id, password, ..ConnectRequest::default() };
     ensemble.input(leader, ReplicaInput::Connect { conn: 8, request });
-    (0..100).for_each(|_| ensemble.advance(100));
-    ping(&mut ensemble, leader);
-    (0..199).for_each(|_| ensemble.advance(100));
+    ensemble.advance_in_steps(100, 100);
+    ensemble.touch(leader, session_id);
+    ensemble.advance_in_steps(199, 100);
     assert!(ensemble.member(leader).shared.has_session(session_id));
 }
 
@@ -347,14 +385,13 @@ fn resume_with_a_shorter_timeout_keeps_the_current_deadline() {
         let mut ensemble = ReplicaTestEnsemble::new();
         let (leader, follower) = (ensemble.leader(), ensemble.follower());
         let request = ConnectRequest { timeout_ms: 20_000, ..ConnectRequest::default() };
-        ensemble.input(leader, ReplicaInput::Connect { conn: CONN, request });
-        ensemble.run_until_idle();
+        ensemble.process(leader, ReplicaInput::Connect { conn: CONN, request });
         let (session, _) = ensemble.member(leader).shared.sessions().into_iter().next().unwrap();
         let resumed = ensemble.connect(if is_on_leader { leader } else { follower }, CONN + 1, session).unwrap();
         assert_eq!(resumed.timeout_ms, 4_000);
-        (0..199).for_each(|_| ensemble.advance(100));
+        ensemble.advance_in_steps(199, 100);
         assert!(ensemble.member(leader).shared.has_session(session), "on the leader: {is_on_leader}");
-        (0..50).for_each(|_| ensemble.advance(100));
+        ensemble.advance_in_steps(50, 100);
         assert!(!ensemble.member(leader).shared.has_session(session));
     }
 }
@@ -363,15 +400,12 @@ fn resume_with_a_shorter_timeout_keeps_the_current_deadline() {
 /// The leader expired sessions whose pings that learner was still answering.
 #[test]
 fn lagging_learner_reports_active_sessions_without_a_ping() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
     ensemble.lagging = Some((follower, Vec::new()));
     // Twice the session timeout, but less than `syncLimit`.
     for _ in 0..80 {
         ensemble.advance(100);
-        let now_ms = ensemble.now.monotonic_ms;
-        ensemble.input(follower, ReplicaInput::Touched(vec![(session, now_ms)]));
+        ensemble.touch(follower, session);
     }
     assert!(!ensemble.was_closed(follower, CONN));
     assert!(ensemble.member(leader).shared.has_session(session));
@@ -380,10 +414,8 @@ fn lagging_learner_reports_active_sessions_without_a_ping() {
 /// Regression test: an overloaded leader takes no packets, but it expired sessions that the waiting packets reported.
 #[test]
 fn overloaded_leader_defers_session_expiry() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let holder = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    let writer = ensemble.connect(follower, CONN + 1, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, follower, session: holder } = session_on_follower();
+    let writer = ensemble.open_session(follower, CONN + 1);
     ensemble.lagging = Some((leader, Vec::new()));
     for _ in 0..10_001 {
         ensemble.member(follower).send(CONN + 1, writer, OpCode::Create, &create("/a", 0));
@@ -408,13 +440,11 @@ fn overloaded_leader_defers_session_expiry() {
 /// although their pings were answered.
 #[test]
 fn learner_reports_any_number_of_active_sessions() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let follower = ensemble.follower();
-    let last = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    (0..25).for_each(|_| ensemble.advance(100));
+    let SessionFixture { mut ensemble, follower, session: last, .. } = session_on_follower();
+    ensemble.advance_in_steps(25, 100);
     let touches = (1..=100_000).chain([last]).map(|session| SessionTouch { session, timeout_ms: 4_000 });
-    ensemble.zab_input(follower, zab::ZabInput::Touched(touches.collect()));
-    (0..39).for_each(|_| ensemble.advance(100));
+    ensemble.zab_input(follower, ZabInput::Touched(touches.collect()));
+    ensemble.advance_in_steps(39, 100);
     assert!(ensemble.member(follower).shared.has_session(last));
 }
 
@@ -454,19 +484,13 @@ fn reads_of_a_resumed_session_wait_for_its_pending_write() {
 fn session_that_ended_during_its_revalidation_is_not_resumed() {
     let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let opened = ensemble.connect(leader, 1, 0).unwrap();
-    let session = opened.session_id;
+    let ConnectResponse { session_id: session, password, .. } = ensemble.connect(leader, 1, 0).unwrap();
     ensemble.call(leader, 1, session, OpCode::CloseSession, &PathOnlyMessage::default());
-    let request = ConnectRequest {
-        timeout_ms: 4_000,
-        session_id: session,
-        password: opened.password,
-        ..ConnectRequest::default()
-    };
+    let request = ConnectRequest { timeout_ms: 4_000, session_id: session, password, ..ConnectRequest::default() };
     ensemble.input(follower, ReplicaInput::Connect { conn: 2, request });
     let (&link, _) = ensemble.links.iter().rfind(|(_, ends)| **ends == (follower, leader)).unwrap();
     let packet = ZabPacket::Revalidated { session, valid: true };
-    ensemble.zab_input(follower, zab::ZabInput::Packet { link, packet });
+    ensemble.zab_input(follower, ZabInput::Packet { link, packet });
     ensemble.run_until_idle();
     assert!(ensemble.was_closed(follower, 2));
     assert!(!ensemble.outputs.iter().any(|(_, output)| matches!(output, ReplicaOutput::Connected { conn: 2, .. })));
@@ -479,11 +503,11 @@ fn session_that_ended_during_its_revalidation_is_not_resumed() {
 fn second_resume_on_a_lagging_follower_waits_for_its_own_revalidation() {
     let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(leader, 1, 0).unwrap().session_id;
+    let session = ensemble.open_session(leader, 1);
     ensemble.lagging = Some((follower, Vec::new()));
     assert_eq!(ensemble.connect(follower, 2, session), None);
     ensemble.input(follower, ReplicaInput::Disconnected { conn: 2 });
-    assert_eq!(ensemble.connect(leader, 3, session).unwrap().session_id, session);
+    ensemble.resume(leader, 3, session);
     ensemble.call(leader, 3, session, OpCode::Create, &create("/a", 0));
     assert_eq!(ensemble.connect(follower, 4, session), None);
     let (_, withheld) = ensemble.lagging.take().unwrap();
@@ -493,7 +517,7 @@ fn second_resume_on_a_lagging_follower_waits_for_its_own_revalidation() {
         ensemble.member(follower).replica.local_owner(session) == Some(4)
     });
     assert!(is_resumed);
-    assert!(ensemble.member(follower).shared.tree().node("/a").is_some(), "the session's write should be visible");
+    assert!(ensemble.member(follower).has_znode("/a"), "the session's write should be visible");
 }
 
 /// Regression test: a follower whose weight made it a quorum by itself served reads however late its COMMITs arrived.
@@ -511,21 +535,13 @@ fn heavy_member_has_a_staleness_limit_unless_it_leads() {
 
 #[test]
 fn leader_expires_an_idle_session_on_a_follower() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let follower = ensemble.follower();
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, follower, session, .. } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
-    for _ in 0..40 {
-        let at_ms = ensemble.now.monotonic_ms;
-        ensemble.input(follower, ReplicaInput::Touched(vec![(session, at_ms)]));
-        ensemble.advance(500);
-    }
+    ensemble.advance_while_active(follower, session, 40, 500);
     assert!(!ensemble.was_closed(follower, CONN), "an active session must not expire");
-    for _ in 0..40 {
-        ensemble.advance(500);
-    }
+    ensemble.advance_in_steps(40, 500);
     assert!(ensemble.was_closed(follower, CONN));
-    assert!(ensemble.members.values().all(|member| member.shared.tree().node("/e").is_none()));
+    assert!(ensemble.members.values().all(|member| !member.has_znode("/e")));
     ensemble.assert_same_digest();
 }
 
@@ -533,31 +549,26 @@ fn leader_expires_an_idle_session_on_a_follower() {
 /// expired up to a ping interval before the deadline that the client had computed from the reply.
 #[test]
 fn learner_reports_the_last_activity_of_a_closed_connection() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let follower = ensemble.follower();
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    (0..25).for_each(|_| ensemble.advance(100));
-    let ping_ms = ensemble.now.monotonic_ms;
+    let SessionFixture { mut ensemble, follower, session, .. } = session_on_follower();
+    ensemble.advance_in_steps(25, 100);
     ensemble.input(follower, ReplicaInput::Disconnected { conn: CONN });
-    ensemble.input(follower, ReplicaInput::Touched(vec![(session, ping_ms)]));
-    (0..39).for_each(|_| ensemble.advance(100));
+    ensemble.touch(follower, session);
+    ensemble.advance_in_steps(39, 100);
     assert!(ensemble.member(follower).shared.has_session(session), "the session timeout is 4 s");
-    (0..50).for_each(|_| ensemble.advance(100));
+    ensemble.advance_in_steps(50, 100);
     assert!(!ensemble.member(follower).shared.has_session(session));
 }
 
 #[test]
 fn without_its_leader_a_member_closes_its_connections_and_sessions_survive() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
     ensemble.kill(leader);
     assert!(ensemble.was_closed(follower, CONN));
     ensemble.wait_for_election();
     let next = ensemble.leader();
-    assert_eq!(ensemble.connect(next, 9, session).unwrap().session_id, session);
-    assert!(ensemble.members[&next].shared.tree().node("/e").is_some());
+    ensemble.resume(next, 9, session);
+    assert!(ensemble.members[&next].has_znode("/e"));
     ensemble.assert_same_digest();
 }
 
@@ -565,17 +576,15 @@ fn without_its_leader_a_member_closes_its_connections_and_sessions_survive() {
 /// had wrong digests.
 #[test]
 fn new_leader_computes_digests_after_its_initial_commits() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let leader = ensemble.leader();
-    let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, session, .. } = session_on_leader();
     ensemble.drop_commits = true;
     ensemble.call(leader, CONN, session, OpCode::Create, &create("/a", 0));
     ensemble.kill(leader);
     ensemble.drop_commits = false;
     ensemble.wait_for_election();
     let next = ensemble.leader();
-    assert!(ensemble.members[&next].shared.tree().node("/a").is_some());
-    let session = ensemble.connect(next, 9, 0).unwrap().session_id;
+    assert!(ensemble.members[&next].has_znode("/a"));
+    let session = ensemble.open_session(next, 9);
     ensemble.call(next, 9, session, OpCode::Create, &create("/b", 0));
     assert_eq!(ensemble.reply_codes(next), [0]);
     for member in ensemble.members.values() {
@@ -586,9 +595,7 @@ fn new_leader_computes_digests_after_its_initial_commits() {
 /// Regression test: the error for a malformed sync overtook the replies to earlier writes.
 #[test]
 fn malformed_sync_waits_for_earlier_writes() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let follower = ensemble.follower();
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, follower, session, .. } = session_on_follower();
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::Sync, &7);
@@ -600,9 +607,7 @@ fn malformed_sync_waits_for_earlier_writes() {
 /// Regression test: malformed requests were forwarded to the leader, which may be a ZooKeeper server.
 #[test]
 fn follower_rejects_malformed_requests_locally_and_in_order() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let follower = ensemble.follower();
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
     let before = ensemble.member(follower).shared.tree().last_zxid();
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
@@ -614,7 +619,6 @@ fn follower_rejects_malformed_requests_locally_and_in_order() {
     ensemble.run_until_idle();
     let (malformed, bad_arguments) = (ErrorCode::MarshallingError.code(), ErrorCode::BadArguments.code());
     assert_eq!(ensemble.reply_codes(follower), [0, malformed, malformed, malformed, malformed, bad_arguments, 0]);
-    let leader = ensemble.leader();
     let after = ensemble.member(leader).shared.tree().last_zxid();
     assert_eq!(after.0 - before.0, 2, "malformed requests must not consume a zxid");
 }
@@ -623,24 +627,20 @@ fn follower_rejects_malformed_requests_locally_and_in_order() {
 /// had also been lost.
 #[test]
 fn write_from_an_old_connection_is_rejected_after_the_new_one_is_lost() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    ensemble.resume(leader, 8, session);
     ensemble.input(leader, ReplicaInput::Disconnected { conn: 8 });
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
     assert!(ensemble.was_closed(follower, CONN), "the session has moved");
-    assert!(ensemble.members[&leader].shared.tree().node("/a").is_none());
-    assert_eq!(ensemble.connect(follower, 9, session).unwrap().session_id, session);
+    assert!(!ensemble.members[&leader].has_znode("/a"));
+    ensemble.resume(follower, 9, session);
     ensemble.call(follower, 9, session, OpCode::Create, &create("/a", 0));
-    assert!(ensemble.members[&leader].shared.tree().node("/a").is_some());
+    assert!(ensemble.members[&leader].has_znode("/a"));
 }
 
 #[test]
 fn undecodable_commit_is_fatal() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let leader = ensemble.leader();
-    let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, session, .. } = session_on_leader();
     ensemble.member(leader).send(CONN, session, OpCode::Create, &create("/a", 0));
     let member = ensemble.member(leader);
     member.replica.peer.propose(member.now.monotonic_ms, &Bytes::from_static(b"nonsense")).unwrap();
@@ -658,23 +658,19 @@ fn undecodable_commit_is_fatal() {
 
 #[test]
 fn forwarded_delete_container_is_rejected() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::CreateContainer, &create("/c", 4));
     let (op, body) = (OpCode::DeleteContainer.code(), PathOnlyMessage { path: "/c".into() }.to_bytes());
     let request = ForwardedRequest { session, cxid: 9, op, body, ids: Some(Vec::new()) };
-    ensemble.zab_input(follower, zab::ZabInput::Forward(request));
+    ensemble.zab_input(follower, ZabInput::Forward(request));
     ensemble.run_until_idle();
-    assert!(ensemble.members[&leader].shared.tree().node("/c").is_some());
+    assert!(ensemble.members[&leader].has_znode("/c"));
     ensemble.assert_same_digest();
 }
 
 #[test]
 fn a_new_leader_removes_the_ephemerals_of_sessions_that_are_gone() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
     // Simulate a fuzzy snapshot that was written while the session was closing.
     for member in ensemble.members.values() {
@@ -682,7 +678,7 @@ fn a_new_leader_removes_the_ephemerals_of_sessions_that_are_gone() {
     }
     ensemble.kill(leader);
     ensemble.wait_for_election();
-    assert!(ensemble.members.values().all(|member| member.shared.tree().node("/e").is_none()));
+    assert!(ensemble.members.values().all(|member| !member.has_znode("/e")));
     ensemble.assert_same_digest();
 }
 
@@ -692,21 +688,19 @@ fn non_serving_leader_rejects_clients_but_handles_forwarded_writes() {
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     assert_eq!(ensemble.connect(leader, CONN, 0), None);
     assert!(ensemble.was_closed(leader, CONN));
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let session = ensemble.open_session(follower, CONN);
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
-    assert!(ensemble.members[&leader].shared.tree().node("/a").is_some());
+    assert!(ensemble.members[&leader].has_znode("/a"));
 }
 
 /// Regression test (simulation seed 201041): a resigning leader dropped new writes but still answered the syncs that
 /// followed them.
 #[test]
 fn requests_after_a_dropped_write_are_not_answered() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let leader = ensemble.leader();
-    let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, session, .. } = session_on_leader();
     let member = ensemble.member(leader);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
-    member.replica.handle(member.now, ReplicaInput::Zab(zab::ZabInput::Resign));
+    member.handle(ReplicaInput::Zab(ZabInput::Resign));
     member.send(CONN, session, OpCode::Create, &create("/b", 0));
     member.send(CONN, session, OpCode::Sync, &PathOnlyMessage { path: "/b".into() });
     ensemble.run_until_idle();
@@ -716,22 +710,20 @@ fn requests_after_a_dropped_write_are_not_answered() {
 
 #[test]
 fn a_snapshot_is_taken_before_anything_later_is_applied() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let leader = ensemble.leader();
-    let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, session, .. } = session_on_leader();
     let member = ensemble.member(leader);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     let zxid = member.replica.last_proposed();
     let Some(proposal) = member.replica.leading.proposals.back() else { panic!("nothing is proposed") };
     let payload = proposal.record.to_bytes();
     let before = member.shared.tree().last_zxid();
-    member.replica.backlog.push(zab::ZabOutput::SendSnapshot { link: 1, zxid: before });
-    member.replica.backlog.push(zab::ZabOutput::Committed { zxid, payload });
-    member.replica.handle(member.now, ReplicaInput::Touched(Vec::new()));
+    member.replica.backlog.push(ZabOutput::SendSnapshot { link: 1, zxid: before });
+    member.replica.backlog.push(ZabOutput::Committed { zxid, payload });
+    member.handle(ReplicaInput::Touched(Vec::new()));
     loop {
         let output = member.replica.poll_output().unwrap();
         assert_eq!(member.shared.tree().last_zxid(), before);
-        if matches!(output, ReplicaOutput::Zab(zab::ZabOutput::SendSnapshot { .. })) {
+        if matches!(output, ReplicaOutput::Zab(ZabOutput::SendSnapshot { .. })) {
             break;
         }
     }
@@ -741,10 +733,8 @@ fn a_snapshot_is_taken_before_anything_later_is_applied() {
 
 #[test]
 fn revalidation_reply_waits_for_earlier_proposals() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    let own = ensemble.connect(leader, 2, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    let own = ensemble.open_session(leader, 2);
     let link = *ensemble.links.iter().find(|(_, ends)| **ends == (follower, leader)).unwrap().0;
     let member = ensemble.member(leader);
     member.send(2, own, OpCode::Create, &create("/a", 0));
@@ -758,9 +748,7 @@ fn revalidation_reply_waits_for_earlier_proposals() {
 /// read was still answered.
 #[test]
 fn connection_of_an_expired_session_gets_no_more_replies() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
     let ends_ms = ensemble.members[&leader].replica.session_buckets()[0].0;
     while ensemble.now.monotonic_ms + 100 < ends_ms {
         ensemble.advance(100);
@@ -784,10 +772,8 @@ fn connection_of_an_expired_session_gets_no_more_replies() {
 /// both results arrived together.
 #[test]
 fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    ensemble.resume(leader, 8, session);
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::Sync, &PathOnlyMessage { path: "/a".into() });
@@ -800,9 +786,7 @@ fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
 #[test]
 fn writes_through_other_members_count_as_load() {
     use crate::replica::fairness::{FairnessDelayDecision, InflightWriteCostBudget};
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_leader();
     let admit = |member: &TestReplica| {
         let mut window = InflightWriteCostBudget::default();
         window.add(1, 0);
@@ -822,27 +806,24 @@ fn failed_recursive_delete_pauses_the_next_huge_request() {
         let mut ensemble = ReplicaTestEnsemble::new();
         let leader = ensemble.leader();
         let id = if is_on_leader { leader } else { ensemble.follower() };
-        let [filler, polite] = [1, 2].map(|conn| ensemble.connect(leader, CONN + conn, 0).unwrap().session_id);
-        let greedy = ensemble.connect(id, CONN, 0).unwrap().session_id;
+        let [filler, polite] = [1, 2].map(|conn| ensemble.open_session(leader, CONN + conn));
+        let greedy = ensemble.open_session(id, CONN);
         let paths = std::iter::once("/d".to_owned()).chain((0..5_000).map(|number| format!("/d/{number}")));
-        let ops = paths.map(|path| MultiOp::Create(OpCode::Create, create(&path, 0))).collect();
+        let ops = paths.map(|path| create_op(&path)).collect();
         ensemble.call(leader, CONN + 1, filler, OpCode::Multi, &MultiRequest { ops });
         let remove = MultiOp::RemoveRecursive(RemoveRecursiveRequest { path: "/d".into(), limit });
-        let check = MultiOp::Check(PathVersionRequest { path: "/missing".into(), version: -1 });
+        let check = MultiOp::Check(any_version("/missing"));
         let multi = MultiRequest { ops: vec![remove, check] };
         (0..3).for_each(|_| ensemble.call(id, CONN, greedy, OpCode::Multi, &multi));
         ensemble.call(leader, CONN + 2, polite, OpCode::Create, &create("/a", 0));
         let member = &ensemble.members[&id];
-        assert!(member.shared.tree().node("/a").is_some());
+        assert!(member.has_znode("/a"));
         assert_eq!(member.shared.tree().node("/d").unwrap().child_count(), 5_000);
         let (cost, now_ms) =
             (InflightWriteCostBudget::min_cost(OpCode::Multi, &multi.to_bytes()), member.replica.now.monotonic_ms);
         let admission = InflightWriteCostBudget::default().admit(member.shared.load(), greedy, cost, now_ms);
-        assert_eq!(
-            matches!(admission, FairnessDelayDecision::At(_)),
-            is_paused,
-            "{is_on_leader} {limit}: {admission:?}"
-        );
+        let has_pause = matches!(admission, FairnessDelayDecision::At(_));
+        assert_eq!(has_pause, is_paused, "{is_on_leader} {limit}: {admission:?}");
     }
 }
 
@@ -851,13 +832,12 @@ fn failed_recursive_delete_pauses_the_next_huge_request() {
 fn follower_rejects_a_multi_that_outgrows_the_limit_when_encoded_again() {
     let mut ensemble = ReplicaTestEnsemble::with(|config| config.max_txn_bytes = 400);
     let follower = ensemble.follower();
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let session = ensemble.open_session(follower, CONN);
     for (length, expected) in [(10, ErrorCode::Ok), (100, ErrorCode::MarshallingError)] {
         let ops = vec![MultiOp::Delete(PathVersionRequest { path: "~".repeat(length), version: -1 })];
         let body = MultiRequest { ops }.to_bytes().iter().map(|&byte| if byte == b'~' { 0xff } else { byte }).collect();
         let request = ReplicaClientRequest { conn: CONN, session, ids: [].into(), xid: 1, op: OpCode::Multi, body };
-        ensemble.input(follower, ReplicaInput::Request(request));
-        ensemble.run_until_idle();
+        ensemble.process(follower, ReplicaInput::Request(request));
         assert_eq!(ensemble.reply_codes(follower), [expected.code()]);
     }
 }
@@ -896,7 +876,7 @@ fn expiry_is_not_reported_before_the_close_commits() {
 fn expiry_is_not_reported_if_the_close_was_dropped() {
     let mut ensemble = ReplicaTestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, 1, 0).unwrap().session_id;
+    let session = ensemble.open_session(follower, 1);
     ensemble.member(leader).replica.leading.proposal_rejected = true;
     ensemble.member(leader).replica.clients.sessions.set_closing(session);
     ensemble.member(leader).replica.expire_session(session);
@@ -904,5 +884,5 @@ fn expiry_is_not_reported_if_the_close_was_dropped() {
     ensemble.kill(leader);
     assert!(ensemble.was_closed(follower, 2));
     ensemble.wait_for_election();
-    assert_eq!(ensemble.connect(follower, 3, session).unwrap().session_id, session);
+    ensemble.resume(follower, 3, session);
 }

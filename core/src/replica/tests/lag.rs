@@ -1,6 +1,6 @@
 //! Tests for when a learner that lags, or seems to lag, stays with its leader.
 
-use super::ensemble::ReplicaTestEnsemble;
+use super::ensemble::{ReplicaTestEnsemble, SessionFixture, session_on_leader};
 use super::*;
 use crate::wire::quorum::ZabPacket;
 
@@ -11,13 +11,13 @@ fn follower_leaves_over_unanswered_probes_only_while_commits_arrive() {
     for is_writing in [false, true] {
         let mut ensemble = ReplicaTestEnsemble::new();
         let (leader, follower) = (ensemble.leader(), ensemble.follower());
-        let session = is_writing.then(|| ensemble.connect(leader, CONN, 0).unwrap().session_id);
+        let session = is_writing.then(|| ensemble.open_session(leader, CONN));
         let joined_ms = ensemble.member(follower).replica.peer().role_started_ms();
         ensemble.drop_probe_answers = true;
         let has_left = (0..600).any(|_| {
             if let Some(session) = session {
                 ensemble.call(leader, CONN, session, OpCode::Create, &create("/a", 0));
-                ensemble.input(leader, ReplicaInput::Touched(vec![(session, ensemble.now.monotonic_ms)]));
+                ensemble.touch(leader, session);
             }
             ensemble.advance(100);
             let replica = &ensemble.member(follower).replica;
@@ -31,9 +31,7 @@ fn follower_leaves_over_unanswered_probes_only_while_commits_arrive() {
 /// applied them. If that took `syncLimit`, the learner and the leader each timed the other out.
 #[test]
 fn learner_takes_packets_while_it_applies_a_large_sync() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_leader();
     let link = *ensemble.links.iter().rfind(|(_, ends)| **ends == (follower, leader)).unwrap().0;
     ensemble.lagging = Some((follower, Vec::new()));
     for id in [leader, follower] {
@@ -49,7 +47,7 @@ fn learner_takes_packets_while_it_applies_a_large_sync() {
         let member = ensemble.member(follower);
         member.replica.enqueue(now, inputs.into_iter().map(ReplicaInput::Zab));
         if ends_sync {
-            assert!(member.shared.tree().node("/0").is_none(), "the sync must not have been applied yet");
+            assert!(!member.has_znode("/0"), "the sync must not have been applied yet");
             assert!(!member.replica.is_overloaded());
             return;
         }

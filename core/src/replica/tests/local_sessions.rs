@@ -17,17 +17,11 @@ fn local_session_expires_on_its_own_member_without_a_transaction() {
         let mut ensemble = with_local_sessions(true);
         let id = pick(&ensemble);
         let before = ensemble.member(id).shared.tree().last_zxid();
-        let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
-        for _ in 0..40 {
-            let at_ms = ensemble.now.monotonic_ms;
-            ensemble.input(id, ReplicaInput::Touched(vec![(session, at_ms)]));
-            ensemble.advance(500);
-        }
+        let session = ensemble.open_session(id, CONN);
+        ensemble.advance_while_active(id, session, 40, 500);
         assert!(!ensemble.was_closed(id, CONN), "an active session must not expire");
         assert_eq!(ensemble.member(id).shared.local_session_count(), 1);
-        for _ in 0..14 {
-            ensemble.advance(500);
-        }
+        ensemble.advance_in_steps(14, 500);
         assert!(ensemble.was_closed(id, CONN));
         assert_eq!(ensemble.member(id).shared.local_session_count(), 0);
         assert_eq!(ensemble.connect(id, CONN + 1, session).unwrap().session_id, 0);
@@ -40,7 +34,7 @@ fn close_of_a_local_session_follows_earlier_writes_and_drops_later_ones() {
     for pick in [ReplicaTestEnsemble::leader, ReplicaTestEnsemble::follower] {
         let mut ensemble = with_local_sessions(false);
         let id = pick(&ensemble);
-        let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
+        let session = ensemble.open_session(id, CONN);
         let member = ensemble.member(id);
         member.send(CONN, session, OpCode::Create, &create("/before", 0));
         member.send(CONN, session, OpCode::Create, &create("/ephemeral", 1));
@@ -54,7 +48,7 @@ fn close_of_a_local_session_follows_earlier_writes_and_drops_later_ones() {
             replies,
             [(ErrorCode::Ok, false), (ErrorCode::EphemeralOnLocalSession, false), (ErrorCode::Ok, true)]
         );
-        assert!(member.shared.tree().node("/after").is_none());
+        assert!(!member.has_znode("/after"));
         assert_eq!(member.shared.local_session_count(), 0);
     }
 }
@@ -83,7 +77,7 @@ fn resume_of_a_local_session_waits_for_its_pending_write() {
 fn write_of_a_closed_global_session_does_not_pass_for_a_local_one() {
     let mut ensemble = with_local_sessions(true);
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let session = ensemble.open_session(follower, CONN);
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/lock", 1));
     ensemble.call(follower, CONN, session, OpCode::CloseSession, &PathOnlyMessage::default());
     assert_eq!(ensemble.reply_codes(follower), [0, 0]);
@@ -92,7 +86,7 @@ fn write_of_a_closed_global_session_does_not_pass_for_a_local_one() {
         let request = ForwardedRequest { session, cxid: 9, op: OpCode::Create.code(), body, ids: None };
         ensemble.zab_input(follower, zab::ZabInput::Forward(request));
         ensemble.run_until_idle();
-        assert_eq!(ensemble.member(leader).shared.tree().node(path).is_some(), is_accepted, "{path}");
+        assert_eq!(ensemble.member(leader).has_znode(path), is_accepted, "{path}");
     }
     ensemble.assert_same_digest();
 }

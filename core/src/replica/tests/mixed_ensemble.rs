@@ -16,7 +16,7 @@ fn requests_of_a_zookeeper_learner_are_proposed_in_order() {
     for is_closed_by_client in [true, false] {
         let mut ensemble = mixed_ensemble();
         let (leader, follower) = (ensemble.leader(), ensemble.follower());
-        let [closing, other] = [1, 2].map(|conn| ensemble.connect(follower, conn, 0).unwrap().session_id);
+        let [closing, other] = [1, 2].map(|conn| ensemble.open_session(follower, conn));
         for _ in 0..20 {
             ensemble.call(follower, 1, closing, OpCode::Create, &create("/e", 3));
         }
@@ -41,8 +41,8 @@ fn requests_of_a_zookeeper_learner_are_proposed_in_order() {
 fn close_from_a_zookeeper_learner_ends_a_session_that_has_moved() {
     let mut ensemble = mixed_ensemble();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
+    let session = ensemble.open_session(follower, CONN);
+    ensemble.resume(leader, 8, session);
     ensemble.call(follower, CONN, session, OpCode::CloseSession, &PathOnlyMessage::default());
     assert!(ensemble.members.values().all(|member| !member.shared.has_session(session)));
     assert!(ensemble.was_closed(leader, 8));
@@ -54,16 +54,13 @@ fn close_from_the_previous_connection_does_not_answer_a_write_with_the_same_cxid
     let mut ensemble = mixed_ensemble();
     let (leader, old) = (ensemble.leader(), ensemble.follower());
     let new = [1, 2, 3].into_iter().find(|id| ![leader, old].contains(id)).unwrap();
-    let session = ensemble.connect(old, CONN, 0).unwrap().session_id;
-    assert_eq!(ensemble.connect(new, 8, session).unwrap().session_id, session);
+    let session = ensemble.open_session(old, CONN);
+    ensemble.resume(new, 8, session);
     ensemble.lagging = Some((new, Vec::new()));
     ensemble.call(old, CONN, session, OpCode::CloseSession, &PathOnlyMessage::default());
     ensemble.call(new, 8, session, OpCode::Create, &create("/a", 0));
     assert_eq!(ensemble.members[&old].xid, ensemble.members[&new].xid);
-    for input in ensemble.lagging.take().unwrap().1 {
-        ensemble.zab_input(new, input);
-    }
-    ensemble.run_until_idle();
+    ensemble.end_lag();
     assert!(ensemble.reply_codes(new).is_empty());
     assert!(ensemble.was_closed(new, 8));
 }
@@ -74,8 +71,8 @@ fn close_from_the_previous_connection_does_not_answer_a_write_with_the_same_cxid
 fn multi_of_a_session_that_has_moved_closes_the_connection() {
     let mut ensemble = mixed_ensemble();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    let ops = vec![MultiOp::Check(PathVersionRequest { path: "/".into(), version: -1 }); 2];
+    let session = ensemble.open_session(follower, CONN);
+    let ops = vec![MultiOp::Check(any_version("/")); 2];
     ensemble.member(follower).send(CONN, session, OpCode::Multi, &MultiRequest { ops });
     let (xid, now) = (ensemble.member(follower).xid, ensemble.now);
     // Propose ZooKeeper's answer before this leader receives the request.
@@ -102,8 +99,7 @@ fn client_that_has_seen_only_the_start_of_an_epoch_can_resume() {
         for (conn, last_zxid_seen, is_accepted) in cases {
             let (session_id, password) = (opened.session_id, opened.password.clone());
             let request = ConnectRequest { last_zxid_seen, session_id, password, ..ConnectRequest::default() };
-            ensemble.input(id, ReplicaInput::Connect { conn, request });
-            ensemble.run_until_idle();
+            ensemble.process(id, ReplicaInput::Connect { conn, request });
             assert_eq!(ensemble.was_closed(id, conn), !is_accepted, "member {id}, zxid {last_zxid_seen}");
         }
         assert_eq!(ensemble.member(id).replica.local_owner(opened.session_id), Some(2));
@@ -117,9 +113,9 @@ fn ephemeral_znode_of_member_255_ends_with_its_session() {
     let mut ensemble = mixed_ensemble();
     let follower = ensemble.follower();
     ensemble.member(follower).replica.session_ids = SessionIdGenerator::new(255, 1_795_476_076_939);
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let session = ensemble.open_session(follower, CONN);
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/lock", 1));
     ensemble.call(follower, CONN, session, OpCode::CloseSession, &PathOnlyMessage::default());
     assert_eq!(ensemble.reply_codes(follower), [0, 0]);
-    assert!(ensemble.members.values().all(|member| member.shared.tree().node("/lock").is_none()));
+    assert!(ensemble.members.values().all(|member| !member.has_znode("/lock")));
 }

@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
 
-use super::leader::{ContainerAndTtlReaper, MAX_REAP_BATCH};
+use super::leader::MAX_REAP_BATCH;
 use super::read::{self, ReadRequestCaller};
 use super::*;
 use crate::state::auth::AclVerdictCache;
@@ -108,25 +108,51 @@ fn config(server_id: u8) -> ReplicaConfig {
 }
 
 const CONN: ConnId = 7;
+/// The time at which a test starts.
+const START: MonotonicAndWallTime = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1_000 };
 
 impl TestReplica {
     fn new() -> Self {
-        Self::with_tree(DataTree::new())
+        Self::standalone(config(1), DataTree::new())
     }
 
     /// Returns a replica with an open session on `CONN`, and the session id.
     fn connected() -> (Self, i64) {
-        let mut member = Self::new();
+        Self::connected_with(config(1), DataTree::new())
+    }
+
+    /// Like [`TestReplica::connected`], for a replica that starts with `config` and `tree`.
+    fn connected_with(config: ReplicaConfig, tree: DataTree) -> (Self, i64) {
+        let mut member = Self::standalone(config, tree);
         let session = member.connect(CONN, 0, None).session_id;
         (member, session)
     }
 
-    fn with_tree(tree: DataTree) -> Self {
+    /// Starts a standalone server with `config` and `tree`.
+    fn standalone(config: ReplicaConfig, tree: DataTree) -> Self {
+        Self::start(tree, |shared| Replica::new(config, shared, START))
+    }
+
+    /// Wraps the replica that `create_replica` builds on `tree`, and records its replies and watch events.
+    fn start(tree: DataTree, create_replica: impl FnOnce(Arc<SharedReplicaState>) -> Replica) -> Self {
         let recorded = RecordingReplyAndEventSink::default();
         let shared = Arc::new(SharedReplicaState::new(tree, BTreeMap::new(), Box::new(recorded.clone())));
-        let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1_000 };
-        let config = config(1);
-        TestReplica { replica: Replica::new(config, Arc::clone(&shared), now), shared, recorded, now, xid: 0 }
+        TestReplica { replica: create_replica(Arc::clone(&shared)), shared, recorded, now: START, xid: 0 }
+    }
+
+    /// Delivers `input` at the current time.
+    fn handle(&mut self, input: ReplicaInput) {
+        self.replica.handle(self.now, input);
+    }
+
+    /// Reports that the client of `session` was active at `at_ms`.
+    fn touch(&mut self, session: i64, at_ms: u64) {
+        self.handle(ReplicaInput::Touched(vec![(session, at_ms)]));
+    }
+
+    /// Returns whether the applied tree has a znode at `path`.
+    fn has_znode(&self, path: &str) -> bool {
+        self.shared.tree().node(path).is_some()
     }
 
     /// Runs the replica until it is idle, acknowledging each disk write immediately, and returns its outputs.
@@ -134,9 +160,8 @@ impl TestReplica {
         let mut outputs = Vec::new();
         loop {
             while let Some(output) = self.replica.poll_output() {
-                if let ReplicaOutput::Persist { seq, .. } = &output {
-                    let through = *seq;
-                    self.replica.handle(self.now, ReplicaInput::Persisted { through });
+                if let ReplicaOutput::Persist { seq, .. } = output {
+                    self.handle(ReplicaInput::Persisted { through: seq });
                 }
                 outputs.push(output);
             }
@@ -166,13 +191,13 @@ impl TestReplica {
         while self.now.monotonic_ms < monotonic_ms {
             let due_ms = self.replica.poll_timeout().max(self.now.monotonic_ms + 1);
             self.now.monotonic_ms = due_ms.min(monotonic_ms);
-            self.replica.handle(self.now, ReplicaInput::Tick);
+            self.handle(ReplicaInput::Tick);
         }
     }
 
     fn connect(&mut self, conn: ConnId, session_id: i64, password: Option<Bytes>) -> ConnectResponse {
         let request = ConnectRequest { timeout_ms: 1, session_id, password, ..ConnectRequest::default() };
-        self.replica.handle(self.now, ReplicaInput::Connect { conn, request });
+        self.handle(ReplicaInput::Connect { conn, request });
         let found = self.run_until_idle().into_iter().find_map(|output| match output {
             ReplicaOutput::Connected { conn: of, response } if of == conn => Some(response),
             _ => None,
@@ -184,7 +209,7 @@ impl TestReplica {
         self.xid += 1;
         let ids = [Id::new("ip", "127.0.0.1")].into();
         let request = ReplicaClientRequest { conn, session, ids, xid: self.xid, op, body: body.to_bytes() };
-        self.replica.handle(self.now, ReplicaInput::Request(request));
+        self.handle(ReplicaInput::Request(request));
     }
 
     fn call(&mut self, session: i64, op: OpCode, body: &impl Encode) -> (ReplyHeader, Bytes) {
@@ -193,16 +218,47 @@ impl TestReplica {
         split(&self.replies().first().unwrap().frame)
     }
 
+    /// Creates `paths` with `flags`, one after another.
+    fn create_all(&mut self, session: i64, paths: impl IntoIterator<Item = impl AsRef<str>>, flags: i32) {
+        for path in paths {
+            self.call(session, OpCode::Create, &create(path.as_ref(), flags));
+        }
+    }
+
+    /// Runs a multi and returns the results of its operations. Asserts that the reply's header has no error.
+    fn multi(&mut self, session: i64, ops: Vec<MultiOp>) -> Vec<MultiResult> {
+        let (header, body) = self.call(session, OpCode::Multi, &MultiRequest { ops });
+        assert_eq!(header.err, 0);
+        MultiResponse::from_bytes(&body).unwrap().results
+    }
+
+    /// Runs the replica until it is idle, and returns the entries that it appended to the log.
+    fn appended_entries(&mut self) -> Vec<Bytes> {
+        let entries = self.run_until_idle().into_iter().filter_map(|output| match output {
+            ReplicaOutput::Persist { write: zab::ZabDiskWrite::Append { payload, .. }, .. } => Some(payload),
+            _ => None,
+        });
+        entries.collect()
+    }
+
+    /// Removes the replies recorded so far, and returns their xids.
+    fn reply_xids(&self) -> Vec<i32> {
+        self.replies().iter().map(|reply| split(&reply.frame).0.xid).collect()
+    }
+
     /// Removes and returns the replies recorded so far.
     fn replies(&self) -> Vec<RecordedReply> {
         std::mem::take(&mut *self.recorded.1.lock().unwrap())
     }
 
+    /// Returns the client of `session` on `CONN`, without any identity.
+    fn caller(&self, session: i64) -> ReadRequestCaller<'_> {
+        ReadRequestCaller { conn: CONN, session, ids: &[], auth: &self.replica.config.auth }
+    }
+
     fn read(&self, session: i64, op: OpCode, body: &impl Encode) -> (ReplyHeader, Bytes) {
         let mut out = BytesMut::new();
-        let auth = AuthConfig::default();
-        let caller = ReadRequestCaller { conn: CONN, session, ids: &[], auth: &auth };
-        read::serve(&self.shared, &self.shared.tree(), caller, 1, op, &body.to_bytes(), &mut out);
+        read::serve(&self.shared, &self.shared.tree(), self.caller(session), 1, op, &body.to_bytes(), &mut out);
         split(&out.freeze())
     }
 }
@@ -218,6 +274,42 @@ fn create(path: &str, flags: i32) -> CreateRequest {
     CreateRequest { path: path.into(), data: Some(Bytes::from_static(b"x")), acl: Acl::open(), flags }
 }
 
+/// Returns the operation of a multi that creates a persistent znode.
+fn create_op(path: &str) -> MultiOp {
+    MultiOp::Create(OpCode::Create, create(path, 0))
+}
+
+/// Returns a request to create a TTL znode without data.
+fn create_ttl(path: &str, ttl_ms: i64) -> CreateTtlRequest {
+    CreateTtlRequest { path: path.into(), data: None, acl: Acl::open(), flags: 5, ttl_ms }
+}
+
+/// Returns the body of a delete or a check that accepts any version.
+fn any_version(path: &str) -> PathVersionRequest {
+    PathVersionRequest { path: path.into(), version: -1 }
+}
+
+/// Returns a `setData` request that writes null data over any version.
+fn clear_data(path: &str) -> SetDataRequest {
+    SetDataRequest { path: path.into(), data: None, version: -1 }
+}
+
+/// Returns a request to resume a session with its ZooKeeper-compatible password.
+fn resume_request(session_id: i64) -> ConnectRequest {
+    let password = Some(Bytes::copy_from_slice(&crate::state::session::password(session_id)));
+    ConnectRequest { session_id, password, ..ConnectRequest::default() }
+}
+
+/// Returns the initial tree after `txns`, which all have zxid 1.
+fn tree_after(txns: &[Txn]) -> DataTree {
+    let mut tree = DataTree::new();
+    for txn in txns {
+        let header = TxnHeader { zxid: Zxid(1), kind: txn.kind().code(), ..TxnHeader::default() };
+        tree.apply(&header, txn, &mut Vec::new());
+    }
+    tree
+}
+
 fn err(reply: &(ReplyHeader, Bytes)) -> ErrorCode {
     ErrorCode::from_i32(reply.0.err)
 }
@@ -230,10 +322,10 @@ fn write_is_not_answered_before_it_is_durable() {
         panic!("expected the first output to be Persist")
     };
     assert_eq!((member.replica.poll_output(), member.replies().len()), (None, 0));
-    assert!(member.shared.tree().node("/a").is_none());
-    member.replica.handle(member.now, ReplicaInput::Persisted { through: seq });
+    assert!(!member.has_znode("/a"));
+    member.handle(ReplicaInput::Persisted { through: seq });
     assert_eq!(member.replies().len(), 1);
-    assert!(member.shared.tree().node("/a").is_some());
+    assert!(member.has_znode("/a"));
 }
 
 /// Regression test: in the transaction log, a timeout of 1 ms marks a session whose close has begun. A negotiated
@@ -254,7 +346,7 @@ fn a_proposed_write_is_seen_by_the_next_one() {
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::Create, &create("/a/s", 2));
     member.send(CONN, session, OpCode::Create, &create("/a/s", 2));
-    member.send(CONN, session, OpCode::Delete, &PathVersionRequest { path: "/a".into(), version: -1 });
+    member.send(CONN, session, OpCode::Delete, &any_version("/a"));
     member.run_until_idle();
     let replies: Vec<_> = member.replies().iter().map(|reply| split(&reply.frame)).collect();
     assert_eq!(PathOnlyMessage::from_bytes(&replies[2].1).unwrap().path, "/a/s0000000001");
@@ -285,34 +377,21 @@ fn the_first_failing_check_decides_the_error() {
 #[test]
 fn failed_multi_changes_nothing_and_reports_the_failed_op() {
     let (mut member, session) = TestReplica::connected();
-    let multi = MultiRequest {
-        ops: vec![
-            MultiOp::Create(OpCode::Create2, create("/a", 0)),
-            MultiOp::Check(PathVersionRequest { path: "/a".into(), version: 3 }),
-            MultiOp::Delete(PathVersionRequest { path: "/a".into(), version: -1 }),
-        ],
-    };
-    let (header, body) = member.call(session, OpCode::Multi, &multi);
-    assert_eq!(header.err, 0);
-    let codes: Vec<_> = MultiResponse::from_bytes(&body).unwrap().results;
+    let check = MultiOp::Check(PathVersionRequest { path: "/a".into(), version: 3 });
+    let ops = vec![MultiOp::Create(OpCode::Create2, create("/a", 0)), check, MultiOp::Delete(any_version("/a"))];
+    let codes = member.multi(session, ops);
     let expected = [0, ErrorCode::BadVersion.code(), ErrorCode::RuntimeInconsistency.code()];
     assert_eq!(codes, expected.map(|err| MultiResult::Error { err }));
-    assert!(member.shared.tree().node("/a").is_none());
+    assert!(!member.has_znode("/a"));
     assert_eq!(err(&member.call(session, OpCode::Create, &create("/a", 0))), ErrorCode::Ok);
 }
 
 #[test]
 fn multi_sees_its_own_changes_and_returns_stat_only_for_create2() {
     let (mut member, session) = TestReplica::connected();
-    let multi = MultiRequest {
-        ops: vec![
-            MultiOp::Create(OpCode::Create, create("/a", 0)),
-            MultiOp::Create(OpCode::Create2, create("/a/b-", 3)),
-            MultiOp::SetData(SetDataRequest { path: "/a".into(), data: None, version: 0 }),
-        ],
-    };
-    let (_, body) = member.call(session, OpCode::Multi, &multi);
-    let results = MultiResponse::from_bytes(&body).unwrap().results;
+    let set = MultiOp::SetData(SetDataRequest { version: 0, ..clear_data("/a") });
+    let ops = vec![create_op("/a"), MultiOp::Create(OpCode::Create2, create("/a/b-", 3)), set];
+    let results = member.multi(session, ops);
     assert_eq!(results[0], MultiResult::Created { path: "/a".into(), stat: None });
     assert!(matches!(&results[1], MultiResult::Created { path, stat: Some(stat) }
         if path == "/a/b-0000000000" && stat.ephemeral_owner == session));
@@ -325,7 +404,7 @@ fn watch_fires_once_with_the_zxid_of_the_write() {
     let exists = WatchableReadRequest { path: "/a".into(), watch: true };
     assert_eq!(err(&member.read(session, OpCode::Exists, &exists)), ErrorCode::NoNode);
     let reply = member.call(session, OpCode::Create, &create("/a", 0));
-    member.call(session, OpCode::SetData, &SetDataRequest { path: "/a".into(), data: None, version: -1 });
+    member.call(session, OpCode::SetData, &clear_data("/a"));
     let recorded = std::mem::take(&mut *member.recorded.0.lock().unwrap());
     let (header, event) = split(&recorded[0].1);
     let event = WatcherEvent::from_bytes(&event).unwrap();
@@ -341,12 +420,12 @@ fn session_expiry_deletes_its_ephemerals() {
     assert_eq!(response.timeout_ms, 4_000, "the timeout should be raised to the minimum");
     member.call(session, OpCode::Create, &create("/e", 1));
     member.advance_to(3_000);
-    member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, 3_000)]));
+    member.touch(session, 3_000);
     member.advance_to(6_000);
-    assert!(member.run_until_idle().is_empty() && member.shared.tree().node("/e").is_some());
+    assert!(member.run_until_idle().is_empty() && member.has_znode("/e"));
     member.advance_to(8_000);
     assert!(member.run_until_idle().contains(&ReplicaOutput::Close { conn: CONN }));
-    assert!(member.shared.tree().node("/e").is_none() && member.shared.sessions().is_empty());
+    assert!(!member.has_znode("/e") && member.shared.sessions().is_empty());
     let refused = member.connect(8, session, response.password);
     assert_eq!((refused.timeout_ms, refused.session_id), (0, 0));
 }
@@ -354,17 +433,11 @@ fn session_expiry_deletes_its_ephemerals() {
 #[test]
 fn a_resumed_session_moves_and_its_old_connection_is_closed() {
     let mut member = TestReplica::new();
-    let response = member.connect(CONN, 0, None);
-    let session = response.session_id;
+    let ConnectResponse { session_id: session, password, .. } = member.connect(CONN, 0, None);
     let wrong = member.connect(8, session, Some(Bytes::from_static(&[1; 16])));
     assert_eq!(wrong.timeout_ms, 0);
-    let request = ConnectRequest {
-        timeout_ms: 5_000,
-        session_id: session,
-        password: response.password,
-        ..ConnectRequest::default()
-    };
-    member.replica.handle(member.now, ReplicaInput::Connect { conn: 9, request });
+    let request = ConnectRequest { timeout_ms: 5_000, session_id: session, password, ..ConnectRequest::default() };
+    member.handle(ReplicaInput::Connect { conn: 9, request });
     let outputs = member.run_until_idle();
     assert!(outputs.iter().any(
         |output| matches!(output, ReplicaOutput::Connected { conn: 9, response } if response.timeout_ms == 5_000)
@@ -377,7 +450,7 @@ fn a_resumed_session_moves_and_its_old_connection_is_closed() {
 fn client_with_a_newer_zxid_is_disconnected() {
     let mut member = TestReplica::new();
     let request = ConnectRequest { last_zxid_seen: Zxid(99), ..ConnectRequest::default() };
-    member.replica.handle(member.now, ReplicaInput::Connect { conn: 1, request });
+    member.handle(ReplicaInput::Connect { conn: 1, request });
     assert_eq!(member.run_until_idle(), [ReplicaOutput::Close { conn: 1 }]);
 }
 
@@ -385,7 +458,7 @@ fn client_with_a_newer_zxid_is_disconnected() {
 /// before it, in order.
 fn group_commit(member: &mut TestReplica) -> Vec<(i32, usize)> {
     while let Some(through) = member.drain_writes() {
-        member.replica.handle(member.now, ReplicaInput::Persisted { through });
+        member.handle(ReplicaInput::Persisted { through });
     }
     member.replies().iter().map(|reply| (split(&reply.frame).0.xid, reply.events_before)).collect()
 }
@@ -402,7 +475,7 @@ fn an_event_does_not_overtake_the_reply_to_an_earlier_write() {
     member.call(session, OpCode::Create, &create("/a", 0));
     member.shared.watches().add(OneShotWatchKind::Data, "/a", CONN).unwrap();
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
-    member.send(CONN, session, OpCode::SetData, &SetDataRequest { path: "/a".into(), data: None, version: -1 });
+    member.send(CONN, session, OpCode::SetData, &clear_data("/a"));
     assert_eq!(group_commit(&mut member), [(2, 0), (3, 1)]);
 }
 
@@ -435,17 +508,12 @@ fn error_reply_does_not_overtake_earlier_writes() {
 fn close_of_a_session_with_many_ephemerals_fits_in_the_log() {
     let (mut member, session) = TestReplica::connected();
     member.replica.config.max_txn_bytes = 400;
-    for number in 0..20 {
-        member.call(session, OpCode::Create, &create(&format!("/{number:060}"), 1));
-    }
+    member.create_all(session, (0..20).map(|number| format!("/{number:060}")), 1);
     member.send(CONN, session, OpCode::CloseSession, &Vec::<i32>::new());
-    let outputs = member.run_until_idle();
-    assert!(member.replies().iter().any(|reply| reply.close));
-    for output in outputs {
-        if let ReplicaOutput::Persist { write: zab::ZabDiskWrite::Append { payload, .. }, .. } = output {
-            assert!(payload.len() <= 400, "{} bytes", payload.len());
-        }
+    for entry in member.appended_entries() {
+        assert!(entry.len() <= 400, "{} bytes", entry.len());
     }
+    assert!(member.replies().iter().any(|reply| reply.close));
     assert_eq!(member.shared.tree().ephemeral_count(), 0);
 }
 
@@ -458,9 +526,7 @@ fn close_of_a_session_with_many_ephemerals_replays_over_a_fuzzy_snapshot() {
     for (path, flags) in [("/a", 0), ("/b", 0), ("/b/e", 1)] {
         member.call(session, OpCode::Create, &create(path, flags));
     }
-    for number in 0..20 {
-        member.call(session, OpCode::Create, &create(&format!("/a/{number:060}"), 1));
-    }
+    member.create_all(session, (0..20).map(|number| format!("/a/{number:060}")), 1);
     let (mut cursor, mut loader) = (SnapshotCursor::new(&member.shared.tree()), TreeLoader::new(0));
     let mut copy_until = |tree: &DataTree, last: Option<&str>| {
         cursor.next_batch(tree, usize::MAX, |visited| {
@@ -470,14 +536,12 @@ fn close_of_a_session_with_many_ephemerals_replays_over_a_fuzzy_snapshot() {
     };
     copy_until(&member.shared.tree(), Some("/b"));
     member.send(CONN, session, OpCode::CloseSession, &Vec::<i32>::new());
-    let outputs = member.run_until_idle();
+    let entries = member.appended_entries();
     copy_until(&member.shared.tree(), None);
     let mut recovered = loader.finish(cursor.start()).unwrap();
-    for output in outputs {
-        if let ReplicaOutput::Persist { write: zab::ZabDiskWrite::Append { payload, .. }, .. } = output {
-            let record = TxnRecord::from_bytes(&payload).unwrap();
-            recovered.apply(&record.header, &record.txn, &mut Vec::new());
-        }
+    for entry in entries {
+        let record = TxnRecord::from_bytes(&entry).unwrap();
+        recovered.apply(&record.header, &record.txn, &mut Vec::new());
     }
     let tree = member.shared.tree();
     assert_eq!(tree.ephemeral_count(), 0);
@@ -494,10 +558,8 @@ fn no_write_is_proposed_that_the_log_cannot_hold() {
     for length in 100..300 {
         let data = Some(Bytes::from(vec![0; length]));
         member.send(CONN, session, OpCode::Create, &CreateRequest { data, ..create("/s", 2) });
-        for output in member.run_until_idle() {
-            if let ReplicaOutput::Persist { write: zab::ZabDiskWrite::Append { payload, .. }, .. } = output {
-                assert!(payload.len() <= 300, "{} bytes", payload.len());
-            }
+        for entry in member.appended_entries() {
+            assert!(entry.len() <= 300, "{} bytes", entry.len());
         }
         codes.extend(member.replies().iter().map(|reply| split(&reply.frame).0.err));
     }
@@ -510,15 +572,14 @@ fn empty_containers_and_stale_ttl_znodes_are_reaped() {
     member.call(session, OpCode::CreateContainer, &create("/c", 4));
     member.call(session, OpCode::CreateContainer, &create("/unused", 4));
     member.call(session, OpCode::Create, &create("/c/child", 0));
-    member.call(session, OpCode::Delete, &PathVersionRequest { path: "/c/child".into(), version: -1 });
-    let ttl = CreateTtlRequest { path: "/t".into(), data: None, acl: Acl::open(), flags: 5, ttl_ms: 100 };
-    let (_, body) = member.call(session, OpCode::CreateTtl, &ttl);
+    member.call(session, OpCode::Delete, &any_version("/c/child"));
+    let (_, body) = member.call(session, OpCode::CreateTtl, &create_ttl("/t", 100));
     assert!(PathOnlyMessage::from_bytes(&body).is_ok());
-    member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, 60_000)]));
+    member.touch(session, 60_000);
     // The default rate of 10,000 per minute allows one deletion every 6 ms.
     for monotonic_ms in [60_000, 60_006] {
         member.now = MonotonicAndWallTime { monotonic_ms, wall_ms: 61_000 };
-        member.replica.handle(member.now, ReplicaInput::Tick);
+        member.handle(ReplicaInput::Tick);
         member.run_until_idle();
     }
     let tree = member.shared.tree();
@@ -528,11 +589,8 @@ fn empty_containers_and_stale_ttl_znodes_are_reaped() {
 /// At two deletions per minute, the first happens right after the scan and the others follow every 30 s.
 #[test]
 fn reaper_obeys_the_rate_limit_and_the_never_used_timeout() {
-    let mut member = TestReplica::new();
-    member.replica.config.container_max_per_minute = 2;
-    member.replica.config.container_max_never_used_ms = 59_000;
-    member.replica.leading.reaper = ContainerAndTtlReaper::new(member.now, &member.replica.config);
-    let session = member.connect(CONN, 0, None).session_id;
+    let config = ReplicaConfig { container_max_per_minute: 2, container_max_never_used_ms: 59_000, ..config(1) };
+    let (mut member, session) = TestReplica::connected_with(config, DataTree::new());
     for path in ["/a", "/b", "/c"] {
         member.call(session, OpCode::CreateContainer, &create(path, 4));
     }
@@ -541,9 +599,9 @@ fn reaper_obeys_the_rate_limit_and_the_never_used_timeout() {
     let mut left = Vec::new();
     for at_ms in [59_999, 60_000, 89_999, 90_000, 119_999, 120_000, 149_999, 150_000] {
         member.now = MonotonicAndWallTime { monotonic_ms: at_ms, wall_ms: 1_000 + at_ms as i64 };
-        member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, at_ms)]));
+        member.touch(session, at_ms);
         while member.replica.poll_timeout() <= at_ms {
-            member.replica.handle(member.now, ReplicaInput::Tick);
+            member.handle(ReplicaInput::Tick);
         }
         member.run_until_idle();
         left.push(member.shared.tree().containers().count());
@@ -560,33 +618,30 @@ fn backlog_of_one_kind_of_expired_znode_does_not_starve_the_other() {
         if is_container {
             member.call(session, OpCode::CreateContainer, &create(&path, 4));
         } else {
-            let request = CreateTtlRequest { path, data: None, acl: Acl::open(), flags: 5, ttl_ms: 1 };
-            member.call(session, OpCode::CreateTtl, &request);
+            member.call(session, OpCode::CreateTtl, &create_ttl(&path, 1));
         }
     };
     let run_until = |member: &mut TestReplica, session: i64, end_ms: u64| {
         while member.now.monotonic_ms < end_ms {
-            member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, member.now.monotonic_ms)]));
+            member.touch(session, member.now.monotonic_ms);
             member.now.wall_ms += 500;
             member.advance_to(member.now.monotonic_ms + 500);
             member.run_until_idle();
         }
     };
     for backlog_is_containers in [true, false] {
-        let mut member = TestReplica::new();
         // The first scan starts after one minute, and the backlog then takes four minutes to delete.
-        member.replica.config.container_max_per_minute = MAX_REAP_BATCH as u64;
-        member.replica.config.container_max_never_used_ms = 1;
-        member.replica.leading.reaper = ContainerAndTtlReaper::new(member.now, &member.replica.config);
-        let session = member.connect(CONN, 0, None).session_id;
+        let container_max_per_minute = MAX_REAP_BATCH as u64;
+        let config = ReplicaConfig { container_max_per_minute, container_max_never_used_ms: 1, ..config(1) };
+        let (mut member, session) = TestReplica::connected_with(config, DataTree::new());
         for number in 0..4 * MAX_REAP_BATCH {
             add(&mut member, session, format!("/backlog{number}"), backlog_is_containers);
         }
         run_until(&mut member, session, 61_000);
         add(&mut member, session, "/other".to_owned(), !backlog_is_containers);
-        assert!(member.shared.tree().node("/other").is_some());
+        assert!(member.has_znode("/other"));
         run_until(&mut member, session, 150_000);
-        assert!(member.shared.tree().node("/other").is_none(), "backlog of containers: {backlog_is_containers}");
+        assert!(!member.has_znode("/other"), "backlog of containers: {backlog_is_containers}");
         run_until(&mut member, session, 310_000);
         assert_eq!(member.shared.tree().len(), DataTree::new().len(), "the backlog remains");
     }
@@ -596,31 +651,23 @@ fn backlog_of_one_kind_of_expired_znode_does_not_starve_the_other() {
 /// that finds nothing does not use up the rate limit.
 #[test]
 fn znode_written_after_the_scan_is_not_reaped() {
-    let mut member = TestReplica::new();
-    member.replica.config.container_max_per_minute = 1;
-    member.replica.config.container_check_interval_ms = 30_000;
-    member.replica.leading.reaper = ContainerAndTtlReaper::new(member.now, &member.replica.config);
-    let session = member.connect(CONN, 0, None).session_id;
+    let config = ReplicaConfig { container_max_per_minute: 1, container_check_interval_ms: 30_000, ..config(1) };
+    let (mut member, session) = TestReplica::connected_with(config, DataTree::new());
     let at = |member: &mut TestReplica, at_ms: u64| {
         member.now = MonotonicAndWallTime { monotonic_ms: at_ms, wall_ms: 1_000 + at_ms as i64 };
-        member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, at_ms)]));
-        member.replica.handle(member.now, ReplicaInput::Tick);
+        member.touch(session, at_ms);
+        member.handle(ReplicaInput::Tick);
         member.run_until_idle();
     };
     at(&mut member, 30_000);
     for path in ["/a", "/b"] {
-        let ttl = CreateTtlRequest { path: path.into(), data: None, acl: Acl::open(), flags: 5, ttl_ms: 10_000 };
-        member.call(session, OpCode::CreateTtl, &ttl);
+        member.call(session, OpCode::CreateTtl, &create_ttl(path, 10_000));
     }
     at(&mut member, 60_000);
-    assert_eq!(
-        member.shared.tree().ttl_nodes().collect::<Vec<_>>(),
-        ["/b"],
-        "exactly one znode should be deleted right after the scan"
-    );
+    let left: Vec<_> = member.shared.tree().ttl_nodes().collect();
+    assert_eq!(left, ["/b"], "exactly one znode should be deleted right after the scan");
     at(&mut member, 119_000);
-    let write = SetDataRequest { path: "/b".into(), data: None, version: -1 };
-    member.call(session, OpCode::SetData, &write);
+    member.call(session, OpCode::SetData, &clear_data("/b"));
     let last = member.shared.tree().last_zxid();
     at(&mut member, 120_000);
     assert_eq!(member.shared.tree().ttl_nodes().count(), 1, "/b was written a second ago and must be kept");
@@ -634,7 +681,7 @@ fn out_of_range_ttl_is_rejected_for_all_flags() {
     let (mut member, session) = TestReplica::connected();
     for flags in 0..7 {
         for ttl_ms in [i64::MIN, -1, 0, 1 << 40, i64::MAX] {
-            let request = CreateTtlRequest { path: "/t".into(), data: None, acl: Acl::open(), flags, ttl_ms };
+            let request = CreateTtlRequest { flags, ..create_ttl("/t", ttl_ms) };
             let refused = err(&member.call(session, OpCode::CreateTtl, &request));
             assert_eq!(refused, ErrorCode::BadArguments, "{flags} {ttl_ms}");
         }
@@ -649,44 +696,32 @@ fn create_container_creates_a_container_for_all_flags() {
         let (header, body) = member.call(session, OpCode::CreateContainer, &create("/c", flags));
         assert_eq!((header.err, PathOnlyMessage::from_bytes(&body).unwrap().path.as_str()), (0, name), "{flags}");
         assert_eq!(member.shared.tree().node(name).unwrap().kind(), crate::state::tree::NodeKind::Container);
-        member.call(session, OpCode::Delete, &PathVersionRequest { path: name.into(), version: -1 });
+        member.call(session, OpCode::Delete, &any_version(name));
     }
 }
 
 /// Once a parent's `cversion` reaches `i32::MAX`, every sequential create gets that number, as in ZooKeeper.
 #[test]
 fn sequence_number_stops_at_i32_max() {
-    let mut tree = DataTree::new();
-    let txn = Txn::Create(
-        false,
-        CreateTxn { path: "/a".into(), data: None, acl: Acl::open(), ephemeral: false, parent_cversion: i32::MAX },
-    );
-    let header = TxnHeader { zxid: Zxid(1), kind: txn.kind().code(), ..TxnHeader::default() };
-    tree.apply(&header, &txn, &mut Vec::new());
-    let mut member = TestReplica::with_tree(tree);
-    let session = member.connect(CONN, 0, None).session_id;
+    let new = CreateTxn { path: "/a".into(), acl: Acl::open(), parent_cversion: i32::MAX, ..CreateTxn::default() };
+    let (mut member, session) = TestReplica::connected_with(config(1), tree_after(&[Txn::Create(false, new)]));
     for _ in 0..2 {
         let (header, body) = member.call(session, OpCode::Create, &create("/s-", 2));
         let last = "/s-2147483647";
         assert_eq!((header.err, PathOnlyMessage::from_bytes(&body).unwrap().path.as_str()), (0, last));
         assert_eq!(err(&member.call(session, OpCode::Create, &create("/s-", 2))), ErrorCode::NodeExists);
-        member.call(session, OpCode::Delete, &PathVersionRequest { path: last.into(), version: -1 });
+        member.call(session, OpCode::Delete, &any_version(last));
     }
 }
 
 /// Regression test: a version wrapped around to -1, so every write that expected that version succeeded.
 #[test]
 fn data_and_acl_versions_skip_minus_one() {
-    let mut tree = DataTree::new();
-    for txn in [
+    let tree = tree_after(&[
         Txn::SetData { path: "/".into(), data: None, version: -2 },
         Txn::SetAcl { path: "/".into(), acl: Acl::open(), version: -2 },
-    ] {
-        let header = TxnHeader { zxid: Zxid(1), kind: txn.kind().code(), ..TxnHeader::default() };
-        tree.apply(&header, &txn, &mut Vec::new());
-    }
-    let mut member = TestReplica::with_tree(tree);
-    let session = member.connect(CONN, 0, None).session_id;
+    ]);
+    let (mut member, session) = TestReplica::connected_with(config(1), tree);
     member.call(session, OpCode::SetData, &SetDataRequest { path: "/".into(), data: None, version: -2 });
     let set_acl = SetAclRequest { path: "/".into(), acl: Acl::open(), version: -2 };
     let stat = StatResponse::from_bytes(&member.call(session, OpCode::SetAcl, &set_acl).1).unwrap().stat;
@@ -760,22 +795,20 @@ fn quota_counts_in_a_multi_share_one_limit() {
     let quotas: Vec<_> = (1..=6).map(|depth| format!("/zookeeper/quota{}", "/a".repeat(depth))).collect();
     let leaves = (0..200).map(|number| format!("{}/{number}", "/a".repeat(6)));
     let paths = (1..=6).map(|depth| "/a".repeat(depth)).chain(quotas.clone()).chain(leaves);
-    for path in paths.clone() {
-        member.call(session, OpCode::Create, &create(&path, 0));
-    }
+    member.create_all(session, paths.clone(), 0);
     for (count, is_applied) in [(6, false), (4, true)] {
-        let stats = |quota| MultiOp::Create(OpCode::Create, create(&format!("{quota}/zookeeper_stats"), 0));
+        let stats = |quota| create_op(&format!("{quota}/zookeeper_stats"));
         let (ops, work) = (quotas.iter().take(count).map(stats).collect(), member.replica.work.total());
         member.call(session, OpCode::Multi, &MultiRequest { ops });
-        assert_eq!(member.shared.tree().node("/zookeeper/quota/a/zookeeper_stats").is_some(), is_applied);
+        assert_eq!(member.has_znode("/zookeeper/quota/a/zookeeper_stats"), is_applied);
         assert!(member.replica.work.total() > work + 800);
     }
     // Znodes that the same multi creates count too.
     let (mut member, session) = TestReplica::connected();
     let stats = quotas.iter().map(|quota| format!("{quota}/zookeeper_stats"));
-    let ops = paths.chain(stats).map(|path| MultiOp::Create(OpCode::Create, create(&path, 0))).collect();
+    let ops = paths.chain(stats).map(|path| create_op(&path)).collect();
     member.call(session, OpCode::Multi, &MultiRequest { ops });
-    assert!(member.shared.tree().node("/a").is_none());
+    assert!(!member.has_znode("/a"));
 }
 
 /// Regression test: an `auth` ACL entry expands to all of the caller's identities, so a multi of a few kilobytes could
@@ -794,7 +827,7 @@ fn acls_in_a_multi_share_one_size_limit() {
         let body = MultiRequest { ops: (0..creates).map(op).collect() }.to_bytes();
         let request =
             ReplicaClientRequest { conn: CONN, session, ids: Arc::clone(&ids), xid: creates, op: OpCode::Multi, body };
-        member.replica.handle(member.now, ReplicaInput::Request(request));
+        member.handle(ReplicaInput::Request(request));
         member.run_until_idle();
         let (_, body) = split(&member.replies()[0].frame);
         results.push(MultiResponse::from_bytes(&body).unwrap().results);
@@ -817,13 +850,8 @@ fn hard_quota_rejects_writes_only_when_enforced() {
         assert_eq!(make("/zookeeper/quota/p", ""), ErrorCode::Ok);
         assert_eq!(make("/zookeeper/quota/p/zookeeper_limits", "countHardLimit=2"), ErrorCode::Ok);
         assert_eq!(make("/zookeeper/quota/p/zookeeper_stats", ""), ErrorCode::Ok);
-        let ops = vec![
-            MultiOp::Create(OpCode::Create, create("/p/a", 0)),
-            MultiOp::Create(OpCode::Create, create("/p/b", 0)),
-        ];
-        let (header, body) = member.call(session, OpCode::Multi, &MultiRequest { ops });
-        assert_eq!((header.err, MultiResponse::from_bytes(&body).unwrap().results.len()), (0, 2));
-        assert_eq!(member.shared.tree().node("/p/a").is_none(), enforced);
+        assert_eq!(member.multi(session, vec![create_op("/p/a"), create_op("/p/b")]).len(), 2);
+        assert_eq!(member.has_znode("/p/a"), !enforced);
         assert_eq!(err(&member.call(session, OpCode::Create, &create("/p/fits", 0))), ErrorCode::Ok);
         assert_eq!(err(&member.call(session, OpCode::Create, &create("/p/c", 0))), expected);
     }
@@ -836,15 +864,10 @@ fn close_session_txn_lists_ephemerals_only_when_enabled() {
         member.replica.config.close_session_txn_enabled = enabled;
         member.call(session, OpCode::Create, &create("/e", 1));
         member.send(CONN, session, OpCode::CloseSession, &0);
-        let outputs = member.run_until_idle();
-        let entry = outputs.iter().find_map(|output| match output {
-            ReplicaOutput::Persist { write: zab::ZabDiskWrite::Append { payload, .. }, .. } => Some(payload.clone()),
-            _ => None,
-        });
-        let record = TxnRecord::from_bytes(&entry.unwrap()).unwrap();
+        let record = TxnRecord::from_bytes(&member.appended_entries()[0]).unwrap();
         let expected_paths = enabled.then(|| vec!["/e".to_owned()]);
         assert_eq!(record.txn, Txn::CloseSession { paths: expected_paths });
-        assert!(member.shared.tree().node("/e").is_none());
+        assert!(!member.has_znode("/e"));
     }
 }
 
@@ -852,15 +875,14 @@ fn close_session_txn_lists_ephemerals_only_when_enabled() {
 #[test]
 fn first_ttl_scan_after_an_outage_waits_a_full_interval() {
     let (mut member, session) = TestReplica::connected();
-    let ttl = CreateTtlRequest { path: "/t".into(), data: None, acl: Acl::open(), flags: 5, ttl_ms: 30_000 };
-    member.call(session, OpCode::CreateTtl, &ttl);
+    member.call(session, OpCode::CreateTtl, &create_ttl("/t", 30_000));
     let leading = member.replica.role();
     member.replica.on_role_changed(ZabRole::Looking);
     let exists_at = |member: &mut TestReplica, ms: u64| {
         member.now = MonotonicAndWallTime { monotonic_ms: ms, wall_ms: ms as i64 };
-        member.replica.handle(member.now, ReplicaInput::Tick);
+        member.handle(ReplicaInput::Tick);
         member.run_until_idle();
-        member.shared.tree().node("/t").is_some()
+        member.has_znode("/t")
     };
     assert!(exists_at(&mut member, 120_000));
     member.replica.on_role_changed(leading);

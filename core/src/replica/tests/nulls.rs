@@ -7,7 +7,7 @@ pub(super) fn send_raw(member: &mut TestReplica, session: i64, op: OpCode, body:
     member.xid += 1;
     let ids = [Id::new("ip", "127.0.0.1"), Id::new("digest", "bob:x")].into();
     let request = ReplicaClientRequest { conn: CONN, session, ids, xid: member.xid, op, body };
-    member.replica.handle(member.now, ReplicaInput::Request(request));
+    member.handle(ReplicaInput::Request(request));
     member.run_until_idle();
     err(&split(&member.replies().first().unwrap().frame))
 }
@@ -74,9 +74,9 @@ fn other_nulls_in_an_acl_are_invalid() {
 #[test]
 fn null_path_fails_the_whole_multi() {
     let (mut member, session) = TestReplica::connected();
-    let delete = PathVersionRequest { path: NULL_MARKER.into(), version: -1 };
-    let ops = vec![MultiOp::Create(OpCode::Create, create("/a", 0)), MultiOp::Delete(delete)];
+    let delete = any_version(NULL_MARKER);
+    let ops = vec![create_op("/a"), MultiOp::Delete(delete)];
     let body = with_null(&MultiRequest { ops });
     assert_eq!(send_raw(&mut member, session, OpCode::Multi, body), ErrorCode::MarshallingError);
-    assert!(member.shared.tree().node("/a").is_none());
+    assert!(!member.has_znode("/a"));
 }

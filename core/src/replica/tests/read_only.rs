@@ -8,7 +8,7 @@ use super::*;
 fn last_of_three(read_only_mode_enabled: bool) -> (ReplicaTestEnsemble, i64, i64) {
     let mut ensemble = ReplicaTestEnsemble::with(|config| config.read_only_mode_enabled = read_only_mode_enabled);
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(leader, 1, 0).unwrap().session_id;
+    let session = ensemble.open_session(leader, 1);
     ensemble.call(leader, 1, session, OpCode::Create, &create("/a", 0));
     assert_eq!(ensemble.reply_codes(leader), [0]);
     ensemble.members.retain(|id, _| *id == leader || *id == follower);
@@ -20,6 +20,13 @@ fn last_of_three(read_only_mode_enabled: bool) -> (ReplicaTestEnsemble, i64, i64
         ensemble.advance(500);
     }
     (ensemble, leader, session)
+}
+
+/// Returns an ensemble whose only remaining member serves read-only clients, and that member's id.
+fn read_only_survivor() -> (ReplicaTestEnsemble, i64) {
+    let (mut ensemble, last, _) = last_of_three(true);
+    ensemble.advance(2_000);
+    (ensemble, last)
 }
 
 #[test]
@@ -54,18 +61,11 @@ fn read_only_clients_are_served_after_a_delay_without_a_leader() {
 
 #[test]
 fn idle_read_only_session_expires() {
-    let (mut ensemble, last, _) = last_of_three(true);
-    ensemble.advance(2_000);
+    let (mut ensemble, last) = read_only_survivor();
     let session = ensemble.connect_as(last, CONN, 0, Some(true)).unwrap().session_id;
-    for _ in 0..10 {
-        let at_ms = ensemble.now.monotonic_ms;
-        ensemble.input(last, ReplicaInput::Touched(vec![(session, at_ms)]));
-        ensemble.advance(1_000);
-    }
+    ensemble.advance_while_active(last, session, 10, 1_000);
     assert!(!ensemble.was_closed(last, CONN), "an active session must not expire");
-    for _ in 0..10 {
-        ensemble.advance(1_000);
-    }
+    ensemble.advance_in_steps(10, 1_000);
     assert!(ensemble.was_closed(last, CONN));
 }
 
@@ -73,17 +73,14 @@ fn idle_read_only_session_expires() {
 /// its read-only session nor learn that it had expired.
 #[test]
 fn read_only_session_can_be_resumed_until_it_expires() {
-    let (mut ensemble, last, _) = last_of_three(true);
-    ensemble.advance(2_000);
+    let (mut ensemble, last) = read_only_survivor();
     let opened = ensemble.connect_as(last, 10, 0, Some(true)).unwrap();
     ensemble.input(last, ReplicaInput::Disconnected { conn: 10 });
     for conn in [11, 12] {
         assert_eq!(ensemble.connect_as(last, conn, opened.session_id, Some(true)).as_ref(), Some(&opened));
     }
     assert!(ensemble.was_closed(last, 11) && !ensemble.was_closed(last, 12));
-    for _ in 0..10 {
-        ensemble.advance(1_000);
-    }
+    ensemble.advance_in_steps(10, 1_000);
     let expired = ensemble.connect_as(last, 13, opened.session_id, Some(true)).unwrap();
     assert_eq!((expired.session_id, expired.timeout_ms, expired.read_only), (0, 0, Some(true)));
 }
@@ -91,28 +88,23 @@ fn read_only_session_can_be_resumed_until_it_expires() {
 /// A read-only session has an unguessable password, so the ZooKeeper-compatible one must not resume it.
 #[test]
 fn read_only_session_is_resumed_only_with_its_own_password() {
-    let (mut ensemble, last, _) = last_of_three(true);
-    ensemble.advance(2_000);
+    let (mut ensemble, last) = read_only_survivor();
     ensemble.member(last).replica.config.session_secret = Some(vec![7_u8; 32].into());
     let ConnectResponse { session_id, password, .. } = ensemble.connect_as(last, 10, 0, Some(true)).unwrap();
     assert_eq!(ensemble.connect_as(last, 11, session_id, Some(true)).unwrap().timeout_ms, 0);
     assert!(!ensemble.was_closed(last, 10));
     let request = ConnectRequest { session_id, password, read_only: Some(true), ..ConnectRequest::default() };
-    ensemble.input(last, ReplicaInput::Connect { conn: 12, request });
-    ensemble.run_until_idle();
+    ensemble.process(last, ReplicaInput::Connect { conn: 12, request });
     assert!(ensemble.was_closed(last, 10) && !ensemble.was_closed(last, 12));
 }
 
 #[test]
 fn read_only_mode_ends_when_an_election_finishes() {
-    let (mut ensemble, last, _) = last_of_three(true);
-    ensemble.advance(2_000);
+    let (mut ensemble, last) = read_only_survivor();
     ensemble.connect_as(last, CONN, 0, Some(true)).unwrap();
     // Another server votes for this member, so it wins the election and waits for a quorum.
     ensemble.echo_votes = true;
-    for _ in 0..100 {
-        ensemble.advance(500);
-    }
+    ensemble.advance_in_steps(100, 500);
     ensemble.echo_votes = false;
     assert!(!ensemble.members[&last].replica.serves_read_only());
     assert!(ensemble.was_closed(last, CONN) && ensemble.outputs.contains(&(last, ReplicaOutput::ReadOnly(false))));
@@ -143,8 +135,7 @@ fn read_only_client_that_saw_a_discarded_zxid_gets_a_session() {
         let cases = [(2, discarded, false, false), (3, Zxid::new(epoch, 1), true, false), (4, discarded, true, true)];
         for (conn, last_zxid_seen, read_only, is_accepted) in cases {
             let request = ConnectRequest { last_zxid_seen, read_only: Some(read_only), ..ConnectRequest::default() };
-            ensemble.input(id, ReplicaInput::Connect { conn, request });
-            ensemble.run_until_idle();
+            ensemble.process(id, ReplicaInput::Connect { conn, request });
             assert_eq!(ensemble.was_closed(id, conn), !is_accepted, "member {id}, connection {conn}");
         }
         assert_eq!(ensemble.member(id).shared.sessions().len(), 2);
@@ -158,9 +149,7 @@ fn backlog_from_the_former_leader_does_not_limit_read_only_mode() {
     let mut ensemble = ReplicaTestEnsemble::with(|config| config.read_only_mode_enabled = true);
     let follower = ensemble.follower();
     ensemble.lagging = Some((follower, Vec::new()));
-    for _ in 0..20 {
-        ensemble.advance(100);
-    }
+    ensemble.advance_in_steps(20, 100);
     ensemble.kill(ensemble.leader());
     let (_, mut withheld) = ensemble.lagging.take().unwrap();
     withheld.retain(|input| matches!(input, zab::ZabInput::Packet { .. } | zab::ZabInput::LinkClosed { .. }));

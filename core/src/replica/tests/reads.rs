@@ -1,6 +1,6 @@
 //! Tests for reads that the replica serves because they are pipelined between writes.
 
-use super::ensemble::ReplicaTestEnsemble;
+use super::ensemble::{ReplicaTestEnsemble, SessionFixture, session_on_follower};
 use super::*;
 use crate::replica::pipeline::tests::TestPipelineHost;
 use crate::replica::pipeline::{LazyTreeReadGuard, RequestPipeline};
@@ -47,15 +47,13 @@ fn read_sees_only_earlier_writes_within_a_group_commit() {
     write_and_read(&mut member, session, 20);
     assert!(member.replies().is_empty(), "no write is durable yet");
     let last = member.drain_writes();
-    member.replica.handle(member.now, ReplicaInput::Persisted { through: last.unwrap() });
+    member.handle(ReplicaInput::Persisted { through: last.unwrap() });
     assert_in_order(&member, 20);
 }
 
 #[test]
 fn learner_answers_reads_in_order_with_forwarded_requests() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let follower = ensemble.follower();
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, follower, session, .. } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
     ensemble.member(follower).replies();
     write_and_read(ensemble.member(follower), session, 20);
@@ -85,7 +83,7 @@ fn read_from_a_closed_connection_sets_no_watch() {
     let mut ensemble = ReplicaTestEnsemble::new();
     for id in [ensemble.leader(), ensemble.follower()] {
         for ends_first in [true, false] {
-            let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
+            let session = ensemble.open_session(id, CONN);
             let member = ensemble.member(id);
             member.send(CONN, session, OpCode::Create, &create("/a", 0));
             member.send(CONN, session, OpCode::Exists, &get(true));
@@ -106,15 +104,13 @@ fn read_from_a_closed_connection_sets_no_watch() {
 fn read_after_close_session_is_not_answered() {
     let mut ensemble = ReplicaTestEnsemble::new();
     for id in [ensemble.leader(), ensemble.follower()] {
-        let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
+        let session = ensemble.open_session(id, CONN);
         let member = ensemble.member(id);
         member.xid = 0;
         member.send(CONN, session, OpCode::CloseSession, &Vec::<i32>::new());
         member.send(CONN, session, OpCode::GetData, &get(true));
         ensemble.run_until_idle();
-        let replies = ensemble.members[&id].replies();
-        let xids: Vec<i32> = replies.iter().map(|reply| split(&reply.frame).0.xid).collect();
-        assert_eq!(xids, [1]);
+        assert_eq!(ensemble.members[&id].reply_xids(), [1]);
         assert!(ensemble.members[&id].shared.watches().is_empty());
     }
 }
@@ -140,9 +136,7 @@ fn reply_size_estimate_is_close() {
     let (mut member, session) = TestReplica::connected();
     let data = Some(Bytes::from(vec![7; 5_000]));
     member.call(session, OpCode::Create, &CreateRequest { data, ..create("/a", 0) });
-    for number in 100..400 {
-        member.call(session, OpCode::Create, &create(&format!("/a/child-{number}"), 0));
-    }
+    member.create_all(session, (100..400).map(|number| format!("/a/child-{number}")), 0);
     for op in [OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2, OpCode::GetAcl, OpCode::Exists, OpCode::Ping]
     {
         let expected = read::estimate_reply_bytes(&member.shared.tree(), &[], op, &get(false).to_bytes()).unwrap();
@@ -158,11 +152,10 @@ fn reply_size_estimate_is_close() {
 fn listing_size_does_not_depend_on_the_first_name() {
     let (mut member, session) = TestReplica::connected();
     let child = |number: usize| format!("/a/{number:0>100}");
-    for path in ["/a".to_owned(), "/a/b".to_owned()].into_iter().chain((0..4_200).map(child)) {
-        member.call(session, OpCode::Create, &create(&path, 0));
-    }
+    member.create_all(session, ["/a", "/a/b"], 0);
+    member.create_all(session, (0..4_200).map(child), 0);
     for number in 0..50 {
-        member.call(session, OpCode::Delete, &PathVersionRequest { path: child(number), version: -1 });
+        member.call(session, OpCode::Delete, &any_version(&child(number)));
     }
     let estimate = read::estimate_reply_bytes(&member.shared.tree(), &[], OpCode::GetChildren, &get(false).to_bytes());
     let (_, body) = member.read(session, OpCode::GetChildren, &get(false));
@@ -173,9 +166,7 @@ fn listing_size_does_not_depend_on_the_first_name() {
 fn every_read_whose_cost_grows_with_the_data_is_abandoned_at_its_limit() {
     let (mut member, session) = TestReplica::connected();
     member.call(session, OpCode::Create, &CreateRequest { data: Some(vec![7; 20_000].into()), ..create("/a", 0) });
-    for number in 0..300 {
-        member.call(session, OpCode::Create, &create(&format!("/a/{number}"), 1));
-    }
+    member.create_all(session, (0..300).map(|number| format!("/a/{number}")), 1);
     let path = PathOnlyMessage { path: "/a".into() }.to_bytes();
     let page = ChildrenPageRequest { path: "/a".into(), cursor: 0, limit: 1_000 };
     let reads = [
@@ -190,8 +181,7 @@ fn every_read_whose_cost_grows_with_the_data_is_abandoned_at_its_limit() {
         (OpCode::MultiRead, MultiRequest { ops: vec![MultiOp::GetChildren(get(false))] }.to_bytes()),
         (OpCode::SetWatches2, SetWatches2 { exist: vec!["/missing".into(); 100], ..SetWatches2::default() }.to_bytes()),
     ];
-    let auth = AuthConfig::default();
-    let caller = ReadRequestCaller { conn: CONN, session, ids: &[], auth: &auth };
+    let caller = member.caller(session);
     for (op, body) in &reads {
         let (request, mut out) = (read::ReadRequest { xid: 1, op: *op, body }, BytesMut::new());
         let outcome = read::serve_within(&member.shared, &member.shared.tree(), caller, request, 10_000, &mut out);
@@ -222,8 +212,7 @@ fn long_acl_is_checked_once_per_read() {
         (OpCode::MultiRead, MultiRequest { ops: vec![MultiOp::GetData(get(false)); 20] }.to_bytes()),
         (OpCode::SetWatches2, watches.to_bytes()),
     ];
-    let auth = AuthConfig::default();
-    let caller = ReadRequestCaller { conn: CONN, session, ids: &[], auth: &auth };
+    let caller = member.caller(session);
     for (op, body) in &reads {
         let (request, mut out) = (read::ReadRequest { xid: 1, op: *op, body }, BytesMut::new());
         let outcome = read::serve_within(&member.shared, &member.shared.tree(), caller, request, usize::MAX, &mut out);

@@ -7,11 +7,14 @@ use super::*;
 use crate::state::tree::CONFIG_PATH;
 use crate::wire::proto::GetDataResponse;
 
+/// Enables reconfig, and lets every client use it.
+fn allow_reconfig(config: &mut ReplicaConfig) {
+    config.reconfig_enabled = true;
+    config.auth.skip_acl = true;
+}
+
 fn reconfigurable_ensemble() -> ReplicaTestEnsemble {
-    ReplicaTestEnsemble::with(|config| {
-        config.reconfig_enabled = true;
-        config.auth.skip_acl = true;
-    })
+    ReplicaTestEnsemble::with(allow_reconfig)
 }
 
 fn joining(servers: &str) -> ReconfigRequest {
@@ -28,9 +31,20 @@ fn leaving(ids: &str) -> ReconfigRequest {
 
 /// Sends `request` to member `id` in a new session and returns the reply.
 fn reconfig(ensemble: &mut ReplicaTestEnsemble, id: i64, request: &ReconfigRequest) -> (ReplyHeader, Bytes) {
-    let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
+    let session = ensemble.open_session(id, CONN);
     ensemble.call(id, CONN, session, OpCode::Reconfig, request);
     split(&ensemble.members[&id].replies().first().unwrap().frame)
+}
+
+/// Sends `request` to the leader in a new session and returns the reply's error code.
+fn reconfig_on_leader(ensemble: &mut ReplicaTestEnsemble, request: &ReconfigRequest) -> ErrorCode {
+    err(&reconfig(ensemble, ensemble.leader(), request))
+}
+
+/// Asserts that the leader's validation rejects `request` with a text that contains `reason`.
+fn assert_rejected_because(ensemble: &ReplicaTestEnsemble, request: &ReconfigRequest, reason: &str) {
+    let actual = ensemble.members[&ensemble.leader()].replica.validate_reconfig(request).unwrap_err().reason;
+    assert!(actual.contains(reason), "{request:?}: {actual}");
 }
 
 fn config_znode(ensemble: &ReplicaTestEnsemble, id: i64) -> (String, Zxid) {
@@ -79,9 +93,7 @@ fn non_incremental_reconfig_replaces_all_members() {
     let mut ensemble = reconfigurable_ensemble();
     let leader = ensemble.leader();
     let all = "server.1=a:1:2,server.2=b:1:2,server.3=c:1:2:participant,server.4=d:1:2:observer";
-    let request = replacing(all);
-    let (header, _) = reconfig(&mut ensemble, leader, &request);
-    assert_eq!(header.err, 0);
+    assert_eq!(reconfig_on_leader(&mut ensemble, &replacing(all)), ErrorCode::Ok);
     assert_eq!(ensemble.members[&leader].replica.peer.members().members.len(), 4);
 }
 
@@ -89,12 +101,11 @@ fn non_incremental_reconfig_replaces_all_members() {
 #[test]
 fn loopback_and_wildcard_addresses_conflict_only_on_the_same_host() {
     let mut ensemble = reconfigurable_ensemble();
-    let leader = ensemble.leader();
     for client in ["[::]:2181", "127.0.0.1:2181", "[::1]:2181", "localhost:2181", "0.0.0.0:2181"] {
         let both = format!("server.8=d:1:2:observer;{client},server.9=e:1:2:observer;{client}");
-        assert_eq!(err(&reconfig(&mut ensemble, leader, &joining(&both))), ErrorCode::Ok, "{client}");
+        assert_eq!(reconfig_on_leader(&mut ensemble, &joining(&both)), ErrorCode::Ok, "{client}");
         let same = format!("server.7=d:3:4:observer;{client}");
-        assert_eq!(err(&reconfig(&mut ensemble, leader, &joining(&same))), ErrorCode::BadArguments, "{client}");
+        assert_eq!(reconfig_on_leader(&mut ensemble, &joining(&same)), ErrorCode::BadArguments, "{client}");
     }
 }
 
@@ -102,9 +113,8 @@ fn loopback_and_wildcard_addresses_conflict_only_on_the_same_host() {
 #[test]
 fn members_on_one_host_may_both_have_client_port_zero() {
     let mut ensemble = reconfigurable_ensemble();
-    let leader = ensemble.leader();
     let both = joining("server.8=d:1:2:observer;0,server.9=d:3:4:observer;0");
-    assert_eq!(err(&reconfig(&mut ensemble, leader, &both)), ErrorCode::Ok);
+    assert_eq!(reconfig_on_leader(&mut ensemble, &both), ErrorCode::Ok);
 }
 
 /// Regression test: the short form `N=…`, which ZooKeeper's manual uses for `reconfig -add`, was rejected.
@@ -113,7 +123,7 @@ fn joining_server_needs_no_key_prefix() {
     let mut ensemble = reconfigurable_ensemble();
     let leader = ensemble.leader();
     let both = joining("server.4=d:1:2:observer;2181,5=e:1:2:observer;2181");
-    assert_eq!(err(&reconfig(&mut ensemble, leader, &both)), ErrorCode::Ok);
+    assert_eq!(reconfig_on_leader(&mut ensemble, &both), ErrorCode::Ok);
     assert!(config_znode(&ensemble, leader).0.contains("server.5=e:1:2:observer"));
 }
 
@@ -123,9 +133,7 @@ fn the_leader_itself_leaves_and_another_takes_over() {
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let (header, _) = reconfig(&mut ensemble, follower, &leaving(&leader.to_string()));
     assert_eq!(header.err, 0);
-    for _ in 0..30 {
-        ensemble.advance(100);
-    }
+    ensemble.advance_in_steps(30, 100);
     let next = ensemble.leader();
     assert!(next != leader && ensemble.members[&next].replica.peer.members().members.len() == 2);
     let (header, _) = reconfig(&mut ensemble, next, &joining("server.9=x:1:2:observer;2181"));
@@ -136,23 +144,18 @@ fn the_leader_itself_leaves_and_another_takes_over() {
 /// changed the config znode, but the members kept their old quorums.
 #[test]
 fn reconfig_is_rejected_if_the_config_version_is_ahead_of_the_data() {
-    let mut ensemble = ReplicaTestEnsemble::with_config_version(Zxid::new(7, 3), |config| {
-        config.reconfig_enabled = true;
-        config.auth.skip_acl = true;
-    });
-    let leader = ensemble.leader();
+    let mut ensemble = ReplicaTestEnsemble::with_config_version(Zxid::new(7, 3), allow_reconfig);
     let request = joining("server.4=d:1:2:observer;2181");
-    assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::BadArguments);
+    assert_eq!(reconfig_on_leader(&mut ensemble, &request), ErrorCode::BadArguments);
 }
 
 #[test]
 fn reconfig_is_rejected_if_only_the_stored_version_is_ahead_of_the_data() {
-    let mut ensemble =
-        ReplicaTestEnsemble::with(|config| (config.reconfig_enabled, config.auth.skip_acl) = (true, true));
+    let mut ensemble = reconfigurable_ensemble();
     let leader = ensemble.leader();
     ensemble.members[&leader].shared.tree_mut().set_config(b"", Zxid::new(7, 3), 0);
     let request = joining("server.4=d:1:2:observer;2181");
-    assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::BadArguments);
+    assert_eq!(reconfig_on_leader(&mut ensemble, &request), ErrorCode::BadArguments);
 }
 
 #[test]
@@ -174,20 +177,16 @@ fn invalid_reconfig_is_rejected() {
     let mut ensemble = reconfigurable_ensemble();
     let leader = ensemble.leader();
     for (request, expected) in table {
-        assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), expected, "{request:?}");
+        assert_eq!(reconfig_on_leader(&mut ensemble, &request), expected, "{request:?}");
     }
-    assert_eq!(
-        ensemble.members[&leader].replica.peer.members().version,
-        0x1_0000_0000,
-        "the config version should still be that of epoch 1"
-    );
+    let version = ensemble.members[&leader].replica.peer.members().version;
+    assert_eq!(version, 0x1_0000_0000, "the config version should still be that of epoch 1");
 }
 
 /// A client sees only `BADARGUMENTS` for an invalid reconfig request, so the rejection must carry a reason for the log.
 #[test]
 fn rejected_reconfig_has_a_reason_for_the_log() {
-    let mut ensemble = reconfigurable_ensemble();
-    let leader = ensemble.leader();
+    let ensemble = reconfigurable_ensemble();
     for (request, reason) in [
         (joining("server.4=d:1:2:observer;;2281"), "set secureClientPort in that server's zoo.cfg"),
         (joining("server.4=a:1:3:observer;2181"), "server.4 and server.1 would both use a:1"),
@@ -198,8 +197,7 @@ fn rejected_reconfig_has_a_reason_for_the_log() {
         (joining("server.4=d:1:2;2181"), "server.4 would vote, but has not synced"),
         (leaving("1,2"), "voters would be 1, but must be at least 2"),
     ] {
-        let actual = ensemble.member(leader).replica.validate_reconfig(&request).unwrap_err().reason;
-        assert!(actual.contains(reason), "{request:?}: {actual}");
+        assert_rejected_because(&ensemble, &request, reason);
     }
 }
 
@@ -207,13 +205,12 @@ fn rejected_reconfig_has_a_reason_for_the_log() {
 fn single_voter_is_allowed_only_with_standalone_disabled() {
     for (standalone_enabled, expected) in [(true, ErrorCode::BadArguments), (false, ErrorCode::Ok)] {
         let mut ensemble = ReplicaTestEnsemble::with(|config| {
-            config.reconfig_enabled = true;
+            allow_reconfig(config);
             config.standalone_enabled = standalone_enabled;
-            config.auth.skip_acl = true;
         });
         let leader = ensemble.leader();
         let others: Vec<String> = [1, 2, 3].iter().filter(|id| **id != leader).map(i64::to_string).collect();
-        assert_eq!(err(&reconfig(&mut ensemble, leader, &leaving(&others.join(",")))), expected);
+        assert_eq!(reconfig_on_leader(&mut ensemble, &leaving(&others.join(","))), expected);
     }
 }
 
@@ -222,19 +219,18 @@ fn single_voter_is_allowed_only_with_standalone_disabled() {
 #[test]
 fn sole_voter_gets_a_staleness_deadline_when_it_adds_voters() {
     let mut ensemble = ReplicaTestEnsemble::with(|config| {
-        config.reconfig_enabled = true;
+        allow_reconfig(config);
         config.standalone_enabled = false;
-        config.auth.skip_acl = true;
     });
     let leader = ensemble.leader();
     let others: Vec<i64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
     let request = leaving(&format!("{},{}", others[0], others[1]));
-    assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::Ok);
+    assert_eq!(reconfig_on_leader(&mut ensemble, &request), ErrorCode::Ok);
     ensemble.advance(2000);
     let later_ms = ensemble.now.monotonic_ms + 2 * ensemble.members[&leader].replica.peer.sync_limit_ms();
     assert!(ensemble.members[&leader].shared.is_fresh(later_ms));
 
-    let session = ensemble.connect(leader, CONN + 1, 0).unwrap().session_id;
+    let session = ensemble.open_session(leader, CONN + 1);
     let request = joining(&format!("server.{}=d:1:2,server.{}=e:1:2", others[0], others[1]));
     ensemble.call(leader, CONN + 1, session, OpCode::Reconfig, &request);
     assert!(config_znode(&ensemble, leader).0.contains("=d:1:2"));
@@ -246,8 +242,7 @@ fn sole_voter_gets_a_staleness_deadline_when_it_adds_voters() {
 fn reconfig_requires_write_permission_and_reconfig_enabled() {
     let request = joining("server.4=d:1:2:observer;2181");
     let mut ensemble = ReplicaTestEnsemble::with(|config| config.reconfig_enabled = true);
-    let leader = ensemble.leader();
-    assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::NoAuth);
+    assert_eq!(reconfig_on_leader(&mut ensemble, &request), ErrorCode::NoAuth);
     let mut ensemble = ReplicaTestEnsemble::new();
     let follower = ensemble.follower();
     assert_eq!(err(&reconfig(&mut ensemble, follower, &request)), ErrorCode::ReconfigDisabled);
@@ -257,7 +252,7 @@ fn reconfig_requires_write_permission_and_reconfig_enabled() {
 fn second_reconfig_is_rejected_while_the_first_is_pending() {
     let mut ensemble = reconfigurable_ensemble();
     let leader = ensemble.leader();
-    let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
+    let session = ensemble.open_session(leader, CONN);
     let member = ensemble.member(leader);
     member.send(CONN, session, OpCode::Reconfig, &joining("server.4=d:1:2:observer;2181"));
     member.send(CONN, session, OpCode::Reconfig, &joining("server.5=e:1:2:observer;2181"));
@@ -273,22 +268,18 @@ fn reconfig_is_rejected_while_a_connected_member_would_ignore_it() {
         config.reconfig_enabled = config.server_id != 1;
         config.auth.skip_acl = true;
     });
-    let (leader, request) = (ensemble.leader(), joining("server.4=d:1:2:observer;2181"));
-    assert_ne!(leader, 1);
-    assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::ReconfigDisabled);
+    let request = joining("server.4=d:1:2:observer;2181");
+    assert_ne!(ensemble.leader(), 1);
+    assert_eq!(reconfig_on_leader(&mut ensemble, &request), ErrorCode::ReconfigDisabled);
     ensemble.kill(1);
-    for _ in 0..300 {
-        ensemble.advance(100);
-    }
-    let leader = ensemble.leader();
-    assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::Ok);
+    ensemble.advance_in_steps(300, 100);
+    assert_eq!(reconfig_on_leader(&mut ensemble, &request), ErrorCode::Ok);
 }
 
 /// Regression test: `reconfig` accepted members that could not bind their ports, or whose id `zoo.cfg` rejects.
 #[test]
 fn reconfig_rejects_members_that_could_not_start() {
     let mut ensemble = reconfigurable_ensemble();
-    let leader = ensemble.leader();
     for (servers, reason) in [
         ("server.4=d:1:2:observer;1", "server.4 would use port 1 twice"),
         ("server.4=d:1:2:observer;D:2", "server.4 would use port 2 twice"),
@@ -302,12 +293,11 @@ fn reconfig_rejects_members_that_could_not_start() {
     ] {
         let all = format!("server.1=a:1:2,server.2=b:1:2,server.3=c:1:2,{servers}");
         for request in [joining(servers), replacing(&all)] {
-            let actual = ensemble.member(leader).replica.validate_reconfig(&request).unwrap_err().reason;
-            assert!(actual.contains(reason), "{request:?}: {actual}");
+            assert_rejected_because(&ensemble, &request, reason);
         }
     }
     let valid = joining("server.0=d:1:2:observer;other:1,server.254=d:3:4:observer;5");
-    assert_eq!(err(&reconfig(&mut ensemble, leader, &valid)), ErrorCode::Ok);
+    assert_eq!(reconfig_on_leader(&mut ensemble, &valid), ErrorCode::Ok);
 }
 
 /// Regression test: the leader logged nothing if reconfig was disabled, the permission was missing, the request was
@@ -341,12 +331,11 @@ fn every_rejected_reconfig_is_logged_with_its_reason() {
 #[test]
 fn oversized_member_list_is_rejected() {
     let mut ensemble = reconfigurable_ensemble();
-    let leader = ensemble.leader();
     for (bytes, expected) in [(64 << 10, ErrorCode::Ok), ((64 << 10) + 1, ErrorCode::BadArguments)] {
         let padded = |list: &str| format!("{list}{}", " ".repeat(bytes - list.len()));
         let all = replacing(&padded("server.1=a:1:2,server.2=b:1:2,server.3=c:1:2"));
         for request in [joining(&padded("server.4=d:1:2:observer")), leaving(&padded("4")), all] {
-            assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), expected);
+            assert_eq!(reconfig_on_leader(&mut ensemble, &request), expected);
         }
     }
 }
@@ -357,7 +346,7 @@ fn oversized_member_list_is_rejected() {
 fn config_znode_is_never_ahead_of_the_applied_transactions() {
     let mut ensemble = reconfigurable_ensemble();
     let (leader, follower, now) = (ensemble.leader(), ensemble.follower(), ensemble.now);
-    let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
+    let session = ensemble.open_session(leader, CONN);
     ensemble.lagging = Some((follower, Vec::new()));
     for request in [joining("server.4=d:1:2:observer;2181"), leaving("4")] {
         ensemble.call(leader, CONN, session, OpCode::Reconfig, &request);

@@ -1,13 +1,11 @@
 //! Tests for exhaustion of the zxid counter within an epoch.
 
-use super::ensemble::ReplicaTestEnsemble;
+use super::ensemble::{ReplicaTestEnsemble, SessionFixture, session_on_follower};
 use super::*;
 
 #[test]
 fn zxid_rollover_forces_an_election_and_loses_no_writes() {
-    let mut ensemble = ReplicaTestEnsemble::new();
-    let follower = ensemble.follower();
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, follower, session, .. } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/before", 0));
     for member in ensemble.members.values_mut() {
         member.replica.peer.skip_to(u32::MAX - 3);
@@ -26,11 +24,11 @@ fn zxid_rollover_forces_an_election_and_loses_no_writes() {
 
     ensemble.wait_for_election();
     let leader = ensemble.leader();
-    assert_eq!(ensemble.connect(leader, 9, session).unwrap().session_id, session);
+    ensemble.resume(leader, 9, session);
     ensemble.call(leader, 9, session, OpCode::Create, &create("/third", 0));
     assert_eq!(ensemble.reply_codes(leader), [0]);
     assert_eq!(last(&ensemble).epoch(), 2);
     for path in ["/before", "/first", "/second", "/third"] {
-        assert!(ensemble.members.values().all(|member| member.shared.tree().node(path).is_some()), "{path}");
+        assert!(ensemble.members.values().all(|member| member.has_znode(path)), "{path}");
     }
 }

@@ -7,23 +7,23 @@ use crate::state::session::password;
 const OWNER: ConnId = 1;
 const OTHER: ConnId = 2;
 
+/// Gives each member its own secret for session passwords.
+fn set_secret(config: &mut ReplicaConfig) {
+    config.session_secret = Some(vec![config.server_id; 32].into());
+}
+
 /// Opens a session on the leader, and resumes it on a follower that has not received its transaction.
 fn resume_on_lagging_follower(
     choose: impl Fn(&ConnectResponse) -> Option<Bytes>,
 ) -> (ReplicaTestEnsemble, ConnectResponse) {
-    let mut ensemble =
-        ReplicaTestEnsemble::with(|config| config.session_secret = Some(vec![config.server_id; 32].into()));
+    let mut ensemble = ReplicaTestEnsemble::with(set_secret);
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     ensemble.lagging = Some((follower, Vec::new()));
     let opened = ensemble.connect(leader, OWNER, 0).unwrap();
     let request =
         ConnectRequest { session_id: opened.session_id, password: choose(&opened), ..ConnectRequest::default() };
-    ensemble.input(follower, ReplicaInput::Connect { conn: OTHER, request });
-    ensemble.run_until_idle();
-    for input in ensemble.lagging.take().unwrap().1 {
-        ensemble.zab_input(follower, input);
-    }
-    ensemble.run_until_idle();
+    ensemble.process(follower, ReplicaInput::Connect { conn: OTHER, request });
+    ensemble.end_lag();
     let response = ensemble.outputs.iter().find_map(|(_, output)| match output {
         ReplicaOutput::Connected { conn: OTHER, response } => Some(response.clone()),
         _ => None,
@@ -49,8 +49,7 @@ fn lagging_follower_accepts_the_issued_password() {
 /// Regression test: a leader that had been replaced without noticing reported its successor's sessions as expired.
 #[test]
 fn deposed_leader_does_not_report_a_newer_session_as_expired() {
-    let mut ensemble =
-        ReplicaTestEnsemble::with(|config| config.session_secret = Some(vec![config.server_id; 32].into()));
+    let mut ensemble = ReplicaTestEnsemble::with(set_secret);
     let first = ensemble.leader();
     let mut deposed = ensemble.members.remove(&first).unwrap();
     ensemble.kill(first);

@@ -41,8 +41,7 @@ fn read_is_rejected_if_its_watch_exceeds_the_limit() {
 #[test]
 fn set_watches_over_the_limit_closes_the_connection() {
     let (member, session) = member();
-    let auth = AuthConfig::default();
-    let caller = ReadRequestCaller { conn: CONN, session, ids: &[], auth: &auth };
+    let caller = member.caller(session);
     let set_watches = |exist: Vec<String>| {
         let (mut out, request) = (BytesMut::new(), SetWatches2 { exist, ..SetWatches2::default() });
         let tree = member.shared.tree();

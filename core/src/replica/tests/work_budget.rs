@@ -1,6 +1,7 @@
 //! Tests that each event-loop iteration does a bounded amount of work under any workload. They count work units, not
 //! time.
 
+use super::ensemble::{SessionFixture, session_on_follower};
 use super::*;
 
 /// The work budget per iteration in these tests.
@@ -28,12 +29,12 @@ fn replica_with_sessions(sessions: i64) -> (TestReplica, Vec<i64>) {
 /// Delivers a tick and then acknowledges the pending disk writes. Returns the larger of the two amounts of work.
 fn run_iteration(member: &mut TestReplica) -> u64 {
     let mut before = member.replica.work_done();
-    member.replica.handle(member.now, ReplicaInput::Tick);
+    member.handle(ReplicaInput::Tick);
     let mut max_work = member.replica.work_done() - before;
     let last = member.drain_writes();
     if let Some(through) = last {
         before = member.replica.work_done();
-        member.replica.handle(member.now, ReplicaInput::Persisted { through });
+        member.handle(ReplicaInput::Persisted { through });
         max_work = max_work.max(member.replica.work_done() - before);
     }
     max_work
@@ -46,7 +47,7 @@ fn mass_expiry_is_spread_over_iterations_and_does_not_starve_writes() {
     let (mut member, ids) = replica_with_sessions(60);
     let other = *ids.last().unwrap();
     member.now.monotonic_ms = 1_000;
-    member.replica.handle(member.now, ReplicaInput::Touched(vec![(other, 1_000_000)]));
+    member.touch(other, 1_000_000);
     for ended in &ids[..59] {
         let buckets = member.replica.session_buckets();
         assert!(buckets.iter().any(|(due_ms, ids)| *due_ms <= 6_000 && ids.contains(ended)));
@@ -61,7 +62,7 @@ fn mass_expiry_is_spread_over_iterations_and_does_not_starve_writes() {
         iterations += 1;
         assert!(run_iteration(&mut member) < 4 * BUDGET, "an iteration exceeded its work budget");
         assert!(iterations < 1_000, "the ephemeral znodes were never deleted");
-        if answered_after.is_none() && member.shared.tree().node("/other").is_some() {
+        if answered_after.is_none() && member.has_znode("/other") {
             answered_after = Some(iterations);
         }
     }
@@ -81,16 +82,14 @@ fn mass_expiry_is_spread_over_iterations_and_does_not_starve_writes() {
 fn ephemerals_are_deleted_before_the_client_learns_of_expiry() {
     let (mut member, ids) = replica_with_sessions(30);
     let next = ids[29];
-    member.replica.handle(member.now, ReplicaInput::Touched(vec![(next, 1_000_000)]));
+    member.touch(next, 1_000_000);
     for at_ms in [1_500, 3_000, 4_500, 6_000] {
         member.now.monotonic_ms = at_ms;
-        member.replica.handle(member.now, ReplicaInput::Tick);
+        member.handle(ReplicaInput::Tick);
     }
     let session = ids[28];
     assert!(member.shared.tree().ephemeral_count() > 0);
-    let password = Some(Bytes::copy_from_slice(&crate::state::session::password(session)));
-    let request = ConnectRequest { session_id: session, password, ..ConnectRequest::default() };
-    member.replica.handle(member.now, ReplicaInput::Connect { conn: 7, request });
+    member.handle(ReplicaInput::Connect { conn: 7, request: resume_request(session) });
     member.send(129, next, OpCode::Create, &create(&format!("/{session}-0"), 1));
     member.run_until_idle();
     let tree = member.shared.tree();
@@ -110,10 +109,9 @@ fn request_after_a_queued_close_has_no_effect() {
     for _ in 0..1_000 {
         run_iteration(&mut member);
     }
-    let replies = member.replies();
-    let xids: Vec<i32> = replies.iter().map(|reply| split(&reply.frame).0.xid).collect();
+    let xids = member.reply_xids();
     assert!(xids.contains(&closing) && !xids.contains(&member.xid), "only the close should be answered");
-    assert!(member.shared.tree().node("/late").is_none() && member.shared.sessions().is_empty());
+    assert!(!member.has_znode("/late") && member.shared.sessions().is_empty());
 }
 
 /// Regression test: a large group commit was applied in a single iteration.
@@ -130,7 +128,7 @@ fn group_commit_is_applied_over_several_iterations() {
         iterations += 1;
     }
     assert!(iterations >= 500 / BUDGET, "{iterations}");
-    let xids: Vec<i32> = member.replies().iter().map(|reply| split(&reply.frame).0.xid).collect();
+    let xids = member.reply_xids();
     assert!(xids.len() == 500 && xids.is_sorted());
 }
 
@@ -146,8 +144,6 @@ fn large_session_is_closed_over_several_iterations() {
     member.replica.config.work_per_iteration = BUDGET;
     member.replies();
     member.send(100, ids[0], OpCode::CloseSession, &Vec::<i32>::new());
-    let password = Some(Bytes::copy_from_slice(&crate::state::session::password(ids[0])));
-    let request = ConnectRequest { session_id: ids[0], password, ..ConnectRequest::default() };
     let mut iterations = 0;
     while !member.shared.sessions().is_empty() {
         iterations += 1;
@@ -155,7 +151,7 @@ fn large_session_is_closed_over_several_iterations() {
         if iterations == 2 {
             // Some of the session's znodes are already deleted, so neither this leader nor the next may let it resume.
             assert_eq!(member.shared.sessions()[&ids[0]], 1);
-            member.replica.handle(member.now, ReplicaInput::Connect { conn: 7, request: request.clone() });
+            member.handle(ReplicaInput::Connect { conn: 7, request: resume_request(ids[0]) });
             assert!(member.shared.tree().ephemeral_count() > 300);
         }
     }
@@ -179,16 +175,14 @@ fn batched_ephemeral_deletions_name_their_session() {
 /// session resume.
 #[test]
 fn new_leader_finishes_a_partial_session_close() {
-    let mut ensemble = ensemble::ReplicaTestEnsemble::new();
-    let (leader, follower) = (ensemble.leader(), ensemble.follower());
-    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
     for member in ensemble.members.values() {
         member.shared.session_table().insert(session, 1);
     }
     ensemble.kill(leader);
     ensemble.wait_for_election();
-    assert!(ensemble.members.values().all(|member| member.shared.tree().node("/e").is_none()));
+    assert!(ensemble.members.values().all(|member| !member.has_znode("/e")));
     assert_eq!(ensemble.connect(ensemble.leader(), 9, session).unwrap().timeout_ms, 0);
 }
 
@@ -199,9 +193,7 @@ fn resume_that_waits_for_a_session_close_is_closed_when_leadership_ends() {
     let (mut member, ids) = replica_with_sessions(2);
     member.replica.config.work_per_iteration = 2;
     member.send(100, ids[0], OpCode::CloseSession, &Vec::<i32>::new());
-    let password = Some(Bytes::copy_from_slice(&crate::state::session::password(ids[0])));
-    let request = ConnectRequest { session_id: ids[0], password, ..ConnectRequest::default() };
-    member.replica.handle(member.now, ReplicaInput::Connect { conn: 7, request });
+    member.handle(ReplicaInput::Connect { conn: 7, request: resume_request(ids[0]) });
     assert_eq!(member.replica.leading.close_queue.deferred(ids[0]).unwrap().len(), 1);
     member.replica.on_role_changed(ZabRole::Looking);
     assert!(member.replica.outputs.contains(&ReplicaOutput::Close { conn: 7 }));
@@ -218,19 +210,19 @@ fn container_scan_is_spread_over_iterations() {
     }
     for path in ["/c3", "/c499"] {
         member.send(100, ids[0], OpCode::Create, &create(&format!("{path}/child"), 0));
-        member.send(100, ids[0], OpCode::Delete, &PathVersionRequest { path: format!("{path}/child"), version: -1 });
+        member.send(100, ids[0], OpCode::Delete, &any_version(&format!("{path}/child")));
         member.run_until_idle();
     }
     member.replica.config.work_per_iteration = BUDGET;
     member.now = MonotonicAndWallTime { monotonic_ms: 60_000, wall_ms: 61_000 };
     let mut iterations = 0;
-    while iterations < 100 && member.shared.tree().node("/c499").is_some() {
+    while iterations < 100 && member.has_znode("/c499") {
         assert!(run_iteration(&mut member) < 3 * BUDGET);
         iterations += 1;
         member.now.monotonic_ms += 1;
     }
     assert!((12..100).contains(&iterations), "{iterations}");
-    assert!(member.shared.tree().node("/c3").is_none() && member.shared.tree().node("/c4").is_some());
+    assert!(!member.has_znode("/c3") && member.has_znode("/c4"));
 }
 
 /// Regression test: after a 6.5 s pause, a member expired the sessions of clients that had kept pinging it.
@@ -239,11 +231,11 @@ fn stall_does_not_expire_active_sessions() {
     let (mut member, session) = TestReplica::connected();
     member.advance_to(3_900);
     member.now.monotonic_ms += 6_500;
-    member.replica.handle(member.now, ReplicaInput::Tick);
+    member.handle(ReplicaInput::Tick);
     assert_eq!(member.run_until_idle(), []);
     let at_ms = member.now.monotonic_ms;
     member.advance_to(at_ms + 1_000);
-    member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, at_ms + 1_000)]));
+    member.touch(session, at_ms + 1_000);
     member.advance_to(at_ms + 4_000);
     assert_eq!(member.run_until_idle(), [], "the session should survive once pings resume");
     member.advance_to(at_ms + 20_000);
@@ -260,7 +252,7 @@ fn repeated_stalls_extend_a_session_by_at_most_its_timeout() {
     let (mut member, session) = TestReplica::connected();
     for _ in 0..100 {
         member.now.monotonic_ms += 2_100;
-        member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, member.now.monotonic_ms)]));
+        member.touch(session, member.now.monotonic_ms);
         assert_eq!(member.run_until_idle(), []);
     }
     // The session timeout is 4 s, and a tick 2 s.
@@ -274,12 +266,9 @@ fn repeated_stalls_extend_a_session_by_at_most_its_timeout() {
 fn failed_recursive_delete_counts_its_walk() {
     let (mut member, session) = TestReplica::connected();
     member.call(session, OpCode::Create, &create("/d", 0));
-    for number in 0..100 {
-        member.call(session, OpCode::Create, &create(&format!("/d/{number}"), 0));
-    }
+    member.create_all(session, (0..100).map(|number| format!("/d/{number}")), 0);
     let remove = crate::wire::proto::RemoveRecursiveRequest { path: "/d".into(), limit: i32::MAX };
-    let check = PathVersionRequest { path: "/missing".into(), version: -1 };
-    let ops = vec![MultiOp::RemoveRecursive(remove), MultiOp::Check(check)];
+    let ops = vec![MultiOp::RemoveRecursive(remove), MultiOp::Check(any_version("/missing"))];
     let before = member.replica.work_done();
     member.call(session, OpCode::Multi, &MultiRequest { ops });
     assert!(member.replica.work_done() - before >= 100);
@@ -293,7 +282,7 @@ fn watches_of_a_closed_connection_are_removed_over_several_iterations() {
     for number in 0..10 * BUDGET {
         member.shared.watches().add(OneShotWatchKind::Data, &format!("/{number}"), 100).unwrap();
     }
-    member.replica.handle(member.now, ReplicaInput::Disconnected { conn: 100 });
+    member.handle(ReplicaInput::Disconnected { conn: 100 });
     assert_eq!(member.shared.watches().len() as u64, 9 * BUDGET);
     member.advance_to(100);
     assert!(member.shared.watches().is_empty() && member.replica.poll_timeout() > 101);
@@ -306,7 +295,7 @@ fn long_acl_is_checked_once_per_multi() {
     member.call(session, OpCode::Create, &create("/b", 0));
     let work_per_check = work::of_bytes(reads::create_with_long_acl(&mut member, session));
     let mut work_for = |path: &str| {
-        let ops = vec![MultiOp::Check(PathVersionRequest { path: path.into(), version: -1 }); 20];
+        let ops = vec![MultiOp::Check(any_version(path)); 20];
         let before = member.replica.work_done();
         member.call(session, OpCode::Multi, &MultiRequest { ops });
         member.replica.work_done() - before
@@ -328,7 +317,7 @@ fn watch_events_count_towards_the_work_budget() {
         member.send(100, ids[0], OpCode::Create, &create(&format!("/{number}"), 0));
     }
     let through = member.drain_writes().unwrap();
-    member.replica.handle(member.now, ReplicaInput::Persisted { through });
+    member.handle(ReplicaInput::Persisted { through });
     assert!(member.shared.tree().len() < before + 150);
     member.run_until_idle();
     assert_eq!(member.shared.tree().len(), before + 300);
@@ -339,9 +328,7 @@ fn new_sessions_are_refused_while_too_many_wait_for_the_log() {
     const MAX: usize = 10_000;
     let mut member = TestReplica::new();
     for conn in 0..MAX + 10 {
-        member
-            .replica
-            .handle(member.now, ReplicaInput::Connect { conn: conn as ConnId, request: ConnectRequest::default() });
+        member.handle(ReplicaInput::Connect { conn: conn as ConnId, request: ConnectRequest::default() });
     }
     assert_eq!(member.replica.outstanding(), MAX);
     let refused = member.run_until_idle().into_iter().filter(|output| matches!(output, ReplicaOutput::Close { .. }));
