@@ -149,10 +149,7 @@ pub fn estimate_reply_bytes(tree: &DataTree, ids: &[Id], op: OpCode, body: &Byte
     let variable_bytes = match op {
         OpCode::Ping | OpCode::Exists => 0,
         OpCode::GetData => node.and_then(NodeRef::data).map_or(0, <[u8]>::len),
-        OpCode::GetAcl => {
-            let entry = |entry: &Acl| ACL_BYTES + entry.id.scheme.len() + entry.id.id.len();
-            node.map_or(0, |node| node.acl().iter().map(entry).sum())
-        }
+        OpCode::GetAcl => node.map_or(0, |node| node.acl().iter().map(auth::encoded_len).sum()),
         OpCode::GetChildren | OpCode::GetChildren2 => {
             node.map_or(0, |node| node.child_count() * LENGTH_BYTES + node.child_name_bytes())
         }

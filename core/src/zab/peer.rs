@@ -348,61 +348,39 @@ impl ZabPeer {
     }
 
     fn dispatch(&mut self, now_ms: u64, input: ZabInput) -> Result<(), RoleExitReason> {
-        let state = self.server_state();
         match input {
-            ZabInput::Tick => self.tick(now_ms),
-            ZabInput::Resign => {
-                self.resign(now_ms);
-                Ok(())
-            }
-            ZabInput::Damaged { reason } => {
-                self.on_damaged(now_ms, reason);
-                Ok(())
-            }
-            ZabInput::Persisted { through } => {
-                self.on_persisted(now_ms, through);
-                Ok(())
-            }
-            ZabInput::Notification { .. } if self.suspended => Ok(()),
-            ZabInput::Notification { from, notification } => self.on_notification(now_ms, from, &notification),
+            ZabInput::Tick => self.tick(now_ms)?,
+            ZabInput::Resign => self.resign(now_ms),
+            ZabInput::Damaged { reason } => self.on_damaged(now_ms, reason),
+            ZabInput::Persisted { through } => self.on_persisted(now_ms, through),
+            ZabInput::Notification { .. } if self.suspended => {}
+            ZabInput::Notification { from, notification } => self.on_notification(now_ms, from, &notification)?,
             ZabInput::ElectionLinkUp { peer } => {
                 // A suspended member must not send its vote, so pass a state other than LOOKING.
-                let state = if self.suspended { ServerState::Observing } else { state };
+                let state = if self.suspended { ServerState::Observing } else { self.server_state() };
                 self.election.link_up(now_ms, state, peer, &mut self.core.outputs);
-                Ok(())
             }
-            ZabInput::ElectionLinkDown { peer } => {
-                self.election.link_down(now_ms, peer);
-                Ok(())
-            }
-            ZabInput::Accepted { link } => {
-                self.on_accepted(now_ms, link);
-                Ok(())
-            }
-            ZabInput::Packet { link, packet } => self.on_packet(now_ms, link, packet),
+            ZabInput::ElectionLinkDown { peer } => self.election.link_down(now_ms, peer),
+            ZabInput::Accepted { link } => self.on_accepted(now_ms, link),
+            ZabInput::Packet { link, packet } => self.on_packet(now_ms, link, packet)?,
             ZabInput::LinkClosed { link } => {
                 self.early_learners.remove(&link);
                 match &mut self.state {
-                    ZabRoleState::Looking => Ok(()),
-                    ZabRoleState::Leading(leader) => {
-                        leader.link_closed(link);
-                        Ok(())
-                    }
+                    ZabRoleState::Looking => {}
+                    ZabRoleState::Leading(leader) => leader.link_closed(link),
                     ZabRoleState::Learning(learner) => {
                         let leader_down = self.election.is_unreachable(learner.leader());
-                        learner.link_closed(now_ms, link, leader_down)
+                        learner.link_closed(now_ms, link, leader_down)?;
                     }
                 }
             }
-            ZabInput::Connected { link, leader } => {
-                match &mut self.state {
-                    ZabRoleState::Learning(learner) => learner.connected(&mut self.core, now_ms, link, leader),
-                    _ => self.core.emit(ZabOutput::Disconnect { link }),
-                }
-                Ok(())
-            }
-            other => self.dispatch_to_role(now_ms, other),
+            ZabInput::Connected { link, leader } => match &mut self.state {
+                ZabRoleState::Learning(learner) => learner.connected(&mut self.core, now_ms, link, leader),
+                _ => self.core.emit(ZabOutput::Disconnect { link }),
+            },
+            other => self.dispatch_to_role(now_ms, other)?,
         }
+        Ok(())
     }
 
     /// Dispatches an input that only a leader or a learner handles, and ignores it if it does not apply to the current
