@@ -8,7 +8,7 @@ use menagerie_core::zab::{
     InMemoryTxnLogTail, RecoveredZabState, ServerId, ZabConfig, ZabEpochState, ZabInput, ZabPeer, ZabRole,
 };
 
-use super::network::{InMemoryZabMember, InMemoryZabNetwork};
+use super::network::InMemoryZabNetwork;
 
 const SEEDS: u64 = 20;
 const MAX_TIMERS: usize = 1_000;
@@ -80,8 +80,7 @@ fn ensemble_joined_by(id: ServerId, epochs: ZabEpochState, last: Zxid, seed: u64
     let peers = (1..=2).map(|id| start(id, ZabEpochState::new(1, 1).unwrap(), Zxid::new(1, 1), 0));
     let mut net = InMemoryZabNetwork::from_peers(peers, seed);
     run_until(&mut net, |net| net.leader() == Some(2));
-    let peer = start(id, epochs, last, net.now_ms);
-    net.members.insert(id, InMemoryZabMember { peer, role: ZabRole::Looking, committed: Vec::new() });
+    net.add(start(id, epochs, last, net.now_ms));
     net.deliver(id, ZabInput::Tick);
     net
 }

@@ -2,7 +2,6 @@
 //!
 //! Each channel delivers in FIFO order. A seeded RNG chooses which channel delivers next.
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
-#![allow(dead_code, reason = "each test file uses only some of the helpers")]
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,9 +9,11 @@ use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{
-    InMemoryTxnLogTail, QuorumLinkId, RecoveredZabState, ServerId, ZabConfig, ZabEpochState, ZabInput, ZabOutput,
-    ZabPeer, ZabRole,
+    InMemoryTxnLogTail, LogEntry, QuorumLinkId, RecoveredZabState, ServerId, ZabConfig, ZabEpochState, ZabInput,
+    ZabOutput, ZabPeer, ZabRole,
 };
+
+use InMemoryZabChannelId::{Dial, Disk, Link, Votes};
 
 /// An upper bound on the steps that any test needs to become idle.
 const MAX_STEPS: usize = 100_000;
@@ -22,15 +23,9 @@ const MAX_STEPS: usize = 100_000;
 enum InMemoryZabChannelId {
     Disk(ServerId),
     Votes(ServerId, ServerId),
+    /// Connection attempts. Each entry is the input that the first member gets if the second one is down.
     Dial(ServerId, ServerId),
     Link(QuorumLinkId, ServerId),
-}
-
-/// An event queued on a channel.
-#[derive(Debug)]
-enum InMemoryZabNetworkEvent {
-    Input(ZabInput),
-    Dialled,
 }
 
 pub(crate) struct InMemoryZabMember {
@@ -42,7 +37,7 @@ pub(crate) struct InMemoryZabMember {
 pub(crate) struct InMemoryZabNetwork {
     pub(crate) now_ms: u64,
     pub(crate) members: BTreeMap<ServerId, InMemoryZabMember>,
-    channels: BTreeMap<InMemoryZabChannelId, VecDeque<InMemoryZabNetworkEvent>>,
+    channels: BTreeMap<InMemoryZabChannelId, VecDeque<ZabInput>>,
     /// The endpoints of each link: the connecting member, then the accepting member.
     links: BTreeMap<QuorumLinkId, [ServerId; 2]>,
     /// Whether empty votes (notifications that name no leader) are delivered to LOOKING members. ZooKeeper ignores
@@ -54,33 +49,30 @@ pub(crate) struct InMemoryZabNetwork {
 impl InMemoryZabNetwork {
     /// Starts `voters` voting members with empty logs.
     pub(crate) fn with_voters(voters: i64, seed: u64) -> InMemoryZabNetwork {
-        let lines: Vec<String> = (1..=voters).map(|id| format!("server.{id}=host{id}:1:2")).collect();
-        let ensemble: EnsembleConfig = lines.join("\n").parse().unwrap();
-        let start = |id| {
-            let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 99, usize::MAX);
-            let recovered = RecoveredZabState { epochs: ZabEpochState::default(), log, oldest_snapshot: Zxid::ZERO };
-            ZabPeer::new(ZabConfig::new(id, ensemble.clone()), recovered, 0).unwrap()
-        };
+        let ensemble: EnsembleConfig = config_text(1..=voters).parse().unwrap();
+        let start = |id| start_peer(ZabConfig::new(id, ensemble.clone()), ZabEpochState::default(), Vec::new());
         InMemoryZabNetwork::from_peers((1..=voters).map(start), seed)
     }
 
     /// Creates a network of the given newly started members.
     pub(crate) fn from_peers(peers: impl Iterator<Item = ZabPeer>, seed: u64) -> InMemoryZabNetwork {
-        let member = |peer: ZabPeer| {
-            (peer.server_id(), InMemoryZabMember { peer, role: ZabRole::Looking, committed: Vec::new() })
-        };
-        let members: BTreeMap<ServerId, InMemoryZabMember> = peers.map(member).collect();
-        let rng = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
         let mut net = InMemoryZabNetwork {
             now_ms: 0,
-            members,
+            members: BTreeMap::new(),
             channels: BTreeMap::new(),
             links: BTreeMap::new(),
             delivers_empty_votes: true,
-            rng,
+            rng: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1,
         };
+        peers.for_each(|peer| net.add(peer));
         net.ids().into_iter().for_each(|id| net.drain_outputs(id));
         net
+    }
+
+    /// Adds a newly started member. Its outputs are sent after its first input.
+    pub(crate) fn add(&mut self, peer: ZabPeer) {
+        self.members
+            .insert(peer.server_id(), InMemoryZabMember { peer, role: ZabRole::Looking, committed: Vec::new() });
     }
 
     pub(crate) fn ids(&self) -> Vec<ServerId> {
@@ -133,26 +125,17 @@ impl InMemoryZabNetwork {
             return false;
         }
         let at = self.random_below(self.channels.len());
-        let Some((channel, event)) =
-            self.channels.iter_mut().nth(at).map(|(channel, queue)| (*channel, queue.pop_front().unwrap()))
-        else {
-            return false;
-        };
-        match (channel, event) {
-            (InMemoryZabChannelId::Dial(from, to), _) => self.connect(from, to),
-            (
-                InMemoryZabChannelId::Disk(to) | InMemoryZabChannelId::Votes(_, to),
-                InMemoryZabNetworkEvent::Input(input),
-            ) => {
-                self.deliver(to, input);
-            }
-            (InMemoryZabChannelId::Link(link, from), InMemoryZabNetworkEvent::Input(input)) => {
+        let (&channel, queue) = self.channels.iter_mut().nth(at).unwrap();
+        let input = queue.pop_front().unwrap();
+        match channel {
+            Dial(from, to) if self.members.contains_key(&to) => self.connect(from, to),
+            Dial(id, _) | Disk(id) | Votes(_, id) => self.deliver(id, input),
+            Link(link, from) => {
                 let to = self.links.get(&link).and_then(|ends| ends.iter().find(|end| **end != from));
                 if let Some(to) = to.copied() {
                     self.deliver(to, input);
                 }
             }
-            _ => {}
         }
         true
     }
@@ -161,19 +144,11 @@ impl InMemoryZabNetwork {
     pub(crate) fn kill(&mut self, id: ServerId) {
         self.members.remove(&id);
         for peer in self.ids() {
-            self.enqueue(
-                InMemoryZabChannelId::Votes(id, peer),
-                InMemoryZabNetworkEvent::Input(ZabInput::ElectionLinkDown { peer: id }),
-            );
+            self.enqueue(Votes(id, peer), ZabInput::ElectionLinkDown { peer: id });
         }
-        let involves_member = |ends: &[ServerId; 2]| ends.contains(&id);
-        let links: Vec<QuorumLinkId> =
-            self.links.iter().filter(|(_, ends)| involves_member(ends)).map(|(link, _)| *link).collect();
-        for link in links {
-            self.enqueue(
-                InMemoryZabChannelId::Link(link, id),
-                InMemoryZabNetworkEvent::Input(ZabInput::LinkClosed { link }),
-            );
+        let links = self.links.clone().into_iter().filter(|(_, ends)| ends.contains(&id));
+        for (link, _) in links {
+            self.enqueue(Link(link, id), ZabInput::LinkClosed { link });
         }
     }
 
@@ -184,14 +159,11 @@ impl InMemoryZabNetwork {
         (self.rng % below as u64) as usize
     }
 
-    fn enqueue(&mut self, channel: InMemoryZabChannelId, event: InMemoryZabNetworkEvent) {
-        self.channels.entry(channel).or_default().push_back(event);
+    fn enqueue(&mut self, channel: InMemoryZabChannelId, input: ZabInput) {
+        self.channels.entry(channel).or_default().push_back(input);
     }
 
     fn connect(&mut self, from: ServerId, to: ServerId) {
-        if !self.members.contains_key(&to) {
-            return self.deliver(from, ZabInput::ConnectFailed { leader: to });
-        }
         let link = self.links.len() as QuorumLinkId + 1;
         self.links.insert(link, [from, to]);
         self.deliver(to, ZabInput::Accepted { link });
@@ -207,46 +179,33 @@ impl InMemoryZabNetwork {
     fn output(&mut self, id: ServerId, output: ZabOutput) {
         let member = self.members.get_mut(&id).unwrap();
         match output {
-            ZabOutput::Persist { seq, .. } => {
-                self.enqueue(
-                    InMemoryZabChannelId::Disk(id),
-                    InMemoryZabNetworkEvent::Input(ZabInput::Persisted { through: seq }),
-                );
-            }
+            ZabOutput::Persist { seq, .. } => self.enqueue(Disk(id), ZabInput::Persisted { through: seq }),
             ZabOutput::Notify { to, notification } => {
                 let is_looking = self.members.get(&to).is_some_and(|member| member.role == ZabRole::Looking);
                 if self.delivers_empty_votes || !is_looking || notification.leader != i64::MIN {
-                    self.enqueue(
-                        InMemoryZabChannelId::Votes(id, to),
-                        InMemoryZabNetworkEvent::Input(ZabInput::Notification { from: id, notification }),
-                    );
+                    self.enqueue(Votes(id, to), ZabInput::Notification { from: id, notification });
                 }
             }
-            ZabOutput::Connect { leader } => {
-                self.enqueue(InMemoryZabChannelId::Dial(id, leader), InMemoryZabNetworkEvent::Dialled);
-            }
-            ZabOutput::Send { link, packet } => {
-                self.enqueue(
-                    InMemoryZabChannelId::Link(link, id),
-                    InMemoryZabNetworkEvent::Input(ZabInput::Packet { link, packet }),
-                );
-            }
-            ZabOutput::Flush { link } => {
-                self.enqueue(
-                    InMemoryZabChannelId::Disk(id),
-                    InMemoryZabNetworkEvent::Input(ZabInput::Flushed { link }),
-                );
-            }
-            ZabOutput::Disconnect { link } => {
-                self.enqueue(
-                    InMemoryZabChannelId::Link(link, id),
-                    InMemoryZabNetworkEvent::Input(ZabInput::LinkClosed { link }),
-                );
-            }
+            ZabOutput::Connect { leader } => self.enqueue(Dial(id, leader), ZabInput::ConnectFailed { leader }),
+            ZabOutput::Send { link, packet } => self.enqueue(Link(link, id), ZabInput::Packet { link, packet }),
+            ZabOutput::Flush { link } => self.enqueue(Disk(id), ZabInput::Flushed { link }),
+            ZabOutput::Disconnect { link } => self.enqueue(Link(link, id), ZabInput::LinkClosed { link }),
             ZabOutput::Committed { zxid, .. } => member.committed.push(zxid),
             ZabOutput::RoleChanged(role) => member.role = role,
             ZabOutput::Resigned => self.kill(id),
             _ => {}
         }
     }
+}
+
+/// Returns the text of a member list in which `voters` are the participants.
+pub(crate) fn config_text(voters: impl IntoIterator<Item = ServerId>) -> String {
+    let lines: Vec<String> = voters.into_iter().map(|id| format!("server.{id}=host{id}:1:2")).collect();
+    lines.join("\n")
+}
+
+/// Starts a member at time 0, with `entries` as its whole log.
+pub(crate) fn start_peer(config: ZabConfig, epochs: ZabEpochState, entries: Vec<LogEntry>) -> ZabPeer {
+    let log = InMemoryTxnLogTail::new(Zxid::ZERO, entries, 99, usize::MAX);
+    ZabPeer::new(config, RecoveredZabState { epochs, log, oldest_snapshot: Zxid::ZERO }, 0).unwrap()
 }

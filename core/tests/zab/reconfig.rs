@@ -8,11 +8,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
-use menagerie_core::zab::{
-    InMemoryTxnLogTail, LogEntry, RecoveredZabState, ServerId, ZabConfig, ZabEpochState, ZabPeer, ZabRole,
-};
+use menagerie_core::zab::{LogEntry, ServerId, ZabConfig, ZabEpochState, ZabPeer, ZabRole};
 
-use super::network::{InMemoryZabMember, InMemoryZabNetwork};
+use super::network::{InMemoryZabNetwork, config_text, start_peer};
 
 const SEEDS: u64 = 2_000;
 const SERVERS: i64 = 7;
@@ -29,7 +27,7 @@ fn leader_is_elected_after_crash_during_reconfig() {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (active, next) = (random_voters(&mut rng), random_voters(&mut rng));
         let logs: Vec<(ServerId, u32)> = (1..=SERVERS).map(|id| (id, rng.u32(0..=LAST_COUNTER))).collect();
-        let start = |(id, last): &(ServerId, u32)| start_peer(*id, &active, &next, *last);
+        let start = |(id, last): &(ServerId, u32)| restart_during_reconfig(*id, &active, &next, *last);
         let mut net = InMemoryZabNetwork::from_peers(logs.iter().map(start), seed);
         net.delivers_empty_votes = seed % 2 == 0;
         let found = await_leader(&mut net).is_some();
@@ -55,8 +53,7 @@ fn initial_version_of_a_failed_leader_is_discarded() {
     let peers = [empty_peer(dynamic(1, None), 2, 0), empty_peer(dynamic(3, Some(1)), 1, 1)];
     let mut net = InMemoryZabNetwork::from_peers(peers.into_iter(), 1);
     assert_eq!(await_leader(&mut net), Some(3));
-    let peer = empty_peer(dynamic(2, Some(2)), 2, 2);
-    net.members.insert(2, InMemoryZabMember { peer, role: ZabRole::Looking, committed: Vec::new() });
+    net.add(empty_peer(dynamic(2, Some(2)), 2, 2));
     assert_eq!(await_leader(&mut net), Some(3));
     assert_eq!(net.members[&2].peer.members(), net.members[&3].peer.members());
 }
@@ -87,13 +84,11 @@ fn partly_dynamic_ensemble(reports_member_software: bool) -> InMemoryZabNetwork 
 
 /// Returns a list of three voters, with the version that the leader of `epoch` gives it.
 fn initial_list(epoch: u32) -> EnsembleConfig {
-    EnsembleConfig { version: Zxid::new(epoch, 0).0, ..config_text(&BTreeSet::from([1, 2, 3])).parse().unwrap() }
+    EnsembleConfig { version: Zxid::new(epoch, 0).0, ..config_text(1..=3).parse().unwrap() }
 }
 
 fn empty_peer(config: ZabConfig, accepted: u32, current: u32) -> ZabPeer {
-    let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 99, usize::MAX);
-    let epochs = ZabEpochState::new(accepted, current).unwrap();
-    ZabPeer::new(config, RecoveredZabState { epochs, log, oldest_snapshot: Zxid::ZERO }, 0).unwrap()
+    start_peer(config, ZabEpochState::new(accepted, current).unwrap(), Vec::new())
 }
 
 fn await_leader(net: &mut InMemoryZabNetwork) -> Option<ServerId> {
@@ -109,23 +104,13 @@ fn random_voters(rng: &mut fastrand::Rng) -> BTreeSet<ServerId> {
     ids.into_iter().take(rng.usize(2..=5)).collect()
 }
 
-fn config_text(ids: &BTreeSet<ServerId>) -> String {
-    let lines: Vec<String> = ids.iter().map(|id| format!("server.{id}=host{id}:1:2")).collect();
-    lines.join("\n")
-}
-
-fn start_peer(id: ServerId, active: &BTreeSet<ServerId>, next: &BTreeSet<ServerId>, last: u32) -> ZabPeer {
-    let payload = |counter| if counter == RECONFIG_COUNTER { Bytes::from(config_text(next)) } else { Bytes::new() };
+fn restart_during_reconfig(id: ServerId, active: &BTreeSet<ServerId>, next: &BTreeSet<ServerId>, last: u32) -> ZabPeer {
+    let [active, next] = [active, next].map(|voters| config_text(voters.iter().copied()));
+    let payload = |counter| if counter == RECONFIG_COUNTER { Bytes::from(next.clone()) } else { Bytes::new() };
     let entries = (1..=last).map(|counter| LogEntry { zxid: Zxid::new(1, counter), payload: payload(counter) });
-    let log = InMemoryTxnLogTail::new(Zxid::ZERO, entries.collect(), 99, usize::MAX);
     let read = |payload: &Bytes| {
         std::str::from_utf8(payload).ok()?.parse().ok().filter(|it: &EnsembleConfig| !it.members.is_empty())
     };
-    let config = ZabConfig { parse_reconfig: Some(read), ..ZabConfig::new(id, config_text(active).parse().unwrap()) };
-    ZabPeer::new(
-        config,
-        RecoveredZabState { epochs: ZabEpochState::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO },
-        0,
-    )
-    .unwrap()
+    let config = ZabConfig { parse_reconfig: Some(read), ..ZabConfig::new(id, active.parse().unwrap()) };
+    start_peer(config, ZabEpochState::new(1, 1).unwrap(), entries.collect())
 }

@@ -392,7 +392,9 @@ fn watch_count(modes: u8) -> usize {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::OneShotWatchKind::{Children, Data};
     use super::*;
+    use crate::wire::WatchEventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted};
 
     type DeliveredEvents = Vec<(Vec<WatcherId>, WatchEventType, String)>;
 
@@ -403,30 +405,28 @@ mod tests {
     #[test]
     fn a_one_shot_watch_fires_once() {
         let (mut table, mut notified) = (WatchTable::default(), Vec::new());
-        table.add(OneShotWatchKind::Data, "/a", 1).unwrap();
-        table.add(OneShotWatchKind::Data, "/a", 1).unwrap();
+        table.add(Data, "/a", 1).unwrap();
+        table.add(Data, "/a", 1).unwrap();
         table.data_changed("/a", &mut record(&mut notified));
         table.data_changed("/a", &mut record(&mut notified));
-        assert_eq!(notified, [(vec![1], WatchEventType::NodeDataChanged, "/a".into())]);
+        assert_eq!(notified, [(vec![1], NodeDataChanged, "/a".into())]);
         assert!(table.is_empty() && table.watchers.is_empty());
     }
 
     #[test]
     fn deletion_notifies_each_watcher_once() {
         let (mut table, mut notified) = (WatchTable::default(), Vec::new());
-        table.add(OneShotWatchKind::Data, "/a", 1).unwrap();
-        table.add(OneShotWatchKind::Children, "/a", 1).unwrap();
-        table.add(OneShotWatchKind::Children, "/a", 2).unwrap();
-        table.add(OneShotWatchKind::Children, "/", 3).unwrap();
+        table.add(Data, "/a", 1).unwrap();
+        table.add(Children, "/a", 1).unwrap();
+        table.add(Children, "/a", 2).unwrap();
+        table.add(Children, "/", 3).unwrap();
         table.deleted("/a", &mut record(&mut notified));
-        assert_eq!(
-            notified,
-            [
-                (vec![1], WatchEventType::NodeDeleted, "/a".into()),
-                (vec![2], WatchEventType::NodeDeleted, "/a".into()),
-                (vec![3], WatchEventType::NodeChildrenChanged, "/".into()),
-            ]
-        );
+        let expected = [
+            (vec![1], NodeDeleted, "/a".into()),
+            (vec![2], NodeDeleted, "/a".into()),
+            (vec![3], NodeChildrenChanged, "/".into()),
+        ];
+        assert_eq!(notified, expected);
         assert!(table.is_empty() && table.watchers.is_empty());
     }
 
@@ -437,14 +437,12 @@ mod tests {
         table.add_persistent(AddWatchMode::Persistent, "/a", 2).unwrap();
         table.created("/a/b", &mut record(&mut notified));
         table.data_changed("/a", &mut record(&mut notified));
-        assert_eq!(
-            notified,
-            [
-                (vec![1], WatchEventType::NodeCreated, "/a/b".into()),
-                (vec![2], WatchEventType::NodeChildrenChanged, "/a".into()),
-                (vec![1, 2], WatchEventType::NodeDataChanged, "/a".into()),
-            ]
-        );
+        let expected = [
+            (vec![1], NodeCreated, "/a/b".into()),
+            (vec![2], NodeChildrenChanged, "/a".into()),
+            (vec![1, 2], NodeDataChanged, "/a".into()),
+        ];
+        assert_eq!(notified, expected);
         table.remove_watcher(1);
         assert_eq!((table.recursive, table.len()), (0, 2));
         assert!(table.remove(WatcherKind::Any, "/a", 2) && table.is_empty() && table.watchers.is_empty());
@@ -457,7 +455,7 @@ mod tests {
     fn a_path_is_stored_once() {
         let mut table = WatchTable::default();
         for watcher in 1..=3 {
-            table.add(OneShotWatchKind::Data, "/a", watcher).unwrap();
+            table.add(Data, "/a", watcher).unwrap();
             table.add_persistent(AddWatchMode::Persistent, "/a", watcher).unwrap();
         }
         let key = table.key("/a");
@@ -470,10 +468,10 @@ mod tests {
         let mut table = WatchTable::default();
         table.register(1, 7);
         table.register(2, 7);
-        (0..10).for_each(|number| table.add(OneShotWatchKind::Data, &format!("/{number}"), 1).unwrap());
+        (0..10).for_each(|number| table.add(Data, &format!("/{number}"), 1).unwrap());
         table.detach_watcher(1);
         assert_eq!((table.budget.bytes(), table.sweep(4), table.len()), (0, 4, 6));
-        table.add(OneShotWatchKind::Data, "/new", 2).unwrap();
+        table.add(Data, "/new", 2).unwrap();
         assert_eq!(table.len(), 6, "a new watch replaces a detached one");
         assert_eq!((table.sweep(100), table.len(), table.detached.capacity()), (5, 1, 0));
     }
@@ -486,26 +484,21 @@ mod tests {
         for (watcher, client) in [(1, 7), (2, 7), (3, 8)] {
             table.register(watcher, client);
         }
-        table.add(OneShotWatchKind::Data, &long("a"), 1).unwrap();
-        table.add(OneShotWatchKind::Children, &long("a"), 1).unwrap();
-        table.add(OneShotWatchKind::Data, &long("b"), 1).unwrap();
-        table.add(OneShotWatchKind::Data, &long("b"), 2).unwrap();
-        assert_eq!(
-            table.add(OneShotWatchKind::Data, &long("c"), 1),
-            Err(WatchLimitExceeded { limit: 900, is_first: true })
-        );
-        assert_eq!(
-            table.add_persistent(AddWatchMode::Persistent, &long("c"), 2),
-            Err(WatchLimitExceeded { limit: 900, is_first: false })
-        );
-        table.add(OneShotWatchKind::Data, &long("b"), 2).unwrap();
-        table.add(OneShotWatchKind::Data, &long("c"), 3).unwrap();
+        table.add(Data, &long("a"), 1).unwrap();
+        table.add(Children, &long("a"), 1).unwrap();
+        table.add(Data, &long("b"), 1).unwrap();
+        table.add(Data, &long("b"), 2).unwrap();
+        let exceeded = |is_first| Err(WatchLimitExceeded { limit: 900, is_first });
+        assert_eq!(table.add(Data, &long("c"), 1), exceeded(true));
+        assert_eq!(table.add_persistent(AddWatchMode::Persistent, &long("c"), 2), exceeded(false));
+        table.add(Data, &long("b"), 2).unwrap();
+        table.add(Data, &long("c"), 3).unwrap();
         assert_eq!((table.len(), table.max_client_bytes()), (5, 900));
         // Every way of removing a watch must release its budget.
         table.data_changed(&long("a"), &mut |_, _| {});
         assert_eq!(table.max_client_bytes(), 900, "the child watch on the same path is still charged");
         table.deleted(&long("a"), &mut |_, _| {});
-        table.add(OneShotWatchKind::Data, &long("c"), 1).unwrap();
+        table.add(Data, &long("c"), 1).unwrap();
         assert!(table.remove(WatcherKind::Any, &long("c"), 1));
         assert_eq!(table.max_client_bytes(), 600);
         for watcher in 1..=3 {

@@ -44,6 +44,13 @@ impl FastLeaderElectionFixture {
         self.take_sent()
     }
 
+    /// Delivers a tick, and returns the notifications that it causes.
+    fn tick(&mut self, at_ms: u64) -> Vec<(ServerId, ServerId)> {
+        self.take_sent();
+        self.election.tick(at_ms, &mut self.out);
+        self.take_sent()
+    }
+
     /// Drains the sent notifications as (recipient, candidate) pairs.
     fn take_sent(&mut self) -> Vec<(ServerId, ServerId)> {
         let sent = self.out.drain(..).filter_map(|output| match output {
@@ -210,14 +217,7 @@ fn leader_replies_only_to_looking_peers() {
 #[test]
 fn vote_is_resent_with_exponential_backoff() {
     let mut one = looking(1);
-    let mut times = Vec::new();
-    for at_ms in 0..7000 {
-        one.take_sent();
-        one.election.tick(at_ms, &mut one.out);
-        if !one.take_sent().is_empty() {
-            times.push(at_ms);
-        }
-    }
+    let times: Vec<u64> = (0..7000).filter(|at_ms| !one.tick(*at_ms).is_empty()).collect();
     assert_eq!(times, [200, 600, 1400, 3000, 6200]);
 }
 
@@ -228,9 +228,7 @@ fn observer_asks_for_the_leader_at_least_once_per_second() {
     let mut four = looking(4);
     for _ in 0..20 {
         let now_ms = four.election.due_ms();
-        four.take_sent();
-        four.election.tick(now_ms, &mut four.out);
-        assert_eq!(four.take_sent().len(), 3);
+        assert_eq!(four.tick(now_ms).len(), 3);
         assert!(four.election.due_ms() <= now_ms + 1_000, "at {now_ms} ms");
     }
 }
@@ -257,7 +255,7 @@ fn a_server_without_weight_never_claims_a_turn() {
         three.receive(1, 1, &notification_from(L, 1, 1, 6));
         three.receive(1, 2, &notification_from(L, 2, 1, 6));
         let deadline_ms = three.election.round_deadline_ms().unwrap_or_default();
-        three.election.tick(deadline_ms, &mut three.out);
+        three.tick(deadline_ms);
         assert_eq!((three.election.round, three.election.vote.is_claim()), (2, claims), "weight {weight}");
     }
 }
@@ -352,8 +350,7 @@ fn frequent_votes_do_not_postpone_the_resend_of_a_server_without_history() {
     let mut resends = 0;
     for at_ms in (170..=1700).step_by(170) {
         one.receive(at_ms, 2, &notification_from(L, 2, 2, 5));
-        one.election.tick(at_ms, &mut one.out);
-        resends += usize::from(!one.take_sent().is_empty());
+        resends += usize::from(!one.tick(at_ms).is_empty());
     }
     assert!(resends >= 3, "{resends} resends");
 }
@@ -374,7 +371,7 @@ fn voter_without_a_quorum_soon_asks_whether_its_candidate_has_won() {
     let mut now_ms = 0;
     for _ in 0..12 {
         now_ms = one.election.due_ms();
-        one.election.tick(now_ms, &mut one.out);
+        one.tick(now_ms);
     }
     one.receive(now_ms, 3, &notification_from(L, 3, 1, 5));
     assert!(one.election.due_ms() <= now_ms + 1_000);

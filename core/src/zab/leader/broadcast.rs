@@ -176,21 +176,15 @@ impl Leader {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests may panic")]
     use super::*;
-    use crate::zab::ZabConfig;
-    use crate::zab::epoch::ZabEpochState;
-    use crate::zab::members::EnsembleMembership;
-    use crate::zab::recent_log::InMemoryTxnLogTail;
+    use crate::zab::leader::tests::leader_of_epoch_one;
+    use crate::zab::{LogEntry, ZabConfig};
 
     const LINK: QuorumLinkId = 5;
 
     /// Returns an established leader of a two-member ensemble with one active follower.
     fn established_leader() -> (ZabPeerCore, Leader) {
         let config = ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2".parse().unwrap());
-        let members = EnsembleMembership::new(1, config.ensemble.clone());
-        let log = InMemoryTxnLogTail::new(Zxid::new(1, 0), Vec::new(), 9, 99);
-        let core = ZabPeerCore::new(config, members, ZabEpochState::new(1, 1).unwrap(), log);
-        let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
-        leader.epoch = 1;
+        let (core, mut leader) = leader_of_epoch_one(config, Zxid::new(1, 0));
         leader.synced_members.extend([1, 2]);
         leader.on_accepted(&core, 0, LINK);
         let learner = leader.learners.get_mut(&LINK).unwrap();
@@ -253,12 +247,7 @@ mod tests {
     }
 
     fn read_from_disk(core: &mut ZabPeerCore, leader: &mut Leader, counter: u32) {
-        leader.on_history(
-            core,
-            0,
-            6,
-            vec![crate::zab::LogEntry { zxid: Zxid::new(1, counter), payload: Bytes::new() }],
-        );
+        leader.on_history(core, 0, 6, vec![LogEntry { zxid: Zxid::new(1, counter), payload: Bytes::new() }]);
     }
 
     /// Regression test: a DIFF from disk had no fixed end, so a slow learner buffered transactions without bound.

@@ -197,10 +197,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::zab::ZabConfig;
-    use crate::zab::epoch::ZabEpochState;
-    use crate::zab::leader::LeaderPhase;
-    use crate::zab::members::EnsembleMembership;
-    use crate::zab::recent_log::InMemoryTxnLogTail;
+    use crate::zab::leader::tests::leader_of_epoch_one;
 
     const ZXID: Zxid = Zxid::new(1, 9);
 
@@ -209,11 +206,7 @@ mod tests {
     fn leader_with_a_new_observer() -> (ZabPeerCore, Leader) {
         let servers = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer";
         let config = ZabConfig { compares_digests: true, ..ZabConfig::new(1, servers.parse().unwrap()) };
-        let members = EnsembleMembership::new(1, config.ensemble.clone());
-        let log = InMemoryTxnLogTail::new(ZXID, Vec::new(), 9, 99);
-        let core = ZabPeerCore::new(config, members, ZabEpochState::new(1, 1).unwrap(), log);
-        let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
-        leader.epoch = 1;
+        let (core, mut leader) = leader_of_epoch_one(config, ZXID);
         leader.synced_members.extend([1, 2, 3]);
         for link in 2..=4 {
             leader.on_accepted(&core, 0, link);

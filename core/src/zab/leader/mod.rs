@@ -449,18 +449,22 @@ mod tests {
     use crate::zab::recent_log::InMemoryTxnLogTail;
     use crate::zab::{ProposeError, RecoveredZabState, ZabConfig, ZabPeer};
 
+    /// Returns member 1 as the established leader of epoch 1, with a log that ends at `last` and without learners.
+    pub(super) fn leader_of_epoch_one(config: ZabConfig, last: Zxid) -> (ZabPeerCore, Leader) {
+        let members = EnsembleMembership::new(1, config.ensemble.clone());
+        let log = InMemoryTxnLogTail::new(last, Vec::new(), 9, 99);
+        let core = ZabPeerCore::new(config, members, ZabEpochState::new(1, 1).unwrap(), log);
+        let leader = Leader { epoch: 1, ..Leader::in_phase(&core, 0, LeaderPhase::Broadcast) };
+        (core, leader)
+    }
+
     fn single_member_config() -> ZabConfig {
         ZabConfig::new(1, "server.1=a:1:2".parse().unwrap())
     }
 
     #[test]
     fn exhausted_counter_ends_the_epoch_unless_standalone() {
-        let config = single_member_config();
-        let members = EnsembleMembership::new(1, config.ensemble.clone());
-        let log = InMemoryTxnLogTail::new(Zxid::new(1, u32::MAX - 1), Vec::new(), 9, 99);
-        let mut core = ZabPeerCore::new(config, members, ZabEpochState::new(1, 1).unwrap(), log);
-        let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
-        leader.epoch = 1;
+        let (mut core, mut leader) = leader_of_epoch_one(single_member_config(), Zxid::new(1, u32::MAX - 1));
         assert!(leader.is_counter_exhausted());
         leader.standalone = true;
         assert!(!leader.is_counter_exhausted());
@@ -472,12 +476,8 @@ mod tests {
     #[test]
     fn only_a_leader_proposes() {
         let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 9, 99);
-        let mut peer = ZabPeer::new(
-            single_member_config(),
-            RecoveredZabState { epochs: ZabEpochState::default(), log, oldest_snapshot: Zxid::ZERO },
-            0,
-        )
-        .unwrap();
+        let recovered = RecoveredZabState { epochs: ZabEpochState::default(), log, oldest_snapshot: Zxid::ZERO };
+        let mut peer = ZabPeer::new(single_member_config(), recovered, 0).unwrap();
         let refused = peer.propose(0, &bytes::Bytes::new()).unwrap_err();
         assert_eq!(refused, ProposeError::NotLeading);
     }

@@ -43,6 +43,12 @@ fn random_txn(random: &mut Pcg32, tree: &DataTree, pending: &PendingTreeOverlay)
     }
 }
 
+/// Applies a staged transaction to `tree`, and removes it from `pending`.
+fn commit(tree: &mut DataTree, pending: &mut PendingTreeOverlay, (header, txn): &(TxnHeader, Txn)) {
+    tree.apply(header, txn, &mut Vec::new());
+    pending.applied(header.zxid);
+}
+
 /// Asserts that `pending` on top of `tree` has the same znodes and digest as `applied`.
 fn assert_predicts(tree: &DataTree, pending: &PendingTreeOverlay, applied: &DataTree) {
     let empty_overlay = PendingTreeOverlay::new(applied);
@@ -74,14 +80,11 @@ fn pending_tree_predicts_random_transactions_with_rollbacks() {
             assert_predicts(&tree, &pending, &applied);
             waiting.push_back((header, txn));
             while waiting.len() > random.next_u32() as usize % 8 {
-                let (header, txn) = waiting.pop_front().unwrap();
-                tree.apply(&header, &txn, &mut Vec::new());
-                pending.applied(header.zxid);
+                commit(&mut tree, &mut pending, &waiting.pop_front().unwrap());
             }
         }
-        for (header, txn) in waiting {
-            tree.apply(&header, &txn, &mut Vec::new());
-            pending.applied(header.zxid);
+        for proposal in &waiting {
+            commit(&mut tree, &mut pending, proposal);
         }
         assert_predicts(&tree, &pending, &tree);
         assert!(pending.entries.is_empty() && pending.index.is_empty() && pending.ephemerals.is_empty());
@@ -105,9 +108,8 @@ fn close_deletes_applied_and_pending_ephemerals() {
     }
     proposals.push(propose(&tree, &mut pending, 5, 7, Txn::Delete { path: "/b".to_owned() }));
     // Apply the creates of `/b` and `/a`. The creates of `/c` and `/d` and the deletion of `/b` stay pending.
-    for (header, txn) in &proposals[..2] {
-        tree.apply(header, txn, &mut Vec::new());
-        pending.applied(header.zxid);
+    for proposal in &proposals[..2] {
+        commit(&mut tree, &mut pending, proposal);
     }
     pending.begin();
     assert_eq!(pending.stage_close(&tree, Zxid(6), 7), ["/a", "/d"]);
@@ -116,8 +118,7 @@ fn close_deletes_applied_and_pending_ephemerals() {
         tree.apply(header, txn, &mut Vec::new());
     }
     let close = Txn::CloseSession { paths: None };
-    tree.apply(&header(6, 7, &close), &close, &mut Vec::new());
-    pending.applied(Zxid(6));
+    commit(&mut tree, &mut pending, &(header(6, 7, &close), close));
     assert_predicts(&tree, &pending, &tree);
     assert!(tree.node("/c").is_some() && tree.node("/d").is_none());
 }
@@ -169,9 +170,7 @@ fn pending_tree_predicts_quota_limits_and_usage() {
                 waiting.push_back((header, txn));
             }
             while waiting.len() > random.next_u32() as usize % 16 {
-                let (header, txn) = waiting.pop_front().unwrap();
-                tree.apply(&header, &txn, &mut Vec::new());
-                pending.applied(header.zxid);
+                commit(&mut tree, &mut pending, &waiting.pop_front().unwrap());
             }
             for path in PATHS {
                 assert_eq!(pending.quota(&tree, path), applied.quota(path), "seed {seed}, zxid {zxid}, {path}");
