@@ -32,7 +32,7 @@ use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
 use crate::common::paths::RECEIPT_PREFIX;
-use crate::common::retry::{self, Backoff, until_answered};
+use crate::common::retry::{self, Backoff, if_exists, until_answered};
 use crate::reliable_write::combined::{BatchingCasRegister, CasVersionCheckMode};
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
@@ -141,9 +141,8 @@ impl Latch {
         let (mut backoff, mut first_czxid) = (Backoff::new(), None);
         loop {
             until_answered(|| client.sync(&self.path)).await?;
-            let (children, stat) = match until_answered(|| client.get_children_with_stat(&self.path)).await {
-                Err(error) if error.is_no_node() => return Ok(()),
-                found => found?,
+            let Some((children, stat)) = if_exists(|| client.get_children_with_stat(&self.path)).await? else {
+                return Ok(());
             };
             // A new znode belongs to the next use of the latch, so a retry must not delete it.
             if *first_czxid.get_or_insert(stat.czxid) != stat.czxid {
@@ -193,8 +192,7 @@ impl Latch {
     }
 
     fn decode(&self, data: &Bytes) -> Result<u32, Error> {
-        parse(data)
-            .ok_or_else(|| Error::Malformed { path: self.path.clone(), detail: "expected a count in decimal digits" })
+        parse(data).ok_or_else(|| Error::malformed(&self.path, "expected a count in decimal digits"))
     }
 }
 

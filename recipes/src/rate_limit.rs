@@ -305,10 +305,7 @@ impl RateLimit {
     fn decode(&self, data: &Bytes) -> Result<Duration, Error> {
         let digits = if data.is_empty() { Some("0") } else { std::str::from_utf8(data).ok() };
         let time = digits.and_then(|digits| digits.parse().ok()).map(Duration::from_micros);
-        time.ok_or_else(|| Error::Malformed {
-            path: self.path.clone(),
-            detail: "expected microseconds in decimal digits",
-        })
+        time.ok_or_else(|| Error::malformed(&self.path, "expected microseconds in decimal digits"))
     }
 }
 

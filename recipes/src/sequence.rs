@@ -175,7 +175,7 @@ impl SequentialNameBuilder {
                     if is_overflowed(sequence) { short_synthetic_number(entry.czxid()) } else { sequence as u64 };
                 Ok(GeneratedSequenceName { number, text: format!("{}{number:010}", self.prefix) })
             }
-            _ => Err(Error::Malformed { path: entry.path().to_owned(), detail: "expected a sequence number" }),
+            _ => Err(Error::malformed(entry.path(), "expected a sequence number")),
         }
     }
 }

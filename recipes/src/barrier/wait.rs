@@ -7,7 +7,7 @@ use menagerie_core::client::Client;
 use tracing::{Instrument, debug, debug_span};
 
 use crate::common::error::Error;
-use crate::common::retry::until_answered;
+use crate::common::retry::{if_exists, until_answered};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::RecipeWaitContext;
 
@@ -48,17 +48,12 @@ impl BarrierWaitBuilder {
         let client = ambient::select(self.client, &self.path).await?;
         // Sync first, so that this wait sees a barrier that any client raised before the call.
         until_answered(|| client.sync(&self.path)).await?;
-        loop {
-            // Use `getData` instead of `exists`: it sets no watch if the znode is missing.
-            match until_answered(|| client.get_data_and_watch(&self.path)).await {
-                Ok((_, _, watch)) => {
-                    let event = watch.changed().await;
-                    debug!(path = self.path, kind = ?event.kind, "barrier znode changed");
-                }
-                Err(error) if error.is_no_node() => return Ok(()),
-                Err(error) => return Err(error.into()),
-            }
+        // Use `getData` instead of `exists`: it sets no watch if the znode is missing.
+        while let Some((_, _, watch)) = if_exists(|| client.get_data_and_watch(&self.path)).await? {
+            let event = watch.changed().await;
+            debug!(path = self.path, kind = ?event.kind, "barrier znode changed");
         }
+        Ok(())
     }
 }
 

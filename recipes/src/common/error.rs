@@ -283,6 +283,11 @@ impl Error {
         Error::Payload { path: path.into(), source }
     }
 
+    /// Returns the error for a znode whose name or data is not in the expected format.
+    pub(crate) fn malformed(path: impl Into<String>, detail: &'static str) -> Self {
+        Error::Malformed { path: path.into(), detail }
+    }
+
     /// Returns `true` if this is a timeout error.
     pub fn is_timeout(&self) -> bool {
         matches!(self, Error::Timeout { .. })

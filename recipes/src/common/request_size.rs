@@ -7,7 +7,7 @@ use menagerie_core::wire::ErrorCode;
 use tokio::sync::{Mutex, oneshot};
 
 use super::error::Error;
-use super::retry::until_answered;
+use super::retry::{pause_after, until_answered};
 use super::server_clock::connection_id;
 
 /// How many probes in a row must fail before a request counts as too large. A probe is a multi of about the same size
@@ -37,6 +37,13 @@ struct LastAnsweredSizeProbe {
 pub(crate) async fn check_retry(client: &Client, error: &client::Error) -> Result<(), Error> {
     let indeterminate = |source| Error::Indeterminate { detail: "sending a large request".to_owned(), source };
     probe(client, error).await.map_err(indeterminate)
+}
+
+/// Prepares the retry of a write: calls [`check_retry`], and then [`pause_after`].
+pub(crate) async fn check_and_pause(client: &Client, error: &client::Error) -> Result<(), Error> {
+    check_retry(client, error).await?;
+    pause_after(error).await;
+    Ok(())
 }
 
 /// Fails with `BADARGUMENTS` if the write that failed with `error` seems too large to be retried.

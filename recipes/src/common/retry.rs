@@ -100,6 +100,19 @@ pub(crate) async fn until_answered<T>(mut call: impl FnMut() -> Call<T>) -> Resu
     await_or_retry(call(), call).await
 }
 
+/// Like [`until_answered`], but returns `None` if the znode does not exist.
+pub(crate) async fn if_exists<T>(call: impl FnMut() -> Call<T>) -> Result<Option<T>, Error> {
+    optional(until_answered(call).await)
+}
+
+/// Converts a `NONODE` error to `None`.
+pub(crate) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if error.is_no_node() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// Returns whether the znode at `path` exists, even without the read permission. `NOAUTH` counts as present, because
 /// the server returns it only for an existing znode.
 pub(crate) async fn is_present(client: &Client, path: &str) -> Result<bool, Error> {
@@ -161,10 +174,7 @@ pub(crate) async fn until_writable(client: &Client) {
 
 /// Lists the children of `directory`, retrying like [`until_answered`]. A missing directory has no children.
 pub(crate) async fn children_or_empty(client: &Client, directory: &str) -> Result<Vec<String>, Error> {
-    match until_answered(|| client.get_children(directory)).await {
-        Err(error) if error.is_no_node() => Ok(Vec::new()),
-        names => names,
-    }
+    Ok(if_exists(|| client.get_children(directory)).await?.unwrap_or_default())
 }
 
 /// Returns `true` if `directory` has a child whose name satisfies `is_match`. Retries like [`until_answered`].

@@ -49,7 +49,7 @@ impl CounterByteLayout {
             CounterByteLayout::Long => "expected 8 bytes",
             CounterByteLayout::Int => "expected 4 bytes",
         };
-        number.ok_or_else(|| Error::Malformed { path: path.to_owned(), detail })
+        number.ok_or_else(|| Error::malformed(path, detail))
     }
 }
 

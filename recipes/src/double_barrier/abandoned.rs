@@ -11,7 +11,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::path;
 
 use crate::common::error::Error;
-use crate::common::retry::until_answered;
+use crate::common::retry::if_exists;
 use crate::reliable_write::cleanup::{BackgroundDeleteResult, ZnodeCleanupGuard};
 
 /// The abandoned member znodes of one session that may still exist, stored with `Client::extension`. Each is a pair of
@@ -61,11 +61,7 @@ pub(super) async fn delete_abandoned(client: &Client, directory: &str) -> Result
         (client.extension(AbandonedDoubleBarrierZnodes::default), client.complete_path(directory));
     while let Some(key) = abandoned.first_in(&barrier) {
         let member = path::join(directory, &key.1);
-        if let Err(error) = until_answered(|| client.delete(&member, Version::Any)).await
-            && !error.is_no_node()
-        {
-            return Err(error.into());
-        }
+        if_exists(|| client.delete(&member, Version::Any)).await?;
         abandoned.lock().remove(&key);
     }
     Ok(())

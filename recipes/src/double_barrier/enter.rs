@@ -13,7 +13,7 @@ use super::abandoned::{BarrierEntryGuard, delete_abandoned};
 use super::state::{DoubleBarrierSnapshot, created_before, member_stats, ready_path};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::random;
-use crate::common::retry::{await_or_retry, until_answered, until_writable};
+use crate::common::retry::{await_or_retry, if_exists, optional, until_answered, until_writable};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
@@ -252,12 +252,8 @@ impl WaitingBarrierMember {
     async fn watch(&self, ready: &str) -> Result<Option<(Option<Stat>, Vec<OneshotWatch>)>, Error> {
         let directory_watch = self.client.get_data_and_watch(&self.directory);
         let ready_watch = self.client.exists_and_watch(ready);
-        let directory_watch =
-            match await_or_retry(directory_watch, || self.client.get_data_and_watch(&self.directory)).await {
-                Ok((_, _, watch)) => watch,
-                Err(error) if error.is_no_node() => return Ok(None),
-                Err(error) => return Err(error.into()),
-            };
+        let directory = await_or_retry(directory_watch, || self.client.get_data_and_watch(&self.directory)).await;
+        let Some((_, _, directory_watch)) = optional(directory)? else { return Ok(None) };
         let (stat, ready_watch) = await_or_retry(ready_watch, || self.client.exists_and_watch(ready)).await?;
         Ok(Some((stat, vec![directory_watch, ready_watch])))
     }
@@ -305,14 +301,9 @@ impl WaitingBarrierMember {
     /// Waits until the member `name` leaves, or one of `watches` fires.
     async fn wait_for_member(&mut self, name: &str, mut watches: Vec<OneshotWatch>) -> Result<(), Error> {
         let path = path::join(&self.directory, name);
-        match until_answered(|| self.client.get_data_and_watch(&path)).await {
-            Ok((_, _, watch)) => {
-                watches.push(watch);
-                self.wait_for(watches).await
-            }
-            Err(error) if error.is_no_node() => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        let Some((_, _, watch)) = if_exists(|| self.client.get_data_and_watch(&path)).await? else { return Ok(()) };
+        watches.push(watch);
+        self.wait_for(watches).await
     }
 
     async fn wait_for(&mut self, watches: Vec<OneshotWatch>) -> Result<(), Error> {

@@ -8,7 +8,7 @@ use tracing::{Instrument, debug, debug_span};
 
 use super::state::{DoubleBarrierSnapshot, created_before};
 use crate::common::error::Error;
-use crate::common::retry::until_answered;
+use crate::common::retry::{if_exists, until_answered};
 use crate::guard::held::HeldResource;
 use crate::session::outage::ShutdownOutageTimeout;
 
@@ -104,10 +104,8 @@ impl LeavingBarrierMember {
                 self.release_node().await?;
             }
             debug!(path = self.path, awaited, "waiting for other members to leave");
-            match until_answered(|| self.client.get_data_and_watch(&awaited)).await {
-                Ok((_, _, watch)) => drop(watch.changed().await),
-                Err(error) if error.is_no_node() => {}
-                Err(error) => return Err(error.into()),
+            if let Some((_, _, watch)) = if_exists(|| self.client.get_data_and_watch(&awaited)).await? {
+                watch.changed().await;
             }
         }
     }

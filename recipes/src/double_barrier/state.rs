@@ -7,7 +7,7 @@ use uuid::Uuid;
 use crate::common::error::Error;
 use crate::common::paths::is_system_znode;
 use crate::common::request_size;
-use crate::common::retry::{self, await_or_retry, until_answered};
+use crate::common::retry::{await_or_retry, if_exists};
 
 /// The name of the child that exists while a generation (the members admitted by one opening) is inside the barrier.
 const READY: &str = "ready";
@@ -39,10 +39,8 @@ pub(super) struct DoubleBarrierSnapshot {
 impl DoubleBarrierSnapshot {
     /// Reads the barrier's state. Returns `None` if the barrier znode does not exist.
     pub(super) async fn read(client: &Client, directory: &str) -> Result<Option<DoubleBarrierSnapshot>, Error> {
-        let (mut members, stat) = match until_answered(|| client.get_children_with_stat(directory)).await {
-            Ok(found) => found,
-            Err(error) if error.is_no_node() => return Ok(None),
-            Err(error) => return Err(error.into()),
+        let Some((mut members, stat)) = if_exists(|| client.get_children_with_stat(directory)).await? else {
+            return Ok(None);
         };
         members.retain(|name| name != READY && !is_system_znode(client, directory, name));
         members.sort_unstable();
@@ -78,10 +76,7 @@ impl DoubleBarrierSnapshot {
 /// Ignores errors from a lost race or a lost connection. In both cases the caller reads the state again.
 async fn ignore_races<T>(client: &Client, outcome: Result<T, menagerie_core::client::Error>) -> Result<(), Error> {
     match outcome {
-        Err(error) if error.is_retryable() => {
-            request_size::check_retry(client, &error).await?;
-            retry::pause_after(&error).await;
-        }
+        Err(error) if error.is_retryable() => request_size::check_and_pause(client, &error).await?,
         Err(error) if !(error.is_no_node() || error.is_node_exists() || error.is_bad_version()) => {
             return Err(error.into());
         }

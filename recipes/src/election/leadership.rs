@@ -8,7 +8,6 @@ use menagerie_core::client::{Client, Version};
 use super::proclamation;
 use crate::common::error::Error;
 use crate::common::request_size;
-use crate::common::retry;
 use crate::common::shutdown::ShutdownSignal;
 use crate::guard::fence::{FencedMulti, FencingToken};
 use crate::guard::held::HeldResource;
@@ -243,8 +242,7 @@ impl LeadershipContext {
             match written {
                 // The write is idempotent, so it is safe to retry.
                 Err(Error::Client(error)) if error.is_retryable() => {
-                    request_size::check_retry(&self.client, &error).await?;
-                    retry::pause_after(&error).await;
+                    request_size::check_and_pause(&self.client, &error).await?;
                 }
                 written => return written.map(drop),
             }

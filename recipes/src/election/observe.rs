@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::{ElectionNamingScheme, proclamation};
 use crate::common::error::Error;
-use crate::common::retry::{children_or_empty, until_answered};
+use crate::common::retry::{children_or_empty, if_exists, until_answered};
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::guard::revocation_request;
@@ -162,12 +162,10 @@ type LeaderObservation = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
 
 impl CurrentLeaderReader {
     async fn try_read(&mut self) -> Result<LeaderObservation, Error> {
-        let (proclamation, proclamation_watch) =
-            match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
-                Ok((proclamation, _, watch)) => (proclamation, watch),
-                Err(error) if error.is_no_node() => return self.watch_missing_directory().await,
-                Err(error) => return Err(error.into()),
-            };
+        let directory = if_exists(|| self.client.get_data_and_watch(&self.path)).await?;
+        let Some((proclamation, _, proclamation_watch)) = directory else {
+            return self.watch_missing_directory().await;
+        };
         if self.candidates.is_empty() {
             let names = children_or_empty(&self.client, &self.path).await?;
             self.candidates = sorted_contenders(&self.client, &self.naming, &self.path, names).await?.into();
@@ -175,25 +173,21 @@ impl CurrentLeaderReader {
         let Some(first) = self.candidates.front().cloned() else {
             return self.watch_for_candidates(proclamation_watch).await;
         };
-        match until_answered(|| self.client.get_data_and_watch(&path::join(&self.path, &first))).await {
-            Ok((id, stat, watch)) => {
-                let epoch = FencingToken::from(stat.czxid);
-                let (id, _) = revocation_request::split(&id);
-                let leader = LeaderInfo {
-                    id: String::from_utf8_lossy(&id).into_owned(),
-                    epoch,
-                    session: stat.ephemeral_owner,
-                    since: created_at(&stat),
-                    proclamation: proclamation::decode(&proclamation, epoch),
-                };
-                Ok(Some((vec![proclamation_watch, watch], Some(leader))))
-            }
-            Err(error) if error.is_no_node() => {
-                self.candidates.pop_front();
-                Ok(None)
-            }
-            Err(error) => Err(error.into()),
-        }
+        let first = path::join(&self.path, &first);
+        let Some((id, stat, watch)) = if_exists(|| self.client.get_data_and_watch(&first)).await? else {
+            self.candidates.pop_front();
+            return Ok(None);
+        };
+        let epoch = FencingToken::from(stat.czxid);
+        let (id, _) = revocation_request::split(&id);
+        let leader = LeaderInfo {
+            id: String::from_utf8_lossy(&id).into_owned(),
+            epoch,
+            session: stat.ephemeral_owner,
+            since: created_at(&stat),
+            proclamation: proclamation::decode(&proclamation, epoch),
+        };
+        Ok(Some((vec![proclamation_watch, watch], Some(leader))))
     }
 
     async fn watch_missing_directory(&self) -> Result<LeaderObservation, Error> {
@@ -204,13 +198,10 @@ impl CurrentLeaderReader {
     /// Watches the child list. This is needed only while there is no leader; otherwise a new candidate cannot change
     /// the result.
     async fn watch_for_candidates(&self, proclamation: OneshotWatch) -> Result<LeaderObservation, Error> {
-        match until_answered(|| self.client.get_children_and_watch(&self.path)).await {
-            Ok((names, _, watch)) => {
-                let is_empty = contenders(&self.naming, &self.path, names)?.is_empty();
-                Ok(is_empty.then(|| (vec![proclamation, watch], None)))
-            }
-            Err(error) if error.is_no_node() => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let Some((names, _, watch)) = if_exists(|| self.client.get_children_and_watch(&self.path)).await? else {
+            return Ok(None);
+        };
+        let is_empty = contenders(&self.naming, &self.path, names)?.is_empty();
+        Ok(is_empty.then(|| (vec![proclamation, watch], None)))
     }
 }

@@ -15,7 +15,7 @@ use tracing::{Instrument, Span, warn};
 
 use crate::common::error::{Error, GuardLossReason, is_session_over};
 use crate::common::metrics;
-use crate::common::retry::{self, until_answered};
+use crate::common::retry::{self, if_exists};
 
 /// Decides when a guard counts as lost while its client is disconnected.
 ///
@@ -189,10 +189,8 @@ pub(crate) async fn read_and_watch_node(
     client: &Client,
     path: String,
 ) -> Result<(CreatedZnodeId, NodeLossFuture), Error> {
-    let read = match until_answered(|| client.get_data_and_watch(&path)).await {
-        Err(error) if error.is_no_node() => return Err(Error::lost(path, GuardLossReason::NodeDeleted)),
-        read => read?,
-    };
+    let read = if_exists(|| client.get_data_and_watch(&path)).await?;
+    let read = read.ok_or_else(|| Error::lost(&path, GuardLossReason::NodeDeleted))?;
     let node = CreatedZnodeId { path, czxid: read.1.czxid };
     let node_loss = Box::pin(node_loss_after_read(client.downgrade(), node.clone(), Ok(read)));
     Ok((node, node_loss))

@@ -91,7 +91,7 @@ impl LockBuilder {
             let queue = list_until(&client, &directory, &self.naming, &|contender, _| is_own(contender)).await?;
             let Some(old) = queue.into_iter().find(is_own) else { return Ok(None) };
             let Some(digits) = self.naming.digits(path::name(&old.path)) else {
-                return Err(Error::Malformed { path: old.path, detail: "a name with a sequence number" });
+                return Err(Error::malformed(old.path, "a name with a sequence number"));
             };
             let name =
                 self.naming.prefix(random::guid()) + &number::replacement_digits(digits, Zxid(old.token.number()));

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::common::error::is_session_over;
 use crate::common::request_size::{MIN_SERVER_LIMIT_BYTES, SIZE_PROBES, exceeds_server_limit, is_too_large};
-use crate::common::retry::{pause_after, until_answered};
+use crate::common::retry::{if_exists, pause_after, until_answered};
 use crate::reliable_write::acl::AclForZnodeCopy;
 
 /// The maximum number of items in one multi. An item is the list of operations for one task.
@@ -288,7 +288,7 @@ impl ZnodeBatchReader {
                 pause_after(&error).await;
             } else if paths.len() == 1 && is_too_large(&error) {
                 // The server limits the reply to a `multiRead` to 16 MiB, but not the reply to a `getData`.
-                return match optional(until_answered(|| client.get_data(&paths[0])).await) {
+                return match if_exists(|| client.get_data(&paths[0])).await {
                     Err(error) if is_session_over(&error) => Err(error),
                     read => Ok(vec![read]),
                 };
@@ -317,14 +317,6 @@ fn to_node_read(outcome: Result<MultiReadOutcome, Error>) -> ZnodeReadResult {
         Ok(MultiReadOutcome::Data { data, stat }) => Ok(Some((data, stat))),
         Err(error) if !error.is_no_node() => Err(error),
         _ => Ok(None),
-    }
-}
-
-/// Converts `NONODE` into `None`.
-pub(super) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
-    match result {
-        Err(error) if error.is_no_node() => Ok(None),
-        result => result.map(Some),
     }
 }
 

@@ -176,10 +176,7 @@ impl TaskOutcomeRecord {
                 Ok(TaskOutcomeRecord::Failed { worker, attempts, message: String::from_utf8_lossy(&rest).into() })
             }
             "cancelled" => Ok(TaskOutcomeRecord::Cancelled),
-            _ => Err(Error::Malformed {
-                path: path.to_owned(),
-                detail: "expected `done WORKER OUTPUT`, `failed WORKER MESSAGE` or `cancelled`",
-            }),
+            _ => Err(Error::malformed(path, "expected `done WORKER OUTPUT`, `failed WORKER MESSAGE` or `cancelled`")),
         }
     }
 }

@@ -9,12 +9,12 @@ use menagerie_core::wire::{CreateMode, Stat};
 use tracing::{debug, warn};
 use uuid::Uuid;
 
-use super::batch::{MasterWorkerMultiOp, ZnodeReadResult, is_conflict, optional};
+use super::batch::{MasterWorkerMultiOp, ZnodeReadResult, is_conflict};
 use super::paths::{ID_PREFIX, MasterWorkerPaths, ensure_directory, relative};
 use super::record::{TaskOutcomeRecord, TaskRecord, is_keyed};
 use crate::common::error::Error as RecipeError;
 use crate::common::metrics;
-use crate::common::retry::until_answered;
+use crate::common::retry::{if_exists, optional, until_answered};
 use crate::execution::error::HandlerError;
 use crate::reliable_write::acl::AclForZnodeCopy;
 
@@ -321,7 +321,7 @@ pub(super) async fn repair_id(
         return read;
     }
     let path = paths.task(task);
-    let Some((children, current)) = optional(until_answered(|| client.get_children_with_stat(&path)).await)? else {
+    let Some((children, current)) = if_exists(|| client.get_children_with_stat(&path)).await? else {
         return read;
     };
     let id = children.iter().find_map(|child| Uuid::try_parse(child.strip_prefix(ID_PREFIX)?).ok());
@@ -343,7 +343,7 @@ pub(super) async fn repair_id(
     let rewrite = client.multi().check(&checked, Version::Any);
     match rewrite.set_data(&path, record.encode(), Version::Is(stat.version)).commit().await {
         Err(error) if !is_conflict(&error) => Err(error),
-        _ => optional(until_answered(|| client.get_data(&path)).await),
+        _ => if_exists(|| client.get_data(&path)).await,
     }
 }
 
@@ -353,7 +353,7 @@ async fn rename_dead_letter(client: &Client, path: &str) -> Result<(), RecipeErr
     // the multi is least likely to delete a newer dead letter and keep the data of an older one.
     let options = AclForZnodeCopy::read(client, path).await?.options(CreateMode::Persistent);
     let Some((znodes, _)) = dead_letter_znodes(client, path).await? else { return Ok(()) };
-    let Some((data, stat)) = optional(until_answered(|| client.get_data(path)).await)? else { return Ok(()) };
+    let Some((data, stat)) = if_exists(|| client.get_data(path)).await? else { return Ok(()) };
     let delete = znodes.iter().fold(client.multi(), |multi, znode| multi.delete(znode, Version::Any));
     let renamed = format!("{path}-{:x}", stat.czxid.0);
     optional(delete.create(&renamed, data, options).commit().await)?;
@@ -368,7 +368,7 @@ pub(super) async fn delete_dead_letter(client: &Client, path: &str) -> Result<()
     }
     let Some((znodes, _)) = dead_letter_znodes(client, path).await? else { return Ok(()) };
     let delete = || znodes.iter().fold(client.multi(), |multi, znode| multi.delete(znode, Version::Any)).commit();
-    optional(until_answered(delete).await).map(drop)
+    if_exists(delete).await.map(drop)
 }
 
 /// Returns the znodes of the dead letter at `path` in deletion order, and its `Stat`. Returns `None` if it is missing.
@@ -376,7 +376,7 @@ pub(super) async fn delete_dead_letter(client: &Client, path: &str) -> Result<()
 /// A multi that deletes these znodes fails if a newer dead letter has taken the path, because that one has another ID
 /// child. A version check would not detect this: every dead letter has version 0.
 pub(super) async fn dead_letter_znodes(client: &Client, path: &str) -> Result<Option<(Vec<String>, Stat)>, Error> {
-    let Some((children, stat)) = optional(until_answered(|| client.get_children_with_stat(path)).await)? else {
+    let Some((children, stat)) = if_exists(|| client.get_children_with_stat(path)).await? else {
         return Ok(None);
     };
     let ids = children.iter().filter(|child| child.starts_with(ID_PREFIX)).map(|child| format!("{path}/{child}"));

@@ -1,7 +1,7 @@
 //! The records of applied migration steps, and their validation against a set of steps.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
@@ -10,7 +10,8 @@ use menagerie_core::wire::{Stat, path};
 use super::step::ZnodeMigrationStep;
 use crate::common::error::Error;
 use crate::common::pipeline::PipelinedReads;
-use crate::common::retry::until_answered;
+use crate::common::retry::{children_or_empty, optional, until_answered};
+use crate::common::server_clock::created_at;
 use crate::reliable_write::mark;
 
 /// The records of one migration set, keyed by step name.
@@ -22,26 +23,19 @@ impl AppliedZnodeMigrationSteps {
     /// Reads the records after a `sync`, so the result includes every step applied before this call.
     pub(super) async fn read(client: &Client, directory: &str) -> Result<Self, Error> {
         until_answered(|| client.sync(directory)).await?;
-        let names = match until_answered(|| client.get_children(directory)).await {
-            Err(error) if error.is_no_node() => Vec::new(),
-            names => names?,
-        };
+        let names = children_or_empty(client, directory).await?;
         let read_record = |name: &String| client.get_data(&path::join(directory, name));
         let mut reads = PipelinedReads::send(names, read_record);
         let mut by_name = BTreeMap::new();
         while let Some((name, result)) = reads.next(read_record).await {
-            match result {
-                Err(error) if error.is_no_node() => {}
-                found => drop(by_name.insert(name, found?)),
-            }
+            by_name.extend(optional(result)?.map(|record| (name, record)));
         }
         Ok(AppliedZnodeMigrationSteps { by_name })
     }
 
     /// Returns the time at which `step` was applied, by the server's clock.
     pub(super) fn applied_at(&self, step: &ZnodeMigrationStep) -> Option<SystemTime> {
-        let (_, stat) = self.by_name.get(&step.name)?;
-        Some(SystemTime::UNIX_EPOCH + Duration::from_millis(stat.ctime.unsigned_abs()))
+        self.by_name.get(&step.name).map(|(_, stat)| created_at(stat))
     }
 
     /// Returns `true` if the record of `step` exists and ends with `own_mark`.

@@ -20,6 +20,7 @@ use super::item_index::QueueItemIndex;
 use super::item_name::QueueItemSortKey;
 use crate::common::error::Error;
 use crate::common::random;
+use crate::common::retry::optional;
 use crate::common::weak_value_map::WeakValueMap;
 use crate::watch::child_tracker::{ChildChange, ChildChangeWatch};
 
@@ -467,10 +468,7 @@ impl CachedQueueView {
             }
         }
         if self.index.has_due() && self.locks.is_stale() {
-            let names = match self.locks.list(client).await {
-                Err(error) if error.is_no_node() => Vec::new(),
-                names => names?,
-            };
+            let names = optional(self.locks.list(client).await)?.unwrap_or_default();
             self.hidden.update(&names, |name| self.index.is_locked(name));
             self.index.replace_locks(&names);
         }

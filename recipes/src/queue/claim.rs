@@ -8,7 +8,7 @@ use tracing::debug;
 use super::config::QueueConfig;
 use crate::common::error::Error;
 use crate::common::request_size;
-use crate::common::retry::{Backoff, until_answered, until_writable};
+use crate::common::retry::{Backoff, if_exists, until_answered, until_writable};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
@@ -153,13 +153,8 @@ impl QueueItemClaimAttempt<'_> {
     /// Returns the lock's czxid if an earlier attempt created it. Calls `sync` first, so the read is not stale.
     async fn find_own_lock(&self, lock: &str, owner: &Bytes) -> Result<Option<Zxid>, client::Error> {
         until_answered(|| self.client.sync(lock)).await?;
-        match until_answered(|| self.client.get_data(lock)).await {
-            Ok((found, stat)) => {
-                Ok((found == *owner && is_owner(&self.client.downgrade(), &stat)).then_some(stat.czxid))
-            }
-            Err(error) if error.is_no_node() => Ok(None),
-            Err(error) => Err(error),
-        }
+        let Some((found, stat)) = if_exists(|| self.client.get_data(lock)).await? else { return Ok(None) };
+        Ok((found == *owner && is_owner(&self.client.downgrade(), &stat)).then_some(stat.czxid))
     }
 }
 

@@ -10,7 +10,7 @@ use super::exactly_once::ExactlyOnceWrite;
 use super::parents::{self, MissingParentPolicy};
 use crate::common::error::Error;
 use crate::common::request_size;
-use crate::common::retry::{Backoff, pause_after, until_answered};
+use crate::common::retry::{Backoff, if_exists, until_answered};
 
 /// A znode that is used as a compare-and-set register.
 pub(crate) struct ZnodeCasRegister<'a> {
@@ -44,10 +44,7 @@ impl<'a> ZnodeCasRegister<'a> {
     /// Reads the value from the connected server, which may lag behind the leader. Returns `None` if the znode is
     /// missing.
     pub(crate) async fn read(&self) -> Result<Option<(Bytes, Stat)>, client::Error> {
-        match until_answered(|| self.client.get_data(self.path)).await {
-            Err(error) if error.is_no_node() => Ok(None),
-            read => read.map(Some),
-        }
+        if_exists(|| self.client.get_data(self.path)).await
     }
 
     /// Like [`ZnodeCasRegister::read`], but syncs the server with the leader first.
@@ -69,8 +66,7 @@ impl<'a> ZnodeCasRegister<'a> {
                     if error.is_read_only() && self.read().await?.is_some() {
                         return Ok(false);
                     }
-                    request_size::check_retry(self.client, &error).await?;
-                    pause_after(&error).await;
+                    request_size::check_and_pause(self.client, &error).await?;
                 }
                 Err(error) => {
                     if !self.prepare_create_retry(error).await? {

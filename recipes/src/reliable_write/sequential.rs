@@ -17,7 +17,7 @@ use crate::common::number::{
     SequenceNumber, children_created, is_from_counter, is_overflowed, strip_overflowed_suffix, synthetic_number,
 };
 use crate::common::request_size;
-use crate::common::retry::{children_or_empty, pause_after, until_answered};
+use crate::common::retry::{children_or_empty, if_exists, until_answered};
 
 /// A series of sequential znodes under one parent.
 pub(crate) struct SequentialZnodeSeries<'a, F> {
@@ -67,13 +67,8 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
     /// Reads the parent znode's version, data and `mzxid`, which an append needs to assign its own sequence numbers
     /// after the server's counter has overflowed. Returns `None` if the parent does not exist.
     pub(crate) async fn tail(&self) -> Result<Option<OverflowedSequenceParent>, client::Error> {
-        match until_answered(|| self.client.get_data(self.directory)).await {
-            Ok((data, stat)) => {
-                Ok(Some(OverflowedSequenceParent { version: stat.version, data, last_zxid: stat.mzxid }))
-            }
-            Err(error) if error.is_no_node() => Ok(None),
-            Err(error) => Err(error),
-        }
+        let read = if_exists(|| self.client.get_data(self.directory)).await?;
+        Ok(read.map(|(data, stat)| OverflowedSequenceParent { version: stat.version, data, last_zxid: stat.mzxid }))
     }
 
     /// Returns the tail with which to retry an append of `count` znodes that failed with `NODEEXISTS`. `had_tail` is
@@ -90,7 +85,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         if had_tail || self.has_numbers_left(count).await {
             let detail = "a child already has the next sequence number, because it was created by hand or copied \
                           without the sequence counter; delete or consume such children";
-            return Err(Error::Malformed { path: self.directory.to_owned(), detail });
+            return Err(Error::malformed(self.directory, detail));
         }
         Ok(self.tail().await?)
     }
@@ -136,7 +131,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
                 {
                     debug!(path = self.directory, name, %error, "cannot read a znode to renumber it; skipping it");
                 }
-                renumbered => drop(renumbered?),
+                renumbered => renumbered?,
             }
         }
         Ok(())
@@ -157,48 +152,39 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         }
     }
 
-    /// Recreates a znode under a unique synthetic number, and returns the new name. Returns `None` if its number is not
-    /// an overflowed one, if its ACL cannot be copied, or if another client has written or deleted it.
-    async fn renumber(&self, name: &str) -> Result<Option<String>, Error> {
+    /// Recreates a znode under a unique synthetic number. Does nothing if its number is not an overflowed one, if its
+    /// ACL cannot be copied, or if another client has written or deleted it.
+    async fn renumber(&self, name: &str) -> Result<(), Error> {
         let old = path::join(self.directory, name);
         let Some(stem) = (self.number)(name).and_then(|number| strip_overflowed_suffix(name, number)) else {
-            return Ok(None);
+            return Ok(());
         };
-        let Some(original) = until_answered(|| self.client.exists(&old)).await? else { return Ok(None) };
+        let Some(original) = until_answered(|| self.client.exists(&old)).await? else { return Ok(()) };
         let acl = match AclForZnodeCopy::read(self.client, &old).await {
             // The append has been applied, so it must not fail because of the ACL of another producer's znode.
-            Err(Error::Invalid(_)) => return Ok(None),
+            Err(Error::Invalid(_)) => return Ok(()),
             read => read?,
         };
         loop {
             // Read the tail first. If another client renumbers this znode and a new one reuses the name, the parent's
             // version check then fails.
-            let Some(tail) = self.tail().await? else { return Ok(None) };
-            let (data, stat) = match until_answered(|| self.client.get_data(&old)).await {
-                Err(error) if error.is_no_node() => return Ok(None),
-                read => read?,
-            };
+            let Some(tail) = self.tail().await? else { return Ok(()) };
+            let Some((data, stat)) = if_exists(|| self.client.get_data(&old)).await? else { return Ok(()) };
             // Stop if a newer znode has taken the name. A multi cannot check a czxid, so compare it here, with no other
             // request between this read and the multi.
             if stat.czxid != original.czxid {
-                return Ok(None);
+                return Ok(());
             }
             let name = format!("{stem}{}", synthetic_number(tail.last_zxid, 0));
             let multi = self.claim_tail(self.client.multi().delete(&old, Version::Is(0)), &tail);
-            match multi
-                .create(&path::join(self.directory, &name), data.clone(), self.options(CreateMode::Persistent, &acl))
-                .commit()
-                .await
-            {
-                Ok(_) => return Ok(Some(name)),
+            let options = self.options(CreateMode::Persistent, &acl);
+            match multi.create(&path::join(self.directory, &name), data, options).commit().await {
+                Ok(_) => return Ok(()),
                 Err(error) if error.multi_failure() == Some((1, ErrorCode::BadVersion)) => {
                     debug!(path = old, "another client took the next number; retrying");
                 }
-                Err(error) if error.is_no_node() || error.is_bad_version() => return Ok(None),
-                Err(error) if error.is_retryable() => {
-                    request_size::check_retry(self.client, &error).await?;
-                    pause_after(&error).await;
-                }
+                Err(error) if error.is_no_node() || error.is_bad_version() => return Ok(()),
+                Err(error) if error.is_retryable() => request_size::check_and_pause(self.client, &error).await?,
                 Err(error) => return Err(error.into()),
             }
         }

@@ -129,7 +129,7 @@ impl<A> RwLockGuard<A> {
     fn replacement(&self, from: RwLockMode, to: RwLockMode) -> Result<ReplacementContender, Error> {
         let (naming, path) = (self.params.naming, self.held.path());
         let Some(digits) = naming.digits(from, path::name(path)) else {
-            return Err(Error::Malformed { path: path.to_owned(), detail: "expected a sequence number" });
+            return Err(Error::malformed(path, "expected a sequence number"));
         };
         let czxid = Zxid(self.held.token().number());
         let name = naming.prefix(to, random::guid()) + &number::replacement_digits(digits, czxid);

@@ -440,7 +440,7 @@ impl ScheduleLeaderTerm<'_> {
         };
         match outcomes.first() {
             Some(MultiOpOutcome::Set { stat }) => Ok(stat.mzxid.into()),
-            _ => Err(Error::Malformed { path: self.schedule.path.clone(), detail: "expected a Stat in the reply" }),
+            _ => Err(Error::malformed(&self.schedule.path, "expected a Stat in the reply")),
         }
     }
 

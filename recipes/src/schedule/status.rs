@@ -6,7 +6,7 @@ use menagerie_core::client::Client;
 use serde::{Deserialize, Serialize};
 
 use crate::common::error::Error;
-use crate::common::retry::until_answered;
+use crate::common::retry::if_exists;
 
 /// The maximum length of a runner's id and of an error message, in bytes.
 const MAX_TEXT_BYTES: usize = 200;
@@ -104,15 +104,10 @@ impl ScheduleStatus {
     }
 
     pub(super) async fn read(client: &Client, path: &str) -> Result<Option<Self>, Error> {
-        match until_answered(|| client.get_data(path)).await {
-            Ok((data, _)) if data.is_empty() => Ok(None),
-            Ok((data, _)) => serde_json::from_slice(&data).map(Some).map_err(|_| Error::Malformed {
-                path: path.to_owned(),
-                detail: "expected the status of a schedule; give the schedule a path of its own",
-            }),
-            Err(error) if error.is_no_node() => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let read = if_exists(|| client.get_data(path)).await?;
+        let Some((data, _)) = read.filter(|(data, _)| !data.is_empty()) else { return Ok(None) };
+        let detail = "expected the status of a schedule; give the schedule a path of its own";
+        serde_json::from_slice(&data).map(Some).map_err(|_| Error::malformed(path, detail))
     }
 
     pub(super) fn encode(&self) -> Result<Bytes, Error> {

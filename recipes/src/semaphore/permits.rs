@@ -6,7 +6,7 @@ use menagerie_core::client::{Client, OneshotWatch, Version};
 use menagerie_core::wire::{CreateMode, path};
 
 use crate::common::error::{Error, GuardLossReason};
-use crate::common::retry::{self, until_answered};
+use crate::common::retry::{self, if_exists, until_answered};
 use crate::reliable_write::parents::{self, MissingParentPolicy};
 
 /// The total number of permits of a [`Semaphore`](super::Semaphore). All users of a semaphore must configure the same
@@ -79,8 +79,7 @@ pub(super) async fn read_once(client: &Client, permits: &SemaphoreLimit) -> Resu
 
 fn decode(limit_path: &str, data: &[u8]) -> Result<usize, Error> {
     let bytes = if data.is_empty() { Ok([0; 4]) } else { <[u8; 4]>::try_from(data) };
-    let bytes =
-        bytes.map_err(|_| Error::Malformed { path: limit_path.to_owned(), detail: "expected a 4-byte integer" })?;
+    let bytes = bytes.map_err(|_| Error::malformed(limit_path, "expected a 4-byte integer"))?;
     Ok(usize::try_from(i32::from_be_bytes(bytes)).unwrap_or(0))
 }
 
@@ -90,14 +89,12 @@ fn decode(limit_path: &str, data: &[u8]) -> Result<usize, Error> {
 /// [`Error::Invalid`] if the stored limit differs, and [`Error::Malformed`] if the data is not a number.
 pub(super) async fn ensure_fixed_limit(client: &Client, path: &str, permits: u32) -> Result<(), Error> {
     loop {
-        let (data, stat) = match until_answered(|| client.get_data(path)).await {
-            Err(error) if error.is_no_node() => return Err(Error::lost(path, GuardLossReason::NodeDeleted)),
-            read => read?,
-        };
+        let read = if_exists(|| client.get_data(path)).await?;
+        let (data, stat) = read.ok_or_else(|| Error::lost(path, GuardLossReason::NodeDeleted))?;
         if !data.is_empty() {
             let known = std::str::from_utf8(&data).ok().and_then(|text| text.parse::<u32>().ok());
             let detail = "expected empty data or a number of permits";
-            let known = known.ok_or_else(|| Error::Malformed { path: path.to_owned(), detail })?;
+            let known = known.ok_or_else(|| Error::malformed(path, detail))?;
             if known == permits {
                 return Ok(());
             }

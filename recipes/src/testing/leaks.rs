@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use super::client::split_connect_string;
 use super::contender_name::is_contender;
 use super::{Result, TestService, eventually, soon};
+use crate::common::retry::optional;
 
 /// The number of characters of a leaked znode's data to include in the error.
 const MAX_SHOWN_CHARS: usize = 60;
@@ -138,10 +139,7 @@ async fn orphans(client: &Client, root: &str) -> Result<Vec<LeakedNode>> {
     let mut found = Vec::new();
     let mut walk = client.walk(root);
     while let Some(visited) = walk.next().await {
-        let visited = match visited {
-            Err(error) if error.is_no_node() => continue,
-            visited => visited?,
-        };
+        let Some(visited) = optional(visited)? else { continue };
         let owner = visited.stat.ephemeral_owner;
         let session =
             if owner == EphemeralOwnerCodec::CONTAINER_OWNER || EphemeralOwnerCodec::decode_ttl(owner).is_some() {
@@ -152,14 +150,10 @@ async fn orphans(client: &Client, root: &str) -> Result<Vec<LeakedNode>> {
         if visited.path == root || session == 0 && !is_contender(path::name(&visited.path)) {
             continue;
         }
-        match client.get_data(&visited.path).await {
-            // The znode was deleted during the walk.
-            Err(error) if error.is_no_node() => {}
-            data => {
-                let data = String::from_utf8_lossy(&data?.0).chars().take(MAX_SHOWN_CHARS).collect();
-                found.push(LeakedNode { path: visited.path, session, data });
-            }
-        }
+        // The znode may have been deleted during the walk.
+        let Some((data, _)) = optional(client.get_data(&visited.path).await)? else { continue };
+        let data = String::from_utf8_lossy(&data).chars().take(MAX_SHOWN_CHARS).collect();
+        found.push(LeakedNode { path: visited.path, session, data });
     }
     Ok(found)
 }

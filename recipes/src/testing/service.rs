@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::client::builder;
 use super::{FaultProxy, LONG_SESSION_TIMEOUT, Result};
+use crate::common::retry::optional;
 
 /// The tick time of embedded servers. It is short so that sessions with timeouts below [`LONG_SESSION_TIMEOUT`] can
 /// expire quickly.
@@ -259,10 +260,7 @@ impl TestService {
     pub async fn children(&self, path: &str) -> Result<Vec<String>> {
         let client = self.client().await?;
         client.sync(path).await?;
-        let mut names = match client.get_children(path).await {
-            Err(error) if error.is_no_node() => Vec::new(),
-            names => names?,
-        };
+        let mut names = optional(client.get_children(path).await)?.unwrap_or_default();
         names.sort_unstable();
         client.close().await?;
         Ok(names)

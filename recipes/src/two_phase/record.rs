@@ -101,7 +101,7 @@ impl TwoPhaseRecord {
 
     /// Decodes the data of the znode at `path`, or returns [`Error::Malformed`].
     pub(super) fn decode(path: &str, data: &Bytes) -> Result<Self, Error> {
-        TwoPhaseRecord::parse(data).ok_or_else(|| malformed(path, "expected a transaction"))
+        TwoPhaseRecord::parse(data).ok_or_else(|| Error::malformed(path, "expected a transaction"))
     }
 
     fn parse(data: &Bytes) -> Option<Self> {
@@ -133,12 +133,12 @@ impl TwoPhaseVote {
     /// # Errors
     /// Returns [`Error::Malformed`] for `path` if the data is not a vote.
     pub(super) fn decode(path: &str, data: &Bytes) -> Result<Option<(Self, String)>, Error> {
-        let text = str::from_utf8(data).map_err(|_| malformed(path, "expected a vote"))?;
+        let text = str::from_utf8(data).map_err(|_| Error::malformed(path, "expected a vote"))?;
         match split(text) {
             ("", "") => Ok(None),
             (YES, reason) => Ok(Some((TwoPhaseVote::Yes, reason.to_owned()))),
             (NO, reason) => Ok(Some((TwoPhaseVote::No, reason.to_owned()))),
-            _ => Err(malformed(path, "expected a vote")),
+            _ => Err(Error::malformed(path, "expected a vote")),
         }
     }
 
@@ -174,10 +174,6 @@ fn take_line(rest: &mut Bytes) -> Option<String> {
     let end = rest.iter().position(|byte| *byte == b'\n')?;
     let line = rest.split_to(end + 1);
     str::from_utf8(&line[..end]).ok().map(str::to_owned)
-}
-
-fn malformed(path: &str, detail: &'static str) -> Error {
-    Error::Malformed { path: path.to_owned(), detail }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use super::{TwoPhaseCoordinator, TwoPhaseCoordinatorBuilder, TwoPhaseDecision, T
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::pipeline::pipelined;
-use crate::common::retry::{children_or_empty, until_answered};
+use crate::common::retry::{children_or_empty, if_exists, until_answered};
 use crate::session::ambient::{self, on_client};
 
 /// The entry point for two-phase commit, in which all participants apply a change or none does.
@@ -191,10 +191,7 @@ impl TwoPhaseCommitClient {
         id: String,
     ) -> Result<Option<(Zxid, UnfinishedTwoPhaseTxn)>, Error> {
         let path = path::join(&self.path, &id);
-        let (data, stat) = match until_answered(|| client.get_data(&path)).await {
-            Err(error) if error.is_no_node() => return Ok(None),
-            read => read?,
-        };
+        let Some((data, stat)) = if_exists(|| client.get_data(&path)).await? else { return Ok(None) };
         let TwoPhaseRecord { decision, participants, payload, .. } = TwoPhaseRecord::decode(&path, &data)?;
         Ok(Some((stat.czxid, UnfinishedTwoPhaseTxn { id, participants, payload, decision })))
     }

@@ -10,7 +10,7 @@ use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
 use crate::common::error::Error;
 use crate::common::pipeline::PipelinedReads;
 use crate::common::random;
-use crate::common::retry::{self, Backoff, until_answered};
+use crate::common::retry::{self, Backoff, if_exists, optional, until_answered};
 use crate::watch::children::ChildrenCache;
 
 /// The znode version of an undecided transaction, and of a participant that has not voted.
@@ -173,10 +173,7 @@ impl TwoPhaseTxnZnode {
         let mut reads = PipelinedReads::send(names, read);
         let mut znodes = Vec::new();
         while let Some((_, result)) = reads.next(read).await {
-            match result {
-                Err(error) if error.is_no_node() => znodes.push(None),
-                znode => znodes.push(Some(znode?)),
-            }
+            znodes.push(optional(result)?);
         }
         Ok(znodes)
     }
@@ -230,10 +227,10 @@ impl TwoPhaseTxnZnode {
     }
 
     fn missing_decision(&self) -> Error {
-        Error::Malformed {
-            path: self.path.clone(),
-            detail: "the transaction was rewritten without a decision; write one, or delete the transaction",
-        }
+        Error::malformed(
+            &self.path,
+            "the transaction was rewritten without a decision; write one, or delete the transaction",
+        )
     }
 
     fn tally(&self, record: &TwoPhaseRecord, znodes: &TwoPhaseParticipantZnodeReads) -> TwoPhaseVoteTally {
@@ -339,11 +336,8 @@ impl TwoPhaseTxnZnode {
     /// Returns a participant's vote and reason, or `None` if it has not voted or has already acknowledged.
     pub(super) async fn vote_of(&self, name: &str) -> Result<Option<(TwoPhaseVote, String)>, Error> {
         let path = self.participant_path(name);
-        match until_answered(|| self.client.get_data(&path)).await {
-            Ok((data, _)) => TwoPhaseVote::decode(&path, &data),
-            Err(error) if error.is_no_node() => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let Some((data, _)) = if_exists(|| self.client.get_data(&path)).await? else { return Ok(None) };
+        TwoPhaseVote::decode(&path, &data)
     }
 }
 

@@ -11,7 +11,7 @@ use menagerie_core::wire::path;
 use crate::common::codec::Codec;
 use crate::common::error::Error;
 use crate::common::paths::check_path;
-use crate::common::retry::{is_present, until_answered};
+use crate::common::retry::{if_exists, is_present, until_answered};
 
 /// The handle through which one attempt of a transaction reads and writes znodes.
 ///
@@ -165,10 +165,9 @@ impl OptimisticTxnContext {
     }
 
     async fn fetch(&self, path: &str) -> Result<ReadSetEntry, Error> {
-        match until_answered(|| self.client.get_data(path)).await {
-            Ok((data, stat)) => Ok(ReadSetEntry::Present { data, version: stat.version }),
-            Err(error) if error.is_no_node() => ReadSetEntry::absent(&self.client, path).await,
-            Err(error) => Err(error.into()),
+        match if_exists(|| self.client.get_data(path)).await? {
+            Some((data, stat)) => Ok(ReadSetEntry::Present { data, version: stat.version }),
+            None => ReadSetEntry::absent(&self.client, path).await,
         }
     }
 

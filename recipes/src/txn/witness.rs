@@ -11,7 +11,7 @@ use menagerie_core::wire::{CreateMode, path};
 
 use crate::common::error::Error;
 use crate::common::random;
-use crate::common::retry::{until_answered, until_writable};
+use crate::common::retry::{if_exists, until_answered, until_writable};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, MissingParentPolicy};
 
@@ -72,11 +72,7 @@ impl CommitWitnessZnodeGuard {
     /// Returns whether the multi that wrote `guid` was applied, or `None` if the witness was deleted.
     pub(super) async fn was_applied(&self, client: &Client, guid: &str) -> Result<Option<bool>, client::Error> {
         until_answered(|| client.sync(&self.node.path)).await?;
-        match until_answered(|| client.get_data(&self.node.path)).await {
-            Ok((data, _)) => Ok(Some(data == guid)),
-            Err(error) if error.is_no_node() => Ok(None),
-            Err(error) => Err(error),
-        }
+        Ok(if_exists(|| client.get_data(&self.node.path)).await?.map(|(data, _)| data == guid))
     }
 
     /// Returns the witness to the pool after its multi was applied.

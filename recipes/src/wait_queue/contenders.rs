@@ -15,7 +15,7 @@ use super::queue::sorted_contenders;
 use crate::common::error::Error;
 use crate::common::number::{is_from_counter, is_overflowed};
 use crate::common::pipeline::PipelinedReads;
-use crate::common::retry::{children_or_empty, until_answered};
+use crate::common::retry::{children_or_empty, optional, until_answered};
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::guard::owner::DurableLockOwnerHeader;
@@ -205,10 +205,9 @@ impl ContenderStreamState {
         let mut reads = PipelinedReads::send(paths.iter().filter(|path| !known.contains_key(*path)).cloned(), read);
         let mut missing = Vec::new();
         while let Some((path, result)) = reads.next(read).await {
-            match result {
-                Ok((data, stat, watch)) => drop(known.insert(path.clone(), (decode(path, &data, &stat), watch))),
-                Err(error) if error.is_no_node() => missing.push(path::name(&path).to_owned()),
-                Err(error) => return Err(error.into()),
+            match optional(result)? {
+                Some((data, stat, watch)) => drop(known.insert(path.clone(), (decode(path, &data, &stat), watch))),
+                None => missing.push(path::name(&path).to_owned()),
             }
         }
         if !missing.is_empty() {
@@ -234,10 +233,9 @@ async fn read_contenders(
     let mut successors = queue.iter().skip(1);
     while let Some((path, result)) = reads.next(read).await {
         let successor = successors.next().map(String::as_str);
-        match result {
-            Ok((data, stat)) => found.push(decode(path, &data, &stat)),
-            Err(error) if error.is_no_node() => missing.push(path::name(&path).to_owned()),
-            Err(error) => return Err(error.into()),
+        match optional(result)? {
+            Some((data, stat)) => found.push(decode(path, &data, &stat)),
+            None => missing.push(path::name(&path).to_owned()),
         }
         if found.last().is_some_and(|last| is_last(last, successor)) {
             break;

@@ -12,7 +12,9 @@ use crate::common::error::{Error, GuardLossReason};
 use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
 use crate::common::paths::check_name;
 use crate::common::request_size;
-use crate::common::retry::{await_or_retry, children_or_empty, has_cleanup_backlog, until_answered, until_writable};
+use crate::common::retry::{
+    await_or_retry, children_or_empty, has_cleanup_backlog, if_exists, until_answered, until_writable,
+};
 use crate::common::{metrics, random};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node_lazily};
@@ -118,17 +120,11 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
                 continue;
             }
             let path = path::join(&self.directory, &name);
-            match until_answered(|| self.client.get_data(&path)).await {
-                Ok((data, stat))
-                    if revocation_request::split(&data).0 == self.payload
-                        && is_owner(&self.client.downgrade(), &stat) =>
-                {
-                    let cleanup = ZnodeCleanupGuard::arm(&self.client, ZnodeCleanupTarget::Unique(path.clone()));
-                    debug!(path, czxid = stat.czxid.0, "resumed");
-                    return Ok(Some(self.new_entry(CreatedZnodeId { path, czxid: stat.czxid }, cleanup)));
-                }
-                Err(error) if !error.is_no_node() => return Err(error.into()),
-                _ => {}
+            let Some((data, stat)) = if_exists(|| self.client.get_data(&path)).await? else { continue };
+            if revocation_request::split(&data).0 == self.payload && is_owner(&self.client.downgrade(), &stat) {
+                let cleanup = ZnodeCleanupGuard::arm(&self.client, ZnodeCleanupTarget::Unique(path.clone()));
+                debug!(path, czxid = stat.czxid.0, "resumed");
+                return Ok(Some(self.new_entry(CreatedZnodeId { path, czxid: stat.czxid }, cleanup)));
             }
         }
         Ok(None)
@@ -274,10 +270,8 @@ impl WaitQueueEntry {
     /// entry's own znode is lost first.
     async fn wait_for(&mut self, predecessor: &str) -> Result<(), Error> {
         // Use `getData` instead of `exists`: it sets no watch if the znode is missing.
-        let watch = match until_answered(|| self.client.get_data_and_watch(predecessor)).await {
-            Ok((_, _, watch)) => watch,
-            Err(error) if error.is_no_node() => return Ok(()),
-            Err(error) => return Err(error.into()),
+        let Some((_, _, watch)) = if_exists(|| self.client.get_data_and_watch(predecessor)).await? else {
+            return Ok(());
         };
         tokio::select! {
             biased;
@@ -291,12 +285,8 @@ impl WaitQueueEntry {
 
     async fn ahead(&self) -> Result<WaitQueuePredecessors, Error> {
         let deleted_error = || Error::lost(&self.node.path, GuardLossReason::NodeDeleted);
-        let names = match until_answered(|| self.client.get_children(&self.directory)).await {
-            Ok(names) => names,
-            // If the parent is missing, this entry's znode is gone too.
-            Err(error) if error.is_no_node() => return Err(deleted_error()),
-            Err(error) => return Err(error.into()),
-        };
+        // If the parent is missing, this entry's znode is gone too.
+        let names = if_exists(|| self.client.get_children(&self.directory)).await?.ok_or_else(deleted_error)?;
         if names.iter().any(|name| name == LEASES) {
             Box::pin(reject_semaphore(&self.client, &self.directory)).await?;
         }

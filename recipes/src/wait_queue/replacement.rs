@@ -10,7 +10,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, path};
 
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_size;
-use crate::common::retry::{self, is_present};
+use crate::common::retry::is_present;
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, read_and_watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 
@@ -63,10 +63,7 @@ impl ReplacementContender {
                 Some((_, ErrorCode::NoNode)) => {
                     return Err(Error::lost(error.path().unwrap_or_default(), GuardLossReason::NodeDeleted));
                 }
-                _ if error.is_retryable() => {
-                    request_size::check_retry(&self.client, &error).await?;
-                    retry::pause_after(&error).await;
-                }
+                _ if error.is_retryable() => request_size::check_and_pause(&self.client, &error).await?,
                 _ => return Err(error.into()),
             }
         }

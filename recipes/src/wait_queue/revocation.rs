@@ -5,7 +5,7 @@ use menagerie_core::client::{Client, Version};
 use super::contenders::{ContenderInfo, list_until};
 use crate::common::error::Error;
 use crate::common::request_size;
-use crate::common::retry::{self, until_answered};
+use crate::common::retry::until_answered;
 use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::revocation_request::RevocationWriteMode;
 use crate::reliable_write::protected::ContenderNamingScheme;
@@ -27,9 +27,8 @@ pub(crate) async fn request(
             // If an earlier attempt was applied, the holder may already have released in response.
             Err(error) if error.is_no_node() => return Ok(may_have_applied),
             Err(error) if error.is_retryable() => {
-                request_size::check_retry(client, &error).await?;
                 may_have_applied |= error.may_have_applied();
-                retry::pause_after(&error).await;
+                request_size::check_and_pause(client, &error).await?;
             }
             Err(error) => return Err(error.into()),
         }

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker, ready};
 use menagerie_core::client::{Client, Error, OneshotWatch, PersistentWatch, WatchedEvent, WatchedEventKind};
 use menagerie_core::wire::{AddWatchMode, ErrorCode, Stat, path};
 
-use crate::common::retry::{await_or_retry, pause_after, until_answered};
+use crate::common::retry::{await_or_retry, optional, pause_after, until_answered};
 
 /// A watch on a directory that reports each created or deleted child.
 #[derive(Debug)]
@@ -110,10 +110,7 @@ impl ChildChangeWatch {
             self.is_stale = false;
             return Ok(());
         }
-        match self.list(client).await {
-            Err(error) if !error.is_no_node() => Err(error),
-            _ => Ok(()),
-        }
+        optional(self.list(client).await).map(drop)
     }
 
     /// Lists the children and sets the watch if necessary. [`ChildChangeWatch::poll`] reports later changes.

@@ -15,6 +15,7 @@ use super::child_tracker::{ChildChange, ChildChangeWatch};
 use crate::common::error::Error;
 use crate::common::paths::is_system_znode;
 use crate::common::pipeline::PipelinedReads;
+use crate::common::retry::optional;
 
 /// A znode's children and their data as last read, with a watch on each.
 pub(crate) struct ChildrenCache {
@@ -64,10 +65,9 @@ impl ChildrenCache {
     ) -> Result<(), Error> {
         self.collect_events(&mut Context::from_waker(Waker::noop()));
         if self.names.is_stale() {
-            let listed: BTreeSet<String> = match self.names.list(&self.client).await {
-                Err(error) if error.is_no_node() => BTreeSet::new(),
-                names => names?.into_iter().filter(|name| !is_system_znode(&self.client, &self.path, name)).collect(),
-            };
+            let names = optional(self.names.list(&self.client).await)?.unwrap_or_default();
+            let listed: BTreeSet<String> =
+                names.into_iter().filter(|name| !is_system_znode(&self.client, &self.path, name)).collect();
             self.unread.extend(self.cached.keys().filter(|name| !listed.contains(*name)).cloned());
             self.unread.extend(listed.into_iter().filter(|name| !self.cached.contains_key(name)));
         }
@@ -75,21 +75,17 @@ impl ChildrenCache {
         let read = |name: &String| self.client.get_data_and_watch(&path::join(&self.path, name));
         let mut reads = PipelinedReads::send(self.unread.iter().cloned(), read);
         while let Some((name, result)) = reads.next(read).await {
-            match result {
-                Ok((data, stat, watch)) => {
-                    on_read(&name, Some((&data, &stat)));
-                    self.cached.insert(name.clone(), (data, stat));
-                    let name = name.clone();
-                    self.watches.push(Box::pin(async move {
-                        watch.changed().await;
-                        name
-                    }));
-                }
-                Err(error) if error.is_no_node() => {
-                    on_read(&name, None);
-                    self.cached.remove(&name);
-                }
-                Err(error) => return Err(error.into()),
+            if let Some((data, stat, watch)) = optional(result)? {
+                on_read(&name, Some((&data, &stat)));
+                self.cached.insert(name.clone(), (data, stat));
+                let name = name.clone();
+                self.watches.push(Box::pin(async move {
+                    watch.changed().await;
+                    name
+                }));
+            } else {
+                on_read(&name, None);
+                self.cached.remove(&name);
             }
             self.unread.remove(&name);
         }

@@ -23,10 +23,10 @@ use super::ready::{TaskName, WorkerName};
 use super::term::MasterTerm;
 use super::unhandled::TaskKindsWithoutWorker;
 use crate::common::error::is_session_over;
-use crate::common::retry::{children_or_empty, until_answered};
+use crate::common::retry::{children_or_empty, if_exists, until_answered};
 use crate::master_worker::batch::{
     MAX_READ_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader,
-    ZnodeReadResult, is_conflict, optional,
+    ZnodeReadResult, is_conflict,
 };
 use crate::master_worker::event::{MasterEvent, MasterWorkerEventCallback};
 use crate::master_worker::hidden_children::UnreadableChildrenCheckTimer;
@@ -250,7 +250,7 @@ impl<'a> MasterTaskScheduler<'a> {
     async fn read_worker(&mut self, worker: &WorkerName) -> Result<(), Error> {
         let MasterTerm { client, paths, .. } = self.term;
         let was_unreadable = self.unreadable_workers.remove(worker);
-        let registration = match optional(until_answered(|| client.get_data(&paths.worker(worker))).await) {
+        let registration = match if_exists(|| client.get_data(&paths.worker(worker))).await {
             Ok(read) => read.map(|(data, stat)| (WorkerRegistrationData::decode(&data), stat)),
             Err(error) if is_session_over(&error) => return Err(error),
             // The worker is alive and keeps its tasks, but its capacity is unknown.
@@ -324,7 +324,7 @@ impl<'a> MasterTaskScheduler<'a> {
         was_unreadable: bool,
     ) -> Result<Option<BTreeMap<TaskName, TaskAssignmentLiveness>>, Error> {
         let MasterTerm { client, paths, .. } = self.term;
-        let listing = optional(until_answered(|| client.get_children_with_stat(&paths.inbox(worker))).await)?;
+        let listing = if_exists(|| client.get_children_with_stat(&paths.inbox(worker))).await?;
         let Some((tasks, inbox)) = listing else { return Ok(None) };
         let assignments: Vec<_> = tasks.iter().map(|task| paths.assignment(worker, task)).collect();
         let (mut created, mut unreadable) = (Vec::new(), Vec::new());

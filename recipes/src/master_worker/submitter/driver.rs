@@ -11,9 +11,8 @@ use super::creator::{TaskCreateRequest, TaskZnodeCreator};
 use super::receipt::ObsoleteTaskSubmitReceipts;
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_channel::request_channel;
-use crate::common::retry::{Backoff, is_watch_limit, until_answered};
+use crate::common::retry::{Backoff, if_exists, is_watch_limit, until_answered};
 use crate::common::weak_value_map::WeakValueMap;
-use crate::master_worker::batch::optional;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS};
 use crate::master_worker::record::{TaskOutcomeRecord, is_keyed};
 use crate::reliable_write::acl::AclForZnodeCopy;
@@ -129,7 +128,7 @@ impl TaskBatcherHandle {
                 Err(error) if error.is_no_node() => return Err(Error::TaskNotFound { task: task.to_owned() }),
                 // The server's limit on watches is reached, so poll.
                 Err(error) if is_watch_limit(&error) => {
-                    let children = optional(until_answered(|| self.client.get_children(&path)).await)?;
+                    let children = if_exists(|| self.client.get_children(&path)).await?;
                     if children.is_none_or(|children| has_status(&children)) {
                         return Ok(None);
                     }

@@ -11,8 +11,7 @@ use super::driver::TaskBatcherHandle;
 use super::status::{self, TaskStatus};
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
-use crate::common::retry::until_answered;
-use crate::master_worker::batch::optional;
+use crate::common::retry::{if_exists, until_answered};
 use crate::master_worker::record::TaskOutcomeRecord;
 use crate::master_worker::span::TaskSubmitTracingSpan;
 
@@ -148,7 +147,7 @@ impl<O> TaskHandle<O> {
         let status = match until_answered(|| client.create(&path, cancelled.clone(), CreateMode::Persistent)).await {
             Ok(_) => return Ok(true),
             // This call may have created the status itself, in a request whose reply was lost.
-            Err(error) if error.is_node_exists() => optional(until_answered(|| client.get_data(&path)).await)?,
+            Err(error) if error.is_node_exists() => if_exists(|| client.get_data(&path)).await?,
             Err(error) if error.is_no_node() => None,
             Err(error) => return Err(error.into()),
         };

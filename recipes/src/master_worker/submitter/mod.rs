@@ -24,13 +24,12 @@ pub use self::results::TaskResultStream;
 pub use self::status::TaskStatus;
 use self::submit::SharedTaskSubmitSettings;
 pub use self::submit::{SubmitAllTasksBuilder, SubmitTaskBuilder};
-use super::batch::optional;
 #[cfg(feature = "json")]
 use super::kind::{self, TaskKind};
 use super::record::{TaskAttemptHistory, TaskRecord};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
-use crate::common::retry::{is_present, until_answered};
+use crate::common::retry::{if_exists, is_present, until_answered};
 use crate::master_worker::transition::{dead_letter_znodes, delete_dead_letter};
 use crate::reliable_write::acl::AclForZnodeCopy;
 use crate::session::ambient::{self, on_client};
@@ -230,7 +229,7 @@ impl TaskClient {
         let inherits_acl = driver.client.default_acl() == Acl::open();
         let acl =
             if inherits_acl { AclForZnodeCopy::read(&driver.client, &path).await? } else { AclForZnodeCopy::default() };
-        let (data, _) = optional(until_answered(|| driver.client.get_data(&path)).await)?.ok_or_else(not_found)?;
+        let (data, _) = if_exists(|| driver.client.get_data(&path)).await?.ok_or_else(not_found)?;
         let record = TaskRecord { history: TaskAttemptHistory::default(), ..TaskRecord::decode(&data) };
         if let Some(expected) = kind {
             dead_letter::check_kind(task, &record.kind, expected)?;

@@ -12,9 +12,9 @@ use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::{CreateMode, Stat, Zxid};
 
 use crate::common::random;
-use crate::common::retry::until_answered;
+use crate::common::retry::{if_exists, until_answered};
 use crate::master_worker::batch::{
-    MAX_READ_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader, optional,
+    MAX_READ_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader,
 };
 use crate::master_worker::paths::{MasterWorkerPaths, TASK_PREFIX, ensure_directory};
 
@@ -106,7 +106,7 @@ pub(super) async fn resolve(
             Err(error) if error.is_no_node() => ensure_directory(client, &paths.receipts).await?,
             Err(error) if error.is_node_exists() => {
                 until_answered(|| client.sync(receipt)).await?;
-                match optional(until_answered(|| client.get_data(receipt)).await)? {
+                match if_exists(|| client.get_data(receipt)).await? {
                     Some((data, _)) if data == ABORTED => break,
                     Some((_, stat)) => return Ok(UnconfirmedSubmitOutcome::Applied(stat.czxid)),
                     None => {}

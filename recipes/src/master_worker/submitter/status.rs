@@ -15,8 +15,8 @@ use super::driver::TaskBatcherHandle;
 use crate::common::error::Error;
 use crate::common::pipeline::PipelinedReads;
 use crate::common::pipeline::pipelined;
-use crate::common::retry::{children_or_empty, is_watch_limit, until_answered};
-use crate::master_worker::batch::{ZnodeBatchReader, optional};
+use crate::common::retry::{children_or_empty, if_exists, is_watch_limit, until_answered};
+use crate::master_worker::batch::ZnodeBatchReader;
 use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths};
 use crate::master_worker::record::{
     TaskAttemptHistory, TaskOutcomeRecord, TaskRecord, WorkerRegistrationData, decode_progress,
@@ -292,8 +292,7 @@ impl TaskStatusWatcher {
             // assignment znode is gone by the reconnect, and only the task's data shows the attempt.
             self.watches.push(until_answered(|| client.exists_and_watch(&path)).await?.1);
         }
-        let Some((children, stat, watch)) = optional(until_answered(|| client.get_children_and_watch(&path)).await)?
-        else {
+        let Some((children, stat, watch)) = if_exists(|| client.get_children_and_watch(&path)).await? else {
             return Ok(None);
         };
         self.watches.push(watch);
@@ -301,7 +300,7 @@ impl TaskStatusWatcher {
             return read_final_status(&self.driver, &self.task).await;
         }
         if self.history.as_ref().is_none_or(|(mzxid, _)| *mzxid != stat.mzxid) {
-            let task = optional(until_answered(|| client.get_data(&path)).await)?;
+            let task = if_exists(|| client.get_data(&path)).await?;
             self.history = task.map(|(data, stat)| (stat.mzxid, TaskRecord::decode(&data).history));
         }
         Ok(self.history.clone().map(|(_, history)| TaskStatus::unfinished(history, placement)))
@@ -315,9 +314,7 @@ impl TaskStatusWatcher {
         }
         let driver = Arc::clone(&self.driver);
         let (client, paths) = (&driver.client, &driver.paths);
-        let Some((workers, _, watch)) =
-            optional(until_answered(|| client.get_children_and_watch(&paths.assign)).await)?
-        else {
+        let Some((workers, _, watch)) = if_exists(|| client.get_children_and_watch(&paths.assign)).await? else {
             self.watches.push(until_answered(|| client.exists_and_watch(&paths.assign)).await?.1);
             return Ok(None);
         };
@@ -338,7 +335,7 @@ impl TaskStatusWatcher {
 
     async fn read_assignment(&mut self, worker: String) -> Result<Option<TaskWorkerAndProgress>, client::Error> {
         let (client, path) = (&self.driver.client, self.driver.paths.assignment(&worker, &self.task));
-        let read = optional(until_answered(|| client.get_data_and_watch(&path)).await)?;
+        let read = if_exists(|| client.get_data_and_watch(&path)).await?;
         Ok(read.map(|(data, _, watch)| {
             self.watches.push(watch);
             (worker, decode_progress(&data))
@@ -349,6 +346,6 @@ impl TaskStatusWatcher {
 /// Reads a task's status znode without a watch. Returns `None` if there is none.
 async fn read_final_status(driver: &TaskBatcherHandle, task: &str) -> Result<Option<TaskStatus>, Error> {
     let path = driver.paths.status(task);
-    let status = optional(until_answered(|| driver.client.get_data(&path)).await)?;
+    let status = if_exists(|| driver.client.get_data(&path)).await?;
     status.map(|(data, _)| TaskOutcomeRecord::decode(&data, &path).map(TaskStatus::finished)).transpose()
 }

@@ -24,13 +24,13 @@ use super::Worker;
 use super::context::{SharedWorkerState, TaskAttempt, TaskContext};
 use super::handler::{TaskHandlerResult, execute};
 use crate::common::error::{Error, GuardLossReason};
-use crate::common::retry::{Backoff, until_answered, until_within_quota};
+use crate::common::retry::{Backoff, if_exists, until_answered, until_within_quota};
 use crate::execution::attempt::panic_error;
 use crate::execution::drain::DrainableJobConsumer;
 use crate::execution::slots::TaskHandlerLimiter;
 use crate::guard::monitor::GuardLossSignal;
 use crate::master_worker::batch::{
-    MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader, ZnodeReadResult, optional,
+    MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader, ZnodeReadResult,
 };
 use crate::master_worker::event::WorkerEvent;
 use crate::master_worker::hidden_children::UnreadableChildrenCheckTimer;
@@ -258,7 +258,7 @@ impl<'a> WorkerInboxLoop<'a> {
         }
         // After a reconnect, the new server may not have applied this worker's earlier writes yet.
         until_answered(|| client.sync(path)).await?;
-        let tasks = optional(until_answered(|| client.get_children(path)).await)?;
+        let tasks = if_exists(|| client.get_children(path)).await?;
         if tasks.is_none() && !self.is_draining {
             // The inbox znode was deleted, and with it all assignments. Cancel their handlers before recreating it,
             // because a quota can block the create for a long time.
