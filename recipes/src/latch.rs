@@ -89,13 +89,8 @@ impl Latch {
     /// If the future is dropped, the count may or may not have been decremented.
     pub async fn count_down(&self) -> Result<u32, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        let register = BatchingCasRegister {
-            client,
-            path: self.path.clone(),
-            without_receipts: false,
-            parents: self.parents,
-            mode: CasVersionCheckMode::SyncFirst,
-        };
+        let (parents, mode) = (self.parents, CasVersionCheckMode::SyncFirst);
+        let register = BatchingCasRegister { client, path: self.path.clone(), without_receipts: false, parents, mode };
         let decrement = |data: &Bytes| Some(encode(parse(data)?.checked_sub(1)?));
         let before = register.update(format!("count down {}", self.path), encode(self.count), decrement).await?;
         Ok(self.decode(&before)?.saturating_sub(1))

@@ -28,7 +28,6 @@
 //!   Curator version is adopted unchanged.
 //! * **Testing.** Tested with deletions, lost replies and session expiry.
 
-use std::future::pending;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -40,7 +39,7 @@ use tracing::{debug, warn};
 
 use crate::common::error::Error;
 use crate::common::retry::Backoff;
-use crate::node_keeper::keeper::{NodeKeepAliveGuard, NodeKeeper};
+use crate::node_keeper::keeper::{NodeKeepAliveGuard, NodeKeeper, wait_for_failure};
 use crate::node_keeper::spec::{MaintainedZnodeSpec, NodeConflictPolicy, PersistentNodeStatus, TOUCH};
 use crate::reliable_write::parents::{MissingParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
@@ -113,7 +112,9 @@ impl PersistentNode {
     ///
     /// Returns a builder: set any options, then await it to get the handle.
     pub fn start(path: impl Into<String>, kind: PersistentNodeKind, data: impl Into<Bytes>) -> PersistentNodeBuilder {
-        PersistentNodeBuilder::new(path.into(), kind, data.into())
+        let (parents, on_conflict) = (MissingParentPolicy::default(), NodeConflictPolicy::default());
+        let (path, data) = (path.into(), data.into());
+        PersistentNodeBuilder { client: None, path, kind, data, parents, on_conflict, timeout: None }
     }
 
     /// Returns the path of the znode.
@@ -187,11 +188,6 @@ pub struct PersistentNodeBuilder {
 }
 
 impl PersistentNodeBuilder {
-    fn new(path: String, kind: PersistentNodeKind, data: Bytes) -> Self {
-        let (parents, on_conflict) = (MissingParentPolicy::default(), NodeConflictPolicy::default());
-        PersistentNodeBuilder { client: None, path, kind, data, parents, on_conflict, timeout: None }
-    }
-
     on_client!(client);
 
     /// Sets how to handle an existing znode at the path. Defaults to [`NodeConflictPolicy::Wait`].
@@ -217,16 +213,8 @@ impl PersistentNodeBuilder {
             PersistentNodeKind::Ttl(ttl) => (CreateMode::Persistent, Some(ttl)),
         };
         let child = path::join(&path, TOUCH);
-        let mut node = NodeKeeper::start(MaintainedZnodeSpec {
-            client: client.clone(),
-            path,
-            mode,
-            ttl,
-            data,
-            parents,
-            on_conflict,
-        });
-        node.wait_until_created().await?;
+        let spec = MaintainedZnodeSpec { client: client.clone(), path, mode, ttl, data, parents, on_conflict };
+        let node = NodeKeeper::create(spec).await?;
         let Some(ttl) = ttl else { return Ok(PersistentNode { node, touching: None }) };
         let started = start_touching(&client, child, ttl, node.status(), node.keep_alive()).await;
         match started {
@@ -275,7 +263,7 @@ async fn start_touching(
 ) -> Result<oneshot::Sender<TtlRefreshStoppedSender>, Error> {
     tokio::select! {
         biased;
-        error = fatal_error(&mut parent_status) => return Err(error),
+        Some(error) = wait_for_failure(&mut parent_status) => return Err(error),
         touched = touch(client, &child, ttl) => touched?,
     }
     let (stop_tx, stop_rx) = oneshot::channel();
@@ -307,24 +295,11 @@ async fn keep_touching(
     };
     let stopped = tokio::select! {
         biased;
-        _error = fatal_error(&mut parent_status) => None,
+        Some(_error) = wait_for_failure(&mut parent_status) => None,
         stopped = stop_rx => stopped.ok(),
         () = touches => None,
     };
     drop((keep_parent, stopped));
-}
-
-/// Waits until `status` is [`PersistentNodeStatus::Ended`], and returns its error.
-async fn fatal_error(status: &mut watch::Receiver<PersistentNodeStatus>) -> Error {
-    loop {
-        let current = status.borrow_and_update().clone();
-        if let PersistentNodeStatus::Ended(error) = current {
-            return error;
-        }
-        if status.changed().await.is_err() {
-            return pending().await;
-        }
-    }
 }
 
 /// Writes the `touch` child to restart its TTL, and creates it if it is missing. Idempotent.

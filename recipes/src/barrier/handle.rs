@@ -122,13 +122,8 @@ impl BarrierHandle {
         loop {
             match client.create(&self.path, "", CreateMode::Persistent).await {
                 Err(error) if !error.is_node_exists() => {
-                    parents::prepare_create_retry(
-                        &client,
-                        path::parent(&self.path),
-                        MissingParentPolicy::default(),
-                        error,
-                    )
-                    .await?;
+                    let directory = path::parent(&self.path);
+                    parents::prepare_create_retry(&client, directory, MissingParentPolicy::default(), error).await?;
                 }
                 // `NODEEXISTS` counts as success: an earlier attempt whose reply was lost may have created the znode.
                 _ => return Ok(()),

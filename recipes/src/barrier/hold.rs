@@ -65,10 +65,8 @@ impl BarrierHoldBuilder {
         let BarrierHoldBuilder { path, payload, parents, .. } = self;
         // The barrier is up as long as its znode exists, so a disconnect alone is not a loss.
         let hold_options = GuardLifetimeOptions::until_expiry("barrier");
-        let acquired = EphemeralNodeClaimParams { client, path, payload, parents, counter_path: None }
-            .acquire_across_sessions(hold_options)
-            .await?;
-        Ok(BarrierGuard { held: acquired.held })
+        let claim = EphemeralNodeClaimParams::new(client, path, payload, parents);
+        Ok(BarrierGuard { held: claim.acquire_across_sessions(hold_options).await?.held })
     }
 }
 

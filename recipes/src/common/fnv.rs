@@ -10,6 +10,13 @@ impl FnvHasher {
         FnvHasher(0xcbf2_9ce4_8422_2325)
     }
 
+    /// Returns the hash of `bytes`.
+    pub(crate) fn hash(bytes: &[u8]) -> u64 {
+        let mut hasher = FnvHasher::new();
+        hasher.add(bytes);
+        hasher.0
+    }
+
     pub(crate) fn add(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
@@ -26,9 +33,7 @@ mod tests {
         for (text, expected) in
             [("", 0xcbf2_9ce4_8422_2325), ("a", 0xaf63_dc4c_8601_ec8c), ("foobar", 0x8594_4171_f739_67e8)]
         {
-            let mut hasher = FnvHasher::new();
-            hasher.add(text.as_bytes());
-            assert_eq!(hasher.0, expected, "{text}");
+            assert_eq!(FnvHasher::hash(text.as_bytes()), expected, "{text}");
         }
     }
 }

@@ -147,13 +147,8 @@ impl Counter {
     ) -> Result<Option<CounterUpdate>, Error> {
         let client = self.client().await?;
         let Counter { layout, without_receipts, parents, .. } = *self;
-        let register = BatchingCasRegister {
-            client,
-            path: self.path.clone(),
-            without_receipts,
-            parents,
-            mode: CasVersionCheckMode::Versioned,
-        };
+        let mode = CasVersionCheckMode::Versioned;
+        let register = BatchingCasRegister { client, path: self.path.clone(), without_receipts, parents, mode };
         // A decode or overflow error only skips the write here. The last two lines repeat the computation and report
         // the error with the path.
         let apply = move |data: &Bytes| layout.encode("", next(layout.decode("", data).ok()?)?).ok();

@@ -110,18 +110,10 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
         let path = path::join(&path::join(&self.base, &instance.name), &instance.id);
         let client = ambient::select(self.client.clone(), &self.base).await?;
         let data = encode(&path, &instance)?;
-        let spec = MaintainedZnodeSpec {
-            client,
-            path,
-            mode,
-            ttl: None,
-            data,
-            parents: MissingParentPolicy::default(),
-            on_conflict: self.on_conflict,
-        };
+        let (parents, on_conflict) = (MissingParentPolicy::default(), self.on_conflict);
+        let spec = MaintainedZnodeSpec { client, path, mode, ttl: None, data, parents, on_conflict };
         let span = debug_span!("discovery.register", path = spec.path);
-        let mut node = NodeKeeper::start(spec);
-        node.wait_until_created().instrument(span).await?;
+        let node = NodeKeeper::create(spec).instrument(span).await?;
         Ok(ServiceRegistrationGuard { node, instance: Mutex::new(instance), update_lock: Mutex::new(()) })
     }
 }

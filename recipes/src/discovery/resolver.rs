@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::wire::path;
 use serde::Serialize;
@@ -228,14 +229,9 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ServiceResolverBui
         check_name(&self.service)?;
         let root = path::join(&self.base, &self.service);
         let client = ambient::select(self.client, &self.base).await?;
-        let scope = CacheMirrorScope::new(&root, 1, Some(Arc::new(|path| !is_receipt(path))))
-            .without_root()
-            .retrying_refused_root();
-        let mirror = SubtreeCacheMirror::start(
-            &client,
-            scope,
-            Arc::new(|bytes| Codec::<ServiceInstance<T>>::decode(&JsonCodec, bytes).map(Arc::new)),
-        );
+        let scope = CacheMirrorScope::new(&root, 1, Some(Arc::new(|path| !is_receipt(path))));
+        let decode = Arc::new(|bytes: &Bytes| Codec::<ServiceInstance<T>>::decode(&JsonCodec, bytes).map(Arc::new));
+        let mirror = SubtreeCacheMirror::start(&client, scope.without_root().retrying_refused_root(), decode);
         mirror.ready().await?;
         // `ready` succeeds even if the server refused a read: the cache only lists that znode as unreadable. Fail if it
         // is the service's own znode, because the resolver would silently find no instances.

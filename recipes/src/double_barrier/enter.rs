@@ -101,7 +101,8 @@ impl DoubleBarrierHandle {
     ///
     /// Returns a builder: set any options, then await it to get the guard.
     pub fn enter(&self, n: usize) -> DoubleBarrierBuilder {
-        DoubleBarrierBuilder::new(self.client.clone(), self.path.clone(), n)
+        let DoubleBarrierHandle { client, path } = self.clone();
+        DoubleBarrierBuilder { client, path, size: n, parents: MissingParentPolicy::default(), timeout: None }
     }
 }
 
@@ -138,10 +139,6 @@ struct WaitingBarrierMember {
 }
 
 impl DoubleBarrierBuilder {
-    fn new(client: Option<Client>, path: String, size: usize) -> Self {
-        DoubleBarrierBuilder { client, path, size, parents: MissingParentPolicy::default(), timeout: None }
-    }
-
     on_client!(client);
 
     parents_and_timeout!();
@@ -172,11 +169,8 @@ impl DoubleBarrierBuilder {
         let WaitingBarrierMember { client, directory, node, node_loss, .. } = waiting;
         // A disconnected member counts as inside until its session expires.
         let hold_options = GuardLifetimeOptions::until_expiry("double_barrier");
-        Ok(DoubleBarrierGuard::new(
-            HeldResource::new(client, node, node_loss, cleanup, hold_options),
-            directory,
-            opened,
-        ))
+        let held = HeldResource::new(client, node, node_loss, cleanup, hold_options);
+        Ok(DoubleBarrierGuard::new(held, directory, opened))
     }
 }
 

@@ -104,9 +104,8 @@ impl<T> GroupJoinBuilder<T> {
         let (path, mode) = (path::join(&directory, &id), CreateMode::Ephemeral);
         let data = payload.map_err(|source| Error::payload(&path, source))?;
         let client = ambient::select(self.client, &directory).await?;
-        let mut node =
-            NodeKeeper::start(MaintainedZnodeSpec { client, path, mode, ttl: None, data, parents, on_conflict });
-        node.wait_until_created().await?;
+        let spec = MaintainedZnodeSpec { client, path, mode, ttl: None, data, parents, on_conflict };
+        let node = NodeKeeper::create(spec).await?;
         Ok(GroupMemberGuard { id, node, codec })
     }
 }

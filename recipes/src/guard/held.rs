@@ -25,7 +25,7 @@ use crate::common::error::{Error, GuardLossReason, GuardedWorkError};
 use crate::common::metrics::HoldDurationRecorder;
 use crate::common::retry::until_answered;
 use crate::reliable_write::cleanup::{
-    BackgroundDeleteResult, ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget,
+    BackgroundDeleteResult, ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, ZnodeIncarnation,
 };
 use crate::session::outage::ShutdownOutageTimeout;
 
@@ -58,6 +58,17 @@ impl GuardLifetimeOptions {
     /// Returns options for a hold that survives a disconnect and is lost only when the session may have expired.
     pub(crate) fn until_expiry(recipe: &'static str) -> Self {
         GuardLifetimeOptions { loss_policy: GuardLossPolicy::Expired, ..GuardLifetimeOptions::new(recipe) }
+    }
+
+    /// Starts monitoring a held znode with this loss policy. `cleanup` is the guard that deletes the znode.
+    fn start_monitor(
+        &self,
+        client: &Client,
+        node_loss: NodeLossFuture,
+        cleanup: &ZnodeCleanupGuard,
+        span: Span,
+    ) -> GuardLossMonitor {
+        GuardLossMonitor::start(client, node_loss, self.loss_policy, self.recipe, cleanup.outcome(), span)
     }
 }
 
@@ -139,14 +150,7 @@ impl HeldResource {
         debug_assert!(client.is_bound(), "a hold must stay in its session");
         let span = hold_span(&node);
         span.in_scope(|| debug!("acquired"));
-        let monitor = GuardLossMonitor::start(
-            &client,
-            node_loss,
-            hold_options.loss_policy,
-            hold_options.recipe,
-            cleanup.outcome(),
-            span,
-        );
+        let monitor = hold_options.start_monitor(&client, node_loss, &cleanup, span);
         let (path, token) = (node.path, node.czxid.into());
         let registration = reentry::HeldLockRegistration::register(&client, hold_options.recipe, &path);
         let mut held = HeldResource {
@@ -168,6 +172,21 @@ impl HeldResource {
         held.start_auto_revoke();
         held.start_lease_timer(hold_options.lease.and_then(|lease| Instant::now().checked_add(lease)));
         held
+    }
+
+    /// Holds an ephemeral znode that was created with a GUID in its data, which `cleanup` looks for.
+    pub(crate) fn from_marked(
+        client: &Client,
+        node: CreatedZnodeId,
+        mut cleanup: ZnodeCleanupGuard,
+        hold_options: GuardLifetimeOptions,
+    ) -> Self {
+        // Identify the znode by its czxid from now on, because other clients may overwrite the data, as a revocation
+        // request does.
+        let identity = ZnodeIncarnation::Known(node.czxid);
+        cleanup.retarget(ZnodeCleanupTarget::Ephemeral { path: node.path.clone(), identity });
+        let node_loss = watch_node(client, &node);
+        HeldResource::new(client.clone(), node, node_loss, cleanup, hold_options)
     }
 
     /// Returns this hold's options for a new hold that replaces this one. Its lease and any running grace period end at
@@ -322,15 +341,7 @@ impl HeldResource {
                 // Set the new watch while `_watch` is still registered, so that both share one watch on the server.
                 let node_loss = watch_node(&self.client, &node);
                 let span = hold_span(&node);
-                let (hold_options, removed) = (self.hold_options, self.cleanup.outcome());
-                self.monitor = GuardLossMonitor::start(
-                    &self.client,
-                    node_loss,
-                    hold_options.loss_policy,
-                    hold_options.recipe,
-                    removed,
-                    span.clone(),
-                );
+                self.monitor = self.hold_options.start_monitor(&self.client, node_loss, &self.cleanup, span.clone());
                 self.start_auto_revoke();
                 self.start_lease_timer(self.lease.as_ref().map(|(end, _)| *end));
                 // If the `revoke_after` grace period has ended, the previous auto-release task may already be deleting

@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use menagerie_core::client::{
-    Call, Client, OneshotWatch, SessionState, SessionStateWatch, WatchedEventKind, WeakClient,
+    self, Client, OneshotWatch, SessionState, SessionStateWatch, WatchedEventKind, WeakClient,
 };
 use menagerie_core::wire::{Stat, Zxid};
 use tokio::sync::watch;
@@ -16,6 +16,7 @@ use tracing::{Instrument, Span, warn};
 use crate::common::error::{Error, GuardLossReason, is_session_over};
 use crate::common::metrics;
 use crate::common::retry::{self, if_exists};
+use crate::reliable_write::protected::call_weak;
 
 /// Decides when a guard counts as lost while its client is disconnected.
 ///
@@ -117,24 +118,12 @@ pub(crate) struct CreatedZnodeId {
     pub(crate) czxid: Zxid,
 }
 
-/// A pending `getData` request that sets a watch on an owned znode.
-pub(crate) type GetDataWithWatchCall = Call<(Bytes, Stat, OneshotWatch)>;
-
 /// Resolves when `node` is deleted, the session ends, or the server refuses to let the client watch the znode.
-pub(crate) async fn node_loss(
+/// `read` is the result of the `getData` that set the first watch.
+async fn node_loss(
     client: WeakClient,
     node: CreatedZnodeId,
-    read_call: GetDataWithWatchCall,
-) -> GuardLossReason {
-    let read = read_call.await;
-    node_loss_after_read(client, node, read).await
-}
-
-/// Resolves when `node` is lost, as [`node_loss`] does. `read` is the result of the `getData` that set the first watch.
-async fn node_loss_after_read(
-    client: WeakClient,
-    node: CreatedZnodeId,
-    mut read: <GetDataWithWatchCall as Future>::Output,
+    mut read: Result<(Bytes, Stat, OneshotWatch), client::Error>,
 ) -> GuardLossReason {
     loop {
         match read {
@@ -165,16 +154,16 @@ async fn node_loss_after_read(
 /// Returns a future that resolves when `node` is lost. Sends the read that sets the watch immediately.
 pub(crate) fn watch_node(client: &Client, node: &CreatedZnodeId) -> NodeLossFuture {
     let read_call = client.get_data_and_watch(&node.path);
-    Box::pin(node_loss(client.downgrade(), node.clone(), read_call))
+    let (client, node) = (client.downgrade(), node.clone());
+    Box::pin(async move { node_loss(client, node, read_call.await).await })
 }
 
 /// Like [`watch_node`], but sets the watch only when first polled. A short-lived queue entry then needs no watch.
 pub(crate) fn watch_node_lazily(client: &Client, node: &CreatedZnodeId) -> NodeLossFuture {
     let (client, node) = (client.downgrade(), node.clone());
     Box::pin(async move {
-        let read_call = client.upgrade().map(|client| client.get_data_and_watch(&node.path));
-        match read_call {
-            Some(read_call) => node_loss(client, node, read_call).await,
+        match call_weak(&client, |client| client.get_data_and_watch(&node.path)).await {
+            Some(read) => node_loss(client, node, read).await,
             None => GuardLossReason::SessionClosed,
         }
     })
@@ -192,7 +181,7 @@ pub(crate) async fn read_and_watch_node(
     let read = if_exists(|| client.get_data_and_watch(&path)).await?;
     let read = read.ok_or_else(|| Error::lost(&path, GuardLossReason::NodeDeleted))?;
     let node = CreatedZnodeId { path, czxid: read.1.czxid };
-    let node_loss = Box::pin(node_loss_after_read(client.downgrade(), node.clone(), Ok(read)));
+    let node_loss = Box::pin(node_loss(client.downgrade(), node.clone(), Ok(read)));
     Ok((node, node_loss))
 }
 

@@ -99,13 +99,7 @@ impl ExclusiveLockBuilder {
         let ExclusiveLockBuilder { lock: ExclusiveLock { client, path }, payload, .. } = self;
         check_payload(&path, &payload)?;
         let client = ambient::select(client, &path).await?;
-        let claim = EphemeralNodeClaimParams {
-            client,
-            path,
-            payload,
-            parents: MissingParentPolicy::default(),
-            counter_path: None,
-        };
+        let claim = EphemeralNodeClaimParams::new(client, path, payload, MissingParentPolicy::default());
         let acquired = claim.acquire_across_sessions(GuardLifetimeOptions::new("exclusive_lock")).await?;
         Ok(ExclusiveLockGuard { held: acquired.held })
     }

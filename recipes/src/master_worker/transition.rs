@@ -100,10 +100,8 @@ impl TaskAssignment {
         history.set_error(&self.worker, error.message());
         let delay = options.retry.next_delay(history.failures, &error);
         options.delay = delay.unwrap_or_default();
-        self.end(
-            paths,
-            if delay.is_some() { TaskAssignmentEndReason::Retry } else { TaskAssignmentEndReason::DeadLetter },
-        )
+        let ending = if delay.is_some() { TaskAssignmentEndReason::Retry } else { TaskAssignmentEndReason::DeadLetter };
+        self.end(paths, ending)
     }
 
     /// Ends the assignment without using an attempt.
@@ -126,10 +124,8 @@ impl TaskAssignment {
         history.set_error(&self.worker, "the worker died or lost its session");
         options.delay = Duration::ZERO;
         let is_exhausted = is_failure && history.failures >= max_attempts;
-        let mut transition = self.end(
-            paths,
-            if is_exhausted { TaskAssignmentEndReason::DeadLetter } else { TaskAssignmentEndReason::Retry },
-        );
+        let ending = if is_exhausted { TaskAssignmentEndReason::DeadLetter } else { TaskAssignmentEndReason::Retry };
+        let mut transition = self.end(paths, ending);
         if !was_alone {
             // Record that the worker had several tasks. Otherwise a master that finds only one left in the inbox would
             // count the worker's death as a failure of that task.

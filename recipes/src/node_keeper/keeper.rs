@@ -76,8 +76,19 @@ impl Drop for NodeKeeper {
 }
 
 impl NodeKeeper {
+    /// Spawns the task, and waits until the znode exists for the first time or an error has stopped the task.
+    pub(crate) async fn create(spec: MaintainedZnodeSpec) -> Result<Self, Error> {
+        let mut keeper = NodeKeeper::start(spec);
+        match keeper.status.wait_for(|status| !matches!(status, PersistentNodeStatus::Absent)).await.as_deref() {
+            Ok(PersistentNodeStatus::Ended(error)) => return Err(error.clone()),
+            Ok(_) => {}
+            Err(_) => return Err(Error::lost(&keeper.path, GuardLossReason::SessionClosed)),
+        }
+        Ok(keeper)
+    }
+
     /// Spawns the task. After an expiry it continues in a new session, unless the client is bound.
-    pub(crate) fn start(spec: MaintainedZnodeSpec) -> Self {
+    fn start(spec: MaintainedZnodeSpec) -> Self {
         let queue = Arc::new(NodeKeeperSetDataQueue::default());
         let updates = Arc::downgrade(&queue);
         let (stop_tx, stop_rx) = request_channel();
@@ -112,15 +123,6 @@ impl NodeKeeper {
             outage_limit,
             is_ephemeral,
             close_delay,
-        }
-    }
-
-    /// Waits until the znode exists for the first time, or returns the error that stopped the task.
-    pub(crate) async fn wait_until_created(&mut self) -> Result<(), Error> {
-        match self.status.wait_for(|status| !matches!(status, PersistentNodeStatus::Absent)).await.as_deref() {
-            Ok(PersistentNodeStatus::Ended(error)) => Err(error.clone()),
-            Ok(_) => Ok(()),
-            Err(_) => Err(Error::lost(&self.path, GuardLossReason::SessionClosed)),
         }
     }
 
@@ -235,6 +237,14 @@ fn push_update(updates: &mut Vec<NodeKeeperSetDataRequest>, update: NodeKeeperSe
         updates.reserve(updates.len());
     }
     updates.push(update);
+}
+
+/// Waits for the error that stops a keeper's task. Returns `None` if the task ends without an error.
+pub(crate) async fn wait_for_failure(status: &mut watch::Receiver<PersistentNodeStatus>) -> Option<Error> {
+    match status.wait_for(|status| matches!(status, PersistentNodeStatus::Ended(_))).await.as_deref() {
+        Ok(PersistentNodeStatus::Ended(error)) => Some(error.clone()),
+        _ => None,
+    }
 }
 
 /// The data that the znode should have, and the queue of updates to it.

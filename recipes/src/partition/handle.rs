@@ -84,11 +84,7 @@ impl PartitionerHandle {
         id: impl Into<String>,
         items: impl IntoIterator<Item = impl Into<String>>,
     ) -> PartitionJoinBuilder {
-        PartitionJoinBuilder::new(
-            self.client.clone(),
-            self.path.clone(),
-            id.into(),
-            items.into_iter().map(Into::into).collect(),
-        )
+        let items = items.into_iter().map(Into::into).collect();
+        PartitionJoinBuilder::new(self.client.clone(), self.path.clone(), id.into(), items)
     }
 }

@@ -127,34 +127,17 @@ impl PartitionJoinBuilder {
     parents_and_timeout!();
 
     async fn join(self) -> Result<PartitionShareStream, Error> {
-        let PartitionJoinBuilder {
-            path: root,
-            id,
-            parents,
-            on_conflict,
-            rebalance_delay,
-            loss_policy,
-            release_within,
-            ..
-        } = self;
+        let PartitionJoinBuilder { id, parents, on_conflict, rebalance_delay, loss_policy, release_within, .. } = self;
         check_name(&id)?;
         let items = check_items(self.items)?;
-        let client = ambient::select(self.client, &root).await?;
-        let members = path::join(&root, "members");
+        let client = ambient::select(self.client, &self.path).await?;
+        let members = path::join(&self.path, "members");
         let (path, mode, data) = (path::join(&members, &id), CreateMode::Ephemeral, self.weight.to_string().into());
-        let mut node = NodeKeeper::start(MaintainedZnodeSpec {
-            client: client.clone(),
-            path,
-            mode,
-            ttl: None,
-            data,
-            parents,
-            on_conflict,
-        });
-        node.wait_until_created().await?;
+        let spec = MaintainedZnodeSpec { client: client.clone(), path, mode, ttl: None, data, parents, on_conflict };
+        let node = NodeKeeper::create(spec).await?;
         let member_path = node.path().to_owned();
 
-        let directory = path::join(&root, "items");
+        let directory = path::join(&self.path, "items");
         let options = PartitionMemberOptions { directory, id, parents, loss_policy, release_within, rebalance_delay };
         let (offer_sender, offers) = mpsc::channel(MAX_QUEUED_OFFERS);
         let (leave, leave_receiver) = request_channel();

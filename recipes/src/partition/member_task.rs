@@ -17,8 +17,7 @@ use super::membership::{PartitionMembership, PartitionMembershipStream};
 use super::share::PartitionShareRecallSignal;
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_channel::DrainOnDropReceiver;
-use crate::node_keeper::keeper::NodeKeeper;
-use crate::node_keeper::spec::PersistentNodeStatus;
+use crate::node_keeper::keeper::{NodeKeeper, wait_for_failure};
 
 /// A request to leave the partition. The member's task sends the outcome on this channel.
 pub(super) type PartitionLeaveRequest = oneshot::Sender<Result<(), Error>>;
@@ -128,7 +127,9 @@ impl PartitionMemberTask {
                     }
                     Err(error) => break error,
                 },
-                error = wait_for_failure(self.node.path(), &mut status) => break error,
+                error = wait_for_failure(&mut status) => {
+                    break error.unwrap_or_else(|| Error::lost(self.node.path(), GuardLossReason::SessionClosed));
+                }
                 // This branch is last, so that frequent changes to the items cannot starve the others.
                 Ok(()) = self.items.changed() => self.rebalance(),
             }
@@ -160,18 +161,12 @@ impl PartitionMemberTask {
         // Compare the session too: another session may own this ID while this member waits for it.
         let is_registered = members.iter().any(|member| member.id == *id && member.session == session);
         let assignment = assign_items(&items, members);
-        let assigned_items = assignment
-            .into_iter()
-            .filter(|(_, to)| is_registered && to == id)
-            .map(|(item, _)| item.to_owned())
-            .collect();
+        let own = assignment.into_iter().filter(|(_, to)| is_registered && to == id);
+        let assigned_items: BTreeSet<_> = own.map(|(item, _)| item.to_owned()).collect();
         let member_ids = members.iter().map(|member| member.id.clone()).collect();
         self.assignment.send_modify(|assignment| {
-            *assignment = MemberPartitionAssignment {
-                round: assignment.round + 1,
-                members: member_ids,
-                items: BTreeSet::clone(&assigned_items),
-            }
+            assignment.round += 1;
+            (assignment.members, assignment.items) = (member_ids, assigned_items.clone());
         });
         self.item_tasks.set_assigned(assigned_items.clone());
         for item in assigned_items {
@@ -183,12 +178,4 @@ impl PartitionMemberTask {
 /// Returns `true` if `error` only means that an item's lock was lost, so it can be acquired again.
 fn is_loss(error: &Error) -> bool {
     (matches!(error, Error::Lost { .. }) && !error.is_watch_refused()) || error.is_session_over()
-}
-
-/// Waits until the member's znode can no longer be maintained, and returns the cause.
-async fn wait_for_failure(path: &str, status: &mut watch::Receiver<PersistentNodeStatus>) -> Error {
-    match status.wait_for(|status| matches!(status, PersistentNodeStatus::Ended(_))).await.as_deref() {
-        Ok(PersistentNodeStatus::Ended(error)) => error.clone(),
-        _ => Error::lost(path, GuardLossReason::SessionClosed),
-    }
 }

@@ -387,12 +387,8 @@ fn pick_random<'a>(
 impl CachedQueueView {
     fn new(config: &QueueConfig) -> Self {
         let (items, locks) = (ChildChangeWatch::new(config.items()), ChildChangeWatch::new(config.locks()));
-        CachedQueueView {
-            items,
-            locks,
-            index: QueueItemIndex::new(config.layout),
-            hidden: UnreadableQueueItemLocks::default(),
-        }
+        let index = QueueItemIndex::new(config.layout);
+        CachedQueueView { items, locks, index, hidden: UnreadableQueueItemLocks::default() }
     }
 
     /// Applies the pending watch events for items. Returns `false` if the directory must be listed again.
@@ -498,7 +494,7 @@ mod tests {
         let mut index = QueueItemIndex::new(QueueLayout::ZooKeeper);
         index.add(name);
         let error = Client::builder().hosts("host:invalid-port").connect_lazily().unwrap_err();
-        backlog.mark_oversized(&QueueConfig::new(None, "/queue".to_owned()), name, (0, 5000), &error);
+        backlog.mark_oversized(&QueueConfig::default(), name, (0, 5000), &error);
         assert_eq!(backlog.state().choose(&index, &BTreeSet::new()), None);
         tokio::time::advance(Duration::from_hours(1)).await;
         assert!(backlog.state().clear_expired_skips());

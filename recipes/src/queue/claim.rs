@@ -10,8 +10,8 @@ use crate::common::error::Error;
 use crate::common::request_size;
 use crate::common::retry::{Backoff, if_exists, until_answered, until_writable};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
-use crate::guard::monitor::{CreatedZnodeId, watch_node};
-use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
+use crate::guard::monitor::CreatedZnodeId;
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::mark;
 use crate::reliable_write::protected::is_owner;
 
@@ -65,7 +65,7 @@ impl QueueItemClaimAttempt<'_> {
         let mark = mark::new();
         let owner = mark::append(self.config.consumer.as_bytes(), &mark);
         until_writable(self.client).await;
-        let mut cleanup = ZnodeCleanupGuard::arm(self.client, ZnodeCleanupTarget::Marked { path: lock.clone(), mark });
+        let cleanup = ZnodeCleanupGuard::arm(self.client, ZnodeCleanupTarget::Marked { path: lock.clone(), mark });
         let mut may_own_lock = false;
         let Some(czxid) = self.try_until_known(&lock, &item, &owner, &mut may_own_lock).await? else {
             // An armed cleanup waits until the lock is readable, and deletes it only if this claim created it.
@@ -75,15 +75,10 @@ impl QueueItemClaimAttempt<'_> {
             return Ok(None);
         };
         let node = CreatedZnodeId { path: lock, czxid };
-        // Identify the lock by czxid from now on: a revocation request may overwrite the GUID in its data.
-        cleanup.retarget(ZnodeCleanupTarget::Ephemeral {
-            path: node.path.clone(),
-            identity: ZnodeIncarnation::Known(czxid),
-        });
-        let node_loss = watch_node(self.client, &node);
+
         let hold_options =
             GuardLifetimeOptions { loss_policy: self.config.loss_policy, ..GuardLifetimeOptions::new("queue") };
-        let held = HeldResource::new(self.client.clone(), node, node_loss, cleanup, hold_options);
+        let held = HeldResource::from_marked(self.client, node, cleanup, hold_options);
         let prefetched_by = self.is_prefetch.then_some(owner);
         Ok(Some(ClaimedQueueItem { held, item, version: self.stat.version.wrapping_add(1), prefetched_by }))
     }

@@ -20,7 +20,7 @@ use crate::reliable_write::sequential::SequentialZnodeSeries;
 use crate::session::ambient;
 use crate::wait_queue::queue::reject_foreign_names;
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct QueueConfig {
     pub(super) client: Option<Client>,
     pub(super) root: String,
@@ -39,23 +39,6 @@ pub(super) struct QueueConfig {
 }
 
 impl QueueConfig {
-    pub(super) fn new(client: Option<Client>, root: String) -> Self {
-        QueueConfig {
-            client,
-            root,
-            layout: QueueLayout::default(),
-            locks: None,
-            limit: None,
-            fail_when_full: false,
-            max_deliveries: None,
-            prefetch: 0,
-            parents: None,
-            loss_policy: GuardLossPolicy::default(),
-            consumer: String::new(),
-            clock: QueueTimeSource::default(),
-        }
-    }
-
     /// Returns the configured client, or else the ambient one. It may switch to a new session after an expiry.
     /// Fails if the options are invalid.
     pub(super) async fn client(&self) -> Result<Client, Error> {
@@ -152,13 +135,8 @@ impl QueueConfig {
         directory: &'a str,
     ) -> SequentialZnodeSeries<'a, impl Fn(&str) -> Option<SequenceNumber> + use<'a>> {
         let layout = self.layout;
-        SequentialZnodeSeries {
-            client,
-            directory,
-            number: move |name: &str| layout.parse(name).map(|item| item.sequence),
-            ttl: None,
-            acl: AclForZnodeCopy::default(),
-        }
+        let number = move |name: &str| layout.parse(name).map(|item| item.sequence);
+        SequentialZnodeSeries { client, directory, number, ttl: None, acl: AclForZnodeCopy::default() }
     }
 
     /// Creates `directory` after a request failed because it was missing.

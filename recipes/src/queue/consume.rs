@@ -326,8 +326,8 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
     }
 
     /// Runs the handler for one delivery, and then acknowledges, retries, rejects or hands back the item.
-    async fn process(self: Arc<Self>, delivery: QueueDelivery<T>, slot: OwnedSemaphorePermit) -> Result<(), Error> {
-        let (delivery, payloads) = delivery.split_payloads();
+    async fn process(self: Arc<Self>, mut delivery: QueueDelivery<T>, slot: OwnedSemaphorePermit) -> Result<(), Error> {
+        let payloads = delivery.take_payloads();
         if self.shutdown.is_requested() {
             return delivery.hand_back().await;
         }

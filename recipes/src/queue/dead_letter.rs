@@ -1,7 +1,7 @@
 //! Dead letters: items that are no longer delivered, their storage format, requeueing and deletion.
 
-use bytes::{BufMut, Bytes, BytesMut};
-use menagerie_core::client::{Client, Version};
+use bytes::Bytes;
+use menagerie_core::client::{self, Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, Zxid, path};
 use tracing::warn;
 
@@ -109,10 +109,8 @@ fn encode(reason: &DeadLetterReason, attempts: u32, data: &Bytes) -> Bytes {
         DeadLetterReason::TooManyDeliveries => ("worn", ""),
         DeadLetterReason::Unknown => ("unknown", ""),
     };
-    let mut encoded = BytesMut::new();
-    encoded.put_slice(format!("{HEADER_PREFIX}{attempts} {kind} {}\n{reason_text}\n", reason_text.len()).as_bytes());
-    encoded.put_slice(data);
-    encoded.freeze()
+    let header = format!("{HEADER_PREFIX}{attempts} {kind} {}\n{reason_text}\n", reason_text.len());
+    [header.as_bytes(), data].concat().into()
 }
 
 /// Decodes the output of [`encode`]. Returns `None` if `data` is not in that format.
@@ -149,20 +147,12 @@ impl<'a> PendingDeadLetter<'a> {
         attempts: u32,
         data: &Bytes,
     ) -> Self {
-        PendingDeadLetter {
-            config,
-            dead_path: path::join(&config.dead_letters(), name),
-            data: encode(reason, attempts, data),
-            name,
-        }
+        let dead_path = path::join(&config.dead_letters(), name);
+        PendingDeadLetter { config, dead_path, data: encode(reason, attempts, data), name }
     }
 
     /// Handles a failure to create the dead letter's znode, so that the create can be retried.
-    pub(super) async fn prepare_retry(
-        &mut self,
-        client: &Client,
-        error: menagerie_core::client::Error,
-    ) -> Result<(), Error> {
+    pub(super) async fn prepare_retry(&mut self, client: &Client, error: client::Error) -> Result<(), Error> {
         if error.is_node_exists() {
             // An older dead letter has the same name. Make this one unique.
             self.dead_path = format!("{}-{}", path::join(&self.config.dead_letters(), self.name), random::guid());

@@ -62,32 +62,16 @@ pub struct QueueDelivery<T> {
     /// Whether settling the item gives up after a session timeout without a server. `Queue::consume` keeps trying,
     /// because the session may survive, and limits only its shutdown.
     has_outage_limit: bool,
-    first: T,
-    rest: Vec<T>,
+    /// Not empty, except after `take_payloads`.
+    payloads: Vec<T>,
 }
 
 impl<T> QueueDelivery<T> {
-    /// Creates a delivery. `data` is the item's raw data, from which `first` and `rest` were decoded.
-    pub(super) fn new(
-        claimed: ClaimedQueueItem,
-        config: Arc<QueueConfig>,
-        data: Bytes,
-        first: T,
-        rest: Vec<T>,
-    ) -> Self {
+    /// Creates a delivery. `data` is the item's raw data, from which `payloads` were decoded.
+    pub(super) fn new(claimed: ClaimedQueueItem, config: Arc<QueueConfig>, data: Bytes, payloads: Vec<T>) -> Self {
         let ClaimedQueueItem { held, item, version, prefetched_by } = claimed;
-        QueueDelivery {
-            held,
-            config,
-            item,
-            data,
-            version,
-            lock_version: LOCK_VERSION,
-            prefetched_by,
-            has_outage_limit: true,
-            first,
-            rest,
-        }
+        let (lock_version, has_outage_limit) = (LOCK_VERSION, true);
+        QueueDelivery { held, config, item, data, version, lock_version, prefetched_by, has_outage_limit, payloads }
     }
 
     /// Increments a prefetched item's delivery count on the server. Returns `false` if this consumer has lost the
@@ -150,31 +134,16 @@ impl<T> QueueDelivery<T> {
         }
     }
 
-    /// Moves the payloads out of the delivery, for `Queue::consume`. The returned delivery has no outage limit.
-    pub(super) fn split_payloads(self) -> (QueueDelivery<()>, Vec<T>) {
-        let QueueDelivery { held, config, item, data, version, lock_version, prefetched_by, first, mut rest, .. } =
-            self;
-        rest.insert(0, first);
-        (
-            QueueDelivery {
-                has_outage_limit: false,
-                held,
-                config,
-                item,
-                data,
-                version,
-                lock_version,
-                prefetched_by,
-                first: (),
-                rest: Vec::new(),
-            },
-            rest,
-        )
+    /// Moves the payloads out of the delivery, and turns off its outage limit. Only for `Queue::consume`, which
+    /// does not give the delivery to the application.
+    pub(super) fn take_payloads(&mut self) -> Vec<T> {
+        self.has_outage_limit = false;
+        std::mem::take(&mut self.payloads)
     }
 
     /// Returns the item's payload, or the first one if it has several.
     pub fn payload(&self) -> &T {
-        &self.first
+        &self.payloads[0]
     }
 
     /// Returns all payloads of the item, starting with [`QueueDelivery::payload`].
@@ -182,7 +151,7 @@ impl<T> QueueDelivery<T> {
     /// An item has several payloads only if an Apache Curator producer put them as a batch. They are acknowledged
     /// together.
     pub fn payloads(&self) -> impl Iterator<Item = &T> {
-        std::iter::once(&self.first).chain(&self.rest)
+        self.payloads.iter()
     }
 
     /// Returns the delivery count of the item, starting at 1.
@@ -356,10 +325,7 @@ impl<T> QueueDelivery<T> {
                 Err(Error::Client(error)) if error.multi_failure().is_some_and(|(index, _)| index >= DELETE_OPS) => {
                     pending.prepare_retry(&client, error).await?;
                 }
-                outcome => {
-                    outcome?;
-                    break;
-                }
+                outcome => break outcome?,
             }
         }
         warn!(item = self.item, dead_letter = pending.dead_path, %reason, "queue item moved to dead letters");

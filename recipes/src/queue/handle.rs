@@ -73,14 +73,9 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned + Send + Sync + 'static> 
 impl<T: Send + Sync + 'static> Queue<T> {
     /// Creates a handle for the queue at `path`, with payloads encoded by `codec`.
     pub fn with_codec(codec: impl Codec<T> + Send + Sync + 'static, path: impl Into<String>) -> Self {
-        let config = Arc::new(QueueConfig::new(None, path.into()));
-        Queue {
-            consumer: QueueItemTaker {
-                config,
-                codec: Arc::new(codec),
-                shared_backlog: QueueBacklogKeepAlive::default(),
-            },
-        }
+        let config = Arc::new(QueueConfig { root: path.into(), ..QueueConfig::default() });
+        let shared_backlog = QueueBacklogKeepAlive::default();
+        Queue { consumer: QueueItemTaker { config, codec: Arc::new(codec), shared_backlog } }
     }
 
     /// Uses `client` instead of the [ambient client](crate::ambient).
@@ -238,11 +233,8 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// Same as [`Queue::put`]. All items together must fit in one request.
     pub fn put_all(&self, items: &[T]) -> QueuePutBuilder {
         let wrap = |item: &T| self.consumer.codec.encode(item).map(|bytes| self.config().layout.wrap(bytes));
-        let items = items
-            .iter()
-            .map(wrap)
-            .collect::<Result<_, _>>()
-            .map_err(|source| Error::payload(&self.config().root, source));
+        let items: Result<_, _> = items.iter().map(wrap).collect();
+        let items = items.map_err(|source| Error::payload(&self.config().root, source));
         QueuePutBuilder::new(Arc::clone(&self.consumer.config), items)
     }
 

@@ -195,7 +195,7 @@ impl<T> QueueItemTaker<T> {
         is_prefetch: bool,
     ) -> Result<QueueTakeOutcome<T>, Error> {
         let (config, name) = (&self.config, reserved.name.as_str());
-        let (first, rest) = match self.decode_item(&data, stat.version) {
+        let payloads = match self.decode_item(&data, stat.version) {
             Ok(payloads) => payloads,
             Err(reason) => {
                 move_to_dead_letters(client, config, name, &reason, &data, stat.version).await?;
@@ -215,20 +215,15 @@ impl<T> QueueItemTaker<T> {
             }
             Err(error) => return Err(error),
         };
-        Ok(QueueTakeOutcome::Taken(Box::new(QueueDelivery::new(claimed, Arc::clone(config), data, first, rest))))
+        Ok(QueueTakeOutcome::Taken(Box::new(QueueDelivery::new(claimed, Arc::clone(config), data, payloads))))
     }
 
     /// Decodes an item's payloads, or returns the reason to move the item to the dead letters.
-    fn decode_item(&self, data: &Bytes, version: i32) -> Result<(T, Vec<T>), DeadLetterReason> {
+    fn decode_item(&self, data: &Bytes, version: i32) -> Result<Vec<T>, DeadLetterReason> {
         if self.config.max_deliveries.is_some_and(|max| version.unsigned_abs() >= max) {
             return Err(DeadLetterReason::TooManyDeliveries);
         }
-        let mut payloads = self
-            .config
-            .layout
-            .read(&self.codec, data)
-            .map_err(|error| DeadLetterReason::Unreadable(truncate_reason(error)))?;
-        Ok((payloads.remove(0), payloads))
+        self.config.layout.read(&self.codec, data).map_err(|error| DeadLetterReason::Unreadable(truncate_reason(error)))
     }
 }
 

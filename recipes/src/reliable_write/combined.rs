@@ -87,12 +87,17 @@ impl BatchingCasRegister {
         }
     }
 
+    /// Returns a register for a single write to the same znode through `client`.
+    pub(crate) fn unbatched<'a>(&'a self, client: &'a Client) -> ZnodeCasRegister<'a> {
+        ZnodeCasRegister::new(client, &self.path, self.without_receipts, self.parents)
+    }
+
     async fn serve(self, callers: CallCombinerReceiver<CasUpdateRequest, Bytes>) -> Infallible {
         loop {
             let (oldest, _) = callers.oldest().await;
             // Use a new register for each batch. Unless `without_receipts` is set, a register detects a retry by a
             // marker znode that its write creates, so it would mistake a second write for a retry of the first.
-            let mut register = ZnodeCasRegister::new(&self.client, &self.path, self.without_receipts, self.parents);
+            let mut register = self.unbatched(&self.client);
             register.ignores_version = self.mode == CasVersionCheckMode::Overwrite;
             let (mut batch, sync_first) = (vec![oldest], self.mode == CasVersionCheckMode::SyncFirst);
             if let Err(error) = commit_batch(&mut register, &callers, &mut batch, sync_first).await {

@@ -457,10 +457,8 @@ impl ScheduleLeaderTerm<'_> {
     {
         // The process may have been paused since the tick was recorded.
         if !self.held.is_valid() {
-            return Err(Error::lost(
-                self.held.path(),
-                self.held.lost().loss().unwrap_or(GuardLossReason::DeadlinePassed),
-            ));
+            let loss = self.held.lost().loss().unwrap_or(GuardLossReason::DeadlinePassed);
+            return Err(Error::lost(self.held.path(), loss));
         }
         let tick = ScheduleTick {
             client: self.held.client().clone(),

@@ -46,9 +46,7 @@ impl ScheduleTick {
         if key.len() <= MAX_KEY_BYTES {
             return key;
         }
-        let mut hasher = FnvHasher::new();
-        hasher.add(self.path.as_bytes());
-        format!("{:016x}@{}", hasher.0, self.scheduled)
+        format!("{:016x}@{}", FnvHasher::hash(self.path.as_bytes()), self.scheduled)
     }
 
     /// Returns the run's fencing token, which is higher than that of every run that started earlier.

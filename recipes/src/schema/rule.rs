@@ -52,7 +52,7 @@ pub enum SchemaCreateModeConstraint {
 #[derive(Clone)]
 #[must_use = "return the rule from the closure, or its settings are lost"]
 pub struct SchemaRule {
-    pattern: SchemaPathPattern,
+    pub(super) pattern: SchemaPathPattern,
     ephemeral: SchemaCreateModeConstraint,
     sequential: SchemaCreateModeConstraint,
     is_deletable: bool,
@@ -107,18 +107,6 @@ impl SchemaRule {
         self.data(move |data| codec.decode(data).map(drop).map_err(|error| error.to_string()))
     }
 
-    pub(super) fn pattern(&self) -> &str {
-        self.pattern.as_str()
-    }
-
-    pub(super) fn matches(&self, path: &str) -> bool {
-        self.pattern.matches(path)
-    }
-
-    pub(super) fn matches_root(&self) -> bool {
-        self.pattern.matches_root()
-    }
-
     pub(super) fn check_create(&self, data: &Bytes, mode: CreateMode) -> Result<(), String> {
         self.ephemeral.check(mode.is_ephemeral(), "ephemeral")?;
         self.sequential.check(mode.is_sequential(), "sequential")?;
@@ -146,6 +134,6 @@ impl SchemaCreateModeConstraint {
 
 impl fmt::Debug for SchemaRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SchemaRule").field("pattern", &self.pattern()).finish_non_exhaustive()
+        f.debug_struct("SchemaRule").field("pattern", &self.pattern.as_str()).finish_non_exhaustive()
     }
 }

@@ -61,7 +61,7 @@ impl SemaphoreAcquireBuilder {
     /// The same as when the builder is awaited directly.
     pub async fn try_acquire(self) -> Result<Option<SemaphorePermit>, Error> {
         self.validate()?;
-        self.options.wait_timeout().apply(self.across_sessions(|builder| async move { builder.try_now().await })).await
+        self.options.wait_timeout().apply(self.across_sessions(Self::try_now)).await
     }
 
     /// Joins the wait queue, and returns a ticket without waiting for the permits.
@@ -86,11 +86,8 @@ impl SemaphoreAcquireBuilder {
     /// the queue come from `WaitQueueTicket::wait`.
     pub async fn enqueue(self) -> Result<WaitQueueTicket<SemaphorePermit>, Error> {
         self.validate()?;
-        let entry = self
-            .options
-            .wait_timeout()
-            .apply(self.across_sessions(|builder| async move { builder.join_queue().await }))
-            .await?;
+        let join = self.across_sessions(|builder| async move { builder.join_queue().await });
+        let entry = self.options.wait_timeout().apply(join).await?;
         let request = self.request();
         Ok(WaitQueueTicket::with_acquire_fn(entry, |entry| request.wait(entry)))
     }
@@ -103,12 +100,12 @@ impl SemaphoreAcquireBuilder {
         self.options.across_sessions(|options| attempt(SemaphoreAcquireBuilder { options, ..self.clone() })).await
     }
 
-    async fn try_now(&self) -> Result<Option<SemaphorePermit>, Error> {
+    async fn try_now(self) -> Result<Option<SemaphorePermit>, Error> {
         let entry = self.join_queue().await?;
         self.request().try_now(entry).await
     }
 
-    async fn wait(&self) -> Result<SemaphorePermit, Error> {
+    async fn wait(self) -> Result<SemaphorePermit, Error> {
         loop {
             match self.wait_once().await {
                 // Another client deleted this contender's znode, or the whole queue. Rejoin at the end of the queue.
@@ -196,7 +193,7 @@ impl IntoFuture for SemaphoreAcquireBuilder {
         let span = debug_span!("semaphore.acquire", path, count, guid, seq, ahead, predecessor);
         let work = async move {
             self.validate()?;
-            self.options.wait_timeout().apply(self.across_sessions(|builder| async move { builder.wait().await })).await
+            self.options.wait_timeout().apply(self.across_sessions(Self::wait)).await
         };
         Box::pin(work.instrument(span))
     }

@@ -33,6 +33,12 @@ pub(super) struct SemaphoreAcquireParams {
     pub(super) hold_options: GuardLifetimeOptions,
 }
 
+/// The paths of the lease znodes of one request, and their cleanups.
+struct CreatedLeaseZnodes {
+    paths: Vec<String>,
+    cleanups: Vec<ZnodeCleanupGuard>,
+}
+
 impl SemaphoreAcquireParams {
     /// Waits until `entry` is at the head of the queue and enough permits are free, then takes them.
     pub(super) async fn wait(self, mut entry: WaitQueueEntry) -> Result<SemaphorePermit, Error> {
@@ -41,7 +47,7 @@ impl SemaphoreAcquireParams {
         loop {
             // Keep the watch during the grant. Creating the leases fires it, which saves a `removeWatches` request.
             let (limit_version, _watch) = self.wait_until_available(&mut entry).instrument(span.clone()).await?;
-            if let Some(leases) = SemaphorePermitAcquirer::new(&entry, &self).create_leases(limit_version).await? {
+            if let Some(leases) = self.create_leases(&entry, limit_version).await? {
                 return self.into_permit(entry, leases).await;
             }
         }
@@ -57,7 +63,7 @@ impl SemaphoreAcquireParams {
             if !self.fits(names, limit.permits)? {
                 break;
             }
-            if let Some(leases) = SemaphorePermitAcquirer::new(&entry, &self).create_leases(limit.version).await? {
+            if let Some(leases) = self.create_leases(&entry, limit.version).await? {
                 return self.into_permit(entry, leases).await.map(Some);
             }
         }
@@ -129,41 +135,22 @@ impl SemaphoreAcquireParams {
     async fn create_leases_parent(&self, client: &Client, missing: client::Error) -> Result<(), Error> {
         Ok(parents::create_missing_parents(client, &self.leases, self.parents, missing).await?)
     }
-}
-
-/// The paths of the lease znodes of one request, and their cleanups.
-struct CreatedLeaseZnodes {
-    paths: Vec<String>,
-    cleanups: Vec<ZnodeCleanupGuard>,
-}
-
-/// An attempt to take the permits of one request.
-struct SemaphorePermitAcquirer<'a> {
-    client: Client,
-    entry: &'a WaitQueueEntry,
-    request: &'a SemaphoreAcquireParams,
-    /// The name prefix of each lease znode, and its cleanup, which is armed before the znode is created.
-    leases: Vec<(String, ZnodeCleanupGuard)>,
-}
-
-impl<'a> SemaphorePermitAcquirer<'a> {
-    fn new(entry: &'a WaitQueueEntry, request: &'a SemaphoreAcquireParams) -> Self {
-        let client = entry.client().clone();
-        let lease = |_| {
-            let prefix = SemaphoreLeaseNamingScheme.prefix(random::guid());
-            let target = ZnodeCleanupTarget::Prefixed { directory: request.leases.clone(), prefix: prefix.clone() };
-            (prefix, ZnodeCleanupGuard::arm(&client, target))
-        };
-        let leases = (0..request.count).map(lease).collect();
-        SemaphorePermitAcquirer { client, entry, request, leases }
-    }
 
     /// Creates the leases and deletes the queue entry in one multi, so that a contender that has lost its entry gets no
     /// permits. Returns `None`, and keeps the entry, if a shared limit no longer has the version `limit_version`.
-    async fn create_leases(self, limit_version: i32) -> Result<Option<CreatedLeaseZnodes>, Error> {
-        let paths = self.apply(limit_version).await?;
-        let mut cleanups: Vec<_> = self.leases.into_iter().map(|(_, cleanup)| cleanup).collect();
-        let Some(paths) = paths else {
+    async fn create_leases(
+        &self,
+        entry: &WaitQueueEntry,
+        limit_version: i32,
+    ) -> Result<Option<CreatedLeaseZnodes>, Error> {
+        let prefixes: Vec<_> = (0..self.count).map(|_| SemaphoreLeaseNamingScheme.prefix(random::guid())).collect();
+        // Arm each cleanup before its znode is created.
+        let arm = |prefix: &String| {
+            let target = ZnodeCleanupTarget::Prefixed { directory: self.leases.clone(), prefix: prefix.clone() };
+            ZnodeCleanupGuard::arm(entry.client(), target)
+        };
+        let mut cleanups: Vec<_> = prefixes.iter().map(arm).collect();
+        let Some(paths) = self.apply(entry, &prefixes, limit_version).await? else {
             cleanups.into_iter().for_each(ZnodeCleanupGuard::disarm);
             return Ok(None);
         };
@@ -173,15 +160,22 @@ impl<'a> SemaphorePermitAcquirer<'a> {
         Ok(Some(CreatedLeaseZnodes { paths, cleanups }))
     }
 
-    /// Retries the multi until it is applied or the limit has changed. Returns the paths in the order of `leases`.
-    async fn apply(&self, limit_version: i32) -> Result<Option<Vec<String>>, Error> {
+    /// Retries the multi until it is applied or the limit has changed. Returns the paths in the order of
+    /// `prefixes`.
+    async fn apply(
+        &self,
+        entry: &WaitQueueEntry,
+        prefixes: &[String],
+        limit_version: i32,
+    ) -> Result<Option<Vec<String>>, Error> {
+        let client = entry.client();
         loop {
-            let mut multi = self.client.multi().delete(self.entry.path(), Version::Any);
-            for (prefix, _) in &self.leases {
-                let lease_path = path::join(&self.request.leases, prefix);
-                multi = multi.create(&lease_path, self.request.payload.clone(), CreateMode::EphemeralSequential);
+            let mut multi = client.multi().delete(entry.path(), Version::Any);
+            for prefix in prefixes {
+                let lease_path = path::join(&self.leases, prefix);
+                multi = multi.create(&lease_path, self.payload.clone(), CreateMode::EphemeralSequential);
             }
-            if let SemaphoreLimit::Shared(limit_path) = &self.request.permits {
+            if let SemaphoreLimit::Shared(limit_path) = &self.permits {
                 multi = multi.check(limit_path, Version::Is(limit_version));
             }
             let error = match multi.commit().await {
@@ -189,19 +183,15 @@ impl<'a> SemaphorePermitAcquirer<'a> {
                 Err(error) => error,
             };
             match error.multi_failure() {
-                Some((0, ErrorCode::NoNode)) => {
-                    return Err(Error::lost(self.entry.path(), GuardLossReason::NodeDeleted));
-                }
+                Some((0, ErrorCode::NoNode)) => return Err(Error::lost(entry.path(), GuardLossReason::NodeDeleted)),
                 // The last operation, the version check of the shared limit, failed: its znode was written or deleted.
-                Some((index, ErrorCode::BadVersion | ErrorCode::NoNode)) if index > self.leases.len() => {
-                    return Ok(None);
-                }
-                Some((_, ErrorCode::NoNode)) => self.request.create_leases_parent(&self.client, error).await?,
+                Some((index, ErrorCode::BadVersion | ErrorCode::NoNode)) if index > prefixes.len() => return Ok(None),
+                Some((_, ErrorCode::NoNode)) => self.create_leases_parent(client, error).await?,
                 _ if error.may_have_applied() => {
-                    if let Some(paths) = self.find().await? {
+                    if let Some(paths) = self.find(client, prefixes).await? {
                         return Ok(Some(paths));
                     }
-                    request_size::check_retry(&self.client, &error).await?;
+                    request_size::check_retry(client, &error).await?;
                 }
                 _ if error.is_retryable() => retry::pause_after(&error).await,
                 _ => return Err(error.into()),
@@ -211,17 +201,16 @@ impl<'a> SemaphorePermitAcquirer<'a> {
 
     /// Finds the leases that a multi created although its reply was lost. Returns `None` if the multi was not applied,
     /// and fails with `Error::Lost` if only some of the leases exist.
-    async fn find(&self) -> Result<Option<Vec<String>>, Error> {
-        let directory = &self.request.leases;
+    async fn find(&self, client: &Client, prefixes: &[String]) -> Result<Option<Vec<String>>, Error> {
+        let directory = &self.leases;
         // Sync first: a lagging server may not have the leases yet.
-        until_answered(|| self.client.sync(directory)).await?;
-        let names = children_or_empty(&self.client, directory).await?;
+        until_answered(|| client.sync(directory)).await?;
+        let names = children_or_empty(client, directory).await?;
         let named = |prefix: &str| names.iter().find(|name| name.starts_with(prefix));
-        let paths: Vec<_> =
-            self.leases.iter().filter_map(|(prefix, _)| Some(path::join(directory, named(prefix)?))).collect();
+        let paths: Vec<_> = prefixes.iter().filter_map(|prefix| Some(path::join(directory, named(prefix)?))).collect();
         match paths.len() {
             0 => Ok(None),
-            all if all == self.leases.len() => Ok(Some(paths)),
+            all if all == prefixes.len() => Ok(Some(paths)),
             // The leases were created atomically, so another client has deleted some of them.
             _ => Err(Error::lost(directory, GuardLossReason::NodeDeleted)),
         }

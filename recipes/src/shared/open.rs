@@ -9,6 +9,7 @@ use menagerie_core::client::Client;
 use super::value::SharedValue;
 use crate::common::codec::{Codec, DynCodec};
 use crate::common::error::Error;
+use crate::reliable_write::combined::{BatchingCasRegister, CasVersionCheckMode};
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
@@ -39,7 +40,8 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
         path: impl Into<String>,
         initial: T,
     ) -> SharedValueBuilder<T> {
-        SharedValueBuilder::new(path.into(), initial, Arc::new(codec))
+        let (path, codec, parents) = (path.into(), Arc::new(codec), MissingParentPolicy::default());
+        SharedValueBuilder { client: None, path, initial, codec, parents, without_receipts: false }
     }
 }
 
@@ -67,17 +69,6 @@ pub struct SharedValueBuilder<T> {
 }
 
 impl<T> SharedValueBuilder<T> {
-    pub(super) fn new(path: String, initial: T, codec: DynCodec<T>) -> Self {
-        SharedValueBuilder {
-            client: None,
-            path,
-            initial,
-            codec,
-            parents: MissingParentPolicy::default(),
-            without_receipts: false,
-        }
-    }
-
     on_client!(client);
 
     /// Sets how missing parent znodes are handled. The default is [`MissingParentPolicy::Container`].
@@ -108,7 +99,8 @@ impl<T: Send + Sync + 'static> IntoFuture for SharedValueBuilder<T> {
             let initial = codec.encode(&initial).map_err(|source| Error::payload(&path, source))?;
             // Creating the znode is idempotent, so pass `true` to turn off the register's exactly-once writes.
             ZnodeCasRegister::new(&client, &path, true, parents).create_if_missing(&initial).await?;
-            Ok(SharedValue::new(client, path, codec, parents, without_receipts))
+            let mode = CasVersionCheckMode::Overwrite;
+            Ok(SharedValue { register: BatchingCasRegister { client, path, without_receipts, parents, mode }, codec })
         })
     }
 }

@@ -12,9 +12,7 @@ use super::versioned::{ValueRevision, VersionedValue, decode};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::reliable_write::combined::{BatchingCasRegister, CasVersionCheckMode};
-use crate::reliable_write::parents::MissingParentPolicy;
-use crate::reliable_write::register::ZnodeCasRegister;
+use crate::reliable_write::combined::BatchingCasRegister;
 use crate::session::binding::across_sessions;
 
 /// A typed value that is stored in one znode.
@@ -42,27 +40,14 @@ use crate::session::binding::across_sessions;
 /// # Ok(()) });
 /// ```
 pub struct SharedValue<T> {
-    client: Client,
-    path: String,
-    codec: DynCodec<T>,
-    parents: MissingParentPolicy,
-    without_receipts: bool,
+    pub(super) register: BatchingCasRegister,
+    pub(super) codec: DynCodec<T>,
 }
 
 impl<T: Send + Sync + 'static> SharedValue<T> {
-    pub(super) fn new(
-        client: Client,
-        path: String,
-        codec: DynCodec<T>,
-        parents: MissingParentPolicy,
-        without_receipts: bool,
-    ) -> Self {
-        SharedValue { client, path, codec, parents, without_receipts }
-    }
-
     /// Returns the path of the value's znode.
     pub fn path(&self) -> &str {
-        &self.path
+        &self.register.path
     }
 
     /// Returns the value as seen by the connected server.
@@ -71,8 +56,8 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     /// - [`Error::Payload`] if the payload cannot be decoded, or if the codec panics while decoding it.
     /// - [`Error::Client`] with `NONODE` if the znode was deleted.
     pub async fn get(&self) -> Result<VersionedValue<T>, Error> {
-        let (data, stat) = until_answered(|| self.client.get_data(&self.path)).await?;
-        decode(&self.codec, &self.path, &data, &stat)
+        let (data, stat) = until_answered(|| self.register.client.get_data(&self.register.path)).await?;
+        decode(&self.codec, &self.register.path, &data, &stat)
     }
 
     /// Sets the value unconditionally, recreating the znode if it was deleted.
@@ -86,15 +71,8 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     /// Also fails if the value is [too large](Error#oversized-writes).
     pub async fn set(&self, value: &T) -> Result<(), Error> {
         let data = self.encode(value)?;
-        let SharedValue { without_receipts, parents, .. } = *self;
-        let register = BatchingCasRegister {
-            client: self.client.clone(),
-            path: self.path.clone(),
-            without_receipts,
-            parents,
-            mode: CasVersionCheckMode::Overwrite,
-        };
-        register.update(format!("setting {}", self.path), data.clone(), move |_| Some(data.clone())).await.map(drop)
+        let description = format!("setting {}", self.register.path);
+        self.register.update(description, data.clone(), move |_| Some(data.clone())).await.map(drop)
     }
 
     /// Sets the value if it is still at `revision`, and returns the new revision.
@@ -108,7 +86,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     /// Same as [`SharedValue::set`].
     pub async fn set_if(&self, revision: ValueRevision, value: &T) -> Result<Option<ValueRevision>, Error> {
         let data = self.encode(value)?;
-        across_sessions(&self.client, |session| self.set_if_in(session, revision, &data)).await
+        across_sessions(&self.register.client, |session| self.set_if_in(session, revision, &data)).await
     }
 
     async fn set_if_in(
@@ -117,11 +95,11 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
         revision: ValueRevision,
         data: &Bytes,
     ) -> Result<Option<ValueRevision>, Error> {
-        let mut register = self.register(&session);
+        let mut register = self.register.unbatched(&session);
         // A lagging server may not have `revision` yet, or may still have it after the znode was recreated.
         let current = register.read_latest().await?.filter(|(data, stat)| ValueRevision::of(data, stat) == revision);
         let Some((_, stat)) = current else { return Ok(None) };
-        let description = format!("setting {} at version {}", self.path, revision.version);
+        let description = format!("setting {} at version {}", self.register.path, revision.version);
         let applied = register.compare_and_set(&description, &stat, data).await?;
         let mut next = revision.next(data);
         // Some servers go from version -2 directly to 0 (ZOOKEEPER-4743), so read the znode to learn its version.
@@ -165,37 +143,27 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     pub async fn watch(&self) -> Result<watch::Receiver<Arc<VersionedValue<T>>>, Error> {
         let first = self.get().await?;
         let (sender, receiver) = watch::channel(Arc::new(first));
-        self.client.spawn(changes::forward_to_channel(self.watcher(), sender));
+        self.register.client.spawn(changes::forward_to_channel(self.watcher(), sender));
         Ok(receiver)
     }
 
     fn encode(&self, value: &T) -> Result<Bytes, Error> {
-        self.codec.encode(value).map_err(|source| Error::payload(&self.path, source))
+        self.codec.encode(value).map_err(|source| Error::payload(&self.register.path, source))
     }
 
     fn watcher(&self) -> SharedValueWatchLoop<T> {
-        SharedValueWatchLoop::new(self.client.clone(), self.path.clone(), Arc::clone(&self.codec))
-    }
-
-    fn register<'a>(&'a self, client: &'a Client) -> ZnodeCasRegister<'a> {
-        ZnodeCasRegister::new(client, &self.path, self.without_receipts, self.parents)
+        SharedValueWatchLoop::new(self.register.client.clone(), self.register.path.clone(), Arc::clone(&self.codec))
     }
 }
 
 impl<T> Clone for SharedValue<T> {
     fn clone(&self) -> Self {
-        SharedValue {
-            client: self.client.clone(),
-            path: self.path.clone(),
-            codec: Arc::clone(&self.codec),
-            parents: self.parents,
-            without_receipts: self.without_receipts,
-        }
+        SharedValue { register: self.register.clone(), codec: Arc::clone(&self.codec) }
     }
 }
 
 impl<T> fmt::Debug for SharedValue<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SharedValue").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("SharedValue").field("path", &self.register.path).finish_non_exhaustive()
     }
 }

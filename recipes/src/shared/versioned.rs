@@ -32,12 +32,12 @@ pub struct ValueRevision {
 
 impl ValueRevision {
     pub(super) fn of(data: &[u8], stat: &Stat) -> Self {
-        ValueRevision { created: stat.czxid, version: stat.version, data_hash: hash_data(data) }
+        ValueRevision { created: stat.czxid, version: stat.version, data_hash: FnvHasher::hash(data) }
     }
 
     /// Returns the revision that results from writing `data` at this one.
     pub(super) fn next(self, data: &[u8]) -> Self {
-        ValueRevision { version: self.version.wrapping_add(1), data_hash: hash_data(data), ..self }
+        ValueRevision { version: self.version.wrapping_add(1), data_hash: FnvHasher::hash(data), ..self }
     }
 }
 
@@ -69,10 +69,4 @@ pub(super) fn decode<T>(
 ) -> Result<VersionedValue<T>, Error> {
     let value = decode_catching_panic(codec, data).map_err(|source| Error::payload(path, source))?;
     Ok(VersionedValue { value, revision: ValueRevision::of(data, stat) })
-}
-
-fn hash_data(data: &[u8]) -> u64 {
-    let mut hasher = FnvHasher::new();
-    hasher.add(data);
-    hasher.0
 }

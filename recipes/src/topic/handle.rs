@@ -213,13 +213,11 @@ impl<T: Send + Sync + 'static> Topic<T> {
         client: &'a Client,
         directory: &'a str,
     ) -> SequentialZnodeSeries<'a, fn(&str) -> Option<SequenceNumber>> {
-        SequentialZnodeSeries {
-            client,
-            directory,
-            number: sequence_number,
-            ttl: self.ttl(),
-            acl: AclForZnodeCopy::default(),
-        }
+        let ttl = match self.retention {
+            TopicRetentionPolicy::For(time) => Some(time),
+            _ => None,
+        };
+        SequentialZnodeSeries { client, directory, number: sequence_number, ttl, acl: AclForZnodeCopy::default() }
     }
 
     /// Subscribes to the topic, starting at `from`.
@@ -276,13 +274,6 @@ impl<T: Send + Sync + 'static> Topic<T> {
     /// sequence numbers, from which subscribers count their missed messages.
     fn messages_policy(&self) -> MissingParentPolicy {
         if self.parents == MissingParentPolicy::Container { MissingParentPolicy::Persistent } else { self.parents }
-    }
-
-    fn ttl(&self) -> Option<Duration> {
-        match self.retention {
-            TopicRetentionPolicy::For(time) => Some(time),
-            _ => None,
-        }
     }
 }
 

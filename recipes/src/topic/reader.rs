@@ -174,10 +174,7 @@ impl<T: Send + 'static> TopicReader<T> {
     }
 
     pub(super) fn into_subscription(self) -> TopicSubscription<T> {
-        let stream = stream::unfold(self, |mut reader| async move {
-            let message = reader.next().await;
-            message.map(|message| (message, reader))
-        });
+        let stream = stream::unfold(self, async |mut reader| Some((reader.next().await?, reader)));
         TopicSubscription { stream: Box::pin(stream.fuse()) }
     }
 

@@ -133,12 +133,8 @@ impl TwoPhaseParticipant {
             return outcome;
         }
         loop {
-            let multi = client.multi().check(&self.node.path, INITIAL_VERSION).set_data(
-                &vote_path,
-                data.clone(),
-                INITIAL_VERSION,
-            );
-            match multi.commit().await {
+            let multi = client.multi().check(&self.node.path, INITIAL_VERSION);
+            match multi.set_data(&vote_path, data.clone(), INITIAL_VERSION).commit().await {
                 Ok(_) => return Ok(TwoPhaseVoteOutcome::Counted),
                 // Retrying is safe: if the vote was applied, the retry fails its version check.
                 Err(error) if error.is_retryable() => retry::pause_after(&error).await,

@@ -200,10 +200,8 @@ impl TwoPhaseTxnZnode {
     async fn commit(&self, record: &TwoPhaseRecord) -> Result<Option<TwoPhaseDecision>, Error> {
         let data = TwoPhaseRecord { decision: Some(TwoPhaseDecision::Committed), ..record.clone() }.encode();
         loop {
-            let votes = record
-                .participants
-                .iter()
-                .fold(self.client.multi(), |multi, name| multi.check(&self.participant_path(name), VOTED_VERSION));
+            let vote_paths = record.participants.iter().map(|name| self.participant_path(name));
+            let votes = vote_paths.fold(self.client.multi(), |multi, path| multi.check(&path, VOTED_VERSION));
             match votes.set_data(&self.path, data.clone(), INITIAL_VERSION).commit().await {
                 Ok(_) => return Ok(Some(TwoPhaseDecision::Committed)),
                 Err(error) if error.is_retryable() => retry::pause_after(&error).await,

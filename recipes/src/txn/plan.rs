@@ -32,12 +32,7 @@ pub(super) fn blind_writes(rw_set: &ReadWriteSet) -> impl Iterator<Item = &Strin
 
 /// Builds the operations of a commit. `present` says whether each path from `blind_writes` exists.
 pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> OptimisticCommitOps {
-    let (mut checks, mut sets, mut deletes, mut creates) = (
-        OptimisticCommitOps::new(),
-        OptimisticCommitOps::new(),
-        OptimisticCommitOps::new(),
-        OptimisticCommitOps::new(),
-    );
+    let [mut checks, mut sets, mut deletes, mut creates]: [OptimisticCommitOps; 4] = Default::default();
     let mut absent = BTreeSet::new();
     let paths: BTreeSet<_> = rw_set.reads.keys().chain(rw_set.writes.keys()).collect();
     for path in paths {

@@ -12,8 +12,8 @@ use crate::common::metrics;
 use crate::common::request_size;
 use crate::common::retry::{until_answered, until_writable};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
-use crate::guard::monitor::{CreatedZnodeId, watch_node};
-use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
+use crate::guard::monitor::CreatedZnodeId;
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::mark;
 use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::reliable_write::protected::is_owner;
@@ -39,6 +39,11 @@ pub(crate) struct AcquiredEphemeralNode {
 }
 
 impl EphemeralNodeClaimParams {
+    /// Returns the parameters of a claim without a `counter_path`.
+    pub(crate) fn new(client: Client, path: String, payload: Bytes, parents: MissingParentPolicy) -> Self {
+        EphemeralNodeClaimParams { client, path, payload, parents, counter_path: None }
+    }
+
     /// Like [`EphemeralNodeClaimParams::acquire`], but the client need not be bound to one session. If the session
     /// expires, the wait restarts in the next one.
     pub(crate) async fn acquire_across_sessions(
@@ -57,22 +62,12 @@ impl EphemeralNodeClaimParams {
         // All contenders use the same path, so the GUID that identifies this claim goes in the data.
         let mark = mark::new();
         let data = mark::append(&self.payload, &mark);
-        let mut cleanup =
+        let cleanup =
             ZnodeCleanupGuard::arm(&self.client, ZnodeCleanupTarget::Marked { path: self.path.clone(), mark });
         let czxid = self.create(&data).await?;
-        // Identify the znode by its czxid from now on, because other clients may overwrite the data, as a revocation
-        // request does.
-        cleanup.retarget(ZnodeCleanupTarget::Ephemeral {
-            path: self.path.clone(),
-            identity: ZnodeIncarnation::Known(czxid),
-        });
         let node = CreatedZnodeId { path: self.path.clone(), czxid };
-        let node_loss = watch_node(&self.client, &node);
         metrics::record_wait(hold_options.recipe, since.elapsed());
-        Ok(AcquiredEphemeralNode {
-            held: HeldResource::new(self.client.clone(), node, node_loss, cleanup, hold_options),
-            data,
-        })
+        Ok(AcquiredEphemeralNode { held: HeldResource::from_marked(&self.client, node, cleanup, hold_options), data })
     }
 
     /// Creates the znode, waiting while another client owns it. Returns its czxid.

@@ -259,10 +259,8 @@ impl<'a> MasterTaskScheduler<'a> {
                     warn!(%worker, %error, "cannot read worker znode; assigning no new tasks to it");
                 }
                 self.unreadable_workers.insert(Arc::clone(worker));
-                Some((
-                    WorkerRegistrationData { slots: 0, prefetch: 0, kinds: None, is_draining: false },
-                    Stat::default(),
-                ))
+                let no_slots = WorkerRegistrationData { slots: 0, prefetch: 0, kinds: None, is_draining: false };
+                Some((no_slots, Stat::default()))
             }
         };
         let registered = registration.as_ref().map(|(_, stat)| stat.czxid);
@@ -286,11 +284,8 @@ impl<'a> MasterTaskScheduler<'a> {
         };
         if has_changed {
             if known.is_some() {
-                let orphans = inbox
-                    .iter()
-                    .flat_map(BTreeMap::values)
-                    .filter(|held| **held != TaskAssignmentLiveness::Live)
-                    .count();
+                let assignments = inbox.iter().flat_map(BTreeMap::values);
+                let orphans = assignments.filter(|held| **held != TaskAssignmentLiveness::Live).count();
                 info!(%worker, orphans, "worker left");
                 self.listener.emit(MasterEvent::WorkerLeft { worker: worker.to_string(), orphans });
             }

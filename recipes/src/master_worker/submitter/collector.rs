@@ -55,13 +55,7 @@ pub(super) async fn delete_tasks(
     let (mut writer, mut received) = (SizeLimitedMultiWriter::new(), Vec::new());
     while requests.recv_many(&mut received, MAX_WRITE_ITEMS).await > 0 {
         let with_ops = |request: TaskDeleteRequest| {
-            (
-                [
-                    MasterWorkerMultiOp::Delete(paths.status(&request.task)),
-                    MasterWorkerMultiOp::Delete(paths.task(&request.task)),
-                ],
-                request,
-            )
+            ([paths.status(&request.task), paths.task(&request.task)].map(MasterWorkerMultiOp::Delete), request)
         };
         let mut queue: FinishedTaskDeleteQueue = received.drain(..).map(with_ops).collect();
         while !queue.is_empty() {

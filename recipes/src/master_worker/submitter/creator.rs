@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::receipt::{self, ObsoleteTaskSubmitReceipts, UnconfirmedSubmitOutcome};
 use crate::common::error::{Error, GuardLossReason, is_session_over};
-use crate::common::number::{SequenceNumber, synthetic_number};
+use crate::common::number::{SequenceNumber, children_created, synthetic_number};
 use crate::common::request_channel::DrainOnDropReceiver;
 use crate::common::retry::{pause_after, until_answered};
 use crate::master_worker::batch::{
@@ -332,7 +332,7 @@ impl<'a> TaskZnodeCreator<'a> {
     }
 
     fn record_counter(&mut self, tasks: Option<&Stat>) {
-        let number = tasks.map_or(0, receipt::next_number);
+        let number = tasks.map_or(0, |stat| children_created(stat) as u32);
         self.last_zxid = self.last_zxid.max(tasks.map_or(Zxid(0), |stat| stat.pzxid));
         self.has_overflowed |= number >= MAX_SERVER_NUMBER;
         self.counter = Some(TaskSequenceLowerBound { number, at: Instant::now() });

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::{CreateMode, Stat, Zxid};
 
+use crate::common::number::children_created;
 use crate::common::random;
 use crate::common::retry::{if_exists, until_answered};
 use crate::master_worker::batch::{
@@ -120,12 +121,6 @@ pub(super) async fn resolve(
     Ok(if may_have_expired { UnconfirmedSubmitOutcome::Expired } else { UnconfirmedSubmitOutcome::NotApplied })
 }
 
-/// Returns the sequence number that the next child of a znode gets.
-pub(super) fn next_number(directory: &Stat) -> u32 {
-    // `cversion` counts creations and deletions.
-    directory.cversion.wrapping_add(directory.num_children).cast_unsigned() / 2
-}
-
 /// Finds the sequential tasks that the transaction `zxid` created, and returns their names and data in order.
 ///
 /// The transaction used `count` consecutive numbers, none of them below `lowest`. Its tasks with an idempotency key
@@ -138,7 +133,7 @@ pub(super) async fn find_tasks(
     lowest: u32,
     count: u32,
 ) -> Result<Vec<(String, Bytes, Stat)>, Error> {
-    let end = until_answered(|| client.exists(&paths.tasks)).await?.map_or(0, |stat| next_number(&stat));
+    let end = until_answered(|| client.exists(&paths.tasks)).await?.map_or(0, |stat| children_created(&stat) as u32);
     // The numbers start again if `/tasks` was recreated.
     let mut range = if lowest < end { lowest } else { 0 }..end;
     let (mut reader, name) = (ZnodeBatchReader::new(), |number: u32| format!("{TASK_PREFIX}{number:010}"));

@@ -104,6 +104,19 @@ impl Drop for ActiveTaskAttempt {
 }
 
 impl AssignmentInboxEntry {
+    /// Returns the entry of an assignment that only remains to be ended by `transition`.
+    fn ending(czxid: Zxid, transition: PreparedAssignmentEnd) -> Self {
+        AssignmentInboxEntry { czxid, phase: WorkerAssignmentPhase::Ending(Box::new(transition)) }
+    }
+
+    /// Returns the attempt, unless the assignment is ending.
+    fn attempt(&self) -> Option<&TaskAttempt> {
+        match &self.phase {
+            WorkerAssignmentPhase::Active(active) => Some(&active.attempt),
+            WorkerAssignmentPhase::Ending(_) => None,
+        }
+    }
+
     fn pending_ops(&self) -> Option<&[MasterWorkerMultiOp]> {
         match &self.phase {
             WorkerAssignmentPhase::Active(active) => active.progress.as_deref(),
@@ -231,11 +244,8 @@ impl<'a> WorkerInboxLoop<'a> {
         if self.retry_at.is_none() {
             self.backoff = Backoff::new();
         }
-        let has_progress = |entry: &AssignmentInboxEntry| match &entry.phase {
-            WorkerAssignmentPhase::Active(active) => active.attempt.has_progress(),
-            WorkerAssignmentPhase::Ending(_) => false,
-        };
-        let progress_due = self.entries.values().any(has_progress).then_some(self.next_progress);
+        let mut attempts = self.entries.values().filter_map(AssignmentInboxEntry::attempt);
+        let progress_due = attempts.any(TaskAttempt::has_progress).then_some(self.next_progress);
         let deadline = progress_due.into_iter().chain(self.retry_at).fold(self.hidden_assignments.due, Instant::min);
         let Some(watch) = &mut self.watch else { return };
         tokio::select! {
@@ -327,12 +337,8 @@ impl<'a> WorkerInboxLoop<'a> {
         self.drop_entry(task);
         let (worker, task) = (self.worker.name.clone(), task.to_owned());
         let Some((record, stat)) = unfinished else {
-            let phase = WorkerAssignmentPhase::Ending(Box::new(PreparedAssignmentEnd::unassign(
-                &self.registration.paths,
-                &worker,
-                &task,
-            )));
-            self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
+            let transition = PreparedAssignmentEnd::unassign(&self.registration.paths, &worker, &task);
+            self.entries.insert(task, AssignmentInboxEntry::ending(czxid, transition));
             return Ok(None);
         };
         Ok(Some((TaskAssignment { worker, task, version: stat.version, record }, czxid, stat.czxid)))
@@ -359,8 +365,8 @@ impl<'a> WorkerInboxLoop<'a> {
             if self.is_registration_deferred {
                 self.deferred.insert(task.clone());
             }
-            let phase = WorkerAssignmentPhase::Ending(Box::new(assignment.hand_back(&self.registration.paths)));
-            self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
+            self.entries
+                .insert(task, AssignmentInboxEntry::ending(czxid, assignment.hand_back(&self.registration.paths)));
             return;
         };
         let attempt = TaskAttempt::new(assignment, czxid, Arc::clone(&self.registration), self.lost.clone());
@@ -402,13 +408,10 @@ impl<'a> WorkerInboxLoop<'a> {
             if let WorkerAssignmentPhase::Active(active) = &mut entry.phase
                 && let Some(fraction) = active.attempt.take_progress()
             {
+                let assignment = paths.assignment(&self.worker.name, task);
                 let ops = [
                     MasterWorkerMultiOp::Check(paths.task(task), Version::Is(active.attempt.assignment.version)),
-                    MasterWorkerMultiOp::Set(
-                        paths.assignment(&self.worker.name, task),
-                        encode_progress(fraction),
-                        Version::Any,
-                    ),
+                    MasterWorkerMultiOp::Set(assignment, encode_progress(fraction), Version::Any),
                 ];
                 active.progress = Some(active.attempt.assignment.with_id_check(paths, ops));
                 self.next_progress = now + PROGRESS_INTERVAL;
@@ -439,12 +442,8 @@ impl<'a> WorkerInboxLoop<'a> {
         if *self.abandoned.borrow() == 0 || self.is_registration_deferred {
             return;
         }
-        let mut attempts: Vec<(Zxid, &TaskAttempt)> = Vec::new();
-        for entry in self.entries.values() {
-            if let WorkerAssignmentPhase::Active(active) = &entry.phase {
-                attempts.push((entry.czxid, &*active.attempt));
-            }
-        }
+        let mut attempts: Vec<_> =
+            self.entries.values().filter_map(|entry| Some((entry.czxid, entry.attempt()?))).collect();
         attempts.sort_by_key(|(czxid, attempt)| (*czxid, Reverse(attempt.assignment.record.options.priority)));
         let excess = attempts.len().saturating_sub(self.wanted_slots());
         let claimed = attempts.into_iter().rev().filter(|(_, attempt)| attempt.claim()).take(excess);
@@ -455,10 +454,8 @@ impl<'a> WorkerInboxLoop<'a> {
     /// Cancels the active attempts that `select` accepts, and queues their hand-back.
     fn hand_back(&mut self, select: impl Fn(&TaskAttempt) -> bool) {
         for entry in self.entries.values_mut() {
-            if let WorkerAssignmentPhase::Active(active) = &entry.phase
-                && select(&active.attempt)
-            {
-                let transition = active.attempt.assignment.clone().hand_back(&self.registration.paths);
+            if let Some(attempt) = entry.attempt().filter(|attempt| select(attempt)) {
+                let transition = attempt.assignment.clone().hand_back(&self.registration.paths);
                 entry.phase = WorkerAssignmentPhase::Ending(Box::new(transition));
             }
         }
@@ -470,8 +467,7 @@ impl<'a> WorkerInboxLoop<'a> {
         if *self.abandoned.borrow() == 0 {
             return;
         }
-        let is_active = |entry: &AssignmentInboxEntry| matches!(entry.phase, WorkerAssignmentPhase::Active(_));
-        let newest = self.entries.values().filter_map(|entry| is_active(entry).then_some(entry.czxid)).max();
+        let newest = self.entries.values().filter(|entry| entry.attempt().is_some()).map(|entry| entry.czxid).max();
         if newest > self.marked_czxid {
             let (client, path) = (&self.registration.client, &self.path);
             if let Err(error) = until_answered(|| client.set_data(path, "", Version::Any)).await {
@@ -500,7 +496,7 @@ impl<'a> WorkerInboxLoop<'a> {
             return Ok(false);
         }
         // Progress goes last. It is reported again and again, so it could otherwise fill every multi.
-        pending.sort_by_key(|(_, entry, _)| matches!(entry.phase, WorkerAssignmentPhase::Active(_)));
+        pending.sort_by_key(|(_, entry, _)| entry.attempt().is_some());
         let batch = self.writer.fit(pending.iter().map(|(_, _, ops)| *ops));
         let mut tasks: Vec<String> = pending.iter().take(batch.len()).map(|(task, ..)| (*task).clone()).collect();
         match self.writer.commit(client, &prefix, &batch).await? {

@@ -148,10 +148,8 @@ impl Worker {
         F: FnOnce(T, TaskContext) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<T::Output, HandlerError>> + Send + 'static,
     {
-        self.with_handler(
-            T::NAME,
-            TaskHandlerCodecs { decode: kind::decode, encode: kind::encode }.erase_async(handler),
-        )
+        let codecs = TaskHandlerCodecs { decode: kind::decode, encode: kind::encode };
+        self.with_handler(T::NAME, codecs.erase_async(handler))
     }
 
     /// Sets a blocking handler for tasks of kind `T`. It runs on tokio's blocking thread pool.
@@ -168,10 +166,8 @@ impl Worker {
         T: TaskKind,
         F: Fn(T, TaskContext) -> Result<T::Output, HandlerError> + Send + Sync + 'static,
     {
-        self.with_handler(
-            T::NAME,
-            TaskHandlerCodecs { decode: kind::decode, encode: kind::encode }.erase_blocking(handler),
-        )
+        let codecs = TaskHandlerCodecs { decode: kind::decode, encode: kind::encode };
+        self.with_handler(T::NAME, codecs.erase_blocking(handler))
     }
 
     /// Like [`Worker::handle`], but the input and the output are bytes.
@@ -316,13 +312,8 @@ impl Worker {
         paths: &MasterWorkerPaths,
         record: &WorkerRegistrationData,
     ) -> Result<HeldResource, Error> {
-        let claim = EphemeralNodeClaimParams {
-            client: client.clone(),
-            path: paths.worker(&self.name),
-            payload: record.encode(),
-            parents: MissingParentPolicy::Require,
-            counter_path: None,
-        };
+        let path = paths.worker(&self.name);
+        let claim = EphemeralNodeClaimParams::new(client.clone(), path, record.encode(), MissingParentPolicy::Require);
         let mut backoff = Backoff::new();
         loop {
             paths.ensure(client).await?;

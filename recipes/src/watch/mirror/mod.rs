@@ -55,7 +55,7 @@ impl<T: Send + Sync + 'static> SubtreeCacheMirror<T> {
     /// unless `client` is bound or single-session.
     pub(crate) fn start(client: &Client, scope: CacheMirrorScope, decode: CacheDataDecodeFn<T>) -> Self {
         let (sender, view) = watch::channel(CacheMirrorState::default());
-        client.spawn(ZnodeMirrorUpdater::new(scope, decode, sender).run(client.clone()));
+        client.spawn(ZnodeMirrorUpdater { scope, decode, view: sender }.run(client.clone()));
         SubtreeCacheMirror { view }
     }
 

@@ -29,9 +29,9 @@ const MAX_CONCURRENT_READS: usize = 128;
 const MAX_BATCH_PATHS: usize = 1024;
 
 pub(super) struct ZnodeMirrorUpdater<T> {
-    scope: CacheMirrorScope,
-    decode: CacheDataDecodeFn<T>,
-    view: watch::Sender<CacheMirrorState<T>>,
+    pub(super) scope: CacheMirrorScope,
+    pub(super) decode: CacheDataDecodeFn<T>,
+    pub(super) view: watch::Sender<CacheMirrorState<T>>,
 }
 
 /// The result of reading a set of paths. `None` means that the znode is missing or excluded.
@@ -48,14 +48,6 @@ struct PendingCacheWatchEvents {
 }
 
 impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
-    pub(super) fn new(
-        scope: CacheMirrorScope,
-        decode: CacheDataDecodeFn<T>,
-        view: watch::Sender<CacheMirrorState<T>>,
-    ) -> Self {
-        ZnodeMirrorUpdater { scope, decode, view }
-    }
-
     /// Updates the mirror until its last receiver is dropped or a fatal error occurs.
     pub(super) async fn run(self, client: Client) {
         tokio::select! {
