@@ -283,6 +283,11 @@ fn usage_error(error: &clap::Error) -> MenagerieRunCliError {
 mod tests {
     use super::*;
 
+    /// Parses a command line, and returns the kind of its error if it is rejected.
+    fn error_kind<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Option<ErrorKind> {
+        Cli::try_parse_from(arguments).err().map(|error| error.kind())
+    }
+
     #[test]
     fn command_line_definition_is_consistent() {
         Cli::command().debug_assert();
@@ -299,8 +304,7 @@ mod tests {
             "run requeue task-1 NAME",
             "run result task-1 NAME",
         ] {
-            let error =
-                |name: &str| Cli::try_parse_from(line.replace("NAME", name).split(' ')).err().map(|error| error.kind());
+            let error = |name: &str| error_kind(line.replace("NAME", name).split(' '));
             for name in ["a/b", "/a", "", ".", "..", "a\u{1}"] {
                 assert_eq!(error(name), Some(ErrorKind::ValueValidation), "{line} with {name:?}");
             }
@@ -311,13 +315,10 @@ mod tests {
     /// Regression test: `submit` consumed its whole standard input before it rejected an invalid kind or key.
     #[test]
     fn invalid_task_kinds_and_keys_are_usage_errors() {
-        let error = |kind: &str, key: &str| {
-            Cli::try_parse_from(["run", "submit", kind, "--key", key]).err().map(|error| error.kind())
-        };
+        let error = |kind: &str, key: &str| error_kind(["run", "submit", kind, "--key", key]);
         for kind in ["", "..", "a/b", "a b", "a,b", "a=b"] {
             assert_eq!(error(kind, "key"), Some(ErrorKind::ValueValidation), "{kind:?}");
-            let worker = Cli::try_parse_from(["run", "worker", kind, "--", "true"]);
-            assert!(worker.is_err_and(|error| error.kind() == ErrorKind::ValueValidation), "{kind:?}");
+            assert_eq!(error_kind(["run", "worker", kind, "--", "true"]), Some(ErrorKind::ValueValidation), "{kind:?}");
         }
         for length in [0, 257] {
             assert_eq!(error("resize", &"k".repeat(length)), Some(ErrorKind::ValueValidation), "{length}");
@@ -328,9 +329,7 @@ mod tests {
     /// Regression test: `worker` rejected an invalid `--name` only after it had connected.
     #[test]
     fn invalid_worker_names_are_usage_errors() {
-        let error = |name: &str| {
-            Cli::try_parse_from(["run", "worker", "k", "--name", name, "--", "true"]).err().map(|error| error.kind())
-        };
+        let error = |name: &str| error_kind(["run", "worker", "k", "--name", name, "--", "true"]);
         for name in ["", "..", "a/b", "a b", "a,b", "a=b"] {
             assert_eq!(error(name), Some(ErrorKind::ValueValidation), "{name:?}");
         }

@@ -2,7 +2,6 @@
 
 use std::pin::Pin;
 
-use menagerie_core::client::Client;
 use tracing::field::Empty;
 use tracing::{Instrument, debug_span};
 
@@ -39,11 +38,7 @@ impl LockBuilder {
 
     with!(LockGuard, LockGuard::release);
 
-    pub(super) fn new(client: Option<Client>, path: String, naming: LockNaming) -> Self {
-        LockBuilder::with_options(AcquireOptions::new(client, path, "lock"), naming)
-    }
-
-    pub(super) fn with_options(options: AcquireOptions, naming: LockNaming) -> Self {
+    pub(super) fn new(options: AcquireOptions, naming: LockNaming) -> Self {
         LockBuilder { options, naming, owner: None }
     }
 

@@ -7,6 +7,7 @@ use crate::common::error::Error;
 use crate::guard::revocation_request::RevocationWriteMode;
 use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient::{self, on_client};
+use crate::wait_queue::builder::AcquireOptions;
 use crate::wait_queue::contenders::{ContenderInfo, ContenderStream, list, watch_contenders};
 use crate::wait_queue::revocation::request_first;
 use crate::wait_queue::ticket::WaitQueueTicket;
@@ -137,7 +138,7 @@ impl LockHandle {
 
     /// Acquires the lock. Returns a builder: set any options, then await it to get the guard.
     pub fn acquire(&self) -> LockBuilder {
-        LockBuilder::new(self.client.clone(), self.path.clone(), self.naming.clone())
+        LockBuilder::new(AcquireOptions::new(self.client.clone(), self.path.clone(), "lock"), self.naming.clone())
     }
 
     /// Acquires the lock, runs `work`, and releases the lock. See [`LockBuilder::with`].

@@ -49,11 +49,8 @@ impl MultiLockBuilder {
         // Every process acquires locks in sorted order, which rules out circular waits.
         paths.sort_unstable();
         paths.dedup();
-        MultiLockBuilder {
-            options: AcquireOptions::new(None, paths.join(", "), "lock"),
-            paths,
-            naming: LockNaming::default(),
-        }
+        let options = AcquireOptions::new(None, paths.join(", "), "lock");
+        MultiLockBuilder { options, paths, naming: LockNaming::default() }
     }
 
     /// Sets the naming scheme for the locks' znodes. Defaults to [`LockNaming::Curator`].
@@ -97,7 +94,7 @@ impl MultiLockBuilder {
         let mut held = MultiLockGuard { guards: Vec::with_capacity(self.paths.len()) };
         for path in &self.paths {
             let options = AcquireOptions { path: path.clone(), ..self.options.clone() };
-            let next = LockBuilder::with_options(options, self.naming.clone()).wait();
+            let next = LockBuilder::new(options, self.naming.clone()).wait();
             let guard = if held.is_empty() {
                 next.await?
             } else {

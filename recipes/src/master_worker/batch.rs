@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::common::error::is_session_over;
 use crate::common::request_size::{MIN_SERVER_LIMIT_BYTES, SIZE_PROBES, exceeds_server_limit, is_too_large};
-use crate::common::retry::{if_exists, pause_after, until_answered};
+use crate::common::retry::{if_exists, pause_after};
 use crate::reliable_write::acl::AclForZnodeCopy;
 
 /// The maximum number of items in one multi. An item is the list of operations for one task.
@@ -43,11 +43,9 @@ impl MasterWorkerMultiOp {
     fn size(&self) -> usize {
         OP_OVERHEAD_BYTES
             + match self {
-                MasterWorkerMultiOp::Check(path, _) | MasterWorkerMultiOp::Delete(path) => path.len(),
-                MasterWorkerMultiOp::CreateTask(path, data, _, acl) => path.len() + data.len() + acl.size(),
-                MasterWorkerMultiOp::Create(path, data) | MasterWorkerMultiOp::Set(path, data, _) => {
-                    path.len() + data.len()
-                }
+                Self::Check(path, _) | Self::Delete(path) => path.len(),
+                Self::CreateTask(path, data, _, acl) => path.len() + data.len() + acl.size(),
+                Self::Create(path, data) | Self::Set(path, data, _) => path.len() + data.len(),
             }
     }
 
@@ -55,25 +53,21 @@ impl MasterWorkerMultiOp {
     fn encoded_size(&self, client: &Client) -> usize {
         // The integers are lengths, versions and create flags.
         let (path, integers, payload) = match self {
-            MasterWorkerMultiOp::Check(path, _) | MasterWorkerMultiOp::Delete(path) => (path, 2, 0),
-            MasterWorkerMultiOp::Set(path, data, _) => (path, 3, data.len()),
-            MasterWorkerMultiOp::Create(path, data) => {
-                (path, 4, data.len() + AclForZnodeCopy::default().size_for(client))
-            }
-            MasterWorkerMultiOp::CreateTask(path, data, _, acl) => (path, 4, data.len() + acl.size_for(client)),
+            Self::Check(path, _) | Self::Delete(path) => (path, 2, 0),
+            Self::Set(path, data, _) => (path, 3, data.len()),
+            Self::Create(path, data) => (path, 4, data.len() + AclForZnodeCopy::default().size_for(client)),
+            Self::CreateTask(path, data, _, acl) => (path, 4, data.len() + acl.size_for(client)),
         };
         OP_HEADER_BYTES + integers * size_of::<i32>() + client.complete_path(path).len() + payload
     }
 
     fn add_to(&self, multi: MultiBuilder) -> MultiBuilder {
         match self {
-            MasterWorkerMultiOp::Check(path, version) => multi.check(path, *version),
-            MasterWorkerMultiOp::Create(path, data) => multi.create(path, data.clone(), CreateMode::Persistent),
-            MasterWorkerMultiOp::CreateTask(path, data, mode, acl) => {
-                multi.create(path, data.clone(), acl.options(*mode))
-            }
-            MasterWorkerMultiOp::Set(path, data, version) => multi.set_data(path, data.clone(), *version),
-            MasterWorkerMultiOp::Delete(path) => multi.delete(path, Version::Any),
+            Self::Check(path, version) => multi.check(path, *version),
+            Self::Create(path, data) => multi.create(path, data.clone(), CreateMode::Persistent),
+            Self::CreateTask(path, data, mode, acl) => multi.create(path, data.clone(), acl.options(*mode)),
+            Self::Set(path, data, version) => multi.set_data(path, data.clone(), *version),
+            Self::Delete(path) => multi.delete(path, Version::Any),
         }
     }
 }
@@ -326,6 +320,7 @@ mod tests {
     use menagerie_core::wire::{Acl, Perms};
 
     use super::*;
+    use crate::common::retry::until_answered;
 
     /// Regression test: the computed size of a multi left out the client's default ACL and chroot. A multi that
     /// exceeded the server's limit only because of them seemed small, so it was resent instead of being split.

@@ -75,7 +75,6 @@ impl QueueItemClaimAttempt<'_> {
             return Ok(None);
         };
         let node = CreatedZnodeId { path: lock, czxid };
-
         let hold_options =
             GuardLifetimeOptions { loss_policy: self.config.loss_policy, ..GuardLifetimeOptions::new("queue") };
         let held = HeldResource::from_marked(self.client, node, cleanup, hold_options);

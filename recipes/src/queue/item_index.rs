@@ -41,7 +41,7 @@ impl QueueItemIndex {
 
     /// Returns `true` if the item is due and not locked.
     pub(super) fn is_free(&self, name: &str) -> bool {
-        self.layout.parse(name).is_some_and(|item| self.free.contains(&item.sort_key(self.layout.sorts_by_due_time())))
+        self.parse(name).is_some_and(|(_, key)| self.free.contains(&key))
     }
 
     pub(super) fn is_locked(&self, name: &str) -> bool {
@@ -50,9 +50,7 @@ impl QueueItemIndex {
 
     /// Adds an item. Ignores a name that is not a valid item name.
     pub(super) fn add(&mut self, name: &str) {
-        let Some(item) = self.layout.parse(name) else { return };
-        let due_ms = item.attributes.due_ms;
-        let key = item.sort_key(self.layout.sorts_by_due_time());
+        let Some((due_ms, key)) = self.parse(name) else { return };
         if due_ms > 0 {
             self.delayed.insert((due_ms, key));
         } else {
@@ -62,9 +60,7 @@ impl QueueItemIndex {
 
     /// Removes an item. Ignores a name that is not a valid item name.
     pub(super) fn remove(&mut self, name: &str) {
-        let Some(item) = self.layout.parse(name) else { return };
-        let due_ms = item.attributes.due_ms;
-        let key = item.sort_key(self.layout.sorts_by_due_time());
+        let Some((due_ms, key)) = self.parse(name) else { return };
         self.locked.remove(name);
         self.free.remove(&key);
         self.delayed.remove(&(due_ms, key));
@@ -73,8 +69,7 @@ impl QueueItemIndex {
     /// Records a lock. If its item is not in the index yet, the lock applies once the item is added.
     pub(super) fn lock(&mut self, name: &str) {
         self.locks.insert(name.to_owned());
-        let key = self.layout.parse(name).map(|item| item.sort_key(self.layout.sorts_by_due_time()));
-        if let Some(key) = key.and_then(|key| self.free.take(&key)) {
+        if let Some(key) = self.parse(name).and_then(|(_, key)| self.free.take(&key)) {
             self.locked.insert(name.to_owned(), key);
         }
     }
@@ -109,6 +104,11 @@ impl QueueItemIndex {
     /// Returns the items that can be claimed now, in delivery order.
     pub(super) fn free(&self) -> impl Iterator<Item = &QueueItemSortKey> {
         self.free.iter()
+    }
+
+    /// Returns the due time and the sort key in an item's name, or `None` if the name is not an item's.
+    fn parse(&self, name: &str) -> Option<(u64, QueueItemSortKey)> {
+        self.layout.parse(name).map(|item| (item.attributes.due_ms, item.sort_key(self.layout.sorts_by_due_time())))
     }
 
     fn insert_due(&mut self, key: QueueItemSortKey) {

@@ -600,6 +600,11 @@ mod tests {
 
     type TestResult = Result<(), Box<dyn std::error::Error>>;
 
+    /// Makes one attempt to delete `target`.
+    async fn remove_once(client: &Client, target: &mut ZnodeCleanupTarget) -> BackgroundDeleteResult {
+        remove(&client.downgrade(), &CoalescedChildListings::default(), target).await
+    }
+
     /// Regression test: a registration was cancelled before its create was answered. The first cleanup attempt failed,
     /// and the retry deleted the next registration at the same path.
     #[tokio::test]
@@ -610,23 +615,15 @@ mod tests {
         let (path, sent) =
             ("/names/me".to_owned(), || ZnodeIncarnation::Unanswered { sent: "left".into(), after: Zxid::ZERO });
         let set_perms = async |perms| client.set_acl("/names", vec![Acl::new(perms, "world", "anyone")], -1).await;
-        let targets = [
-            (CreateMode::Ephemeral, ZnodeCleanupTarget::Ephemeral { path: path.clone(), identity: sent() }),
-            (
-                CreateMode::Persistent,
-                ZnodeCleanupTarget::NonEphemeral { path: path.clone(), identity: sent(), child: None },
-            ),
-        ];
-        for (mode, mut target) in targets {
+        let ephemeral = ZnodeCleanupTarget::Ephemeral { path: path.clone(), identity: sent() };
+        let persistent = ZnodeCleanupTarget::NonEphemeral { path: path.clone(), identity: sent(), child: None };
+        for (mode, mut target) in [(CreateMode::Ephemeral, ephemeral), (CreateMode::Persistent, persistent)] {
             client.create(&path, "left", mode).await?;
             set_perms(Perms::parse("crwa").ok_or("no permissions")?).await?;
-            assert!(remove(&client.downgrade(), &CoalescedChildListings::default(), &mut target).await.is_err());
+            assert!(remove_once(&client, &mut target).await.is_err());
             set_perms(Perms::ALL).await?;
             client.multi().delete(&path, -1).create(&path, "next", mode).commit().await?;
-            assert_eq!(
-                remove(&client.downgrade(), &CoalescedChildListings::default(), &mut target).await?,
-                ZnodeCleanupOutcome::Missing
-            );
+            assert_eq!(remove_once(&client, &mut target).await?, ZnodeCleanupOutcome::Missing);
             assert_eq!(client.get_data(&path).await?.0, "next");
             client.delete(&path, -1).await?;
         }
@@ -642,10 +639,7 @@ mod tests {
         client.create("/settings", "theirs", CreateMode::Persistent).await?;
         let identity = ZnodeIncarnation::Unanswered { sent: "ours".into(), after: Zxid::ZERO };
         let mut target = ZnodeCleanupTarget::NonEphemeral { path: "/settings".to_owned(), identity, child: None };
-        assert_eq!(
-            remove(&client.downgrade(), &CoalescedChildListings::default(), &mut target).await?,
-            ZnodeCleanupOutcome::Missing
-        );
+        assert_eq!(remove_once(&client, &mut target).await?, ZnodeCleanupOutcome::Missing);
         assert_eq!(client.get_data("/settings").await?.0, "theirs");
         Ok(())
     }

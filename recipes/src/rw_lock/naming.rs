@@ -214,69 +214,51 @@ pub struct RwLockContender {
 
 #[cfg(test)]
 mod tests {
+    use super::RwLockMode::{Read, Write};
+    use super::RwLockNaming::{Curator, Kazoo};
+    use super::WaitQueueChildKind::{Contender, Foreign};
     use super::*;
 
     const GUID: Uuid = Uuid::from_u128(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef);
 
     #[test]
     fn names_match_curator_and_kazoo() {
-        assert_eq!(
-            RwLockNaming::Curator.prefix(RwLockMode::Read, GUID),
-            "_c_01234567-89ab-cdef-0123-456789abcdef-__READ__"
-        );
-        assert_eq!(
-            RwLockNaming::Curator.prefix(RwLockMode::Write, GUID),
-            "_c_01234567-89ab-cdef-0123-456789abcdef-__WRIT__"
-        );
-        assert_eq!(RwLockNaming::Kazoo.prefix(RwLockMode::Read, GUID), "0123456789abcdef0123456789abcdef__rlock__");
-        assert_eq!(RwLockNaming::Kazoo.prefix(RwLockMode::Write, GUID), "0123456789abcdef0123456789abcdef__lock__");
+        assert_eq!(Curator.prefix(Read, GUID), "_c_01234567-89ab-cdef-0123-456789abcdef-__READ__");
+        assert_eq!(Curator.prefix(Write, GUID), "_c_01234567-89ab-cdef-0123-456789abcdef-__WRIT__");
+        assert_eq!(Kazoo.prefix(Read, GUID), "0123456789abcdef0123456789abcdef__rlock__");
+        assert_eq!(Kazoo.prefix(Write, GUID), "0123456789abcdef0123456789abcdef__lock__");
     }
 
     #[test]
     fn each_scheme_parses_its_own_names_and_treats_others_as_foreign() {
-        for writer in [RwLockNaming::Curator, RwLockNaming::Kazoo] {
-            for mode in [RwLockMode::Read, RwLockMode::Write] {
+        for writer in [Curator, Kazoo] {
+            for mode in [Read, Write] {
                 for (digits, number) in [("0000000042", 42), ("-2147483648", 1 << 31)] {
                     let name = writer.prefix(mode, GUID) + digits;
                     assert_eq!(writer.parse(&name), Some((mode, number)));
                     assert_eq!(writer.digits(mode, &name), Some(digits));
-                    for reader in [RwLockNaming::Curator, RwLockNaming::Kazoo] {
-                        let expected = if reader == writer {
-                            WaitQueueChildKind::Contender(number)
-                        } else {
-                            WaitQueueChildKind::Foreign
-                        };
-                        assert_eq!(
-                            RwLockContenderNamingScheme { naming: reader, mode }.classify(&name),
-                            expected,
-                            "{reader:?} reads {name}"
-                        );
+                    for reader in [Curator, Kazoo] {
+                        let expected = if reader == writer { Contender(number) } else { Foreign };
+                        let scheme = RwLockContenderNamingScheme { naming: reader, mode };
+                        assert_eq!(scheme.classify(&name), expected, "{reader:?} reads {name}");
                     }
                 }
             }
         }
         let lock = "_c_01234567-89ab-cdef-0123-456789abcdef-lock-0000000001";
-        assert_eq!(
-            RwLockContenderNamingScheme { naming: RwLockNaming::Curator, mode: RwLockMode::Read }.classify(lock),
-            WaitQueueChildKind::Foreign
-        );
+        let scheme = RwLockContenderNamingScheme { naming: Curator, mode: Read };
+        assert_eq!(scheme.classify(lock), Foreign);
     }
 
     #[test]
     fn readers_wait_for_writers_and_writers_for_all() {
-        let naming = RwLockNaming::Curator;
+        let naming = Curator;
         let name = |mode| naming.prefix(mode, GUID) + "0000000000";
-        for (mode, ahead, waits) in [
-            (RwLockMode::Read, RwLockMode::Read, false),
-            (RwLockMode::Read, RwLockMode::Write, true),
-            (RwLockMode::Write, RwLockMode::Read, true),
-            (RwLockMode::Write, RwLockMode::Write, true),
-        ] {
-            assert_eq!(
-                RwLockContenderNamingScheme { naming, mode }.waits_for(&name(ahead)),
-                waits,
-                "{mode:?} behind {ahead:?}"
-            );
+        for (mode, ahead, waits) in
+            [(Read, Read, false), (Read, Write, true), (Write, Read, true), (Write, Write, true)]
+        {
+            let scheme = RwLockContenderNamingScheme { naming, mode };
+            assert_eq!(scheme.waits_for(&name(ahead)), waits, "{mode:?} behind {ahead:?}");
         }
     }
 }

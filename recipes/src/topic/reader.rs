@@ -335,14 +335,8 @@ mod tests {
         let server = Server::start().await?;
         let (client, parents) = (Client::connect(server.connect_string()).await?, MissingParentPolicy::Container);
         let timeout = client.negotiated_timeout();
-        let mut reader = TopicReader::<u32>::start(
-            client,
-            "/messages".into(),
-            Arc::new(JsonCodec),
-            parents,
-            TopicStartPosition::Now,
-        )
-        .await?;
+        let (codec, from) = (Arc::new(JsonCodec), TopicStartPosition::Now);
+        let mut reader = TopicReader::<u32>::start(client, "/messages".into(), codec, parents, from).await?;
         (0..10).for_each(|_| reader.record_late_read(Duration::ZERO));
         (0..3).for_each(|_| reader.record_late_read(timeout / 2));
         assert_eq!(reader.read_ahead(), READ_AHEAD + 7);

@@ -32,6 +32,7 @@ pub(super) fn blind_writes(rw_set: &ReadWriteSet) -> impl Iterator<Item = &Strin
 
 /// Builds the operations of a commit. `present` says whether each path from `blind_writes` exists.
 pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> OptimisticCommitOps {
+    use OptimisticCommitOp::{Check, Create, Delete, ProbeCreate, ProbeDelete, Set};
     let [mut checks, mut sets, mut deletes, mut creates]: [OptimisticCommitOps; 4] = Default::default();
     let mut absent = BTreeSet::new();
     let paths: BTreeSet<_> = rw_set.reads.keys().chain(rw_set.writes.keys()).collect();
@@ -45,22 +46,16 @@ pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> O
             None => present.get(path).copied().unwrap_or(false).then_some(Version::Any),
         };
         let (list, op) = match (rw_set.writes.get(path), version) {
-            (Some(OptimisticTxnBufferedWrite::Put(data)), Some(version)) => {
-                (&mut sets, OptimisticCommitOp::Set(data.clone(), version))
-            }
-            (Some(OptimisticTxnBufferedWrite::Put(data)), None) => {
-                (&mut creates, OptimisticCommitOp::Create(data.clone()))
-            }
-            (Some(OptimisticTxnBufferedWrite::Delete), Some(version)) => {
-                (&mut deletes, OptimisticCommitOp::Delete(version))
-            }
+            (Some(OptimisticTxnBufferedWrite::Put(data)), Some(version)) => (&mut sets, Set(data.clone(), version)),
+            (Some(OptimisticTxnBufferedWrite::Put(data)), None) => (&mut creates, Create(data.clone())),
+            (Some(OptimisticTxnBufferedWrite::Delete), Some(version)) => (&mut deletes, Delete(version)),
             // A check treats version -1 as "any version". Rewrite the data instead, which advances the version and
             // makes concurrent readers retry.
             (None, Some(version @ Version::Is(-1))) => match rw_set.reads.get(path) {
-                Some(ReadSetEntry::Present { data, .. }) => (&mut sets, OptimisticCommitOp::Set(data.clone(), version)),
+                Some(ReadSetEntry::Present { data, .. }) => (&mut sets, Set(data.clone(), version)),
                 _ => continue,
             },
-            (None, Some(Version::Is(version))) => (&mut checks, OptimisticCommitOp::Check(version)),
+            (None, Some(Version::Is(version))) => (&mut checks, Check(version)),
             // The znode is absent, so there is nothing to delete and no version to check.
             _ => continue,
         };
@@ -69,11 +64,8 @@ pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> O
     // Delete children before their parents.
     deletes.reverse();
     let probes = absent.into_iter().filter(|path| !creates.iter().any(|(created, _)| created == *path));
-    let probes: OptimisticCommitOps = probes
-        .flat_map(|path| {
-            [OptimisticCommitOp::ProbeCreate, OptimisticCommitOp::ProbeDelete].map(|op| (path.clone(), op))
-        })
-        .collect();
+    let probes: OptimisticCommitOps =
+        probes.flat_map(|path| [ProbeCreate, ProbeDelete].map(|op| (path.clone(), op))).collect();
     [checks, sets, probes, deletes, creates].concat()
 }
 
@@ -91,13 +83,11 @@ pub(super) fn append_to(plan: &OptimisticCommitOps, multi: MultiBuilder) -> Mult
 
 /// Returns `true` if `code` means that another client caused a conflict, rather than a permanent failure.
 pub(super) fn is_conflict(op: &OptimisticCommitOp, code: ErrorCode) -> bool {
+    use OptimisticCommitOp::{Check, Create, Delete, ProbeCreate, ProbeDelete, Set};
     match op {
-        OptimisticCommitOp::Create(_) => code == ErrorCode::NodeExists,
-        OptimisticCommitOp::ProbeCreate => matches!(code, ErrorCode::NodeExists | ErrorCode::NoNode),
-        OptimisticCommitOp::Check(_)
-        | OptimisticCommitOp::Set(..)
-        | OptimisticCommitOp::Delete(_)
-        | OptimisticCommitOp::ProbeDelete => {
+        Create(_) => code == ErrorCode::NodeExists,
+        ProbeCreate => matches!(code, ErrorCode::NodeExists | ErrorCode::NoNode),
+        Check(_) | Set(..) | Delete(_) | ProbeDelete => {
             matches!(code, ErrorCode::BadVersion | ErrorCode::NoNode)
         }
     }
@@ -105,7 +95,10 @@ pub(super) fn is_conflict(op: &OptimisticCommitOp, code: ErrorCode) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::OptimisticCommitOp::{Check, Create, Delete, ProbeCreate, ProbeDelete, Set};
     use super::*;
+
+    const DELETE: OptimisticTxnBufferedWrite = OptimisticTxnBufferedWrite::Delete;
 
     fn present(version: i32) -> ReadSetEntry {
         ReadSetEntry::Present { data: Bytes::new(), version }
@@ -140,65 +133,44 @@ mod tests {
     fn each_read_is_validated_by_the_operation_on_its_path() {
         let rw_set = rw_set(
             &[("/read", present(3)), ("/set", present(4)), ("/gone", present(5)), ("/new", absent("/new"))],
-            &[("/set", put("s")), ("/gone", OptimisticTxnBufferedWrite::Delete), ("/new", put("n"))],
+            &[("/set", put("s")), ("/gone", DELETE), ("/new", put("n"))],
         );
         let expected = [
-            op("/read", OptimisticCommitOp::Check(3)),
-            op("/set", OptimisticCommitOp::Set("s".into(), Version::Is(4))),
-            op("/gone", OptimisticCommitOp::Delete(Version::Is(5))),
-            op("/new", OptimisticCommitOp::Create("n".into())),
+            op("/read", Check(3)),
+            op("/set", Set("s".into(), Version::Is(4))),
+            op("/gone", Delete(Version::Is(5))),
+            op("/new", Create("n".into())),
         ];
         assert_eq!(planned(&rw_set, &[]), expected);
     }
 
     #[test]
     fn parents_are_created_first_and_deleted_last() {
-        let made = rw_set(
-            &[],
-            &[
-                ("/a", put("")),
-                ("/a/b", put("")),
-                ("/x", OptimisticTxnBufferedWrite::Delete),
-                ("/x/y", OptimisticTxnBufferedWrite::Delete),
-            ],
-        );
+        let made = rw_set(&[], &[("/a", put("")), ("/a/b", put("")), ("/x", DELETE), ("/x/y", DELETE)]);
         let paths = |existing: &[&str]| planned(&made, existing).into_iter().map(|(path, _)| path).collect::<Vec<_>>();
         assert_eq!(paths(&["/x", "/x/y"]), ["/x/y", "/x", "/a", "/a/b"]);
         // A blind write to an existing znode is a set. A missing znode gets no delete; the committer adds a probe.
-        assert_eq!(planned(&made, &["/a"])[0], op("/a", OptimisticCommitOp::Set(Bytes::new(), Version::Any)));
+        assert_eq!(planned(&made, &["/a"])[0], op("/a", Set(Bytes::new(), Version::Any)));
         assert_eq!(paths(&["/a"]), ["/a", "/a/b"]);
     }
 
     #[test]
     fn absence_is_probed_at_highest_missing_ancestor_unless_created() {
         let read = rw_set(&[("/a/b/c", absent("/a/b")), ("/a/b/d", absent("/a/b"))], &[("/x", put(""))]);
-        let expected = [
-            op("/a/b", OptimisticCommitOp::ProbeCreate),
-            op("/a/b", OptimisticCommitOp::ProbeDelete),
-            op("/x", OptimisticCommitOp::Set(Bytes::new(), Version::Any)),
-        ];
+        let expected = [op("/a/b", ProbeCreate), op("/a/b", ProbeDelete), op("/x", Set(Bytes::new(), Version::Any))];
         let mut steps = planned(&read, &["/x"]);
         steps.sort_by_key(|(path, _)| path.clone());
         assert_eq!(steps, expected);
         let filled = rw_set(&[("/a/b/c", absent("/a/b"))], &[("/a/b", put("")), ("/a/b/c", put(""))]);
-        assert_eq!(
-            planned(&filled, &[]),
-            [
-                op("/a/b", OptimisticCommitOp::Create(Bytes::new())),
-                op("/a/b/c", OptimisticCommitOp::Create(Bytes::new()))
-            ]
-        );
+        assert_eq!(planned(&filled, &[]), [op("/a/b", Create(Bytes::new())), op("/a/b/c", Create(Bytes::new()))]);
     }
 
     #[test]
     fn missing_parent_and_non_empty_znode_are_not_conflicts() {
-        let create = OptimisticCommitOp::Create(Bytes::new());
+        let create = Create(Bytes::new());
         assert!(is_conflict(&create, ErrorCode::NodeExists) && !is_conflict(&create, ErrorCode::NoNode));
-        assert!(is_conflict(&OptimisticCommitOp::Delete(Version::Any), ErrorCode::NoNode));
-        assert!(!is_conflict(&OptimisticCommitOp::Delete(Version::Any), ErrorCode::NotEmpty));
-        assert!(
-            is_conflict(&OptimisticCommitOp::Check(1), ErrorCode::BadVersion)
-                && !is_conflict(&OptimisticCommitOp::Check(1), ErrorCode::NoAuth)
-        );
+        assert!(is_conflict(&Delete(Version::Any), ErrorCode::NoNode));
+        assert!(!is_conflict(&Delete(Version::Any), ErrorCode::NotEmpty));
+        assert!(is_conflict(&Check(1), ErrorCode::BadVersion) && !is_conflict(&Check(1), ErrorCode::NoAuth));
     }
 }

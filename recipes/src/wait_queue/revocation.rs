@@ -46,18 +46,15 @@ pub(crate) async fn request_first(
 ) -> Result<Option<ContenderInfo>, Error> {
     // Sync first: a lagging server may not have seen the holder acquire through another server.
     until_answered(|| client.sync(directory)).await?;
-    while let Some(holder) = list_until(client, directory, naming, &|_, _| true).await?.into_iter().next() {
+    let list_first = || list_until(client, directory, naming, &|_, _| true);
+    while let Some(holder) = list_first().await?.into_iter().next() {
         if !request(client, &holder, format, reason).await? {
             // The holder released in the meantime. Ask the next one.
             continue;
         }
         // After a lost connection, `request` treats a missing znode as released. The owner of a durable lock may
         // instead have replaced the znode with `reclaim`, so repeat the request if the new znode lacks it.
-        let queue = if holder.owner.is_some() {
-            list_until(client, directory, naming, &|_, _| true).await?
-        } else {
-            Vec::new()
-        };
+        let queue = if holder.owner.is_some() { list_first().await? } else { Vec::new() };
         let is_reclaimed = |now: &ContenderInfo| now.token == holder.token && now.path != holder.path;
         if !queue.iter().any(|now| is_reclaimed(now) && now.revocation.is_none()) {
             return Ok(Some(holder));

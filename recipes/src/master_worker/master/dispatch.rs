@@ -264,19 +264,19 @@ mod tests {
     /// It waited there behind a hung task, even when another worker became idle.
     #[test]
     fn isolated_task_is_not_assigned_to_a_full_worker() {
-        let mut fixture = TaskDispatchFixture::new(&["slots=1", "slots=1"]);
-        assert_eq!(fixture.submit(&["k", "k"]), "a0 b1");
-        assert_eq!(fixture.submit(&["isolate=true k"]), "");
-        fixture.now += RESERVATION_TIMEOUT;
-        assert_eq!(fixture.submit(&[]), "");
-        assert_eq!(fixture.finish("b", "1"), "b2");
+        assert_isolated_task_waits_for_an_idle_worker("slots=1");
     }
 
     /// Regression test: room for a prefetched task counted as a free slot. After the reservation timeout, an isolated
     /// task was prefetched behind a hung handler, and waited there even when another worker became idle.
     #[test]
     fn isolated_task_is_not_prefetched_behind_a_hung_handler() {
-        let mut fixture = TaskDispatchFixture::new(&["slots=2 prefetch=1", "slots=2 prefetch=1"]);
+        assert_isolated_task_waits_for_an_idle_worker("slots=2 prefetch=1");
+    }
+
+    /// Checks that an isolated task waits, even after the reservation timeout, while two workers run one task each.
+    fn assert_isolated_task_waits_for_an_idle_worker(registration: &'static str) {
+        let mut fixture = TaskDispatchFixture::new(&[registration, registration]);
         assert_eq!(fixture.submit(&["k", "k"]), "a0 b1");
         assert_eq!(fixture.submit(&["isolate=true k"]), "");
         fixture.now += RESERVATION_TIMEOUT;

@@ -23,7 +23,6 @@ mod engine;
 mod ensemble;
 mod image;
 
-pub use ensemble::DockerEnsemble;
-pub use ensemble::DockerEnsembleBuilder;
+pub use ensemble::{DockerEnsemble, DockerEnsembleBuilder};
 pub use image::{IMAGE_VARIABLE, MenagerieDockerImage};
 pub use testcontainers;

@@ -74,7 +74,7 @@ pub struct FaultProxy {
     _accepting: JoinSet<()>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct FaultProxyState {
     /// The addresses of the service's servers.
     upstream: Vec<String>,
@@ -108,12 +108,8 @@ impl FaultProxy {
         let (servers, chroot) = split_connect_string(upstream)?;
         let state = Arc::new(FaultProxyState {
             upstream: servers,
-            faults: Mutex::default(),
-            request_counts: Mutex::default(),
-            reply_bytes: AtomicUsize::new(0),
-            partition_on_fault: AtomicBool::new(false),
-            cuts: watch::Sender::new(0),
             open: watch::Sender::new(true),
+            ..FaultProxyState::default()
         });
         let mut accepting = JoinSet::new();
         accepting.spawn(relay::accept(listener, Arc::clone(&state)));
