@@ -3,6 +3,7 @@
 #![allow(unreachable_pub, reason = "shared by test files")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -19,6 +20,9 @@ use tokio::net::{TcpListener, TcpStream};
 pub const TEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// The granted session timeout. It gives a client with one host the maximum handshake timeout, 10 s, for a reconnect.
 pub const TIMEOUT_MS: i32 = 60_000;
+
+/// The wire code of `NONODE`.
+pub const NO_NODE: i32 = -101;
 
 pub struct ScriptedServer {
     pub listener: TcpListener,
@@ -41,8 +45,19 @@ impl ScriptedServer {
         ScriptedServer { listener: TcpListener::bind("127.0.0.1:0").await.unwrap() }
     }
 
+    /// Starts a server and connects a client. Also returns the server side of the client's connection.
+    pub async fn with_client() -> (Self, Client, ScriptedServerConnection) {
+        let server = Self::start().await;
+        let (client, connection) = server.connect().await;
+        (server, client, connection)
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.listener.local_addr().unwrap()
+    }
+
     pub fn builder(&self) -> ClientBuilder {
-        Client::builder().hosts(self.listener.local_addr().unwrap().to_string()).connect_timeout(TEST_TIMEOUT).seed(1)
+        Client::builder().hosts(self.address().to_string()).connect_timeout(TEST_TIMEOUT).seed(1)
     }
 
     pub async fn accept(&self) -> (ScriptedServerConnection, ConnectRequest) {
@@ -78,7 +93,12 @@ impl ScriptedServer {
 
     /// Connects a client and returns it with the server side of its connection.
     pub async fn connect(&self) -> (Client, ScriptedServerConnection) {
-        let (client, (connection, _)) = tokio::join!(self.builder().connect(), self.accept_session());
+        self.connect_with(self.builder()).await
+    }
+
+    /// Like [`Self::connect`], but builds the client with `builder`.
+    pub async fn connect_with(&self, builder: ClientBuilder) -> (Client, ScriptedServerConnection) {
+        let (client, (connection, _)) = tokio::join!(builder.connect(), self.accept_session());
         (client.unwrap(), connection)
     }
 }
@@ -125,6 +145,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedServerConnection<S> {
     pub async fn expect(&mut self, op: OpCode) -> ScriptedServerRequest {
         let request = self.request().await;
         assert_eq!(request.op, op);
+        request
+    }
+
+    /// Checks that the next request is `op`, answers it with `record`, and returns it.
+    pub async fn expect_and_answer(&mut self, op: OpCode, zxid: i64, record: &impl Encode) -> ScriptedServerRequest {
+        let request = self.expect(op).await;
+        self.answer(&request, zxid, record).await;
+        request
+    }
+
+    /// Checks that the next request is `op`, replies with the code `err` and no record, and returns the request.
+    pub async fn expect_and_reply(&mut self, op: OpCode, zxid: i64, err: i32) -> ScriptedServerRequest {
+        let request = self.expect(op).await;
+        self.reply(request.xid, zxid, err, &[]).await;
         request
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use menagerie_core::client::{
-    Client, Connect, Duplex, Error, OpenStreamFuture, SessionCredentials, SessionState, Version, WatchedEventKind,
+    Client, Connect, Duplex, OpenStreamFuture, SessionCredentials, SessionState, Version, WatchedEventKind,
 };
 use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{AuthPacket, MultiResponse, MultiResult, WatchableReadRequest, WatcherEvent, xid};
@@ -16,9 +16,8 @@ use menagerie_core::wire::{HostPort, OpCode, Zxid};
 use tokio::io::DuplexStream;
 use tokio::time::Instant;
 
-use crate::scripted::{ScriptedServer, ScriptedServerConnection, TEST_TIMEOUT, TIMEOUT_MS, data};
+use crate::scripted::{NO_NODE, ScriptedServer, ScriptedServerConnection, TEST_TIMEOUT, TIMEOUT_MS, data};
 
-const NO_NODE: i32 = -101;
 const SESSION_EXPIRED: i32 = -112;
 const AUTH_FAILED: i32 = -115;
 
@@ -39,9 +38,8 @@ async fn grant_new(server: &ScriptedServer, id: i64) -> ScriptedServerConnection
 /// Checks that the next request on `connection` is a read of `path` through `client`, and that it succeeds.
 async fn assert_next_read(client: &Client, connection: &mut ScriptedServerConnection, path: &str) {
     let call = client.get_data(path);
-    let request = connection.expect(OpCode::GetData).await;
+    let request = connection.expect_and_answer(OpCode::GetData, 5, &data("x")).await;
     assert_eq!(WatchableReadRequest::from_bytes(&request.record).unwrap().path, client.complete_path(path));
-    connection.answer(&request, 5, &data("x")).await;
     call.await.unwrap();
 }
 
@@ -64,12 +62,10 @@ async fn connect_replaces_a_session_that_expires_during_the_first_login() {
 
 #[tokio::test]
 async fn calls_made_for_the_old_session_never_run_in_the_new_one() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let (bound, mut states) = (client.chroot("/app").unwrap().bind_session(), client.states());
     let watch = client.exists_and_watch("/a");
-    let request = connection.expect(OpCode::Exists).await;
-    connection.reply(request.xid, 3, NO_NODE, &[]).await;
+    connection.expect_and_reply(OpCode::Exists, 3, NO_NODE).await;
     let (_, watch) = watch.await.unwrap();
     drop(connection);
     assert_eq!(states.next().await, Some(SessionState::Suspended));
@@ -97,19 +93,22 @@ async fn calls_made_for_the_old_session_never_run_in_the_new_one() {
 
 #[tokio::test]
 async fn reply_that_reports_the_expiry_installs_the_new_session_first() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let (first, call) = (client.bind_session(), client.delete("/a", Version::Any));
-    let request = connection.expect(OpCode::Delete).await;
-    connection.reply(request.xid, 3, SESSION_EXPIRED, &[]).await;
+    connection.expect_and_reply(OpCode::Delete, 3, SESSION_EXPIRED).await;
     assert!(call.await.unwrap_err().is_session_expired() && first.has_ended());
 
     // If the session expires during a multi, Apache ZooKeeper reports that in an operation's result, not in the reply
     // header.
     let (second, call) = (client.bind_session(), client.multi().delete("/a", Version::Any).commit());
     let mut connection = grant_new(&server, 8).await;
-    let request = connection.expect(OpCode::Multi).await;
-    connection.answer(&request, 4, &MultiResponse { results: vec![MultiResult::Error { err: SESSION_EXPIRED }] }).await;
+    connection
+        .expect_and_answer(
+            OpCode::Multi,
+            4,
+            &MultiResponse { results: vec![MultiResult::Error { err: SESSION_EXPIRED }] },
+        )
+        .await;
     assert!(call.await.unwrap_err().is_session_expired() && second.has_ended());
     assert!(!client.current_session().unwrap().has_ended());
 }
@@ -122,7 +121,7 @@ async fn new_session_has_the_updated_hosts_and_credentials() {
     connection.expect(OpCode::Auth).await;
     connection.reply(xid::AUTH, 0, 0, &[]).await;
     auth.await.unwrap();
-    client.set_hosts(after.listener.local_addr().unwrap().to_string()).unwrap();
+    client.set_hosts(after.address().to_string()).unwrap();
     expire(&after, connection).await;
     for id in [8, 9] {
         let mut connection = grant_new(&after, id).await;
@@ -145,9 +144,7 @@ async fn new_session_has_the_updated_hosts_and_credentials() {
 #[tokio::test]
 async fn oversized_credentials_are_not_kept_for_later_sessions() {
     let server = ScriptedServer::start().await;
-    let (client, (connection, _)) =
-        tokio::join!(server.builder().max_request_bytes(32).connect(), server.accept_session());
-    let client = client.unwrap();
+    let (client, connection) = server.connect_with(server.builder().max_request_bytes(32)).await;
     client.add_auth("digest", "app:a-password-above-the-limit").await.unwrap_err();
     expire(&server, connection).await;
     let mut connection = grant_new(&server, 8).await;
@@ -168,10 +165,7 @@ async fn expired_handle_keeps_the_client_open_and_closes_the_new_session() {
         assert_eq!((*values.0, *renewed.extension(|| 2_u8), *renewed.client_extension(|| 2_u8)), (1, 2, 1));
         drop(renewed);
         let close = async move { if is_dropped { Ok(()) } else { expired.close().await } };
-        let (closed, ()) = tokio::join!(close, async {
-            let request = connection.expect(OpCode::CloseSession).await;
-            connection.reply(request.xid, 6, 0, &[]).await;
-        });
+        let (closed, _) = tokio::join!(close, connection.expect_and_reply(OpCode::CloseSession, 6, 0));
         closed.unwrap();
         assert_eq!(states.ended().await, SessionState::Closed);
     }
@@ -180,8 +174,7 @@ async fn expired_handle_keeps_the_client_open_and_closes_the_new_session() {
 #[tokio::test]
 async fn single_session_client_ends_with_its_session() {
     let server = ScriptedServer::start().await;
-    let (client, (connection, _)) = tokio::join!(server.builder().single_session().connect(), server.accept_session());
-    let client = client.unwrap();
+    let (client, connection) = server.connect_with(server.builder().single_session()).await;
     expire(&server, connection).await;
     assert_eq!(client.states().ended().await, SessionState::Expired);
     let error = client.exists("/").await.unwrap_err();
@@ -203,9 +196,9 @@ async fn only_connect_fails_if_the_session_to_resume_has_expired() {
     let mut lazy_connection = grant_new(&server, 8).await;
     assert_next_read(&lazy, &mut lazy_connection, "/a").await;
 
-    let (resumed, (connection, _)) = tokio::join!(builder.connect(), server.accept_session());
+    let (resumed, connection) = server.connect_with(builder).await;
     expire(&server, connection).await;
-    assert_next_read(&resumed.unwrap(), &mut grant_new(&server, 9).await, "/a").await;
+    assert_next_read(&resumed, &mut grant_new(&server, 9).await, "/a").await;
 }
 
 /// A connector that hands the server's end of each in-memory stream to the test.
@@ -221,7 +214,7 @@ impl Connect for InMemoryConnector {
 }
 
 /// Returns a client in the test's runtime, and a function that accepts its next connection.
-fn in_memory() -> Result<(Client, impl AsyncFnMut() -> ScriptedServerConnection<DuplexStream>), Error> {
+pub(super) fn in_memory() -> (Client, impl AsyncFnMut() -> ScriptedServerConnection<DuplexStream>) {
     let (sender, mut streams) = tokio::sync::mpsc::unbounded_channel();
     let builder = Client::builder().hosts("one:1").connector(Arc::new(InMemoryConnector(sender)));
     let accept = async move || {
@@ -229,12 +222,12 @@ fn in_memory() -> Result<(Client, impl AsyncFnMut() -> ScriptedServerConnection<
         connection.frame().await.unwrap();
         connection
     };
-    Ok((builder.dedicated_thread(false).connect_lazily()?, accept))
+    (builder.dedicated_thread(false).connect_lazily().unwrap(), accept)
 }
 
 #[tokio::test(start_paused = true)]
 async fn client_backs_off_while_sessions_expire_at_once() {
-    let (client, mut accept) = in_memory().unwrap();
+    let (client, mut accept) = in_memory();
     let (mut states, began, mut expiries) = (client.states(), Instant::now(), 0);
     let mut connection = accept().await;
     while began.elapsed() < Duration::from_secs(10) {
@@ -258,7 +251,7 @@ async fn client_backs_off_while_sessions_expire_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn close_that_races_with_an_expiry_ends_the_client() {
-    let (client, mut accept) = in_memory().unwrap();
+    let (client, mut accept) = in_memory();
     let mut connection = accept().await;
     let mut states = client.states();
     // The session task reads the expiry first. The close command is already queued when it starts the next session.
@@ -270,7 +263,7 @@ async fn close_that_races_with_an_expiry_ends_the_client() {
 
 #[tokio::test(start_paused = true)]
 async fn close_cancels_background_work() {
-    let (client, _accept) = in_memory().unwrap();
+    let (client, _accept) = in_memory();
     let (alive, dropped) = tokio::sync::oneshot::channel::<()>();
     client.spawn(async move {
         std::future::pending::<()>().await;
@@ -282,8 +275,7 @@ async fn close_cancels_background_work() {
 
 #[tokio::test]
 async fn blocked_background_work_does_not_stop_the_session() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (_server, client, mut connection) = ScriptedServer::with_client().await;
     let ((unblock, blocked), (started, has_started)) = (mpsc::channel::<()>(), mpsc::channel());
     client.spawn(async move {
         started.send(()).unwrap();
@@ -311,11 +303,9 @@ async fn clients_of_one_runtime_share_the_session_thread() {
 /// or open a new one. A lagging server could then answer reads with the state from before that event.
 #[tokio::test]
 async fn zxid_of_an_event_is_passed_to_a_resumed_or_new_session() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let watch = client.exists_and_watch("/a");
-    let request = connection.expect(OpCode::Exists).await;
-    connection.reply(request.xid, 3, NO_NODE, &[]).await;
+    connection.expect_and_reply(OpCode::Exists, 3, NO_NODE).await;
     let (_, watch) = watch.await.unwrap();
     let created = WatcherEvent { kind: 1, state: 3, path: "/a".to_owned() };
     connection.reply(xid::NOTIFICATION, 5, 0, &menagerie_core::wire::jute::Encode::to_bytes(&created)).await;

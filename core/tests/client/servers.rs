@@ -26,21 +26,19 @@ async fn read_only_client_moves_to_a_read_write_server() {
     });
     let client = client.unwrap();
     assert_eq!((client.state(), client.session_id()), (SessionState::ConnectedReadOnly, 5));
-    assert_eq!(client.status().server, Some(reader.listener.local_addr().unwrap()));
+    assert_eq!(client.status().server, Some(reader.address()));
 
     let write = client.set_data("/a", "x", Version::Any);
-    let request = connection.expect(OpCode::SetData).await;
-    connection.reply(request.xid, 1, NOT_READ_ONLY, &[]).await;
+    connection.expect_and_reply(OpCode::SetData, 1, NOT_READ_ONLY).await;
     let error = write.await.unwrap_err();
     assert!(error.is_read_only() && error.is_retryable() && !error.may_have_applied(), "{error}");
     let watch = client.watch("/a", AddWatchMode::Persistent);
-    let request = connection.expect(OpCode::AddWatch).await;
-    connection.answer(&request, 1, &0_i32).await;
+    connection.expect_and_answer(OpCode::AddWatch, 1, &0_i32).await;
     let mut watch = watch.await.unwrap();
 
     let mut states = client.states();
     states.current();
-    let hosts = format!("{},{}", reader.listener.local_addr().unwrap(), writer.listener.local_addr().unwrap());
+    let hosts = format!("{},{}", reader.address(), writer.address());
     client.set_hosts(hosts).unwrap();
     // After `set_hosts`, the client may reconnect to either server, or stay connected until its `isro` probe finds the
     // read-write server.
@@ -63,15 +61,13 @@ async fn read_only_client_moves_to_a_read_write_server() {
         }
     };
     let mut connection = tokio::time::timeout(TEST_TIMEOUT, serve).await.unwrap();
-    let rewatch = connection.expect(OpCode::SetWatches2).await;
-    connection.reply(rewatch.xid, 2, 0, &[]).await;
+    connection.expect_and_reply(OpCode::SetWatches2, 2, 0).await;
     states.wait_for(|state| state == SessionState::Connected).await;
     assert_eq!(watch.next().await.unwrap().kind, WatchedEventKind::Resynced);
     let status = client.status();
-    assert_eq!((status.session_id, status.server), (6, Some(writer.listener.local_addr().unwrap())));
+    assert_eq!((status.session_id, status.server), (6, Some(writer.address())));
     let write = client.set_data("/a", "x", Version::Any);
-    let request = connection.expect(OpCode::SetData).await;
-    connection.answer(&request, 3, &StatResponse::default()).await;
+    connection.expect_and_answer(OpCode::SetData, 3, &StatResponse::default()).await;
     write.await.unwrap();
 }
 
@@ -82,33 +78,27 @@ async fn set_hosts_moves_the_client_without_failing_requests() {
     assert!(client.set_hosts("no host:x").is_err() && client.set_hosts("h/chroot").is_err());
     let in_flight = client.get_data("/a");
     let request = connection.expect(OpCode::GetData).await;
-    client.set_hosts(new.listener.local_addr().unwrap().to_string()).unwrap();
+    client.set_hosts(new.address().to_string()).unwrap();
     let later = client.get_data("/b");
     connection.answer(&request, 4, &data("x")).await;
     assert_eq!(in_flight.await.unwrap().0, "x");
     let (mut connection, connect_request) = new.accept_session().await;
     assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (7, Zxid(4)));
-    let request = connection.expect(OpCode::GetData).await;
-    connection.answer(&request, 4, &data("y")).await;
+    connection.expect_and_answer(OpCode::GetData, 4, &data("y")).await;
     assert_eq!(later.await.unwrap().0, "y");
     assert_eq!(client.status().connections, 2);
 }
 
 #[tokio::test]
 async fn status_counts_queued_and_outstanding_requests() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (_server, client, mut connection) = ScriptedServer::with_client().await;
     let mut status = client.status();
-    assert_eq!(
-        (status.state, status.queued, status.outstanding, status.watched_paths),
-        (SessionState::Connected, 0, 0, 0)
-    );
-    assert_eq!((status.session_id, status.connections), (7, 1));
+    assert_eq!((status.state, status.session_id, status.connections), (SessionState::Connected, 7, 1));
+    assert_eq!((status.queued, status.outstanding, status.watched_paths), (0, 0, 0));
     assert_eq!(status.negotiated_timeout, Duration::from_millis(TIMEOUT_MS as u64));
     assert!(status.valid_until.is_some());
     let (first, second) = (client.get_data_and_watch("/a"), client.sync("/"));
-    let request = connection.expect(OpCode::GetData).await;
-    connection.answer(&request, 9, &data("x")).await;
+    connection.expect_and_answer(OpCode::GetData, 9, &data("x")).await;
     let (_, _, watch) = first.await.unwrap();
     let request = connection.expect(OpCode::Sync).await;
     status = client.status();
@@ -132,26 +122,23 @@ async fn status_counts_queued_and_outstanding_requests() {
 
 #[tokio::test]
 async fn session_is_resumed_with_its_id_and_password() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let read = client.get_data("/a");
-    let request = connection.expect(OpCode::GetData).await;
-    connection.answer(&request, 0x30, &data("x")).await;
+    connection.expect_and_answer(OpCode::GetData, 0x30, &data("x")).await;
     read.await.unwrap();
     let credentials = client.session().unwrap();
     assert_eq!(credentials, SessionCredentials { id: 7, password: [9; 16], last_zxid: Zxid(0x30) });
     assert!(!format!("{credentials:?} {client:?} {:?}", server.builder().resume(credentials)).contains("9, 9"));
 
-    let hosts = server.listener.local_addr().unwrap().to_string();
+    let hosts = server.address().to_string();
     let (resumed, (_connection, connect_request)) =
         tokio::join!(Client::resume(&hosts, credentials), server.accept_session());
     assert_eq!(resumed.unwrap().session_id(), 7);
     assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (7, Zxid(0x30)));
     assert_eq!(connect_request.password, Some(Bytes::from_static(&[9; 16])));
 
-    let (ended, ()) = tokio::join!(Client::resume(&hosts, credentials), async {
-        server.accept().await.0.grant(0).await;
-    });
+    let expire = async { server.accept().await.0.grant(0).await };
+    let (ended, ()) = tokio::join!(Client::resume(&hosts, credentials), expire);
     assert!(ended.unwrap_err().is_session_expired());
 }
 
@@ -164,8 +151,7 @@ async fn cancelled_connect_closes_the_session_that_is_granted_later() {
         (connection, _) = server.accept() => connection,
     };
     connection.grant(TIMEOUT_MS).await;
-    let request = connection.expect(OpCode::CloseSession).await;
-    connection.reply(request.xid, 5, 0, &[]).await;
+    connection.expect_and_reply(OpCode::CloseSession, 5, 0).await;
     assert!(connection.frame().await.is_none(), "the client must close the connection");
 }
 
@@ -174,7 +160,7 @@ async fn cancelled_connect_closes_the_session_that_is_granted_later() {
 #[tokio::test]
 async fn cancelled_resume_with_a_chroot_leaves_the_session_open() {
     let server = ScriptedServer::start().await;
-    let hosts = format!("{}/app", server.listener.local_addr().unwrap());
+    let hosts = format!("{}/app", server.address());
     let credentials = SessionCredentials { id: 7, password: [9; 16], last_zxid: Zxid::ZERO };
     let builder = server.builder().hosts(hosts).dedicated_thread(false).resume(credentials);
     let mut connection = tokio::select! {
@@ -189,8 +175,7 @@ async fn cancelled_resume_with_a_chroot_leaves_the_session_open() {
 
 #[tokio::test]
 async fn close_while_disconnected_closes_the_session_after_reconnecting() {
-    let server = ScriptedServer::start().await;
-    let (client, connection) = server.connect().await;
+    let (server, client, connection) = ScriptedServer::with_client().await;
     drop(connection);
     client.states().wait_for(|state| state == SessionState::Suspended).await;
     let closed = tokio::select! {
@@ -203,7 +188,6 @@ async fn close_while_disconnected_closes_the_session_after_reconnecting() {
     assert!(client.set_hosts("h").unwrap_err().is_closed());
     let (mut connection, connect_request) = server.accept_session().await;
     assert_eq!(connect_request.session_id, 7);
-    let request = connection.expect(OpCode::CloseSession).await;
-    connection.reply(request.xid, 5, 0, &[]).await;
+    connection.expect_and_reply(OpCode::CloseSession, 5, 0).await;
     assert!(connection.frame().await.is_none(), "the client must close the connection");
 }

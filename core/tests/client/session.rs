@@ -15,17 +15,15 @@ use menagerie_core::wire::proto::{
 };
 use menagerie_core::wire::{AddWatchMode, CreateMode, OpCode, Stat, Zxid};
 
-use crate::scripted::{ScriptedServer, TEST_TIMEOUT, data};
+use crate::scripted::{NO_NODE, ScriptedServer, TEST_TIMEOUT, data};
 
 #[tokio::test]
 async fn requests_are_sent_in_call_order() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (_server, client, mut connection) = ScriptedServer::with_client().await;
     let calls: Vec<_> = (0..100).map(|n| client.get_data(&format!("/{n}"))).collect();
     for n in 0..100 {
-        let request = connection.expect(OpCode::GetData).await;
+        let request = connection.expect_and_answer(OpCode::GetData, n, &data("x")).await;
         assert_eq!(WatchableReadRequest::from_bytes(&request.record).unwrap().path, format!("/{n}"));
-        connection.answer(&request, n, &data("x")).await;
     }
     // Await in reverse order: the order of awaiting must not matter.
     for call in calls.into_iter().rev() {
@@ -36,8 +34,7 @@ async fn requests_are_sent_in_call_order() {
 
 #[tokio::test]
 async fn connection_loss_before_the_reply_leaves_a_write_outcome_unknown() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let create = client.create("/a", "x", CreateMode::Ephemeral);
     let read = client.get_data("/b");
     connection.expect(OpCode::Create2).await;
@@ -52,14 +49,12 @@ async fn connection_loss_before_the_reply_leaves_a_write_outcome_unknown() {
 
 #[tokio::test]
 async fn session_expiry_reaches_calls_watches_and_state_streams() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let client = client.bind_session();
     let mut states = client.states();
     assert_eq!(states.current(), SessionState::Connected);
     let call = client.exists_and_watch("/a");
-    let request = connection.expect(OpCode::Exists).await;
-    connection.reply(request.xid, 3, -101, &[]).await;
+    connection.expect_and_reply(OpCode::Exists, 3, NO_NODE).await;
     let (stat, watch) = call.await.unwrap();
     assert_eq!(stat, None);
     drop(connection);
@@ -79,7 +74,7 @@ async fn session_expiry_reaches_calls_watches_and_state_streams() {
 #[tokio::test]
 async fn client_skips_a_lagging_server() {
     let (one, other) = (ScriptedServer::start().await, ScriptedServer::start().await);
-    let hosts = format!("{},{}", one.listener.local_addr().unwrap(), other.listener.local_addr().unwrap());
+    let hosts = format!("{},{}", one.address(), other.address());
     let read = async {
         let client = Client::builder().hosts(hosts).connect_timeout(TEST_TIMEOUT).connect().await.unwrap();
         client.get_data("/a").await.unwrap();
@@ -102,8 +97,7 @@ async fn client_skips_a_lagging_server() {
                 }
             }
         };
-        let request = connection.expect(OpCode::GetData).await;
-        connection.answer(&request, 5, &data("x")).await;
+        connection.expect_and_answer(OpCode::GetData, 5, &data("x")).await;
         connection
     };
     let ((), _connection) = tokio::join!(read, serve);
@@ -111,14 +105,12 @@ async fn client_skips_a_lagging_server() {
 
 #[tokio::test]
 async fn watch_survives_a_reconnect_and_fires_for_a_missed_change() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let app = client.chroot("/app").unwrap();
     let call = app.get_data_and_watch("/a");
-    let request = connection.expect(OpCode::GetData).await;
+    let request = connection.expect_and_answer(OpCode::GetData, 5, &data("x")).await;
     let sent = WatchableReadRequest::from_bytes(&request.record).unwrap();
     assert_eq!((sent.path.as_str(), sent.watch), ("/app/a", true));
-    connection.answer(&request, 5, &data("x")).await;
     let (_, _, watch) = call.await.unwrap();
     drop(connection);
     let (mut connection, _) = server.accept_session().await;
@@ -133,11 +125,9 @@ async fn watch_survives_a_reconnect_and_fires_for_a_missed_change() {
 
 #[tokio::test]
 async fn a_dropped_watch_is_removed_from_the_server() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (_server, client, mut connection) = ScriptedServer::with_client().await;
     let call = client.get_data_and_watch("/a");
-    let request = connection.expect(OpCode::GetData).await;
-    connection.answer(&request, 5, &data("x")).await;
+    connection.expect_and_answer(OpCode::GetData, 5, &data("x")).await;
     drop(call.await.unwrap());
     let request = connection.expect(OpCode::RemoveWatches).await;
     let record = CheckOrRemoveWatchesRequest::from_bytes(&request.record).unwrap();
@@ -153,32 +143,27 @@ async fn a_dropped_watch_is_removed_from_the_server() {
 
 #[tokio::test]
 async fn dropped_call_does_not_affect_other_calls() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let (first, second) = (client.get_data("/a"), client.get_children("/b"));
     let request = connection.expect(OpCode::GetData).await;
     drop(first);
     connection.answer(&request, 5, &data("x")).await;
-    let request = connection.expect(OpCode::GetChildren).await;
-    connection.answer(&request, 5, &GetChildrenResponse { children: vec!["c".into()] }).await;
+    connection.expect_and_answer(OpCode::GetChildren, 5, &GetChildrenResponse { children: vec!["c".into()] }).await;
     assert_eq!(second.await.unwrap(), ["c"]);
     drop(connection);
     client.states().wait_for(|state| state == SessionState::Suspended).await;
     drop(client.delete("/never", Version::Any));
     let kept = client.set_data("/a", "y", 3);
     let (mut connection, _) = server.accept_session().await;
-    let request = connection.expect(OpCode::SetData).await;
-    connection.answer(&request, 6, &StatResponse::default()).await;
+    connection.expect_and_answer(OpCode::SetData, 6, &StatResponse::default()).await;
     kept.await.unwrap();
 }
 
 #[tokio::test]
 async fn persistent_watch_yields_events_and_resynced_after_a_reconnect() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let call = client.watch("/a", AddWatchMode::Persistent);
-    let request = connection.expect(OpCode::AddWatch).await;
-    connection.answer(&request, 5, &0_i32).await;
+    connection.expect_and_answer(OpCode::AddWatch, 5, &0_i32).await;
     let mut watch = call.await.unwrap();
     connection.notify(1, "/a").await;
     connection.notify(4, "/a").await;
@@ -189,27 +174,23 @@ async fn persistent_watch_yields_events_and_resynced_after_a_reconnect() {
     assert_eq!(watch.next().await.unwrap().kind, WatchedEventKind::Resynced);
     connection.expect(OpCode::SetWatches2).await;
     drop(client);
-    let request = connection.expect(OpCode::CloseSession).await;
-    connection.reply(request.xid, 6, 0, &[]).await;
+    connection.expect_and_reply(OpCode::CloseSession, 6, 0).await;
     assert_eq!(watch.next().await.unwrap().kind, WatchedEventKind::Closed);
     assert_eq!(watch.next().await, None);
 }
 
 #[tokio::test]
 async fn slow_watch_consumer_gets_resynced_on_overflow() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (_server, client, mut connection) = ScriptedServer::with_client().await;
     let call = client.chroot("/app").unwrap().watch("/a", AddWatchMode::PersistentRecursive);
-    let request = connection.expect(OpCode::AddWatch).await;
-    connection.answer(&request, 5, &0_i32).await;
+    connection.expect_and_answer(OpCode::AddWatch, 5, &0_i32).await;
     let mut watch = call.await.unwrap();
     for n in 0..4100 {
         connection.notify(1, &format!("/app/a/{n}")).await;
     }
     // The `sync` reply arrives after all the events.
     let sync = client.sync("/");
-    let request = connection.expect(OpCode::Sync).await;
-    connection.answer(&request, 5, &PathOnlyMessage { path: "/".into() }).await;
+    connection.expect_and_answer(OpCode::Sync, 5, &PathOnlyMessage { path: "/".into() }).await;
     sync.await.unwrap();
     let event = watch.next().await.unwrap();
     assert_eq!((event.kind, event.path.as_str()), (WatchedEventKind::Resynced, "/a"));
@@ -224,8 +205,7 @@ async fn slow_watch_consumer_gets_resynced_on_overflow() {
 /// number makes the name valid.
 #[tokio::test]
 async fn sequential_path_is_validated_with_its_sequence_number() {
-    let server = ScriptedServer::start().await;
-    let (client, _connection) = server.connect().await;
+    let (_server, client, _connection) = ScriptedServer::with_client().await;
     let is_valid = |path: &str, mode: CreateMode| client.validate_create(path, Bytes::new(), mode.into()).is_ok();
     for path in ["/", "/.", "/a/", "/a/.", "/a/.."] {
         assert!(is_valid(path, CreateMode::PersistentSequential), "{path}");
@@ -238,8 +218,7 @@ async fn sequential_path_is_validated_with_its_sequence_number() {
 
 #[tokio::test]
 async fn dropping_the_last_clone_closes_the_session() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (_server, client, mut connection) = ScriptedServer::with_client().await;
     let weak = client.downgrade();
     let call = client.create("/a", "x", CreateMode::PersistentSequential);
     let other = client.chroot("/x").unwrap();
@@ -260,8 +239,7 @@ async fn dropping_the_last_clone_closes_the_session() {
 /// the session expired.
 #[tokio::test]
 async fn dropping_the_last_clone_while_disconnected_sends_queued_calls_and_closes() {
-    let server = ScriptedServer::start().await;
-    let (client, connection) = server.connect().await;
+    let (server, client, connection) = ScriptedServer::with_client().await;
     drop(connection);
     client.states().wait_for(|state| state == SessionState::Suspended).await;
     let call = client.set_data("/a", "x", Version::Any);
@@ -280,8 +258,7 @@ async fn dropping_the_last_clone_while_disconnected_sends_queued_calls_and_close
 /// is.
 #[tokio::test]
 async fn dropping_the_last_clone_still_delivers_pending_replies() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (_server, client, mut connection) = ScriptedServer::with_client().await;
     let call = client.set_data("/a", "x", Version::Any);
     drop(client);
     let request = connection.expect(OpCode::SetData).await;
@@ -292,8 +269,7 @@ async fn dropping_the_last_clone_still_delivers_pending_replies() {
 
 #[tokio::test]
 async fn close_waits_for_the_server_reply() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (_server, client, mut connection) = ScriptedServer::with_client().await;
     let close = tokio::spawn({
         let client = client.clone();
         async move { client.close().await }
@@ -318,8 +294,7 @@ async fn connect_times_out() {
 
 #[tokio::test]
 async fn invalid_and_oversized_requests_are_not_sent() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (_server, client, mut connection) = ScriptedServer::with_client().await;
     assert!(client.get_data("relative").await.is_err());
     assert!(client.set_data("/a", vec![0; 2 << 20], Version::Any).await.is_err());
     let call = client.get_data("/a");
@@ -329,8 +304,7 @@ async fn invalid_and_oversized_requests_are_not_sent() {
 
 #[tokio::test]
 async fn extensions_are_one_per_session() {
-    let server = ScriptedServer::start().await;
-    let (client, _connection) = server.connect().await;
+    let (_server, client, _connection) = ScriptedServer::with_client().await;
     let first = client.extension(|| String::from("first"));
     let second = client.chroot("/x").unwrap().extension(|| String::from("second"));
     assert_eq!((first.as_str(), second.as_str()), ("first", "first"));
@@ -341,8 +315,7 @@ async fn extensions_are_one_per_session() {
 fn runtime_shutdown_fails_pending_calls() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let (client, _connection, call) = runtime.block_on(async {
-        let server = ScriptedServer::start().await;
-        let (client, mut connection) = server.connect().await;
+        let (_server, client, mut connection) = ScriptedServer::with_client().await;
         let call = client.delete("/a", Version::Any);
         connection.expect(OpCode::Delete).await;
         (client, connection, call)
@@ -358,8 +331,7 @@ fn runtime_shutdown_fails_pending_calls() {
 /// znodes under `/apple`.
 #[tokio::test]
 async fn get_ephemerals_omits_paths_outside_the_chroot() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (_server, client, mut connection) = ScriptedServer::with_client().await;
     let app = client.chroot("/app").unwrap();
     for (prefix, sent, expected) in [("/", "/app", vec!["/a", "/"]), ("/a", "/app/a", vec!["/a"])] {
         let call = app.get_ephemerals(prefix);
@@ -380,15 +352,12 @@ async fn restored_watches_respect_the_request_size_limit() {
     const LIMIT: usize = 1024;
     const HEADER_BYTES: usize = 8;
     let server = ScriptedServer::start().await;
-    let (client, (mut connection, _)) =
-        tokio::join!(server.builder().max_request_bytes(LIMIT).connect(), server.accept_session());
-    let client = client.unwrap();
+    let (client, mut connection) = server.connect_with(server.builder().max_request_bytes(LIMIT)).await;
     let paths: Vec<_> = (0..30).map(|n| format!("/{n:0>95}")).collect();
     let mut calls = Vec::new();
     for path in &paths {
         calls.push(client.get_data_and_watch(path));
-        let request = connection.expect(OpCode::GetData).await;
-        connection.answer(&request, 5, &data("x")).await;
+        connection.expect_and_answer(OpCode::GetData, 5, &data("x")).await;
     }
     let _last = calls.pop().unwrap().await.unwrap();
     drop(connection);
@@ -406,9 +375,8 @@ async fn restored_watches_respect_the_request_size_limit() {
 #[tokio::test]
 async fn watch_that_cannot_be_restored_is_refused() {
     let server = ScriptedServer::start().await;
-    let (client, (mut connection, _)) =
-        tokio::join!(server.builder().max_request_bytes(1024).connect(), server.accept_session());
-    let (client, path) = (client.unwrap(), format!("/{}", "x".repeat(1000)));
+    let (client, mut connection) = server.connect_with(server.builder().max_request_bytes(1024)).await;
+    let path = format!("/{}", "x".repeat(1000));
     let watched = client.exists_and_watch(&path);
     let _unwatched = client.get_data(&path);
     connection.expect(OpCode::GetData).await;

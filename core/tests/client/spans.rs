@@ -93,19 +93,15 @@ async fn request_span_lasts_from_call_to_reply() {
     let _default = set_subscriber(recorder.clone());
     let server = ScriptedServer::start().await;
     // The subscriber is local to this thread, so the session must run on it too.
-    let builder = server.builder().dedicated_thread(false);
-    let (client, (mut connection, _)) = tokio::join!(builder.connect(), server.accept_session());
-    let client = client.unwrap();
+    let (client, mut connection) = server.connect_with(server.builder().dedicated_thread(false)).await;
     let app = client.chroot("/app").unwrap();
     let read = app.get_data("/a");
     let write = app.set_data("/b", "x", Version::Any);
     let never_sent = app.get_data("/c");
     let lost = app.set_data("/d", "x", Version::Any);
     drop(never_sent);
-    let request = connection.expect(OpCode::GetData).await;
-    connection.answer(&request, 0x15, &data("x")).await;
-    let request = connection.expect(OpCode::SetData).await;
-    connection.reply(request.xid, 0x16, -103, &[]).await;
+    connection.expect_and_answer(OpCode::GetData, 0x15, &data("x")).await;
+    connection.expect_and_reply(OpCode::SetData, 0x16, -103).await;
     read.await.unwrap();
     write.await.unwrap_err();
     connection.expect(OpCode::SetData).await;

@@ -7,19 +7,19 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::BytesMut;
-use menagerie_core::client::{Client, Connect, Duplex, OpenStreamFuture};
+use menagerie_core::client::{Client, Connect, Duplex, OpenStreamFuture, SessionState};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::jute::{Decode, JuteReader};
 use menagerie_core::wire::proto::{RequestHeader, xid};
 use menagerie_core::wire::{CreateMode, HostPort};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::scripted::{ScriptedServerConnection, TIMEOUT_MS};
+use super::renewal::in_memory;
+use crate::scripted::TIMEOUT_MS;
 
 /// A connector whose streams buffer writes until they are flushed, as TLS may do. It refuses the first `fails`
 /// connection attempts.
@@ -65,10 +65,8 @@ impl AsyncWrite for BufferingStream {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let BufferingStream { stream, buffered } = &mut *self;
         while !buffered.is_empty() {
-            match Pin::new(&mut *stream).poll_write(cx, buffered) {
-                Poll::Ready(wrote) => drop(buffered.drain(..wrote?)),
-                Poll::Pending => return Poll::Pending,
-            }
+            let wrote = ready!(Pin::new(&mut *stream).poll_write(cx, buffered))?;
+            buffered.drain(..wrote);
         }
         Poll::Ready(Ok(()))
     }
@@ -101,30 +99,14 @@ async fn client_works_over_a_custom_connector() {
     assert_eq!(attempts.iter().filter(|host| *host == "one:1" || *host == "two:2").count(), 4);
 }
 
-/// A connector that returns one in-memory stream, and refuses all later connection attempts.
-#[derive(Debug)]
-struct SingleStreamConnector(Mutex<Option<DuplexStream>>);
-
-impl Connect for SingleStreamConnector {
-    fn connect(&self, _: HostPort) -> OpenStreamFuture {
-        let stream = self.0.lock().unwrap().take().map(|stream| Box::new(stream) as Box<dyn Duplex>);
-        Box::pin(std::future::ready(stream.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionRefused))))
-    }
-}
-
 /// Regression test: the client polled its timer only if there was nothing to read. During a long burst of watch events
 /// it sent no pings, so its session could expire.
 #[tokio::test(start_paused = true)]
 async fn ping_is_sent_while_the_stream_stays_readable() {
-    let (client_end, stream) = tokio::io::duplex(4096);
-    let connector = Arc::new(SingleStreamConnector(Mutex::new(Some(client_end))));
-    let builder = Client::builder().hosts("one:1").connector(connector).dedicated_thread(false);
-    let mut connection = ScriptedServerConnection { stream, input: BytesMut::new() };
-    let (client, ()) = tokio::join!(builder.connect(), async {
-        connection.frame().await.unwrap();
-        connection.grant(TIMEOUT_MS).await;
-    });
-    let _client = client.unwrap();
+    let (client, mut accept) = in_memory();
+    let mut connection = accept().await;
+    connection.grant(TIMEOUT_MS).await;
+    assert_eq!(client.states().wait_for(SessionState::is_connected).await, SessionState::Connected);
 
     // The client next runs when a ping is due. None of its reads blocks: it gets the event, then the end of the stream.
     connection.notify(3, "/a").await;

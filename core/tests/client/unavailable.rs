@@ -12,21 +12,20 @@ use bytes::BytesMut;
 use menagerie_core::client::{
     Client, ClientBuilder, ClientUnavailableReason, Connect, ConnectFailure, Duplex, OpenStreamFuture, SessionState,
 };
-use menagerie_core::wire::jute::{Decode, JuteReader};
-use menagerie_core::wire::proto::{ConnectRequest, RequestHeader, StatResponse, xid};
+use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
+use menagerie_core::wire::proto::{ConnectRequest, RequestHeader, StatResponse, WatchableReadRequest, xid};
 use menagerie_core::wire::{HostPort, OpCode, Zxid};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::log_capture::LogCapture;
-use crate::scripted::ScriptedServerConnection;
+use crate::scripted::{NO_NODE, ScriptedServer, ScriptedServerConnection};
 use crate::subscriber::set_subscriber;
 
 const TIMEOUT: Duration = Duration::from_secs(12);
 /// A margin after a timeout, so that everything due at the deadline has run.
 const MARGIN: Duration = Duration::from_millis(20);
-const NO_NODE: i32 = -101;
 
 /// The state of the fake service, as its clients observe it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +39,8 @@ struct FakeEnsembleState {
 }
 
 const HEALTHY: FakeEnsembleState = FakeEnsembleState { is_up: true, zxid: 0x57, session: 7, has_znodes: true };
+const DOWN: FakeEnsembleState = FakeEnsembleState { is_up: false, ..HEALTHY };
+const EMPTY: FakeEnsembleState = FakeEnsembleState { has_znodes: false, ..HEALTHY };
 
 /// A connector that simulates all servers of the service.
 #[derive(Debug)]
@@ -113,8 +114,7 @@ async fn answer(service: FakeEnsembleState, mut stream: DuplexStream) {
         if xid == xid::PING || op == OpCode::CloseSession.code() {
             connection.reply(xid, service.zxid, 0, &[]).await;
         } else if service.has_znodes {
-            let record = menagerie_core::wire::jute::Encode::to_bytes(&StatResponse::default());
-            connection.reply(xid, service.zxid, 0, &record).await;
+            connection.reply(xid, service.zxid, 0, &StatResponse::default().to_bytes()).await;
         } else {
             connection.reply(xid, service.zxid, NO_NODE, &[]).await;
         }
@@ -124,6 +124,13 @@ async fn answer(service: FakeEnsembleState, mut stream: DuplexStream) {
 /// Drains the captured log and returns the WARN lines.
 fn warnings(lines: &LogCapture) -> Vec<String> {
     lines.take().into_iter().filter(|line| line.starts_with("WARN")).collect()
+}
+
+/// Drains the captured log, and asserts that it has exactly one warning, which contains all of `parts`.
+#[track_caller]
+fn assert_one_warning(lines: &LogCapture, parts: &[&str]) {
+    let logged = warnings(lines);
+    assert!(logged.len() == 1 && parts.iter().all(|part| logged[0].contains(part)), "{logged:?}");
 }
 
 /// Returns a client that is bound to its first session and has seen the service's last zxid, its captured log, and the
@@ -142,19 +149,12 @@ async fn connected(servers: &Arc<FakeEnsembleConnector>) -> (Client, LogCapture,
 async fn outage_is_logged_periodically_until_the_client_reconnects() {
     let servers = FakeEnsembleConnector::start(HEALTHY);
     let (client, lines, _guard) = connected(&servers).await;
-    servers.set_state(FakeEnsembleState { is_up: false, ..HEALTHY });
+    servers.set_state(DOWN);
     let wait_label = client.label_wait("lock /jobs");
     let call = client.exists("/a");
     tokio::time::sleep(TIMEOUT).await;
-    let logged = warnings(&lines);
-    assert_eq!(logged.len(), 1, "{logged:?}");
-    let parts = [
-        "cannot connect to any server",
-        "one:1: connection refused; ",
-        "queued_requests=1",
-        "waiting_for=\"lock /jobs\"",
-    ];
-    assert!(parts.iter().all(|part| logged[0].contains(part)), "{logged:?}");
+    let (failure, label) = ("one:1: connection refused; ", "waiting_for=\"lock /jobs\"");
+    assert_one_warning(&lines, &["cannot connect to any server", failure, "queued_requests=1", label]);
     let Some(ClientUnavailableReason::NoServer { since: Some(since), hosts, .. }) = client.unavailable_reason() else {
         unreachable!()
     };
@@ -167,8 +167,7 @@ async fn outage_is_logged_periodically_until_the_client_reconnects() {
     assert_eq!(warnings(&lines).len(), 3);
     servers.set_state(HEALTHY);
     call.await.unwrap();
-    let logged = warnings(&lines);
-    assert!(logged.len() == 1 && logged[0].contains("reconnected to a server after an outage"), "{logged:?}");
+    assert_one_warning(&lines, &["reconnected to a server after an outage"]);
     assert_eq!(client.unavailable_reason(), None);
 }
 
@@ -181,10 +180,8 @@ async fn servers_behind_the_client_are_reported() {
         let (client, lines, _guard) = connected(&servers).await;
         servers.set_state(FakeEnsembleState { zxid, session: 8, ..HEALTHY });
         tokio::time::sleep(TIMEOUT).await;
-        let logged = warnings(&lines);
         let older = format!("one:1: the server is behind this client: its last zxid is 0x{zxid:x}");
-        assert!(logged.len() == 1 && logged[0].contains(&older), "{logged:?}");
-        assert!(logged[0].contains("last_seen_zxid=0x57"), "{logged:?}");
+        assert_one_warning(&lines, &[&older, "last_seen_zxid=0x57"]);
         assert!(client.unavailable_reason().unwrap().to_string().contains(&older));
         let other = servers.client("one:1").await;
         assert_eq!((other.session_id(), client.state()), (8, SessionState::Suspended));
@@ -192,10 +189,8 @@ async fn servers_behind_the_client_are_reported() {
         // Once the servers' zxid has passed the client's, they report the unknown session as expired.
         servers.set_state(FakeEnsembleState { zxid: 0x60, session: 8, ..HEALTHY });
         client.states().ended().await;
-        assert!(
-            matches!(client.unavailable_reason(), Some(ClientUnavailableReason::Expired { is_early: false, .. })),
-            "timeout had elapsed"
-        );
+        let reason = client.unavailable_reason().unwrap();
+        assert!(matches!(reason, ClientUnavailableReason::Expired { is_early: false, .. }), "timeout had elapsed");
         assert!(warnings(&lines).iter().any(|line| line.contains("the session has expired")));
     }
 }
@@ -208,11 +203,7 @@ async fn early_session_expiry_is_reported_as_possible_data_loss() {
     let (client, lines, _guard) = connected(&servers).await;
     servers.set_state(FakeEnsembleState { zxid: 0x1_0000_0000, session: 8, ..HEALTHY });
     assert_eq!(client.states().ended().await, SessionState::Expired);
-    let logged = warnings(&lines);
-    assert!(
-        logged.len() == 1 && logged[0].contains("before its timeout") && logged[0].contains("lost their data"),
-        "{logged:?}"
-    );
+    assert_one_warning(&lines, &["before its timeout", "lost their data"]);
     let reason = client.unavailable_reason().unwrap();
     assert!(matches!(reason, ClientUnavailableReason::Expired { is_early: true, .. }), "{reason:?}");
 }
@@ -223,7 +214,7 @@ async fn early_session_expiry_is_reported_as_possible_data_loss() {
 async fn missing_chroot_is_reported() {
     let lines = LogCapture::default();
     let _guard = set_subscriber(lines.clone());
-    let servers = FakeEnsembleConnector::start(FakeEnsembleState { has_znodes: false, ..HEALTHY });
+    let servers = FakeEnsembleConnector::start(EMPTY);
     let client = servers.client("one:1,two:2/app").await;
     let error = client.get_data("/a").await.unwrap_err();
     assert!(error.is_no_node());
@@ -232,11 +223,7 @@ async fn missing_chroot_is_reported() {
     let outside = client.whole_tree().get_data("/other").await.unwrap_err();
     assert_eq!(outside.to_string(), "GetData /other: NONODE", "not caused by the chroot");
     tokio::time::sleep(TIMEOUT + MARGIN).await;
-    let logged = warnings(&lines);
-    assert!(
-        logged.len() == 1 && logged[0].contains("chroot=\"/app\" the chroot of the connect string does"),
-        "{logged:?}"
-    );
+    assert_one_warning(&lines, &["chroot=\"/app\" the chroot of the connect string does"]);
 
     servers.set_state(HEALTHY);
     client.states().wait_for(SessionState::is_connected).await;
@@ -251,7 +238,7 @@ async fn recreated_chroot_is_not_reported_as_missing() {
     let client = servers.client("one:1/app").await;
     tokio::time::sleep(MARGIN).await;
 
-    servers.set_state(FakeEnsembleState { has_znodes: false, ..HEALTHY });
+    servers.set_state(EMPTY);
     tokio::time::sleep(MARGIN).await;
     assert!(client.exists("/").await.unwrap().is_none());
 
@@ -264,7 +251,7 @@ async fn recreated_chroot_is_not_reported_as_missing() {
 /// Regression test: a program started without a server got no error for 15 s, its session timeout.
 #[tokio::test(start_paused = true)]
 async fn a_refused_connection_is_reported_at_once() {
-    let servers = FakeEnsembleConnector::start(FakeEnsembleState { is_up: false, ..HEALTHY });
+    let servers = FakeEnsembleConnector::start(DOWN);
     // A duplicate host must not delay the error.
     let builder = servers.builder("one:1,two:2,two:2");
     let began = Instant::now();
@@ -285,7 +272,7 @@ async fn a_refused_connection_is_reported_at_once() {
 async fn established_client_keeps_retrying_refused_connections() {
     let servers = FakeEnsembleConnector::start(HEALTHY);
     let client = servers.client("one:1").await;
-    servers.set_state(FakeEnsembleState { is_up: false, ..HEALTHY });
+    servers.set_state(DOWN);
     let session = client.session().unwrap();
     let resuming = servers.builder("one:1").resume(session).connect();
     let (read, resumed, ()) = tokio::join!(client.exists("/"), resuming, async {
@@ -297,7 +284,7 @@ async fn established_client_keeps_retrying_refused_connections() {
 
 #[tokio::test(start_paused = true)]
 async fn connect_timeout_and_close_errors_include_the_cause() {
-    let servers = FakeEnsembleConnector::start(FakeEnsembleState { is_up: false, ..HEALTHY });
+    let servers = FakeEnsembleConnector::start(DOWN);
     let builder = servers.builder("one:1").wait_for_servers();
     let error = builder.connect().await.unwrap_err();
     let text = "no session within the connect timeout: no server available: one:1: connection refused";
@@ -306,7 +293,7 @@ async fn connect_timeout_and_close_errors_include_the_cause() {
 
     servers.set_state(HEALTHY);
     let (client, _lines, _guard) = connected(&servers).await;
-    servers.set_state(FakeEnsembleState { is_up: false, ..HEALTHY });
+    servers.set_state(DOWN);
     let error = client.close().await.unwrap_err().to_string();
     assert!(error.contains("connection refused"), "{error}");
 }
@@ -314,7 +301,7 @@ async fn connect_timeout_and_close_errors_include_the_cause() {
 /// Regression test: with a session timeout of `Duration::MAX`, two seconds without a server ended the client.
 #[tokio::test(start_paused = true)]
 async fn longest_session_timeout_survives_an_outage() {
-    let servers = FakeEnsembleConnector::start(FakeEnsembleState { is_up: false, ..HEALTHY });
+    let servers = FakeEnsembleConnector::start(DOWN);
     let client = servers.builder("one:1").session_timeout(Duration::MAX).connect_lazily().unwrap();
     tokio::time::sleep(Duration::from_secs(5)).await;
     servers.set_state(HEALTHY);
@@ -403,7 +390,7 @@ async fn host_removed_during_a_handshake_is_not_used() {
 /// Regression test: the task that warns of a missing chroot kept the client, and so its session, open.
 #[tokio::test(start_paused = true)]
 async fn dropping_a_client_with_a_missing_chroot_closes_it() {
-    let servers = FakeEnsembleConnector::start(FakeEnsembleState { has_znodes: false, ..HEALTHY });
+    let servers = FakeEnsembleConnector::start(EMPTY);
     let client = servers.client("one:1/app").await;
     tokio::time::sleep(MARGIN).await;
     let weak = client.downgrade();
@@ -416,15 +403,11 @@ async fn dropping_a_client_with_a_missing_chroot_closes_it() {
 /// watch on the same path.
 #[tokio::test]
 async fn missing_chroot_is_checked_without_a_watch() {
-    use menagerie_core::wire::jute::Decode;
-
-    let server = crate::scripted::ScriptedServer::start().await;
-    let hosts = format!("{}/app", server.listener.local_addr().unwrap());
-    let (client, (mut connection, _)) = tokio::join!(server.builder().hosts(hosts).connect(), server.accept_session());
-    let _client = client.unwrap();
+    let server = ScriptedServer::start().await;
+    let hosts = format!("{}/app", server.address());
+    let (_client, mut connection) = server.connect_with(server.builder().hosts(hosts)).await;
     for _ in 0..2 {
-        let request = connection.expect(OpCode::Exists).await;
-        assert!(!menagerie_core::wire::proto::WatchableReadRequest::from_bytes(&request.record).unwrap().watch);
-        connection.reply(request.xid, 1, -101, &[]).await;
+        let request = connection.expect_and_reply(OpCode::Exists, 1, NO_NODE).await;
+        assert!(!WatchableReadRequest::from_bytes(&request.record).unwrap().watch);
     }
 }

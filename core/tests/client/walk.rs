@@ -11,7 +11,7 @@ use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{GetChildren2Response, MultiResponse, MultiResult, WatchableReadRequest};
 use menagerie_core::wire::{OpCode, Stat};
 
-use crate::scripted::{ScriptedServer, ScriptedServerConnection, TEST_TIMEOUT, data};
+use crate::scripted::{NO_NODE, ScriptedServer, ScriptedServerConnection, TEST_TIMEOUT, data};
 
 /// The child names of each znode, by path. A path that is not a key does not exist.
 type FakeTree = BTreeMap<String, Vec<String>>;
@@ -29,7 +29,7 @@ async fn answer_one(connection: &mut ScriptedServerConnection, tree: &FakeTree) 
             let stat = Stat { num_children: children.len() as i32, ..Stat::default() };
             connection.answer(&request, 1, &GetChildren2Response { children: children.clone(), stat }).await;
         }
-        None => connection.reply(request.xid, 1, -101, &[]).await,
+        None => connection.reply(request.xid, 1, NO_NODE, &[]).await,
     }
     path
 }
@@ -57,8 +57,7 @@ async fn lines_of(mut walk: TreeWalk) -> Vec<String> {
 
 #[tokio::test]
 async fn walk_is_preorder_with_sorted_siblings() {
-    let server = ScriptedServer::start().await;
-    let (client, connection) = server.connect().await;
+    let (_server, client, connection) = ScriptedServer::with_client().await;
     let tree =
         tree(&[("/", &["b", "a"]), ("/a", &["y", "x"]), ("/a/x", &[]), ("/a/y", &[]), ("/b", &["z"]), ("/b/z", &[])]);
     serve(connection, tree);
@@ -70,8 +69,7 @@ async fn walk_is_preorder_with_sorted_siblings() {
 
 #[tokio::test]
 async fn deleted_znode_is_skipped_but_a_missing_root_is_an_error() {
-    let server = ScriptedServer::start().await;
-    let (client, connection) = server.connect().await;
+    let (_server, client, connection) = ScriptedServer::with_client().await;
     serve(connection, tree(&[("/", &["a", "gone"]), ("/a", &["gone"])]));
     assert_eq!(lines_of(client.walk("/")).await, ["0 / 2", "1 /a 1"]);
     assert_eq!(lines_of(client.walk("/none")).await, ["GetChildren2 /none: NONODE"]);
@@ -80,8 +78,7 @@ async fn deleted_znode_is_skipped_but_a_missing_root_is_an_error() {
 
 #[tokio::test]
 async fn requests_in_flight_are_bounded() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let names: Vec<String> = (0..1000).map(|n| format!("{n:04}")).collect();
     let mut tree: FakeTree = names.iter().map(|name| (format!("/{name}"), Vec::new())).collect();
     tree.insert("/".into(), names);
@@ -111,24 +108,14 @@ fn is_pending(walk: &mut TreeWalk) -> bool {
 
 #[tokio::test]
 async fn walk_yields_errors_and_continues() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let tree = tree(&[("/", &["a", "b"]), ("/a", &["x"]), ("/a/x", &[]), ("/b", &[])]);
     let mut walk = client.walk("/");
     let (root, _) = tokio::join!(walk.next(), answer_one(&mut connection, &tree));
     assert_eq!(root.unwrap().unwrap().path, "/");
     // Deny listing `/a`, then drop the connection before answering for `/b`.
-    let refused = async {
-        tokio::select! {
-            item = walk.next() => item.unwrap().unwrap_err(),
-            () = async {
-                let request = connection.expect(OpCode::GetChildren2).await;
-                connection.reply(request.xid, 1, -102, &[]).await;
-                std::future::pending::<()>().await;
-            } => unreachable!(),
-        }
-    };
-    assert_eq!(refused.await.to_string(), "GetChildren2 /a: NOAUTH");
+    let (refused, _) = tokio::join!(walk.next(), connection.expect_and_reply(OpCode::GetChildren2, 1, -102));
+    assert_eq!(refused.unwrap().unwrap_err().to_string(), "GetChildren2 /a: NOAUTH");
     drop(connection);
     assert!(walk.next().await.unwrap().unwrap_err().is_connection_loss());
     serve(server.accept_session().await.0, tree);
@@ -137,8 +124,7 @@ async fn walk_yields_errors_and_continues() {
 
 #[tokio::test]
 async fn walk_honors_max_depth_and_marks_the_last_sibling() {
-    let server = ScriptedServer::start().await;
-    let (client, connection) = server.connect().await;
+    let (_server, client, connection) = ScriptedServer::with_client().await;
     serve(connection, tree(&[("/", &["b", "a"]), ("/a", &["deep"]), ("/a/deep", &[]), ("/b", &[])]));
     let mut walk = client.walk("/").max_depth(1);
     let mut seen = Vec::new();
@@ -154,8 +140,7 @@ async fn walk_honors_max_depth_and_marks_the_last_sibling() {
 /// deleting it.
 #[tokio::test]
 async fn recursive_delete_finds_a_znode_that_the_server_has_not_applied_yet() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (_server, client, mut connection) = ScriptedServer::with_client().await;
     let (mut is_caught_up, mut is_deleted) = (false, false);
     let follower = async {
         loop {
@@ -173,7 +158,7 @@ async fn recursive_delete_finds_a_znode_that_the_server_has_not_applied_yet() {
                     is_deleted = true;
                     connection.answer(&request, 3, &MultiResponse { results: vec![MultiResult::Deleted] }).await;
                 }
-                _ => connection.reply(request.xid, 1, -101, &[]).await,
+                _ => connection.reply(request.xid, 1, NO_NODE, &[]).await,
             }
         }
     };
@@ -188,13 +173,10 @@ async fn recursive_delete_finds_a_znode_that_the_server_has_not_applied_yet() {
 /// server ran ZooKeeper, the unknown opcode made it close the connection, which also failed the other queued calls.
 #[tokio::test]
 async fn call_during_an_outage_asks_the_next_server_for_extensions() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let menagerie = async {
-        let probe = connection.expect(OpCode::GetData).await;
-        connection.answer(&probe, 1, &data("")).await;
-        let delete = connection.expect(OpCode::RemoveRecursive).await;
-        connection.reply(delete.xid, 2, 0, &[]).await;
+        connection.expect_and_answer(OpCode::GetData, 1, &data("")).await;
+        connection.expect_and_reply(OpCode::RemoveRecursive, 2, 0).await;
     };
     let (deleted, ()) = tokio::join!(client.delete_recursive("/a"), menagerie);
     deleted.unwrap();
@@ -211,8 +193,7 @@ async fn call_during_an_outage_asks_the_next_server_for_extensions() {
 /// Regression test: each prefetched listing reported the same lost connection, and was then sent again by itself.
 #[tokio::test]
 async fn walk_reports_a_lost_connection_once() {
-    let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    let (server, client, mut connection) = ScriptedServer::with_client().await;
     let tree = tree(&[("/", &["a", "b", "c"]), ("/a", &[]), ("/b", &[]), ("/c", &[])]);
     let lines = tokio::spawn(lines_of(client.walk("/")));
     answer_one(&mut connection, &tree).await;

@@ -3,21 +3,17 @@
 use std::time::Duration;
 
 use menagerie_core::client::Version;
-use menagerie_core::embedded::port;
 use menagerie_core::server::ZabRole;
 use menagerie_core::wire::CreateMode;
 
 use super::browser::HeadlessBrowser;
-use super::fixture::{ConsoleTestServer, create_with_parents};
+use super::fixture::{ConsoleTestServer, create_with_parents, ensemble_settings, member_ports};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "starts Chromium; `just verify` runs it"]
 async fn activity_page_ranks_the_traffic_of_other_members_and_offers_actions() {
     let Some(browser) = &mut HeadlessBrowser::start() else { return };
-    let free = || port::free().unwrap();
-    let members =
-        [1, 2, 3].map(|id| format!("server.{id}=127.0.0.1:{}:{};127.0.0.1:{}\n", free(), free(), free())).concat();
-    let settings = format!("{members}tickTime=2000\ninitLimit=60\nsyncLimit=60\nconsole.writable=true");
+    let settings = ensemble_settings(member_ports());
     // With equal histories, the member with the higher id becomes leader.
     let (first, second) =
         (ConsoleTestServer::start_member(1, &settings).await, ConsoleTestServer::start_member(2, &settings).await);
@@ -96,7 +92,7 @@ fn check_sorting(browser: &mut HeadlessBrowser) {
 #[tokio::test(flavor = "multi_thread")]
 async fn member_without_tracking_is_not_shown_as_healthy() {
     let console = ConsoleTestServer::start("tracking.enabled=false").await;
-    let page = console.send("GET", "", "Host: localhost\r\n", "");
+    let page = console.page("");
     assert!(page.starts_with("200") && !page.contains("Healthy"), "{page}");
     // On a busy test machine the console may report a problem, and then shows neither of these sentences.
     assert_eq!(page.contains("Could not check everything on server."), page.contains("No problems found"), "{page}");

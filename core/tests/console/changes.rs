@@ -17,8 +17,7 @@ pub(super) fn log_in(browser: &mut HeadlessBrowser, user: &str) {
 #[ignore = "starts Chromium; `just verify` runs it"]
 async fn only_authorized_users_can_write() {
     let Some(browser) = &mut HeadlessBrowser::start() else { return };
-    let console = ConsoleTestServer::start("console.writable=true").await;
-    let client = console.client().await;
+    let (console, client) = ConsoleTestServer::with_client("console.writable=true").await;
     create_with_parents(&client, "/limits", "rate=10", owned_by_ann(Some(Perms::READ))).await;
     browser.open(&console.url("tree?path=/limits"));
     browser.click("Log in");

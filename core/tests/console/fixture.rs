@@ -5,9 +5,8 @@ use std::net::{SocketAddr, TcpStream};
 
 use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::embedded::port;
-use menagerie_core::server::Server;
-use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::sasl::SaslConfig;
+use menagerie_core::server::{Server, ServerConfig};
 use menagerie_core::wire::{Acl, CreateMode, Perms, digest_id};
 
 use super::TEST_TIMEOUT;
@@ -27,6 +26,13 @@ impl ConsoleTestServer {
     pub(super) async fn start(settings: &str) -> Self {
         Self::start_member(1, &format!("clientPortAddress=127.0.0.1\nclientPort={}\n{settings}", port::free().unwrap()))
             .await
+    }
+
+    /// Like [`Self::start`], but also connects a client that is logged in as `ann`.
+    pub(super) async fn with_client(settings: &str) -> (Self, Client) {
+        let console = Self::start(settings).await;
+        let client = console.client().await;
+        (console, client)
     }
 
     pub(super) async fn start_member(id: usize, settings: &str) -> Self {
@@ -51,9 +57,24 @@ impl ConsoleTestServer {
         format!("http://{}/console/{page}", self.http)
     }
 
+    /// Fetches `page` without a login.
+    pub(super) fn page(&self, page: &str) -> String {
+        self.get(page, "Host: localhost\r\n")
+    }
+
+    /// Sends a GET request. See [`Self::send`].
+    pub(super) fn get(&self, page: &str, headers: &str) -> String {
+        self.send("GET", page, headers, "")
+    }
+
+    /// Sends a POST request with `form` as its body. See [`Self::send`].
+    pub(super) fn post(&self, page: &str, headers: &str, form: &str) -> String {
+        self.send("POST", page, headers, form)
+    }
+
     /// Sends an HTTP request and returns the response, starting at the status code. Each line in `headers` must end
     /// with CRLF.
-    pub(super) fn send(&self, method: &str, page: &str, headers: &str, body: &str) -> String {
+    fn send(&self, method: &str, page: &str, headers: &str, body: &str) -> String {
         let mut stream = TcpStream::connect(self.http).unwrap();
         stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         let length = body.len();
@@ -65,6 +86,20 @@ impl ConsoleTestServer {
         stream.read_to_string(&mut response).unwrap();
         response.split_off("HTTP/1.1 ".len())
     }
+}
+
+/// Returns free quorum, election and client ports for each of three members.
+pub(super) fn member_ports() -> [[u16; 3]; 3] {
+    [(); 3].map(|()| [(); 3].map(|()| port::free().unwrap()))
+}
+
+/// Returns the settings of an ensemble on `ports` that has a writable console.
+pub(super) fn ensemble_settings(ports: [[u16; 3]; 3]) -> String {
+    let members = [1, 2, 3].map(|id: usize| {
+        let [quorum, election, client] = ports[id - 1];
+        format!("server.{id}=127.0.0.1:{quorum}:{election};127.0.0.1:{client}\n")
+    });
+    members.concat() + "tickTime=2000\ninitLimit=60\nsyncLimit=60\nconsole.writable=true\n"
 }
 
 /// Creates a znode and any missing parents, and returns its path.

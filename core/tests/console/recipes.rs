@@ -10,22 +10,20 @@ const STATUS: &str = r#"{"schedule":"@daily","time_zone":"UTC","next":"2020-01-0
 
 #[tokio::test(flavor = "multi_thread")]
 async fn schedule_and_kazoo_semaphore_are_each_listed_as_one_recipe() {
-    let console = ConsoleTestServer::start("").await;
-    let client = console.client().await;
+    let (console, client) = ConsoleTestServer::with_client("").await;
     create_with_parents(&client, "/report", STATUS, CreateMode::Persistent).await;
     create_with_parents(&client, &format!("/pool/{:032x}", 1), "holder", CreateMode::Ephemeral).await;
     for prefix in [format!("/report/runners/{CONTENDER_PREFIX}-latch-"), format!("/pool-__lock__/{:032x}__lock__", 2)] {
         create_with_parents(&client, &prefix, "host-7", CreateMode::EphemeralSequential).await;
     }
-    let get = |page: &str| console.send("GET", page, "Host: localhost\r\n", "");
-    let list = get("recipes");
+    let list = console.page("recipes");
     for text in ["schedule · 1", "semaphore · 1", "1 leading", "1 overdue", "3 missed", "1 holding", "1 waiting"] {
         assert!(list.contains(text), "{text}: {list}");
     }
     for text in ["election · ", "group · ", "lock · "] {
         assert!(!list.contains(text), "{text}: {list}");
     }
-    let page = get("recipe?path=/report");
+    let page = console.page("recipe?path=/report");
     assert!(page.contains("@daily in UTC") && page.contains("3 ticks: the starting deadline passed"), "{page}");
     console.server.stop().await;
 }
@@ -34,11 +32,11 @@ async fn schedule_and_kazoo_semaphore_are_each_listed_as_one_recipe() {
 /// history, the JSON was cut off, and the schedule was shown as not in use.
 #[tokio::test(flavor = "multi_thread")]
 async fn schedule_with_a_long_history_is_shown() {
-    let console = ConsoleTestServer::start("").await;
+    let (console, client) = ConsoleTestServer::with_client("").await;
     let (head, record) = STATUS.trim_end_matches("]}").split_once('[').unwrap();
     let status = format!("{head}[{}]}}", vec![record; 200].join(","));
-    create_with_parents(&console.client().await, "/report", status, CreateMode::Persistent).await;
-    let page = console.send("GET", "recipe?path=/report", "Host: localhost\r\n", "");
+    create_with_parents(&client, "/report", status, CreateMode::Persistent).await;
+    let page = console.page("recipe?path=/report");
     assert!(page.contains("600 missed"), "{page}");
     console.server.stop().await;
 }
@@ -46,8 +44,7 @@ async fn schedule_with_a_long_history_is_shown() {
 /// Regression test: waiting items were sorted by name, so items with IDs were numbered in the order of their IDs.
 #[tokio::test(flavor = "multi_thread")]
 async fn queue_items_are_listed_in_delivery_order() {
-    let console = ConsoleTestServer::start("").await;
-    let client = console.client().await;
+    let (console, client) = ConsoleTestServer::with_client("").await;
     let native = "items/item-100000000-000000000000";
     for (queue, first, second) in [
         ("/ids", "queue-|b|0000000000".to_owned(), "queue-|a|0000000001".to_owned()),
@@ -57,7 +54,7 @@ async fn queue_items_are_listed_in_delivery_order() {
         for name in [&first, &second] {
             create_with_parents(&client, &format!("{queue}/{name}"), "", CreateMode::Persistent).await;
         }
-        let page = console.send("GET", &format!("recipe?path={queue}"), "Host: localhost\r\n", "");
+        let page = console.page(&format!("recipe?path={queue}"));
         assert!(page.find(&first).unwrap() < page.find(&second).unwrap(), "{page}");
     }
     console.server.stop().await;
@@ -67,14 +64,13 @@ async fn queue_items_are_listed_in_delivery_order() {
 /// fence, and a downgraded or reclaimed lock keeps the token of an earlier znode.
 #[tokio::test(flavor = "multi_thread")]
 async fn fencing_token_is_shown_only_for_exclusive_holders() {
-    let console = ConsoleTestServer::start("").await;
-    let client = console.client().await;
+    let (console, client) = ConsoleTestServer::with_client("").await;
     create_with_parents(&client, "/sem/locks", "", CreateMode::Persistent).await;
     let page = async |recipe: &str, name: &str, data: &str| {
         let prefix = format!("{recipe}/{}", name.replace('*', CONTENDER_PREFIX));
         let holder = create_with_parents(&client, &prefix, data, CreateMode::PersistentSequential).await;
         let czxid = client.exists(&holder).await.unwrap().unwrap().czxid.0;
-        (console.send("GET", &format!("recipe?path={recipe}"), "Host: localhost\r\n", ""), czxid)
+        (console.page(&format!("recipe?path={recipe}")), czxid)
     };
     for (recipe, name) in [("/sem", "leases/*-lease-"), ("/read", "*-__READ__")] {
         let (page, _) = page(recipe, name, "").await;
@@ -95,14 +91,12 @@ async fn fencing_token_is_shown_only_for_exclusive_holders() {
 /// Regression test: one unreadable entry made the page of the whole recipe fail.
 #[tokio::test(flavor = "multi_thread")]
 async fn unreadable_entry_is_omitted_with_a_warning() {
-    let console = ConsoleTestServer::start("").await;
-    let client = console.client().await;
+    let (console, client) = ConsoleTestServer::with_client("").await;
     let contender = |number: u8| format!("/lock/{CONTENDER_PREFIX}-lock-{number:010}");
-    let get = |page: &str| console.send("GET", page, "Host: localhost\r\n", "");
     create_with_parents(&client, &contender(0), "host-of-ann", owned_by_ann(None)).await;
-    assert!(get("recipe?path=/lock").starts_with("403"));
+    assert!(console.page("recipe?path=/lock").starts_with("403"));
     create_with_parents(&client, &contender(1), "host-7", CreateMode::Ephemeral).await;
-    for page in ["recipe?path=/lock", "recipes"].map(get) {
+    for page in ["recipe?path=/lock", "recipes"].map(|page| console.page(page)) {
         assert!(page.contains("1 waiting") && page.contains("partly unreadable"), "{page}");
         assert!(!page.contains("host-of-ann") && !page.contains("1 holding"), "{page}");
     }
@@ -111,15 +105,14 @@ async fn unreadable_entry_is_omitted_with_a_warning() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn permanent_service_and_large_barrier_are_listed() {
-    let console = ConsoleTestServer::start("").await;
-    let client = console.client().await;
+    let (console, client) = ConsoleTestServer::with_client("").await;
     let instance = r#"{"name":"db","id":"a","address":"h"}"#;
     create_with_parents(&client, "/services/db/a", instance, CreateMode::Persistent).await;
     for member in 0..20 {
         create_with_parents(&client, &format!("/barrier/{member:032x}"), "", CreateMode::Ephemeral).await;
     }
     create_with_parents(&client, "/barrier/ready", "", CreateMode::Persistent).await;
-    let list = console.send("GET", "recipes", "Host: localhost\r\n", "");
+    let list = console.page("recipes");
     assert_eq!(["service registry · 1", "double barrier · 1"].map(|filter| list.contains(filter)), [true, true]);
     console.server.stop().await;
 }
@@ -127,12 +120,11 @@ async fn permanent_service_and_large_barrier_are_listed() {
 /// Regression test: a held semaphore was no longer recognised once the server had deleted its empty `locks` container.
 #[tokio::test(flavor = "multi_thread")]
 async fn semaphore_without_its_locks_container_is_shown() {
-    let console = ConsoleTestServer::start("").await;
-    let client = console.client().await;
+    let (console, client) = ConsoleTestServer::with_client("").await;
     let lease = format!("/sem/leases/{CONTENDER_PREFIX}-lease-");
     create_with_parents(&client, &lease, "host-7", CreateMode::EphemeralSequential).await;
     create_with_parents(&client, "/dhcp/leases/host-8", "", CreateMode::Persistent).await;
-    let list = console.send("GET", "recipes", "Host: localhost\r\n", "");
+    let list = console.page("recipes");
     assert!(list.contains("semaphore · 1") && list.contains("1 holding"), "{list}");
     console.server.stop().await;
 }

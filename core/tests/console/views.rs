@@ -4,13 +4,14 @@
 use std::io::Read;
 
 use menagerie_core::client::Client;
-use menagerie_core::embedded::port;
 use menagerie_core::wire::AddWatchMode;
 use menagerie_core::wire::CreateMode::{Ephemeral, EphemeralSequential, Persistent, PersistentSequential};
 
 use super::browser::HeadlessBrowser;
 use super::changes::log_in;
-use super::fixture::{CONTENDER_PREFIX, ConsoleTestServer, create_with_parents, owned_by_ann};
+use super::fixture::{
+    CONTENDER_PREFIX, ConsoleTestServer, create_with_parents, ensemble_settings, member_ports, owned_by_ann,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "starts Chromium; `just verify` runs it"]
@@ -173,12 +174,7 @@ async fn check_recipes_view(browser: &mut HeadlessBrowser, holder: &Client) {
 #[ignore = "starts Chromium; `just verify` runs it"]
 async fn follower_console_shows_the_ensemble_and_remote_clients_and_can_write() {
     let Some(browser) = &mut HeadlessBrowser::start() else { return };
-    let free = || port::free().unwrap();
-    let members =
-        [1, 2, 3].map(|id| format!("server.{id}=127.0.0.1:{}:{};127.0.0.1:{}\n", free(), free(), free())).concat();
-    let settings = format!(
-        "{members}tickTime=2000\ninitLimit=60\nsyncLimit=60\n4lw.commands.whitelist=cons\nconsole.writable=true"
-    );
+    let settings = ensemble_settings(member_ports()) + "4lw.commands.whitelist=cons";
     // With equal histories, the member with the higher id becomes leader.
     let (first, second) =
         (ConsoleTestServer::start_member(1, &settings).await, ConsoleTestServer::start_member(2, &settings).await);

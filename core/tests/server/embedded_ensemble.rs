@@ -19,6 +19,23 @@ async fn client(hosts: String) -> Client {
     client.connect().await.unwrap()
 }
 
+/// Connects a client to one of the members `ids`.
+async fn client_of(ensemble: &Ensemble, ids: &[i64]) -> Client {
+    client(ids.iter().map(|id| ensemble.address(*id).unwrap().to_string()).collect::<Vec<_>>().join(",")).await
+}
+
+/// Connects a client to the member `id`, and waits until that member has caught up with the leader.
+async fn synced_client_of(ensemble: &Ensemble, id: i64) -> Client {
+    let client = client_of(ensemble, &[id]).await;
+    client.sync("/").await.unwrap();
+    client
+}
+
+/// Returns the ids of all members except `leader`.
+fn others(ensemble: &Ensemble, leader: i64) -> Vec<i64> {
+    ensemble.ids().into_iter().filter(|id| *id != leader).collect()
+}
+
 /// Creates `path`, retrying until the znode is known to exist.
 async fn write(client: &Client, path: &str) {
     let written = async {
@@ -75,8 +92,7 @@ async fn ensemble_survives_a_leader_kill_and_the_old_leader_rejoins() {
     write(&client, "/without").await;
     ensemble.restart(leader).await.unwrap();
     ensemble.ready().await;
-    let back = self::client(ensemble.address(leader).unwrap().to_string()).await;
-    back.sync("/").await.unwrap();
+    let back = synced_client_of(&ensemble, leader).await;
     assert!(back.exists("/before").await.unwrap().is_some() && back.exists("/without").await.unwrap().is_some());
     ensemble.stop().await;
 }
@@ -85,20 +101,17 @@ async fn ensemble_survives_a_leader_kill_and_the_old_leader_rejoins() {
 async fn partitioned_leader_acknowledges_nothing_and_rejoins_after_healing() {
     let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).start().await.unwrap();
     let leader = ensemble.leader().await;
-    let others: Vec<i64> = ensemble.ids().into_iter().filter(|id| *id != leader).collect();
     // Read the epoch before connecting. On a slow machine, another member may become leader during the connect. The
     // partition then causes no election, so an epoch read afterwards would never be exceeded.
     let old_epoch = epoch(&ensemble, leader);
-    let isolated = client(ensemble.address(leader).unwrap().to_string()).await;
+    let isolated = client_of(&ensemble, &[leader]).await;
     ensemble.partition(&[leader]);
     assert_write_is_not_acknowledged(&isolated, "/alone").await;
-    let hosts: Vec<String> = others.iter().map(|id| ensemble.address(*id).unwrap().to_string()).collect();
-    let majority = client(hosts.join(",")).await;
+    let majority = client_of(&ensemble, &others(&ensemble, leader)).await;
     write(&majority, "/many").await;
     ensemble.heal();
     wait_for_later_epoch(&ensemble, leader, old_epoch).await;
-    let back = client(ensemble.address(leader).unwrap().to_string()).await;
-    back.sync("/").await.unwrap();
+    let back = synced_client_of(&ensemble, leader).await;
     assert!(back.exists("/many").await.unwrap().is_some());
     ensemble.stop().await;
 }
@@ -121,7 +134,7 @@ async fn paused_leader_is_replaced_and_rejoins_after_resuming() {
 async fn an_observer_serves_and_does_not_vote() {
     let mut ensemble = Ensemble::builder(3).observers(1).start().await.unwrap();
     assert!(matches!(ensemble.role(4), Some(ZabRole::Observing { .. })));
-    let client = client(ensemble.address(4).unwrap().to_string()).await;
+    let client = client_of(&ensemble, &[4]).await;
     write(&client, "/through-an-observer").await;
     let leader = ensemble.leader().await;
     let follower = ensemble.ids().into_iter().find(|id| *id != leader && *id != 4).unwrap();
@@ -163,8 +176,8 @@ async fn session_of_a_silent_client_on_a_follower_expires() {
     let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).limits(150);
     let ensemble = ensemble.max_session_timeout(TEST_TIMEOUT).start().await.unwrap();
     let leader = ensemble.leader().await;
-    let watcher = client(ensemble.address(leader).unwrap().to_string()).await;
-    let follower = ensemble.ids().into_iter().find(|id| *id != leader).unwrap();
+    let watcher = client_of(&ensemble, &[leader]).await;
+    let follower = others(&ensemble, leader)[0];
     let host = ensemble.address(follower).unwrap().to_string();
     let silent = Client::builder().hosts(host).session_timeout(Duration::from_secs(10)).connect_timeout(TEST_TIMEOUT);
     let silent = silent.connect().await.unwrap();
@@ -183,8 +196,8 @@ async fn session_of_a_silent_client_on_a_follower_expires() {
 async fn snap_sync_under_load_yields_an_identical_tree() {
     let mut ensemble = Ensemble::builder(3).force_snapshots(true).start().await.unwrap();
     let leader = ensemble.leader().await;
-    let client = client(ensemble.address(leader).unwrap().to_string()).await;
-    let behind = ensemble.ids().into_iter().find(|id| *id != leader).unwrap();
+    let client = client_of(&ensemble, &[leader]).await;
+    let behind = others(&ensemble, leader)[0];
     ensemble.kill(behind).await;
     // Write more transactions than the leader keeps in memory for a DIFF sync.
     let calls: Vec<_> =
@@ -207,8 +220,7 @@ async fn snap_sync_under_load_yields_an_identical_tree() {
     for _ in 0..3 {
         ensemble.restart(behind).await.unwrap();
         ensemble.ready().await;
-        let follower = self::client(ensemble.address(behind).unwrap().to_string()).await;
-        follower.sync("/").await.unwrap();
+        let follower = synced_client_of(&ensemble, behind).await;
         assert_eq!(follower.get_children("/").await.unwrap().len(), 3_001);
         assert_eq!(mntr_value(ensemble.address(behind).unwrap(), "zk_digest_mismatches_count").await, 0);
         follower.close().await.unwrap();
@@ -224,16 +236,14 @@ async fn snap_sync_under_load_yields_an_identical_tree() {
 async fn follower_is_synced_from_the_disk_log_when_smaller_than_a_snapshot() {
     let mut ensemble = Ensemble::start(3).await.unwrap();
     let leader = ensemble.leader().await;
-    let client = client(ensemble.address(leader).unwrap().to_string()).await;
+    let client = client_of(&ensemble, &[leader]).await;
     for n in 0..40 {
         client.create(&format!("/large{n:02}"), vec![b'x'; 50_000], CreateMode::Persistent).await.unwrap();
     }
-    let behind = ensemble.ids().into_iter().find(|id| *id != leader).unwrap();
+    let behind = others(&ensemble, leader)[0];
     // Let this follower catch up before killing it, because the writes above can commit without it. If it missed ten of
     // them, the leader would later sync it with a snapshot instead of the log.
-    let follower = self::client(ensemble.address(behind).unwrap().to_string()).await;
-    follower.sync("/").await.unwrap();
-    follower.close().await.unwrap();
+    synced_client_of(&ensemble, behind).await.close().await.unwrap();
     ensemble.kill(behind).await;
     // Write more than the 500 transactions that the leader keeps in memory, but far fewer bytes than the tree holds.
     let calls: Vec<_> = (0..3_000).map(|n| client.set_data("/large00", format!("{n}"), Version::Any)).collect();
@@ -249,8 +259,7 @@ async fn follower_is_synced_from_the_disk_log_when_smaller_than_a_snapshot() {
     assert_eq!(mntr_value(ensemble.address(leader).unwrap(), "zk_snap_count").await, snapshots);
     // If the follower's tree differs from the leader's, the next transaction causes a digest mismatch.
     client.set_data("/large01", "after", Version::Any).await.unwrap();
-    let follower = self::client(ensemble.address(behind).unwrap().to_string()).await;
-    follower.sync("/").await.unwrap();
+    let follower = synced_client_of(&ensemble, behind).await;
     let (data, stat) = follower.get_data("/large00").await.unwrap();
     assert_eq!((&data[..], stat.version), (&b"2999"[..], 3_000));
     assert_eq!(mntr_value(ensemble.address(behind).unwrap(), "zk_digest_mismatches_count").await, 0);
@@ -275,13 +284,11 @@ async fn parallel_ensembles_elect_new_leaders_after_a_partition() {
         ensembles.spawn(async {
             let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).limits(10).start().await.unwrap();
             let leader = ensemble.leader().await;
-            let isolated = client(ensemble.address(leader).unwrap().to_string()).await;
+            let isolated = client_of(&ensemble, &[leader]).await;
             ensemble.partition(&[leader]);
             // This uncommitted proposal gives the isolated leader the highest zxid.
             assert_write_is_not_acknowledged(&isolated, "/lonely").await;
-            let left = ensemble.ids().into_iter().filter(|id| *id != leader);
-            let hosts: Vec<String> = left.map(|id| ensemble.address(id).unwrap().to_string()).collect();
-            write(&client(hosts.join(",")).await, "/without").await;
+            write(&client_of(&ensemble, &others(&ensemble, leader)).await, "/without").await;
         });
     }
     ensembles.join_all().await;

@@ -36,6 +36,12 @@ async fn start(config: ServerConfig) -> (Server, Client) {
     (server, client)
 }
 
+/// Closes the client's session, and then stops the server.
+async fn close_and_stop(client: &Client, server: Server) {
+    client.close().await.unwrap();
+    server.stop().await;
+}
+
 /// Regression test: a server without a TLS client port ignored `authProvider.x509`. As the leader, it refused the
 /// `x509` ACLs and identities that other members forwarded, although the ZooKeeper server that it replaced did not.
 #[tokio::test]
@@ -50,8 +56,7 @@ async fn x509_provider_enables_the_scheme_without_a_tls_port() {
     let options = CreateOptions::from(CreateMode::Persistent).acl(vec![Acl::new(Perms::ALL, "x509", "CN=alice")]);
     client.create("/alice", "", options).await.unwrap();
     assert!(client.get_data("/alice").await.is_err());
-    client.close().await.unwrap();
-    server.stop().await;
+    close_and_stop(&client, server).await;
 }
 
 /// Regression test: a snapshot contained an ephemeral znode of an unknown session. The server deleted it only in
@@ -73,19 +78,9 @@ async fn orphaned_ephemeral_cleanup_replaces_a_snapshot_in_another_format() {
 async fn check_orphan_cleanup(compression: Option<SnapshotCompression>) {
     let directory = tempfile::tempdir().unwrap();
     let mut tree = DataTree::new();
-    let header = TxnHeader {
-        client_id: 0x0100_0000_0000_0001,
-        zxid: Zxid(5),
-        kind: OpCode::Create.code(),
-        ..TxnHeader::default()
-    };
-    let orphan = CreateTxn {
-        path: "/master".into(),
-        acl: Acl::open(),
-        ephemeral: true,
-        parent_cversion: 1,
-        ..CreateTxn::default()
-    };
+    let (client_id, path) = (0x0100_0000_0000_0001, "/master".to_owned());
+    let header = TxnHeader { client_id, zxid: Zxid(5), kind: OpCode::Create.code(), ..TxnHeader::default() };
+    let orphan = CreateTxn { path, data: None, acl: Acl::open(), ephemeral: true, parent_cversion: 1 };
     tree.apply(&header, &Txn::Create(false, orphan), &mut Vec::new());
     let version = directory.path().join("version-2");
     std::fs::create_dir_all(&version).unwrap();
@@ -96,12 +91,10 @@ async fn check_orphan_cleanup(compression: Option<SnapshotCompression>) {
     let (server, client) = start(config(directory.path())).await;
     assert_eq!(client.exists("/master").await.unwrap(), None);
     client.create("/master", "mine", CreateMode::Persistent).await.unwrap();
-    client.close().await.unwrap();
-    server.stop().await;
+    close_and_stop(&client, server).await;
     let (server, client) = start(config(directory.path())).await;
     assert_eq!(client.get_data("/master").await.unwrap().0, "mine");
-    client.close().await.unwrap();
-    server.stop().await;
+    close_and_stop(&client, server).await;
 }
 
 /// Regression test: the count of transactions since the last snapshot was reset on every start. A server that always
@@ -120,8 +113,7 @@ async fn a_server_restarted_often_still_writes_snapshots() {
             }
             client.set_data(&path, "x", Version::Any).await.unwrap();
         }
-        client.close().await.unwrap();
-        server.stop().await;
+        close_and_stop(&client, server).await;
     }
     let snapshots = snapshot_files(&RealDisk, &directory.path().join("version-2")).unwrap();
     assert!(snapshots.len() > 1, "{snapshots:?}");
@@ -137,8 +129,7 @@ async fn log_from_before_a_restart_counts_toward_the_size_limit() {
     for number in 0..4 {
         let (server, client) = start(config.clone()).await;
         client.create(&format!("/n{number}"), vec![b'x'; 40_000], CreateMode::Persistent).await.unwrap();
-        client.close().await.unwrap();
-        server.stop().await;
+        close_and_stop(&client, server).await;
     }
     let snapshots = snapshot_files(&RealDisk, &directory.path().join("version-2")).unwrap();
     assert!(snapshots.len() > 1, "{snapshots:?}");
@@ -170,8 +161,7 @@ async fn standalone_session_ids_use_server_id_one() {
     assert_eq!(client.session_id() >> 56, 1);
     let created = client.create("/e", "", CreateMode::Ephemeral).await.unwrap();
     assert_eq!(created.stat.ephemeral_owner, client.session_id());
-    client.close().await.unwrap();
-    server.stop().await;
+    close_and_stop(&client, server).await;
 }
 
 /// Two servers writing to the same log would corrupt it. A port conflict does not prevent this, because they may use
@@ -192,12 +182,10 @@ async fn second_server_on_the_same_directory_fails_to_start() {
     assert!(error.contains("in use by another server") && error.contains("dataLogDir"), "{error}");
 
     client.set_data("/mine", "2", Version::Any).await.unwrap();
-    client.close().await.unwrap();
-    server.stop().await;
+    close_and_stop(&client, server).await;
     let (server, client) = start(config(directory.path())).await;
     assert_eq!(client.get_data("/mine").await.unwrap().0.as_ref(), b"2");
-    client.close().await.unwrap();
-    server.stop().await;
+    close_and_stop(&client, server).await;
 }
 
 /// Regression test: only `version-2` was locked, and the lock moved with it. A second server could then start in the
@@ -230,8 +218,7 @@ async fn data_log_dir_may_be_a_link_to_data_dir() {
         let (server, client) = start(ServerConfig { data_log_dir: link.clone(), ..config(&data) }).await;
         client.create(path, "1", CreateMode::Persistent).await.unwrap();
         assert!(client.exists("/first").await.unwrap().is_some());
-        client.close().await.unwrap();
-        server.stop().await;
+        close_and_stop(&client, server).await;
     }
 }
 
@@ -301,18 +288,7 @@ async fn idle_server_repairs_an_uncompressed_snapshot_after_compression_is_turne
 #[tokio::test]
 async fn damaged_snapshot_beyond_the_end_of_the_log_is_moved_aside() {
     let directory = tempfile::tempdir().unwrap();
-    let scrubbing = ServerConfig { scrub_interval: Some(Duration::from_millis(20)), ..config(directory.path()) };
-    let server = Server::start(scrubbing).await.unwrap();
-    let (garbage, version) = (directory.path().join("garbage"), directory.path().join("version-2"));
-    std::fs::write(&garbage, "not a snapshot").unwrap();
-    std::fs::rename(&garbage, version.join("snapshot.ffff")).unwrap();
-    let deadline = Instant::now() + Duration::from_mins(1);
-    while version.join("snapshot.ffff").exists() {
-        assert!(Instant::now() < deadline, "the damaged snapshot was not moved aside");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    server.stop().await;
-    assert!(version.join("damaged.0/snapshot.ffff").exists());
+    check_damaged_snapshot_is_moved_aside(config(directory.path()), "snapshot.ffff").await;
     Server::start(config(directory.path())).await.unwrap().stop().await;
 }
 
@@ -327,24 +303,29 @@ async fn check_repair_after_compression_change(
     let [old_name, new_name] = [before, after].map(|gzip| if gzip.is_some() { "snapshot.0.gz" } else { "snapshot.0" });
     Server::start(config_with(before)).await.unwrap().stop().await;
     let version = directory.path().join("version-2");
-    let damaged = version.join(old_name);
-    assert!(damaged.exists());
+    assert!(version.join(old_name).exists());
 
-    let scrubbing = ServerConfig { scrub_interval: Some(Duration::from_millis(20)), ..config_with(after) };
+    check_damaged_snapshot_is_moved_aside(config_with(after), old_name).await;
+    assert!(version.join(new_name).exists());
+    Server::start(config_with(after)).await.unwrap().stop().await;
+}
+
+/// Runs a server that scrubs often, fills the snapshot file `name` with garbage, and checks that the server moves that
+/// file aside.
+async fn check_damaged_snapshot_is_moved_aside(config: ServerConfig, name: &str) {
+    let (garbage, version) = (config.data_dir.join("garbage"), config.data_dir.join("version-2"));
+    let scrubbing = ServerConfig { scrub_interval: Some(Duration::from_millis(20)), ..config };
     let server = Server::start(scrubbing).await.unwrap();
     // Replace the file atomically, so that the repair cannot start in the middle of the write.
-    let garbage = directory.path().join("garbage");
     std::fs::write(&garbage, "not a snapshot").unwrap();
-    std::fs::rename(&garbage, &damaged).unwrap();
+    std::fs::rename(&garbage, version.join(name)).unwrap();
     let deadline = Instant::now() + Duration::from_mins(1);
-    while damaged.exists() {
+    while version.join(name).exists() {
         assert!(Instant::now() < deadline, "the damaged snapshot was not moved aside");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     server.stop().await;
-    assert_eq!(std::fs::read(version.join("damaged.0").join(old_name)).unwrap(), b"not a snapshot");
-    assert!(version.join(new_name).exists());
-    Server::start(config_with(after)).await.unwrap().stop().await;
+    assert_eq!(std::fs::read(version.join("damaged.0").join(name)).unwrap(), b"not a snapshot");
 }
 
 /// Regression test: the repair did not recreate a deleted `version-2`. The server exited at its next write, and then
@@ -472,10 +453,7 @@ async fn restart_keeps_retrying_the_reconfigured_client_address() {
 async fn restart_keeps_the_election_port_of_an_unlisted_server() {
     let [own, second, third] = hosts(253);
     let members = format!("server.2={second}:21888:22888\nserver.3={third}:21888:22888");
-    let is_open = async {
-        assert!(TcpStream::connect(format!("{own}:22888")).await.is_ok(), "the election port is closed");
-    };
-    restart_after_reconfig(253, &members, async {}, is_open).await;
+    restart_after_reconfig(253, &members, async {}, assert_election_port_is_open(&own)).await;
 }
 
 /// Regression test: a server with `standaloneEnabled=true` adopted an ensemble configuration whose only voter was
@@ -483,15 +461,18 @@ async fn restart_keeps_the_election_port_of_an_unlisted_server() {
 #[tokio::test]
 async fn member_does_not_restart_as_a_standalone_server() {
     let [own, peer, _] = hosts(252);
-    let is_member = async {
-        assert!(TcpStream::connect(format!("{own}:22888")).await.is_ok(), "the election port is closed");
-    };
-    restart_after_reconfig(252, &format!("server.2={peer}:21888:22888"), async {}, is_member).await;
+    restart_after_reconfig(252, &format!("server.2={peer}:21888:22888"), async {}, assert_election_port_is_open(&own))
+        .await;
 }
 
 /// Returns three loopback addresses for servers 1 to 3. Each test needs its own `network`.
 fn hosts(network: u8) -> [String; 3] {
     [1, 2, 3].map(|id| format!("127.{}.{network}.{id}", 1 + std::process::id() % 250))
+}
+
+/// Asserts that the server at `host` accepts connections on its election port.
+async fn assert_election_port_is_open(host: &str) {
+    assert!(TcpStream::connect(format!("{host}:22888")).await.is_ok(), "the election port is closed");
 }
 
 async fn wait_until_open(address: &str) {

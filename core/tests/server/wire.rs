@@ -64,9 +64,28 @@ impl RawConnection {
         (ReplyHeader::decode(&mut reader).unwrap(), reader.rest())
     }
 
+    /// Sends `request` and asserts that the next reply reports success.
+    async fn assert_succeeds(&mut self, request: Bytes) {
+        self.send(&[request]).await;
+        assert_eq!(self.reply().await.0.err, 0);
+    }
+
+    /// Returns a connect request that resumes this connection's session.
+    fn resume_request(&self) -> ConnectRequest {
+        let ConnectResponse { session_id, password, .. } = self.session.clone();
+        ConnectRequest { timeout_ms: SESSION_TIMEOUT_MS, session_id, password, ..ConnectRequest::default() }
+    }
+
     async fn send(&mut self, requests: &[Bytes]) {
         self.stream.write_all(&requests.concat()).await.unwrap();
     }
+}
+
+/// Starts a server and opens a session on it.
+async fn start() -> (Server, RawConnection) {
+    let server = Server::start().await.unwrap();
+    let connection = RawConnection::open(&server).await;
+    (server, connection)
 }
 
 fn request(xid: i32, op: OpCode, body: &impl Encode) -> Bytes {
@@ -108,10 +127,8 @@ async fn old_clients_get_a_response_without_the_read_only_byte() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn abandoned_connection_does_not_take_over_the_session() {
-    let server = Server::start().await.unwrap();
-    let mut connection = RawConnection::open(&server).await;
-    let ConnectResponse { session_id, password, .. } = connection.session.clone();
-    let resume = ConnectRequest { timeout_ms: SESSION_TIMEOUT_MS, session_id, password, ..ConnectRequest::default() };
+    let (server, mut connection) = start().await;
+    let resume = connection.resume_request();
     for xid in 1..5 {
         // `TCP_CORK` holds the request back until the close, so that the request and the FIN arrive in one segment.
         let mut abandoned = std::net::TcpStream::connect(server.address()).unwrap();
@@ -146,8 +163,7 @@ pub(super) async fn mntr_value(server: SocketAddr, name: &str) -> u64 {
 /// appeared to exceed a limit of -2 or 999 bytes although no quota was exceeded.
 #[tokio::test]
 async fn namespace_has_no_limit_if_one_of_its_quotas_has_none() {
-    let server = Server::start().await.unwrap();
-    let mut connection = RawConnection::open(&server).await;
+    let (server, mut connection) = start().await;
     let znodes = [
         ("app", ""),
         ("app/a", ""),
@@ -160,8 +176,7 @@ async fn namespace_has_no_limit_if_one_of_its_quotas_has_none() {
     for (xid, (name, data)) in (1..).zip(znodes) {
         let (path, data) = (format!("/zookeeper/quota/{name}"), Some(Bytes::from_static(data.as_bytes())));
         let body = CreateRequest { path, data, acl: Acl::open(), flags: 0 };
-        connection.send(&[request(xid, OpCode::Create, &body)]).await;
-        assert_eq!(connection.reply().await.0.err, 0);
+        connection.assert_succeeds(request(xid, OpCode::Create, &body)).await;
     }
     let text = four_letter_answer(server.address(), "mntr").await;
     assert!(text.contains("zk_app_quota_count_limit_per_namespace\t15\n"), "{text}");
@@ -185,8 +200,7 @@ async fn srvr_has_a_build_date_in_zookeepers_format() {
 /// fixed, each write waited for the preceding read, which cost one fsync per write.
 #[tokio::test]
 async fn a_pipelined_read_sees_the_write_before_it() {
-    let server = Server::start().await.unwrap();
-    let mut connection = RawConnection::open(&server).await;
+    let (server, mut connection) = start().await;
     let syncs_before = mntr_value(server.address(), "zk_cnt_fsynctime").await;
     let mut requests = vec![create(1, "/a", 0)];
     for round in 0..50 {
@@ -212,8 +226,7 @@ async fn a_pipelined_read_sees_the_write_before_it() {
 async fn watch_event_precedes_any_reply_that_reflects_the_change() {
     let server = Server::start().await.unwrap();
     let (mut writer, mut watcher) = (RawConnection::open(&server).await, RawConnection::open(&server).await);
-    writer.send(&[create(1, "/a", 0)]).await;
-    writer.reply().await;
+    writer.assert_succeeds(create(1, "/a", 0)).await;
     for round in 0..100 {
         // Set the watch, then race a write against more reads.
         watcher.send(&[get(1, "/a", true)]).await;
@@ -243,8 +256,7 @@ async fn watch_event_precedes_any_reply_that_reflects_the_change() {
 /// An opcode that clients may not send gets `UNIMPLEMENTED` in request order. The server then closes the connection.
 #[tokio::test]
 async fn an_unknown_request_does_not_overtake_the_replies_before_it() {
-    let server = Server::start().await.unwrap();
-    let mut connection = RawConnection::open(&server).await;
+    let (server, mut connection) = start().await;
     connection
         .send(&[create(1, "/a", 0), get(2, "/a", false), request(3, OpCode::CreateSession, &0), create(4, "/b", 0)])
         .await;
@@ -262,10 +274,8 @@ async fn an_unknown_request_does_not_overtake_the_replies_before_it() {
 /// Clients cannot send opcodes that are internal to the servers or valid only inside a multi.
 #[tokio::test]
 async fn internal_opcodes_are_rejected_and_change_nothing() {
-    let server = Server::start().await.unwrap();
-    let mut connection = RawConnection::open(&server).await;
-    connection.send(&[create(1, "/a", 0)]).await;
-    assert_eq!(connection.reply().await.0.err, 0);
+    let (server, mut connection) = start().await;
+    connection.assert_succeeds(create(1, "/a", 0)).await;
     let first = PathVersionRequest { path: "/a".into(), version: 0 };
     for op in [OpCode::Check, OpCode::DeleteContainer, OpCode::CreateSession, OpCode::Error] {
         let mut other = RawConnection::open(&server).await;
@@ -273,8 +283,7 @@ async fn internal_opcodes_are_rejected_and_change_nothing() {
         assert_eq!(other.reply().await.0.err, ErrorCode::Unimplemented.code(), "{op:?}");
         assert_eq!(other.next().await, None, "{op:?}");
     }
-    connection.send(&[get(2, "/a", false)]).await;
-    assert_eq!(connection.reply().await.0.err, 0);
+    connection.assert_succeeds(get(2, "/a", false)).await;
     server.stop().await;
 }
 
@@ -284,12 +293,10 @@ async fn watcher_gets_no_events_for_unreadable_znodes() {
     let server = Server::start().await.unwrap();
     let (mut bob, mut stranger) = (RawConnection::open(&server).await, RawConnection::open(&server).await);
     let auth = AuthPacket { kind: 0, scheme: "digest".into(), auth: Some("bob:secret".into()) };
-    bob.send(&[request(xid::AUTH, OpCode::Auth, &auth)]).await;
-    assert_eq!(bob.reply().await.0.err, 0);
+    bob.assert_succeeds(request(xid::AUTH, OpCode::Auth, &auth)).await;
     let watch = AddWatchRequest { path: "/".into(), mode: AddWatchMode::PersistentRecursive.code() };
     for connection in [&mut bob, &mut stranger] {
-        connection.send(&[request(1, OpCode::AddWatch, &watch)]).await;
-        assert_eq!(connection.reply().await.0.err, 0);
+        connection.assert_succeeds(request(1, OpCode::AddWatch, &watch)).await;
     }
     let secret = CreateRequest { path: "/secret".into(), data: None, acl: Acl::creator_all(), flags: 0 };
     let delete = request(4, OpCode::Delete, &PathVersionRequest { path: "/secret".into(), version: -1 });
@@ -312,8 +319,7 @@ async fn watcher_gets_no_events_for_unreadable_znodes() {
 /// Regression test: restoring a watch omitted the permission check.
 #[tokio::test]
 async fn restored_watch_fires_if_its_znode_is_unreadable() {
-    let server = Server::start().await.unwrap();
-    let mut connection = RawConnection::open(&server).await;
+    let (server, mut connection) = start().await;
     let acl = vec![Acl::ip(Perms::ALL, "192.0.2.1")];
     let closed = CreateRequest { path: "/closed".into(), data: None, acl, flags: 0 };
     connection.send(&[request(1, OpCode::Create, &closed), create(2, "/open", 0)]).await;
@@ -341,17 +347,12 @@ async fn acknowledged_writes_and_sessions_survive_a_restart() {
     for _ in 0..101 {
         assert_eq!(connection.reply().await.0.err, 0);
     }
-    let session = connection.session.clone();
+    let (session_id, resume) = (connection.session.session_id, connection.resume_request());
     server.stop().await;
     let server = Server::builder().data_dir(directory.path()).start().await.unwrap();
-    let resume = ConnectRequest {
-        timeout_ms: SESSION_TIMEOUT_MS,
-        session_id: session.session_id,
-        password: session.password,
-        ..ConnectRequest::default()
-    };
+
     let mut connection = RawConnection::connect(&server, resume).await;
-    assert_eq!(connection.session.session_id, session.session_id, "the session must survive the restart");
+    assert_eq!(connection.session.session_id, session_id, "the session must survive the restart");
     connection.send(&[get(1, "/n0000000099", false), get(2, "/mine", false), create(3, "/n", 2)]).await;
     for _ in 0..3 {
         assert_eq!(connection.reply().await.0.err, 0);
@@ -361,8 +362,7 @@ async fn acknowledged_writes_and_sessions_survive_a_restart() {
 
 #[tokio::test]
 async fn malformed_frame_closes_only_its_own_connection() {
-    let server = Server::start().await.unwrap();
-    let mut healthy = RawConnection::open(&server).await;
+    let (server, mut healthy) = start().await;
     for hostile in [&[0xff, 0xff, 0xff, 0xff][..], &[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 2, 1, 2]] {
         let mut connection = RawConnection::open(&server).await;
         connection.send(&[Bytes::copy_from_slice(hostile)]).await;
@@ -378,12 +378,10 @@ async fn malformed_frame_closes_only_its_own_connection() {
 /// time.
 #[tokio::test]
 async fn pipelined_large_reads_are_all_answered_in_order() {
-    let server = Server::start().await.unwrap();
-    let mut connection = RawConnection::open(&server).await;
+    let (server, mut connection) = start().await;
     let data = Some(Bytes::from(vec![7; 500_000]));
     let large = CreateRequest { path: "/large".into(), data, acl: Acl::open(), flags: 0 };
-    connection.send(&[request(1, OpCode::Create, &large)]).await;
-    connection.reply().await;
+    connection.assert_succeeds(request(1, OpCode::Create, &large)).await;
     let requests: Vec<Bytes> = (1..=60).map(|xid| get(xid, "/large", false)).collect();
     connection.send(&requests).await;
     for expected in 1..=60 {
@@ -416,13 +414,11 @@ async fn check_watchers_receive_a_burst(is_one_multi: bool) {
     for _ in 0..WRITERS {
         writers.push(RawConnection::open(&server).await);
     }
-    writers[0].send(&[create(1, &path, 0)]).await;
-    assert_eq!(writers[0].reply().await.0.err, 0);
+    writers[0].assert_succeeds(create(1, &path, 0)).await;
     let watch = AddWatchRequest { path: path.clone(), mode: AddWatchMode::Persistent.code() };
     for _ in 0..WATCHERS {
         let mut watcher = RawConnection::open(&server).await;
-        watcher.send(&[request(1, OpCode::AddWatch, &watch)]).await;
-        assert_eq!(watcher.reply().await.0.err, 0);
+        watcher.assert_succeeds(request(1, OpCode::AddWatch, &watch)).await;
         watchers.push(watcher);
     }
     if is_one_multi {

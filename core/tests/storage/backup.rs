@@ -6,17 +6,17 @@
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::Arc;
 
 use menagerie_core::state::tree::SnapshotCursor;
-use menagerie_core::storage::snapshot::{self, SnapshotCompression, SnapshotWriteOptions};
-use menagerie_core::storage::{
-    self, Backup, BackupError, BackupRestoreOptions, Disk, MemDisk, StorageRecoveryOptions, TxnLog, TxnLogOptions,
-};
+use menagerie_core::storage::snapshot::{SnapshotCompression, SnapshotWriteOptions};
+use menagerie_core::storage::{self, Backup, BackupError, BackupRestoreOptions, Disk, MemDisk, TxnLog};
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::{SessionPassword, Txn, TxnHeader};
 
-use super::support::{GeneratedClientOp, TxnGenerator, dump};
+use super::support::{GeneratedClientOp, LOG_OPTIONS, TxnGenerator, disk_with, dump, recover, shared};
+
+const SNAP: &str = "/data";
+const LOG: &str = "/logs";
 
 #[test]
 fn truncated_or_modified_backup_is_rejected() {
@@ -37,13 +37,12 @@ fn truncated_or_modified_backup_is_rejected() {
 
 #[test]
 fn fuzzy_snapshot_is_accepted_only_on_request() {
-    let ((disk, [dir, _]), mut history) = (disk(), TxnGenerator::new());
+    let (disk, mut history) = (disk_with(&[SNAP]), TxnGenerator::new());
     let cursor = SnapshotCursor::new(&history.tree);
     history.step(&step(1));
     let options =
         SnapshotWriteOptions { compression: Some(SnapshotCompression::Gzip), ..SnapshotWriteOptions::default() };
-    let file =
-        snapshot::write(&disk, dir, cursor, &history.sessions, &options, |visit| visit(&history.tree)).unwrap().path;
+    let file = history.finish_snapshot(&disk, SNAP, cursor, &options);
     assert!(matches!(read(&disk, &file), Err(BackupError::Fuzzy)));
     assert!(Backup::read(&disk, &file, 1 << 20, 0, true).is_ok());
 }
@@ -53,19 +52,15 @@ fn restored_zxid_depends_on_the_state_and_old_membership_is_cleared() {
     let zxids = [(4, false), (4, false), (4, true), (5, false)].map(|(steps, without_ephemerals)| {
         let mut backup = backup(steps);
         backup.tree.set_config(b"server.1=old:1:2", Zxid(1), 1);
-        backup
-            .start_new_history(BackupRestoreOptions { without_ephemerals, ..BackupRestoreOptions::default() })
-            .unwrap();
+        let options = BackupRestoreOptions { without_ephemerals, ..BackupRestoreOptions::default() };
+        backup.start_new_history(options).unwrap();
         assert_eq!(backup.tree.node("/zookeeper/config").unwrap().data(), Some(&b""[..]));
         backup.tree.last_zxid()
     });
     assert_eq!((zxids[0], BTreeSet::from(zxids).len()), (zxids[1], 3));
     for epochs_ahead in [0, u32::MAX] {
-        assert!(
-            backup(4)
-                .start_new_history(BackupRestoreOptions { epochs_ahead, ..BackupRestoreOptions::default() })
-                .is_err()
-        );
+        let options = BackupRestoreOptions { epochs_ahead, ..BackupRestoreOptions::default() };
+        assert!(backup(4).start_new_history(options).is_err());
     }
 }
 
@@ -92,14 +87,10 @@ fn a_crash_during_a_restore_leaves_the_old_state_or_the_new_one() {
     let crashes: [fn(u64) -> u64; 3] = [|_| 0, |of| of / 2, |of| of.saturating_sub(1)];
     let mut finished = 0;
     for (failing, crash) in (0..60).flat_map(|failing| crashes.map(|crash| (failing, crash))) {
-        let (mem, [snapshots, logs]) = disk();
-        let (disk, mut old): (Arc<dyn Disk>, TxnGenerator) = (Arc::new(mem.clone()), TxnGenerator::new());
+        let ((mem, [snapshots, logs]), mut old) = (disk(), TxnGenerator::new());
         backup(0).write(&mem, snapshots, false).unwrap();
-        let mut log =
-            TxnLog::open(Arc::clone(&disk), logs, TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() });
-        for entry in (0..6).map(|at| (old.entry(&step(at)), old.zxid)) {
-            log.append(entry.1, &entry.0).unwrap();
-        }
+        let mut log = TxnLog::open(shared(&mem), logs, LOG_OPTIONS);
+        (0..6).for_each(|at| old.log(&mut log, &step(at)));
         log.sync().unwrap();
         storage::read_epochs(&mem, snapshots, old.zxid).unwrap();
 
@@ -110,13 +101,11 @@ fn a_crash_during_a_restore_leaves_the_old_state_or_the_new_one() {
         mem.crash(crash);
 
         storage::finish_restore(&mem, snapshots, logs).unwrap();
-        let found = storage::recover(&disk, snapshots, logs, &StorageRecoveryOptions::default()).unwrap();
+        let found = recover(&mem, SNAP, LOG).unwrap();
         let expected = if is_decided || found.last_zxid != old.zxid { &new.tree } else { &old.tree };
         assert_eq!((found.last_zxid, dump(&found.tree)), (expected.last_zxid(), dump(expected)), "at {failing}");
-        assert_eq!(
-            storage::read_epochs(&mem, snapshots, found.last_zxid).unwrap().current,
-            Some(found.last_zxid.epoch())
-        );
+        let epochs = storage::read_epochs(&mem, snapshots, found.last_zxid).unwrap();
+        assert_eq!(epochs.current, Some(found.last_zxid.epoch()));
     }
     assert!((1..150).contains(&finished), "{finished}");
 }
@@ -158,11 +147,7 @@ fn each_restore_has_one_directory_of_its_own_even_after_a_crash() {
 }
 
 fn disk() -> (MemDisk, [&'static Path; 2]) {
-    let (disk, dirs) = (MemDisk::new(), ["/data", "/logs"].map(Path::new));
-    for dir in dirs {
-        disk.create_dir_all(dir).unwrap();
-    }
-    (disk, dirs)
+    (disk_with(&[SNAP, LOG]), [SNAP, LOG].map(Path::new))
 }
 
 fn step(at: u8) -> GeneratedClientOp {

@@ -3,18 +3,17 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;
-use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
-use menagerie_core::storage::{self, Backup, Disk, MemDisk, StorageRecoveryOptions, TxnLog, TxnLogOptions};
+use menagerie_core::storage::{Backup, MemDisk, TxnLog};
 use menagerie_core::wire::jute::{Encode, JuteBufMutExt};
 use menagerie_core::wire::persistence::{FORMAT_VERSION, FileHeader, SNAPSHOT_MAGIC};
 use menagerie_core::wire::txn::DIGEST_VERSION;
 use menagerie_core::wire::{Acl, Perms, Zxid};
 
-use super::support::{GeneratedClientOp, TxnGenerator, dump};
+use super::support::{GeneratedClientOp, LOG_OPTIONS, TxnGenerator, disk_with, dump, recover, shared};
 
 const DIR: &str = "/data";
 const FILE: &str = "/data/snapshot.1";
@@ -29,18 +28,16 @@ fn replay_restores_acls_that_a_zookeeper_snapshot_lacks() {
         assert_eq!(image.tree.node(path).unwrap().acl().to_vec(), [Acl::new(Perms::default(), "world", "nobody")]);
     }
 
-    let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(zookeeper_disk(&history.tree)), Path::new(DIR));
-    let recover = || storage::recover(&disk, dir, dir, &StorageRecoveryOptions::default()).unwrap();
-    let report = recover().report;
+    let disk = zookeeper_disk(&history.tree);
+    let report = recover(&disk, DIR, DIR).unwrap().report;
     assert!(report.has_warnings() && report.to_string().contains("the ACLs of 2 znodes are missing"), "{report}");
 
-    let options = TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() };
-    let mut log = TxnLog::open(Arc::clone(&disk), dir, options);
+    let mut log = TxnLog::open(shared(&disk), DIR, LOG_OPTIONS);
     for (zxid, entry) in (1..).zip(&entries) {
         log.append(Zxid(zxid), entry).unwrap();
     }
     log.sync().unwrap();
-    let recovered = recover();
+    let recovered = recover(&disk, DIR, DIR).unwrap();
     assert_eq!((dump(&recovered.tree), recovered.tree.digest()), (dump(&history.tree), history.tree.digest()));
     assert!(!recovered.report.has_warnings() && recovered.report.digests.matched > 0, "{}", recovered.report);
 }
@@ -55,9 +52,8 @@ fn backup_with_missing_acls_is_accepted_only_on_request() {
     // Dropping an ACL and setting it again gives it a key that the cursor's table lacks.
     history.step(&GeneratedClientOp::SetAcl { node: 1, acl: 0 });
     history.step(&GeneratedClientOp::SetAcl { node: 1, acl: 3 });
-    let (sessions, options) = (&history.sessions, SnapshotWriteOptions::default());
-    let own = snapshot::write(&disk, Path::new(DIR), cursor, sessions, &options, |visit| visit(&history.tree)).unwrap();
-    for file in [own.path.as_path(), Path::new(FILE)] {
+    let own = history.finish_snapshot(&disk, DIR, cursor, &SnapshotWriteOptions::default());
+    for file in [own.as_path(), Path::new(FILE)] {
         let error = Backup::read(&disk, file, 1 << 20, 0, false).unwrap_err().to_string();
         assert!(error.contains("lacks the ACLs"), "{error}");
         assert!(Backup::read(&disk, file, 1 << 20, 0, true).is_ok());
@@ -106,8 +102,7 @@ fn zookeeper_disk(tree: &DataTree) -> MemDisk {
     out.put_int(DIGEST_VERSION);
     out.put_long(tree.digest() as i64);
     seal(&mut out);
-    let disk = MemDisk::new();
-    disk.create_dir_all(Path::new(DIR)).unwrap();
+    let disk = disk_with(&[DIR]);
     disk.insert_file(Path::new(FILE), &out[..]);
     disk
 }

@@ -6,21 +6,17 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
 
 use menagerie_core::state::tree::{DataTree, NodeKind, SnapshotCursor, node_digest};
-use menagerie_core::storage::{
-    self, Disk, LogIterator, MemDisk, RecoveredData, StorageRecoveryOptions, TxnLog, TxnLogOptions, recover, snapshot,
-};
+use menagerie_core::storage::{self, Disk, LogIterator, MemDisk, TxnLog, TxnLogOptions, snapshot};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnRecord};
 use menagerie_core::wire::{Acl, StatPersisted, Zxid};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::support::{DumpedNode, GeneratedClientOp, TxnGenerator, dump};
+use super::support::{DumpedNode, GeneratedClientOp, LOG_OPTIONS, TxnGenerator, disk_with, dump, recover, shared};
 
 const DIR: &str = "/data";
-const OPTIONS: TxnLogOptions = TxnLogOptions { pre_alloc_bytes: 1024, force_sync: true, max_entry_bytes: 1 << 20 };
 
 fn data() -> impl Strategy<Value = Option<Vec<u8>>> {
     proptest::option::of(vec(any::<u8>(), 0..20))
@@ -158,14 +154,11 @@ fn check_against_model(tree: &DataTree, model: &TreeModel) {
     assert_eq!(sorted(&mut ephemerals), of_kind(|kind| matches!(kind, NodeKind::Ephemeral(_))));
 }
 
-fn disk() -> (MemDisk, Arc<dyn Disk>) {
-    let mem = MemDisk::new();
-    mem.create_dir_all(Path::new(DIR)).unwrap();
-    (mem.clone(), Arc::new(mem))
-}
-
-fn restore(disk: &Arc<dyn Disk>) -> RecoveredData {
-    recover(disk, Path::new(DIR), Path::new(DIR), &StorageRecoveryOptions::default()).unwrap()
+/// Returns a disk whose directory is empty, a log in that directory, and an empty history.
+fn empty_log() -> (MemDisk, TxnLog, TxnGenerator) {
+    let mem = disk_with(&[DIR]);
+    let log = TxnLog::open(shared(&mem), DIR, LOG_OPTIONS);
+    (mem, log, TxnGenerator::new())
 }
 
 proptest! {
@@ -207,30 +200,27 @@ proptest! {
     fn crash_recovery_yields_a_past_state_with_all_synced_writes(
         steps in vec((step(), 0u8..12), 1..60), choices in vec(any::<u64>(), 64), rounds in 1usize..3,
     ) {
-        let (mem, _) = disk();
+        let mem = disk_with(&[DIR]);
         let mut choices = choices.into_iter().cycle();
         let mut history = TxnGenerator::new();
         let mut states = vec![dump(&history.tree)];
-        let mut disk: Arc<dyn Disk> = Arc::new(mem.clone());
-        history.write_snapshot(disk.as_ref(), DIR);
+        history.write_snapshot(&mem, DIR);
         for _ in 0..rounds {
-            let mut log = TxnLog::open(disk.clone(), DIR, OPTIONS);
+            let mut log = TxnLog::open(shared(&mem), DIR, LOG_OPTIONS);
             let mut durable = history.zxid;
             for (step, action) in &steps {
-                let entry = history.entry(step);
-                log.append(history.zxid, &entry).unwrap();
+                history.log(&mut log, step);
                 states.push(dump(&history.tree));
                 match action {
                     0..4 => durable = log.sync().unwrap(),
                     4 => { log.roll().unwrap(); durable = log.durable(); }
-                    5 => { durable = log.sync().unwrap(); history.write_snapshot(disk.as_ref(), DIR); }
-                    6 => { storage::purge(disk.as_ref(), Path::new(DIR), Path::new(DIR), 1).unwrap(); }
+                    5 => { durable = log.sync().unwrap(); history.write_snapshot(&mem, DIR); }
+                    6 => { storage::purge(&mem, Path::new(DIR), Path::new(DIR), 1).unwrap(); }
                     _ => {}
                 }
             }
             mem.crash(|n| choices.next().unwrap() % (n + 1));
-            disk = Arc::new(mem.clone());
-            let recovered = restore(&disk);
+            let recovered = recover(&mem, DIR, DIR).unwrap();
             prop_assert!(recovered.last_zxid >= durable, "{} < {durable}", recovered.last_zxid);
             let last = recovered.last_zxid.0 as usize;
             prop_assert_eq!(dump(&recovered.tree), states[last].clone());
@@ -243,16 +233,13 @@ proptest! {
 
     #[test]
     fn readers_do_not_panic_on_arbitrary_bytes(bytes in vec(any::<u8>(), 0..400), at in any::<prop::sample::Index>(), flips in vec((any::<prop::sample::Index>(), any::<u8>()), 0..4)) {
-        let (mem, disk) = disk();
-        let mut history = TxnGenerator::new();
-        let mut log = TxnLog::open(disk.clone(), DIR, OPTIONS);
+        let (mem, mut log, mut history) = empty_log();
         for name in 0..5 {
             let step = GeneratedClientOp::Create { parent: 0, name, kind: 0, data: Some(vec![name]), acl: name };
-            let entry = history.entry(&step);
-            log.append(history.zxid, &entry).unwrap();
+            history.log(&mut log, &step);
         }
         log.sync().unwrap();
-        history.write_snapshot(disk.as_ref(), DIR);
+        history.write_snapshot(&mem, DIR);
         for name in ["log.1", "snapshot.5"] {
             let path = Path::new(DIR).join(name);
             let good = mem.contents(&path).unwrap();
@@ -264,7 +251,7 @@ proptest! {
             }
             for bad in [bytes.clone(), spliced, flipped] {
                 mem.insert_file(&path, &bad);
-                let _ = recover(&disk, Path::new(DIR), Path::new(DIR), &StorageRecoveryOptions::default());
+                let _ = recover(&mem, DIR, DIR);
                 let _ = snapshot::read_stream(&bad[..], Zxid(1), 1 << 20, 0);
             }
             mem.insert_file(&path, &good);
@@ -277,12 +264,9 @@ fn check_fuzzy_snapshot(
     during: Vec<(GeneratedClientOp, usize)>,
     after: &[GeneratedClientOp],
 ) {
-    let (_, disk) = disk();
-    let mut log = TxnLog::open(disk.clone(), DIR, OPTIONS);
-    let mut history = TxnGenerator::new();
+    let (mem, mut log, mut history) = empty_log();
     let mut record = |history: &mut TxnGenerator, step: &GeneratedClientOp| {
-        let entry = history.entry(step);
-        log.append(history.zxid, &entry).unwrap();
+        history.log(&mut log, step);
         log.sync().unwrap();
     };
     for step in before {
@@ -293,7 +277,7 @@ fn check_fuzzy_snapshot(
     let mut during = during.into_iter();
     // Use batches of two znodes, so that even a small tree changes many times during the snapshot.
     let options = snapshot::SnapshotWriteOptions { batch_nodes: 2, ..snapshot::SnapshotWriteOptions::default() };
-    snapshot::write(disk.as_ref(), Path::new(DIR), cursor, &sessions, &options, |visit| {
+    snapshot::write(&mem, Path::new(DIR), cursor, &sessions, &options, |visit| {
         if let Some((step, count)) = during.next() {
             (0..count).for_each(|_| record(&mut history, &step));
         }
@@ -306,7 +290,7 @@ fn check_fuzzy_snapshot(
     for step in after {
         record(&mut history, step);
     }
-    let recovered = restore(&disk);
+    let recovered = recover(&mem, DIR, DIR).unwrap();
     assert_eq!(dump(&recovered.tree), dump(&history.tree));
     assert_eq!(recovered.sessions, history.sessions);
     assert_eq!(recovered.tree.digest(), history.tree.digest());
@@ -326,7 +310,7 @@ fn a_snapshot_begun_before_the_first_transaction_is_fuzzy_too() {
 /// A crash then left a snapshot with partial effects of transactions that the log lacked.
 #[test]
 fn snapshot_ahead_of_the_log_waits_for_the_log_or_aborts() {
-    let (_, disk) = disk();
+    let mem = disk_with(&[DIR]);
     let mut history = TxnGenerator::new();
     for name in 0..3 {
         history.step(&GeneratedClientOp::Create { parent: 0, name, kind: 0, data: None, acl: 0 });
@@ -335,8 +319,8 @@ fn snapshot_ahead_of_the_log_waits_for_the_log_or_aborts() {
         let (cursor, options) = (SnapshotCursor::new(&history.tree), snapshot::SnapshotWriteOptions::default());
         let (mut calls, with_tree) = (Vec::new(), |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree));
         let (dir, sessions) = (Path::new(DIR), &history.sessions);
-        let written = snapshot::write_once_logged(disk.as_ref(), dir, cursor, sessions, &options, with_tree, |zxid| {
-            let names = disk.list(dir).unwrap();
+        let written = snapshot::write_once_logged(&mem, dir, cursor, sessions, &options, with_tree, |zxid| {
+            let names = mem.list(dir).unwrap();
             calls.push((zxid, names.iter().any(|name| name.starts_with("snapshot."))));
             is_logged
         });
@@ -345,25 +329,22 @@ fn snapshot_ahead_of_the_log_waits_for_the_log_or_aborts() {
     let (refused, calls) = write(false);
     assert!(matches!(refused, Err(storage::Error::TreeReplaced)), "{refused:?}");
     assert_eq!(calls, [(history.zxid, false)]);
-    assert!(disk.list(Path::new(DIR)).unwrap().is_empty(), "the aborted snapshot must leave no file");
+    assert!(mem.list(Path::new(DIR)).unwrap().is_empty(), "the aborted snapshot must leave no file");
     assert!(write(true).0.is_ok());
 }
 
 /// Cuts the last log file at every byte offset, with and without the preallocated zero padding.
 #[test]
 fn a_log_torn_at_any_byte_recovers_to_a_prefix() {
-    let (mem, disk) = disk();
-    let mut history = TxnGenerator::new();
-    history.write_snapshot(disk.as_ref(), DIR);
-    let mut log = TxnLog::open(disk.clone(), DIR, OPTIONS);
+    let (mem, mut log, mut history) = empty_log();
+    history.write_snapshot(&mem, DIR);
     let mut ends = vec![(16, dump(&history.tree))];
     for n in 0..6u8 {
         let step = match n {
             3 => GeneratedClientOp::Set { node: 1, data: None },
             _ => GeneratedClientOp::Create { parent: usize::from(n), name: n, kind: n, data: Some(vec![n; 9]), acl: n },
         };
-        let entry = history.entry(&step);
-        log.append(history.zxid, &entry).unwrap();
+        history.log(&mut log, &step);
         log.sync().unwrap();
         ends.push((log.file_bytes() as usize, dump(&history.tree)));
     }
@@ -375,7 +356,7 @@ fn a_log_torn_at_any_byte_recovers_to_a_prefix() {
             let mut torn = bytes[..cut].to_vec();
             torn.resize(length, 0);
             mem.insert_file(&path, &torn);
-            let recovered = restore(&disk);
+            let recovered = recover(&mem, DIR, DIR).unwrap();
             let (_, expected) = ends.iter().rfind(|(end, _)| *end <= cut).unwrap_or(&ends[0]);
             assert_eq!(&dump(&recovered.tree), expected, "cut at {cut} of {length}");
         }
@@ -384,13 +365,10 @@ fn a_log_torn_at_any_byte_recovers_to_a_prefix() {
 
 #[test]
 fn torn_record_in_an_earlier_log_file_is_corruption() {
-    let (mem, disk) = disk();
-    let mut history = TxnGenerator::new();
-    history.write_snapshot(disk.as_ref(), DIR);
-    let mut log = TxnLog::open(disk.clone(), DIR, OPTIONS);
+    let (mem, mut log, mut history) = empty_log();
+    history.write_snapshot(&mem, DIR);
     for n in 0..4u8 {
-        let entry = history.entry(&GeneratedClientOp::OpenSession { session: n });
-        log.append(history.zxid, &entry).unwrap();
+        history.log(&mut log, &GeneratedClientOp::OpenSession { session: n });
         if n % 2 == 1 {
             log.roll().unwrap();
         }
@@ -398,7 +376,7 @@ fn torn_record_in_an_earlier_log_file_is_corruption() {
     let path = Path::new(DIR).join("log.1");
     let bytes = mem.contents(&path).unwrap();
     mem.insert_file(&path, &bytes[..bytes.len() - 1]);
-    let error = recover(&disk, Path::new(DIR), Path::new(DIR), &StorageRecoveryOptions::default()).unwrap_err();
+    let error = recover(&mem, DIR, DIR).unwrap_err();
     assert!(error.is_corruption(), "{error}");
     assert_eq!(error.offset(), Some(16 + 61));
     assert!(error.to_string().contains("log.1"), "{error}");
@@ -406,16 +384,15 @@ fn torn_record_in_an_earlier_log_file_is_corruption() {
 
 #[test]
 fn iterator_seeks_into_a_log_of_100_000_entries() {
-    let (_, disk) = disk();
-    let options = TxnLogOptions { force_sync: false, ..OPTIONS };
-    let mut log = TxnLog::open(disk.clone(), DIR, options);
+    let mem = disk_with(&[DIR]);
+    let options = TxnLogOptions { force_sync: false, ..LOG_OPTIONS };
+    let mut log = TxnLog::open(shared(&mem), DIR, options);
     let mut history = TxnGenerator::new();
     for _ in 0..100_000 {
-        let entry = history.entry(&GeneratedClientOp::OpenSession { session: 1 });
-        log.append(history.zxid, &entry).unwrap();
+        history.log(&mut log, &GeneratedClientOp::OpenSession { session: 1 });
     }
     log.sync().unwrap();
-    let mut entries = LogIterator::from_zxid(&disk, Path::new(DIR), Zxid(99_999), 1 << 20).unwrap();
+    let mut entries = LogIterator::from_zxid(&shared(&mem), Path::new(DIR), Zxid(99_999), 1 << 20).unwrap();
     assert_eq!(entries.next_entry().unwrap().unwrap().zxid, Zxid(99_999));
     assert_eq!(entries.next_entry().unwrap().unwrap().zxid, Zxid(100_000));
     assert!(entries.next_entry().unwrap().is_none());

@@ -12,7 +12,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use menagerie_core::embedded::port;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
@@ -87,9 +87,7 @@ impl ZooKeeperProcess {
     fn four_letter_word(&self, word: &str) -> String {
         let mut stream = self.connect();
         stream.write_all(word.as_bytes()).unwrap();
-        let mut text = String::new();
-        stream.read_to_string(&mut text).unwrap();
-        text
+        io::read_to_string(stream).unwrap()
     }
 
     /// Opens a session as the super user.
@@ -132,10 +130,7 @@ impl RawSession {
     }
 
     fn call(&mut self, op: OpCode, xid: i32, body: &[u8]) -> (i32, Bytes) {
-        let mut request = BytesMut::new();
-        RequestHeader { xid, op: op as i32 }.encode(&mut request);
-        request.extend_from_slice(body);
-        self.send(&request).unwrap();
+        self.send(&[&RequestHeader { xid, op: op as i32 }.to_bytes(), body].concat()).unwrap();
         let reply = self.receive().unwrap();
         let mut reader = JuteReader::new(&reply);
         let header = ReplyHeader::decode(&mut reader).unwrap();
@@ -153,9 +148,7 @@ impl RawSession {
     }
 
     fn send(&mut self, body: &[u8]) -> io::Result<()> {
-        let mut frame = (body.len() as i32).to_be_bytes().to_vec();
-        frame.extend_from_slice(body);
-        self.0.write_all(&frame)
+        self.0.write_all(&[&(body.len() as i32).to_be_bytes(), body].concat())
     }
 
     fn receive(&mut self) -> io::Result<Bytes> {
@@ -174,10 +167,8 @@ fn write_history(disk: &Arc<dyn Disk>, dir: &Path) -> TxnGenerator {
         TxnLog::open(disk.clone(), dir, TxnLogOptions { pre_alloc_bytes: 1 << 16, ..TxnLogOptions::default() });
     let policy = SnapshotPolicy { max_txns: 100, ..SnapshotPolicy::default() };
     let mut trigger = SnapshotTrigger::new(policy, 7);
-    let fresh = SnapshotCursor::new(&history.tree);
     let options = snapshot::SnapshotWriteOptions { batch_nodes: 3, ..snapshot::SnapshotWriteOptions::default() };
-    let exact = snapshot::SnapshotWriteOptions::default();
-    snapshot::write(disk.as_ref(), dir, fresh, &history.sessions, &exact, |visit| visit(&history.tree)).unwrap();
+    history.write_snapshot(disk.as_ref(), dir.to_str().unwrap());
     let mut number = 0usize;
     let mut next = |history: &mut TxnGenerator, log: &mut TxnLog| {
         let entry = history.entry(&step(number));

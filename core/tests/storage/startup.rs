@@ -5,26 +5,25 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use menagerie_core::state::tree::SnapshotCursor;
+use menagerie_core::storage::LocalHistoryIntegrity::{Intact, Lost, Unconfirmed};
 use menagerie_core::storage::{
     self, Disk, Error, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, MemDisk,
     RecoveredStorage, StorageRecoveryOptions, StorageStartOptions, TxnLog, TxnLogOptions, snapshot,
 };
 use menagerie_core::wire::Zxid;
 
-use super::support::{GeneratedClientOp, TxnGenerator, dump};
+use super::support::{GeneratedClientOp, LOG_OPTIONS, TxnGenerator, disk_with, dump, recover, shared};
 
 const SNAP: &str = "/data";
 const LOG: &str = "/logs";
 const LOGS: [&str; 3] = ["/logs/log.100000001", "/logs/log.200000001", "/logs/log.300000001"];
 const LAST: Zxid = Zxid::new(3, 4);
-const INTACT: LocalHistoryIntegrity = LocalHistoryIntegrity::Intact { accepted: 3, current: 3 };
+const INTACT: LocalHistoryIntegrity = Intact { accepted: 3, current: 3 };
 
 fn options() -> StorageStartOptions {
-    let log = TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() };
-    let store = LogAndSnapshotStoreOptions { log, recover: StorageRecoveryOptions::default() };
+    let store = LogAndSnapshotStoreOptions { log: LOG_OPTIONS, recover: StorageRecoveryOptions::default() };
     StorageStartOptions { is_member: true, autocreate: true, is_declared_new: false, store }
 }
 
@@ -36,36 +35,39 @@ fn start(mem: &MemDisk) -> RecoveredStorage {
     start_with(mem, &options()).unwrap()
 }
 
-fn shared(mem: &MemDisk) -> Arc<dyn Disk> {
-    Arc::new(mem.clone())
+/// Returns a step that opens a session which depends on the position in `history`.
+fn next_step(history: &TxnGenerator) -> GeneratedClientOp {
+    GeneratedClientOp::OpenSession { session: history.zxid.counter() as u8 }
 }
 
-fn empty_disk() -> MemDisk {
-    let mem = MemDisk::new();
-    for dir in [SNAP, LOG] {
-        mem.create_dir_all(Path::new(dir)).unwrap();
-    }
-    mem
+/// Appends `count` transactions to `store`, and syncs it.
+fn write_to_store(store: &mut LogAndSnapshotStore, history: &mut TxnGenerator, count: usize) {
+    (0..count).for_each(|_| history.store(store, &next_step(history)));
+    store.sync().unwrap();
 }
 
-fn next_entry(history: &mut TxnGenerator) -> bytes::Bytes {
-    history.entry(&GeneratedClientOp::OpenSession { session: history.zxid.counter() as u8 })
+/// Appends `count` transactions to a new log file, and syncs it. The `watermarks` file is not updated.
+fn write_to_log(mem: &MemDisk, options: TxnLogOptions, history: &mut TxnGenerator, count: usize) {
+    let mut log = TxnLog::open(shared(mem), LOG, options);
+    (0..count).for_each(|_| history.log(&mut log, &next_step(history)));
+    log.sync().unwrap();
+}
+
+/// Starts the member, makes `epoch` its current epoch, and logs four transactions in that epoch.
+fn run_epoch(mem: &MemDisk, history: &mut TxnGenerator, epoch: u32) {
+    let mut store = start(mem).store;
+    store.set_accepted_epoch(epoch).and_then(|()| store.set_current_epoch(epoch)).unwrap();
+    history.zxid = Zxid::new(epoch, 0);
+    write_to_store(&mut store, history, 4);
 }
 
 /// Returns the disk and the history of a member that has four transactions in each of three epochs, in one log file per
 /// epoch.
 fn member() -> (MemDisk, TxnGenerator) {
-    let (mem, mut history) = (empty_disk(), TxnGenerator::new());
+    let (mem, mut history) = (disk_with(&[SNAP, LOG]), TxnGenerator::new());
     history.write_snapshot(&mem, SNAP);
     for epoch in 1..=3 {
-        let mut store = start(&mem).store;
-        store.set_accepted_epoch(epoch).and_then(|()| store.set_current_epoch(epoch)).unwrap();
-        history.zxid = Zxid::new(epoch, 0);
-        for _ in 0..4 {
-            let entry = next_entry(&mut history);
-            store.append(history.zxid, &entry).unwrap();
-        }
-        store.sync().unwrap();
+        run_epoch(&mem, &mut history, epoch);
     }
     mem.crash(|all| all);
     (mem, history)
@@ -76,15 +78,22 @@ fn remove(mem: &MemDisk, path: &str) {
     mem.crash(|all| all);
 }
 
+/// Flips one bit of the byte at offset `at` of a file. Returns the file's previous contents.
+fn flip_bit(mem: &MemDisk, path: &str, at: usize) -> Vec<u8> {
+    let intact = mem.contents(Path::new(path)).unwrap();
+    let mut damaged = intact.clone();
+    damaged[at] ^= 1;
+    mem.insert_file(Path::new(path), &damaged);
+    intact
+}
+
 fn is_lost(mem: &MemDisk) -> bool {
-    matches!(start(mem).history, LocalHistoryIntegrity::Lost { .. })
+    matches!(start(mem).history, Lost { .. })
 }
 
 /// Performs a member's writes for a SNAP sync with the leader of epoch 4.
 fn resync(mem: &MemDisk, store: &mut LogAndSnapshotStore, history: &TxnGenerator) -> Result<(), Error> {
-    let mut image = Vec::new();
-    let cursor = SnapshotCursor::new(&history.tree);
-    snapshot::write_stream(&mut image, cursor, &history.sessions, |visit| visit(&history.tree))?;
+    let image = history.snap_stream();
     store.set_accepted_epoch(4)?;
     let options = StorageRecoveryOptions::default();
     let received = storage::receive_snapshot(&shared(mem), Path::new(SNAP), 1, LAST, &mut &image[..], &options)?;
@@ -105,7 +114,7 @@ fn loss_of_any_needed_file_is_detected_and_undone_by_putting_it_back() {
         let bytes = mem.contents(Path::new(path)).unwrap();
         remove(&mem, path);
         let started = start(&mem);
-        assert!(matches!(started.history, LocalHistoryIntegrity::Lost { accepted: 3, current: 3, .. }), "{path}");
+        assert!(matches!(started.history, Lost { accepted: 3, current: 3, .. }), "{path}");
         assert_eq!(started.data.last_zxid, Zxid::ZERO, "{path}");
         mem.insert_file(Path::new(path), &bytes);
         let started = start(&mem);
@@ -132,10 +141,7 @@ fn log_cut_at_any_byte_is_detected() {
 fn deleting_a_corrupt_log_does_not_hide_the_loss_even_without_watermarks() {
     let (mem, _) = member();
     remove(&mem, "/data/watermarks");
-    let intact = mem.contents(Path::new(LOGS[2])).unwrap();
-    let mut bytes = intact.clone();
-    bytes[40] ^= 1;
-    mem.insert_file(Path::new(LOGS[2]), &bytes);
+    let intact = flip_bit(&mem, LOGS[2], 40);
     assert!(is_lost(&mem));
     remove(&mem, LOGS[2]);
     assert!(is_lost(&mem));
@@ -149,10 +155,7 @@ fn deleting_a_corrupt_log_does_not_hide_the_loss_even_without_watermarks() {
 fn corrupt_log_that_the_snapshot_covers_can_be_put_back_or_deleted() {
     let (mem, history) = member();
     history.write_snapshot(&mem, SNAP);
-    let intact = mem.contents(Path::new(LOGS[2])).unwrap();
-    let mut bytes = intact.clone();
-    bytes[40] ^= 1;
-    mem.insert_file(Path::new(LOGS[2]), &bytes);
+    let intact = flip_bit(&mem, LOGS[2], 40);
     assert!(is_lost(&mem));
     let deleted = mem.fork();
     mem.insert_file(Path::new(LOGS[2]), &intact);
@@ -195,12 +198,7 @@ fn older_snapshot_under_a_newer_name_is_skipped() {
     let (mem, mut history) = member();
     history.write_snapshot(&mem, SNAP);
     let older = mem.contents(Path::new("/data/snapshot.300000004")).unwrap();
-    let mut store = start(&mem).store;
-    for _ in 0..2 {
-        let entry = next_entry(&mut history);
-        store.append(history.zxid, &entry).unwrap();
-    }
-    store.sync().unwrap();
+    write_to_store(&mut start(&mem).store, &mut history, 2);
     mem.insert_file(Path::new("/data/snapshot.300000006"), &older);
     let data = start(&mem).data;
     assert_eq!((data.report.skipped_snapshots.len(), data.sessions), (1, history.sessions));
@@ -249,7 +247,7 @@ fn truncation_by_zookeeper_is_no_loss() {
     mem.insert_file(Path::new("/data/acceptedEpoch"), b"4");
     TxnLog::open(shared(&mem), LOG, TxnLogOptions::default()).truncate(Zxid::new(2, 4)).unwrap();
     let damaged = mem.fork();
-    assert_eq!(start(&mem).history, LocalHistoryIntegrity::Intact { accepted: 4, current: 3 });
+    assert_eq!(start(&mem).history, Intact { accepted: 4, current: 3 });
     remove(&damaged, LOGS[1]);
     assert!(is_lost(&damaged), "committed epochs are still checked");
 }
@@ -261,13 +259,8 @@ fn snap_sync_as_zookeeper(mem: &MemDisk, history: &mut TxnGenerator, epoch: u32)
     for path in ["/data/acceptedEpoch", "/data/currentEpoch"] {
         mem.insert_file(Path::new(path), epoch.to_string().as_bytes());
     }
-    let mut log = TxnLog::open(shared(mem), LOG, options().store.log);
     history.zxid = Zxid::new(epoch, 0);
-    for _ in 0..2 {
-        let entry = next_entry(history);
-        log.append(history.zxid, &entry).unwrap();
-    }
-    log.sync().unwrap();
+    write_to_log(mem, LOG_OPTIONS, history, 2);
     history.write_snapshot(mem, SNAP);
 }
 
@@ -293,7 +286,7 @@ fn watermark_from_before_a_sync_by_zookeeper_hides_no_gap() {
     let (mem, mut history) = member();
     start(&mem).store.set_accepted_epoch(4).unwrap();
     // The member receives this transaction only in the snapshot.
-    drop(next_entry(&mut history));
+    history.step(&next_step(&history));
     snap_sync_as_zookeeper(&mem, &mut history, 4);
     assert_no_diff_skips_to(&mem, LAST, Zxid::new(4, 1));
 }
@@ -324,9 +317,7 @@ fn standalone_server_detects_a_lost_log_after_zookeeper_advanced_the_epochs() {
         let (mem, mut history) = member();
         start(&mem).store.set_accepted_epoch(accepted).unwrap();
         snap_sync_as_zookeeper(&mem, &mut history, 4);
-        let mut store = start_with(&mem, &standalone).unwrap().store;
-        let entry = next_entry(&mut history);
-        store.append(history.zxid, &entry).and_then(|()| store.sync()).unwrap();
+        write_to_store(&mut start_with(&mem, &standalone).unwrap().store, &mut history, 1);
         remove(&mem, "/logs/log.400000003");
         assert!(matches!(start_with(&mem, &standalone), Err(Error::LostTail { .. })), "{accepted}");
     }
@@ -346,19 +337,17 @@ fn empty_member_is_trusted_only_if_it_is_declared_new() {
     let history = |mem: &MemDisk, autocreate, is_declared_new| {
         start_with(mem, &StorageStartOptions { autocreate, is_declared_new, ..options() }).unwrap().history
     };
-    let mem = empty_disk();
-    assert_eq!(history(&mem, true, false), LocalHistoryIntegrity::Unconfirmed);
-    assert!(matches!(history(&mem, false, false), LocalHistoryIntegrity::Lost { .. }));
-    assert!(matches!(history(&mem, true, false), LocalHistoryIntegrity::Lost { .. }), "the loss is durable");
-    assert_eq!(history(&mem, false, true), LocalHistoryIntegrity::Intact { accepted: 0, current: 0 });
+    let mem = disk_with(&[SNAP, LOG]);
+    assert_eq!(history(&mem, true, false), Unconfirmed);
+    assert!(matches!(history(&mem, false, false), Lost { .. }));
+    assert!(matches!(history(&mem, true, false), Lost { .. }), "the loss is durable");
+    assert_eq!(history(&mem, false, true), Intact { accepted: 0, current: 0 });
     let (mem, _) = member();
     for path in LOGS {
         remove(&mem, path);
     }
-    assert!(
-        matches!(history(&mem, true, true), LocalHistoryIntegrity::Lost { .. }),
-        "the marker does not hide lost logs"
-    );
+    let found = history(&mem, true, true);
+    assert!(matches!(found, Lost { .. }), "the marker does not hide lost logs");
 }
 
 #[test]
@@ -372,12 +361,12 @@ fn interrupted_resync_leaves_the_member_without_history_and_keeps_its_files() {
             let is_done = resync(&mem, &mut store, &history).is_ok();
             mem.crash(|all| all.min(crash));
             let mut started = start(&mem);
-            if matches!(started.history, LocalHistoryIntegrity::Lost { .. }) {
+            if matches!(started.history, Lost { .. }) {
                 assert!(!is_done);
                 resync(&mem, &mut started.store, &history).unwrap();
                 started = start(&mem);
             }
-            let repaired = (LocalHistoryIntegrity::Intact { accepted: 4, current: 4 }, LAST);
+            let repaired = (Intact { accepted: 4, current: 4 }, LAST);
             assert_eq!((started.history, started.data.last_zxid), repaired, "{lost} {failing}");
             assert!(["/data/snapshot.0", LOGS[0], LOGS[1]].iter().all(|path| is_kept(&mem, path, LAST)), "{failing}");
             if is_done {
@@ -400,10 +389,7 @@ fn accepted_loss_keeps_the_transactions_before_the_gap_at_every_crash_point() {
             let is_done = start_with(&mem, &options()).is_ok();
             mem.crash(|all| all.min(crash));
             let started = start(&mem);
-            assert!(
-                matches!(started.history, LocalHistoryIntegrity::Intact { accepted: 10_003.., current: 1 }),
-                "{failing}"
-            );
+            assert!(matches!(started.history, Intact { accepted: 10_003.., current: 1 }), "{failing}");
             assert_eq!(started.data.last_zxid, prefix);
             assert!(is_kept(&mem, LOGS[0], prefix) && is_kept(&mem, LOGS[2], prefix), "{failing}");
             // `accept_loss` applies only once, so a later loss is detected again.
@@ -432,9 +418,7 @@ fn accepted_loss_prefers_an_exact_state_to_a_fuzzy_snapshot() {
         let entry = history.entry(&GeneratedClientOp::Set { node: 0, data: Some(b"lost".to_vec()) });
         let mut store = start(&mem).store;
         store.append(history.zxid, &entry).and_then(|()| store.sync()).unwrap();
-        let format = snapshot::SnapshotWriteOptions::default();
-        snapshot::write(&mem, Path::new(SNAP), cursor, &history.sessions, &format, |visit| visit(&history.tree))
-            .unwrap();
+        history.finish_snapshot(&mem, SNAP, cursor, &snapshot::SnapshotWriteOptions::default());
         remove(&mem, "/logs/log.300000005");
         if !has_older_log {
             remove(&mem, LOGS[1]);
@@ -451,17 +435,12 @@ fn accepted_loss_prefers_an_exact_state_to_a_fuzzy_snapshot() {
 #[test]
 fn salvage_does_not_replay_a_log_that_began_on_another_tree() {
     for has_standalone_data in [false, true] {
-        let (mem, mut history) = (empty_disk(), TxnGenerator::new());
+        let (mem, mut history) = (disk_with(&[SNAP, LOG]), TxnGenerator::new());
         if has_standalone_data {
             history.entry(&GeneratedClientOp::Create { parent: 0, name: 1, kind: 0, data: None, acl: 0 });
         }
         history.zxid = Zxid::new(1, 0);
-        let mut log = TxnLog::open(shared(&mem), Path::new(LOG), options().store.log);
-        for _ in 0..2 {
-            let entry = next_entry(&mut history);
-            log.append(history.zxid, &entry).unwrap();
-        }
-        log.sync().unwrap();
+        write_to_log(&mem, LOG_OPTIONS, &mut history, 2);
         let salvaged = storage::salvage(&shared(&mem), Path::new(SNAP), Path::new(LOG), &options().store.recover);
         let expected = if has_standalone_data { Zxid::ZERO } else { history.zxid };
         assert_eq!(salvaged.unwrap().state.tree.last_zxid(), expected);
@@ -473,28 +452,19 @@ fn salvage_does_not_replay_a_log_that_began_on_another_tree() {
 fn accepted_loss_skips_only_the_corruption_that_the_snapshot_covers() {
     let (mem, mut history) = member();
     history.write_snapshot(&mem, SNAP);
-    let mut store = start(&mem).store;
-    store.set_accepted_epoch(4).and_then(|()| store.set_current_epoch(4)).unwrap();
-    history.zxid = Zxid::new(4, 0);
-    for _ in 0..4 {
-        let entry = next_entry(&mut history);
-        store.append(history.zxid, &entry).unwrap();
-    }
-    store.sync().unwrap();
+    run_epoch(&mem, &mut history, 4);
     // Byte 40 is in the first record. Without a valid header at byte 0, the end of epoch 3 is unknown.
     for (path, at, last) in [(LOGS[2], 40, history.zxid), (LOGS[2], 0, LAST), ("/logs/log.400000001", 40, LAST)] {
-        let (mem, path) = (mem.fork(), Path::new(path));
-        let mut bytes = mem.contents(path).unwrap();
-        bytes[at] ^= 1;
-        mem.insert_file(path, &bytes);
-        assert_eq!(start_after_accepted_loss(&mem).data.last_zxid, last, "{} at {at}", path.display());
+        let mem = mem.fork();
+        flip_bit(&mem, path, at);
+        assert_eq!(start_after_accepted_loss(&mem).data.last_zxid, last, "{path} at {at}");
     }
 }
 
 /// Regression test: a standalone server that had lost its `dataDir` reused an epoch of its remaining logs.
 #[test]
 fn standalone_server_continues_after_the_epochs_of_its_unusable_logs() {
-    let (mem, standalone) = (empty_disk(), StorageStartOptions { is_member: false, ..options() });
+    let (mem, standalone) = (disk_with(&[SNAP, LOG]), StorageStartOptions { is_member: false, ..options() });
     mem.insert_file(Path::new(LOGS[2]), &member().0.contents(Path::new(LOGS[2])).unwrap());
     assert!(start_with(&mem, &standalone).is_err());
     storage::accept_loss(&mem, Path::new(SNAP)).unwrap().unwrap();
@@ -540,7 +510,7 @@ fn standalone_salvage_updates_the_epoch_files_at_every_crash_point() {
             let is_done = start_with(&mem, &standalone).is_ok();
             mem.crash(|all| all.min(crash));
             start_with(&mem, &standalone).unwrap();
-            assert_eq!(start(&mem).history, LocalHistoryIntegrity::Intact { accepted: 4, current: 4 }, "{failing}");
+            assert_eq!(start(&mem).history, Intact { accepted: 4, current: 4 }, "{failing}");
             if is_done {
                 break;
             }
@@ -592,8 +562,8 @@ fn batch_costs_one_fsync() {
     let (mem, mut history) = member();
     let mut store = start(&mem).store;
     let mut fsyncs = || {
-        let (before, entry) = (mem.sync_count(), next_entry(&mut history));
-        store.append(history.zxid, &entry).and_then(|()| store.sync()).unwrap();
+        let before = mem.sync_count();
+        write_to_store(&mut store, &mut history, 1);
         mem.sync_count() - before
     };
     // The first batch also creates a log file.
@@ -604,16 +574,12 @@ fn batch_costs_one_fsync() {
 /// later ones, and a power failure then left a gap before them.
 #[test]
 fn recovered_transactions_survive_a_power_failure() {
-    let (mem, mut history) = (empty_disk(), TxnGenerator::new());
+    let (mem, mut history) = (disk_with(&[SNAP, LOG]), TxnGenerator::new());
     history.write_snapshot(&mem, SNAP);
-    let mut log = TxnLog::open(shared(&mem), LOG, TxnLogOptions { force_sync: false, ..options().store.log });
-    let entry = next_entry(&mut history);
-    log.append(history.zxid, &entry).and_then(|()| log.sync()).unwrap();
-    let recover =
-        || storage::recover(&shared(&mem), Path::new(SNAP), Path::new(LOG), &StorageRecoveryOptions::default());
-    recover().unwrap();
+    write_to_log(&mem, TxnLogOptions { force_sync: false, ..LOG_OPTIONS }, &mut history, 1);
+    recover(&mem, SNAP, LOG).unwrap();
     mem.crash(|_| 0);
-    assert_eq!(recover().unwrap().last_zxid, history.zxid);
+    assert_eq!(recover(&mem, SNAP, LOG).unwrap().last_zxid, history.zxid);
 }
 
 /// Regression test: after `jute.maxbuffer` was lowered, a member reported its intact files as damaged without naming
@@ -625,10 +591,7 @@ fn member_with_a_lowered_size_limit_names_the_key() {
     lowered.store.recover.max_entry_bytes = 30;
     for _ in 0..2 {
         let history = start_with(&mem, &lowered).unwrap().history;
-        assert!(
-            matches!(&history, LocalHistoryIntegrity::Lost { reason, .. } if reason.contains("jute.maxbuffer")),
-            "{history:?}"
-        );
+        assert!(matches!(&history, Lost { reason, .. } if reason.contains("jute.maxbuffer")), "{history:?}");
     }
     assert_eq!(start(&mem).history, INTACT);
 }

@@ -7,19 +7,19 @@
 mod traced_disk;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{ErrorKind, Read};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::{
     DiscardedHistoryRetention, Disk, EpochFile, Error, LogAndSnapshotStore, LogAndSnapshotStoreOptions, LogIterator,
-    MemDisk, RecoveredData, StorageRecoveryOptions, TxnLogOptions, base_snapshot, purge_superseded, read_epochs,
-    receive_snapshot, recover, snapshot, snapshot_files,
+    MemDisk, ReceivedSnapshot, RecoveredData, StorageRecoveryOptions, base_snapshot, purge_superseded, read_epochs,
+    receive_snapshot, snapshot, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 
-use super::support::{DumpedNode, GeneratedClientOp, TxnGenerator, dump};
+use super::support::{DumpedNode, GeneratedClientOp, LOG_OPTIONS, TxnGenerator, disk_with, dump, recover, shared};
 use super::zookeeper_files::{DIR as SNAP, zookeeper_disk};
 use traced_disk::OpOrderRecordingDisk;
 
@@ -42,18 +42,14 @@ struct StoreFixture {
 
 impl StoreFixture {
     fn new(log_dir: &'static str) -> Self {
-        let mem = MemDisk::new();
-        for dir in [SNAP, log_dir] {
-            mem.create_dir_all(Path::new(dir)).unwrap();
-        }
-        let disk: Arc<dyn Disk> = Arc::new(mem.clone());
+        let mem = disk_with(&[SNAP, log_dir]);
+        let disk = shared(&mem);
         let mut history = TxnGenerator::new();
         history.write_snapshot(disk.as_ref(), SNAP);
         let mut store = open(&disk, log_dir);
         let mut states = vec![state_of(&history)];
         for at in 1..=LAST + 1 {
-            let entry = history.entry(&step(at));
-            store.append(history.zxid, &entry).unwrap();
+            history.store(&mut store, &step(at));
             states.push(state_of(&history));
             match at {
                 5 => store.roll().unwrap(),
@@ -66,7 +62,7 @@ impl StoreFixture {
     }
 
     fn recover(&self) -> Result<RecoveredData, Error> {
-        recover(&self.disk, Path::new(SNAP), Path::new(self.log_dir), &StorageRecoveryOptions::default())
+        recover(&self.mem, SNAP, self.log_dir)
     }
 
     fn files(&self) -> Vec<String> {
@@ -78,9 +74,7 @@ impl StoreFixture {
     }
 
     fn install(&mut self, link: u64, image: &SnapSyncTestSnapshot) -> Result<(), Error> {
-        let options = StorageRecoveryOptions::default();
-        let received =
-            receive_snapshot(&self.disk, Path::new(SNAP), link, image.zxid, &mut &image.bytes[..], &options)?;
+        let received = image.receive(&self.disk, link)?;
         let installed = self.store.install(&received);
         assert!(installed.is_ok() || matches!(self.store.sync(), Err(Error::Stopped)));
         installed
@@ -88,8 +82,7 @@ impl StoreFixture {
 }
 
 fn open(disk: &Arc<dyn Disk>, log_dir: &str) -> LogAndSnapshotStore {
-    let log = TxnLogOptions { pre_alloc_bytes: 1024, force_sync: true, max_entry_bytes: 1 << 20 };
-    let options = LogAndSnapshotStoreOptions { log, recover: StorageRecoveryOptions::default() };
+    let options = LogAndSnapshotStoreOptions { log: LOG_OPTIONS, recover: StorageRecoveryOptions::default() };
     LogAndSnapshotStore::open(Arc::clone(disk), SNAP.into(), log_dir.into(), options)
 }
 
@@ -129,10 +122,13 @@ impl SnapSyncTestSnapshot {
         for at in 0..steps {
             history.step(&step(100 + 3 * at));
         }
-        let mut bytes = Vec::new();
-        let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree);
-        snapshot::write_stream(&mut bytes, SnapshotCursor::new(&history.tree), &history.sessions, with_tree).unwrap();
-        SnapSyncTestSnapshot { zxid: history.zxid, bytes, state: state_of(&history) }
+        SnapSyncTestSnapshot { zxid: history.zxid, bytes: history.snap_stream(), state: state_of(&history) }
+    }
+
+    /// Receives this snapshot on `disk`, without installing it.
+    fn receive(&self, disk: &Arc<dyn Disk>, link: u64) -> Result<ReceivedSnapshot, Error> {
+        let options = StorageRecoveryOptions::default();
+        receive_snapshot(disk, Path::new(SNAP), link, self.zxid, &mut &self.bytes[..], &options)
     }
 }
 
@@ -158,14 +154,12 @@ fn at_every_operation(
             fixture.mem.crash(crash);
             for again in 0.. {
                 let mem = fixture.mem.fork();
-                let disk: Arc<dyn Disk> = Arc::new(mem.clone());
-                let restarted =
-                    || recover(&disk, Path::new(SNAP), Path::new(log_dir), &StorageRecoveryOptions::default());
+                let restarted = || recover(&mem, SNAP, log_dir);
                 mem.fail_after(again, ErrorKind::StorageFull);
                 let recovered_at_once = restarted().is_ok();
                 mem.crash(crash);
                 check(&fixture, is_done, state(&restarted().unwrap()));
-                let left = disk.list(Path::new(SNAP)).unwrap();
+                let left = mem.list(Path::new(SNAP)).unwrap();
                 assert!(!left.iter().any(|name| name.starts_with("tmp.") || name.starts_with("install.")), "{left:?}");
                 if recovered_at_once {
                     break;
@@ -277,8 +271,7 @@ fn empty_log_beyond_the_end_does_not_hide_later_transactions() {
         assert_eq!(state(&fixture.recover().unwrap()), state_of(&history));
         let mut store = open(&fixture.disk, LOG);
         for at in LAST + 1..=0x11 {
-            let entry = history.entry(&step(at));
-            store.append(history.zxid, &entry).unwrap();
+            history.store(&mut store, &step(at));
             if at == 0xf {
                 history.write_snapshot(fixture.disk.as_ref(), SNAP);
             }
@@ -358,8 +351,7 @@ fn reload_returns_the_latest_written_state() {
 /// The next start loaded it, which brought back their effects.
 #[test]
 fn fuzzy_snapshot_without_a_digest_is_not_a_truncation_base() {
-    let (disk, dir, mut history) = (MemDisk::new(), Path::new(SNAP), TxnGenerator::new());
-    disk.create_dir_all(dir).unwrap();
+    let (disk, dir, mut history) = (disk_with(&[SNAP]), Path::new(SNAP), TxnGenerator::new());
     // The `mzxid` of the config znode is a config version, and must not count as a later transaction.
     history.tree.set_config(b"server.1=host:1:2", Zxid::new(1, 0), 0);
     let mut paths = Vec::new();
@@ -370,8 +362,7 @@ fn fuzzy_snapshot_without_a_digest_is_not_a_truncation_base() {
             history.step(change);
         }
         let options = snapshot::SnapshotWriteOptions { digest: false, ..snapshot::SnapshotWriteOptions::default() };
-        let written = snapshot::write(&disk, dir, cursor, &history.sessions, &options, |visit| visit(&history.tree));
-        paths.push(written.unwrap().path);
+        paths.push(history.finish_snapshot(&disk, SNAP, cursor, &options));
     }
     // `snapshot.1` is exact. `snapshot.2` also shows transaction 3 in an `mzxid`, and transaction 4 in a `pzxid`.
     for (to, zxid, later) in [(2, 1, &paths[1..]), (3, 1, &paths[1..]), (4, 2, &paths[2..])] {
@@ -380,17 +371,22 @@ fn fuzzy_snapshot_without_a_digest_is_not_a_truncation_base() {
     }
 }
 
-/// Regression test: ZooKeeper's digest can be one transaction behind the znodes. A truncation to the digest's zxid kept
-/// such a snapshot, and with it the effects of the next transaction.
-#[test]
-fn snapshot_with_a_lagging_digest_is_not_a_truncation_base() {
-    let (disk, dir, mut history) = (MemDisk::new(), Path::new(SNAP), TxnGenerator::new());
-    disk.create_dir_all(dir).unwrap();
+/// Returns a history of two transactions, and a disk with a snapshot before and after them.
+fn snapshots_at_0_and_2() -> (MemDisk, TxnGenerator) {
+    let (disk, mut history) = (disk_with(&[SNAP]), TxnGenerator::new());
     history.write_snapshot(&disk, SNAP);
     for _ in 0..2 {
         history.step(&GeneratedClientOp::Set { node: 0, data: None });
     }
     history.write_snapshot(&disk, SNAP);
+    (disk, history)
+}
+
+/// Regression test: ZooKeeper's digest can be one transaction behind the znodes. A truncation to the digest's zxid kept
+/// such a snapshot, and with it the effects of the next transaction.
+#[test]
+fn snapshot_with_a_lagging_digest_is_not_a_truncation_base() {
+    let ((disk, mut history), dir) = (snapshots_at_0_and_2(), Path::new(SNAP));
     // A loaded tree takes its zxid from the file name, so its next snapshot has a digest at 1 and an `mzxid` of 2.
     disk.rename(&dir.join("snapshot.2"), &dir.join("snapshot.1")).unwrap();
     let file = menagerie_core::storage::SnapshotFile::from_path(&dir.join("snapshot.1")).unwrap();
@@ -403,8 +399,7 @@ fn snapshot_with_a_lagging_digest_is_not_a_truncation_base() {
 /// The base is chosen without building its tree, but recovery must be able to build it.
 #[test]
 fn snapshot_with_a_missing_parent_is_not_a_truncation_base() {
-    let (disk, dir, mut history) = (MemDisk::new(), Path::new(SNAP), TxnGenerator::new());
-    disk.create_dir_all(dir).unwrap();
+    let (disk, dir, mut history) = (disk_with(&[SNAP]), Path::new(SNAP), TxnGenerator::new());
     history.write_snapshot(&disk, SNAP);
     history.step(&step(1));
     history.write_snapshot(&disk, SNAP);
@@ -461,9 +456,7 @@ fn truncation_removes_a_fuzzy_snapshot_with_later_transactions() {
     (1..=8).for_each(|at| drop(history.step(&step(at))));
     let cursor = SnapshotCursor::new(&history.tree);
     (9..=11).for_each(|at| drop(history.step(&step(at))));
-    let options = snapshot::SnapshotWriteOptions::default();
-    let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree);
-    snapshot::write(fixture.disk.as_ref(), Path::new(SNAP), cursor, &history.sessions, &options, with_tree).unwrap();
+    history.finish_snapshot(&fixture.mem, SNAP, cursor, &snapshot::SnapshotWriteOptions::default());
     fixture.store.truncate(Zxid(11)).unwrap();
     assert_eq!(fixture.files(), ["log.1", "log.6", "snapshot.0", "snapshot.8"]);
     fixture.store.truncate(Zxid(10)).unwrap();
@@ -505,8 +498,7 @@ fn receiving_a_snapshot_stops_at_its_end_and_cleans_up_if_torn() {
 fn received_snapshot_survives_truncation_and_reload() {
     let mut fixture = StoreFixture::new(SNAP);
     let image = SnapSyncTestSnapshot::new(Zxid(50), 9);
-    let (disk, options) = (Arc::clone(&fixture.disk), StorageRecoveryOptions::default());
-    let received = receive_snapshot(&disk, Path::new(SNAP), 3, image.zxid, &mut &image.bytes[..], &options).unwrap();
+    let received = image.receive(&fixture.disk, 3).unwrap();
     fixture.store.truncate(Zxid(4)).unwrap();
     assert_eq!(state(&fixture.store.reload().unwrap()), fixture.states[4]);
     fixture.store.install(&received).unwrap();
@@ -521,10 +513,9 @@ fn each_step_is_durable_before_the_next_one_depends_on_it() {
     let fixture = StoreFixture::new(LOG);
     let traced = OpOrderRecordingDisk { disk: fixture.mem.clone(), trace: Arc::default() };
     let (disk, trace): (Arc<dyn Disk>, _) = (Arc::new(traced.clone()), traced.trace);
-    let (image, options) = (SnapSyncTestSnapshot::new(Zxid(50), 9), StorageRecoveryOptions::default());
     let mut store = open(&disk, LOG);
-    let received = receive_snapshot(&disk, Path::new(SNAP), 3, image.zxid, &mut &image.bytes[..], &options).unwrap();
-    let steps = |trace: &mut Vec<String>| std::mem::take(trace);
+    let received = SnapSyncTestSnapshot::new(Zxid(50), 9).receive(&disk, 3).unwrap();
+    let take_steps = || std::mem::take(&mut *trace.lock().unwrap());
     store.truncate(Zxid(4)).unwrap();
     let truncated = [
         "make /data/version-2/truncated.4/snapshot.8",
@@ -537,7 +528,7 @@ fn each_step_is_durable_before_the_next_one_depends_on_it() {
         "sync /logs/version-2/truncated.4",
         "cut /logs/version-2/log.1",
     ];
-    assert_eq!(steps(&mut trace.lock().unwrap()), truncated);
+    assert_eq!(take_steps(), truncated);
     store.install(&received).unwrap();
     let installed = [
         "make /data/version-2/install.3b",
@@ -553,15 +544,14 @@ fn each_step_is_durable_before_the_next_one_depends_on_it() {
         "make /data/version-2/snapshot.3b",
         "sync /data/version-2",
     ];
-    assert_eq!(steps(&mut trace.lock().unwrap()), installed);
+    assert_eq!(take_steps(), installed);
 }
 
 /// Truncates a data directory written by ZooKeeper one transaction at a time. Every digest that ZooKeeper logged must
 /// match.
 #[test]
 fn zookeeper_directory_can_be_truncated_to_every_zxid() {
-    let (_, disk) = zookeeper_disk();
-    let mut store = open(&disk, SNAP);
+    let mut store = open(&shared(&zookeeper_disk()), SNAP);
     let last = store.reload().unwrap().last_zxid;
     let mut matched = 0;
     for to in (0..=last.0).rev().map(Zxid) {
@@ -583,10 +573,9 @@ fn installed_zookeeper_snapshot_matches_its_file_byte_for_byte() {
     const SEAL_BYTES: usize = 13;
     /// Length of the digest trailer: zxid, version, digest and a seal.
     const DIGEST_TRAILER_BYTES: usize = 20 + SEAL_BYTES;
-    let (_, disk) = zookeeper_disk();
-    for file in snapshot_files(disk.as_ref(), Path::new(SNAP)).unwrap() {
-        let mut whole = Vec::new();
-        disk.read_from(&file.path, 0).unwrap().read_to_end(&mut whole).unwrap();
+    let disk = zookeeper_disk();
+    for file in snapshot_files(&disk, Path::new(SNAP)).unwrap() {
+        let whole = disk.contents(&file.path).unwrap();
         let sealed = &whole[..whole.len() - DIGEST_TRAILER_BYTES];
         let mut fixture = StoreFixture::new(LOG);
         let image = &sealed[HEADER_BYTES..sealed.len() - SEAL_BYTES];
@@ -594,7 +583,7 @@ fn installed_zookeeper_snapshot_matches_its_file_byte_for_byte() {
         let received = receive_snapshot(&fixture.disk, dir, 1, file.zxid, &mut { image }, &options).unwrap();
         fixture.store.install(&received).unwrap();
         assert_eq!(fixture.mem.contents(&file.path).unwrap(), sealed);
-        let expected = snapshot::read(disk.as_ref(), &file, 1 << 20, 0).unwrap();
+        let expected = snapshot::read(&disk, &file, 1 << 20, 0).unwrap();
         let found = fixture.store.reload().unwrap();
         assert_eq!((dump(&found.tree), found.sessions), (dump(&expected.tree), expected.sessions));
     }
@@ -603,13 +592,7 @@ fn installed_zookeeper_snapshot_matches_its_file_byte_for_byte() {
 /// Regression test: a truncation chose a base that recovery rejects, and removed the later, intact snapshots.
 #[test]
 fn snapshot_that_is_older_than_its_name_is_not_a_truncation_base() {
-    let (disk, dir, mut history) = (MemDisk::new(), Path::new(SNAP), TxnGenerator::new());
-    disk.create_dir_all(dir).unwrap();
-    history.write_snapshot(&disk, SNAP);
-    for _ in 0..2 {
-        history.step(&GeneratedClientOp::Set { node: 0, data: None });
-    }
-    history.write_snapshot(&disk, SNAP);
+    let ((disk, _), dir) = (snapshots_at_0_and_2(), Path::new(SNAP));
     disk.rename(&dir.join("snapshot.2"), &dir.join("snapshot.5")).unwrap();
     assert_eq!(base_snapshot(&disk, dir, Zxid(6), 1 << 20, |_| {}).unwrap().zxid, Zxid::ZERO);
 }

@@ -7,19 +7,18 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
     self, Disk, LogIterator, MemDisk, RecoveredData, SnapshotFile, StorageRecoveryOptions, TxnLog, TxnLogOptions,
-    recover, snapshot,
+    snapshot,
 };
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::txn::TxnRecord;
 use menagerie_core::wire::{Acl, Stat, Zxid};
 
-use super::support;
+use super::support::{self, disk_with, recover, shared};
 
 pub(super) const DIR: &str = "/data/version-2";
 const LIMIT: usize = 1 << 20;
@@ -29,7 +28,7 @@ fn vectors() -> PathBuf {
 }
 
 /// Returns a disk with ZooKeeper's logs and snapshots in `DIR`.
-pub(super) fn zookeeper_disk() -> (MemDisk, Arc<dyn Disk>) {
+pub(super) fn zookeeper_disk() -> MemDisk {
     let mem = MemDisk::new();
     for entry in fs::read_dir(vectors()).unwrap() {
         let path = entry.unwrap().path();
@@ -38,11 +37,11 @@ pub(super) fn zookeeper_disk() -> (MemDisk, Arc<dyn Disk>) {
             mem.insert_file(&Path::new(DIR).join(name), &fs::read(&path).unwrap());
         }
     }
-    (mem.clone(), Arc::new(mem))
+    mem
 }
 
-fn restore(disk: &Arc<dyn Disk>) -> RecoveredData {
-    recover(disk, Path::new(DIR), Path::new(DIR), &StorageRecoveryOptions::default()).unwrap()
+fn restore(mem: &MemDisk) -> RecoveredData {
+    recover(mem, DIR, DIR).unwrap()
 }
 
 /// The client-visible state of a znode: data, `Stat` and ACL.
@@ -73,9 +72,7 @@ fn expected() -> BTreeMap<String, ClientVisibleZnode> {
 }
 
 fn hex(text: &str) -> Bytes {
-    let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
-    let pairs = digits.chunks(2).map(|pair| std::str::from_utf8(pair).unwrap());
-    pairs.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect()
+    hex::decode(text.replace(char::is_whitespace, "")).unwrap().into()
 }
 
 fn assert_serves(tree: &DataTree, expected: &BTreeMap<String, ClientVisibleZnode>) {
@@ -88,8 +85,7 @@ fn assert_serves(tree: &DataTree, expected: &BTreeMap<String, ClientVisibleZnode
 
 #[test]
 fn zookeeper_directory_recovers_to_the_tree_it_served() {
-    let (_, disk) = zookeeper_disk();
-    let recovered = restore(&disk);
+    let recovered = restore(&zookeeper_disk());
     assert_serves(&recovered.tree, &expected());
     let report = &recovered.report;
     assert_eq!(report.digests.mismatched, 0, "{report}");
@@ -104,12 +100,12 @@ fn zookeeper_directory_recovers_to_the_tree_it_served() {
 /// Recovery from an older snapshot replays more transactions, but yields the same tree and no digest mismatch.
 #[test]
 fn every_zookeeper_snapshot_recovers_to_the_same_tree() {
-    let (mem, disk) = zookeeper_disk();
-    let snapshots = storage::snapshot_files(disk.as_ref(), Path::new(DIR)).unwrap();
+    let mem = zookeeper_disk();
+    let snapshots = storage::snapshot_files(&mem, Path::new(DIR)).unwrap();
     assert!(snapshots.len() >= 3);
     let mut replayed = 0;
     for file in snapshots.iter().rev() {
-        let recovered = restore(&disk);
+        let recovered = restore(&mem);
         assert_serves(&recovered.tree, &expected());
         assert_eq!(recovered.report.snapshot.as_ref().unwrap().zxid, file.zxid);
         assert_eq!(recovered.report.digests.mismatched, 0);
@@ -117,24 +113,24 @@ fn every_zookeeper_snapshot_recovers_to_the_same_tree() {
         replayed = recovered.report.txns_replayed;
         mem.remove(&file.path).unwrap();
     }
-    let error = recover(&disk, Path::new(DIR), Path::new(DIR), &StorageRecoveryOptions::default()).unwrap_err();
+    let error = recover(&mem, DIR, DIR).unwrap_err();
     assert!(error.to_string().contains("snapshot.trust.empty"), "{error}");
     let trusting = StorageRecoveryOptions { trust_empty: true, ..StorageRecoveryOptions::default() };
-    let recovered = recover(&disk, Path::new(DIR), Path::new(DIR), &trusting).unwrap();
+    let recovered = storage::recover(&shared(&mem), Path::new(DIR), Path::new(DIR), &trusting).unwrap();
     assert_serves(&recovered.tree, &expected());
 }
 
 #[test]
 fn corrupt_snapshot_is_skipped_and_reported() {
-    let (mem, disk) = zookeeper_disk();
-    let newest = storage::snapshot_files(disk.as_ref(), Path::new(DIR)).unwrap().pop().unwrap();
+    let mem = zookeeper_disk();
+    let newest = storage::snapshot_files(&mem, Path::new(DIR)).unwrap().pop().unwrap();
     let good = mem.contents(&newest.path).unwrap();
     let seal = good.len() - 33;
     for at in [0, 5, 30, good.len() / 2, seal - 1, seal + 3, good.len() - 1] {
         let mut damaged = good.clone();
         damaged[at] ^= 1;
         mem.insert_file(&newest.path, &damaged);
-        let recovered = restore(&disk);
+        let recovered = restore(&mem);
         assert_serves(&recovered.tree, &expected());
         assert_eq!(recovered.report.skipped_snapshots.len(), 1, "byte {at}");
         assert!(recovered.report.to_string().contains("was skipped"), "{}", recovered.report);
@@ -145,13 +141,12 @@ fn corrupt_snapshot_is_skipped_and_reported() {
 /// for the zero padding after the last record.
 #[test]
 fn zookeeper_logs_are_rewritten_byte_for_byte() {
-    let (mem, disk) = zookeeper_disk();
-    for (first, path) in storage::log_files(disk.as_ref(), Path::new(DIR)).unwrap() {
-        let actual = MemDisk::new();
-        actual.create_dir_all(Path::new(DIR)).unwrap();
+    let mem = zookeeper_disk();
+    for (first, path) in storage::log_files(&mem, Path::new(DIR)).unwrap() {
+        let actual = disk_with(&[DIR]);
         let options = TxnLogOptions { pre_alloc_bytes: 4096, ..TxnLogOptions::default() };
-        let mut log = TxnLog::open(Arc::new(actual.clone()), DIR, options);
-        let mut entries = LogIterator::from_zxid(&disk, Path::new(DIR), first, LIMIT).unwrap();
+        let mut log = TxnLog::open(shared(&actual), DIR, options);
+        let mut entries = LogIterator::from_zxid(&shared(&mem), Path::new(DIR), first, LIMIT).unwrap();
         while let Some(entry) = entries.next_entry().unwrap().filter(|entry| *entry.path == *path) {
             let record = TxnRecord::from_bytes(&entry.bytes).unwrap();
             assert_eq!(record.to_bytes(), entry.bytes, "{:?}", record.txn);
@@ -170,8 +165,7 @@ fn written(
     sessions: &BTreeMap<i64, i32>,
     options: &snapshot::SnapshotWriteOptions,
 ) -> (MemDisk, Vec<u8>) {
-    let mem = MemDisk::new();
-    mem.create_dir_all(Path::new(DIR)).unwrap();
+    let mem = disk_with(&[DIR]);
     let cursor = SnapshotCursor::new(tree);
     let snapshot = snapshot::write(&mem, Path::new(DIR), cursor, sessions, options, |visit| visit(tree)).unwrap();
     let bytes = mem.contents(&snapshot.path).unwrap();
@@ -196,8 +190,7 @@ fn initial_snapshot_matches_zookeeper_byte_for_byte() {
 
 #[test]
 fn snapshots_are_read_with_and_without_optional_trailers() {
-    let (_, disk) = zookeeper_disk();
-    let recovered = restore(&disk);
+    let recovered = restore(&zookeeper_disk());
     let expected = support::dump(&recovered.tree);
     for (digest, last_zxid) in [(false, false), (true, false), (false, true), (true, true)] {
         let options = snapshot::SnapshotWriteOptions { digest, last_zxid, batch_nodes: 7, ..Default::default() };
@@ -226,27 +219,22 @@ fn snapshots_are_read_with_and_without_optional_trailers() {
 
 #[test]
 fn compressed_snapshots_round_trip_and_corruption_is_detected() {
-    let (_, disk) = zookeeper_disk();
-    let recovered = restore(&disk);
+    let recovered = restore(&zookeeper_disk());
     let expected = support::dump(&recovered.tree);
     for form in [snapshot::SnapshotCompression::Gzip, snapshot::SnapshotCompression::Snappy] {
         let options = snapshot::SnapshotWriteOptions { compression: Some(form), ..Default::default() };
-        let mem = MemDisk::new();
-        mem.create_dir_all(Path::new(DIR)).unwrap();
+        let mem = disk_with(&[DIR]);
         let (cursor, dir) = (SnapshotCursor::new(&recovered.tree), Path::new(DIR));
         let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&recovered.tree);
         let written = snapshot::write(&mem, dir, cursor, &recovered.sessions, &options, with_tree).unwrap();
         let files = storage::snapshot_files(&mem, dir).unwrap();
-        assert_eq!(
-            files.iter().map(|file| (&file.path, file.compression)).collect::<Vec<_>>(),
-            [(&written.path, Some(form))]
-        );
+        let listed: Vec<_> = files.iter().map(|file| (&file.path, file.compression)).collect();
+        assert_eq!(listed, [(&written.path, Some(form))]);
         assert!(snapshot::appears_complete(&mem, &files[0]).unwrap());
         let image = snapshot::read(&mem, &files[0], LIMIT, 5).unwrap();
         assert_eq!((support::dump(&image.tree), image.sessions), (expected.clone(), recovered.sessions.clone()));
 
-        let mut bytes = Vec::new();
-        mem.read_from(&written.path, 0).unwrap().read_to_end(&mut bytes).unwrap();
+        let bytes = mem.contents(&written.path).unwrap();
         assert_eq!(bytes.len() as u64, written.bytes);
         for cut in (0..bytes.len()).step_by(3) {
             mem.insert_file(&written.path, &bytes[..cut]);
@@ -268,8 +256,7 @@ fn compressed_snapshots_round_trip_and_corruption_is_detected() {
 /// A SNAP stream contains sessions, ACLs and znodes. The reader must leave the bytes after them unread.
 #[test]
 fn snapshot_stream_ends_after_the_last_znode() {
-    let (_, disk) = zookeeper_disk();
-    let recovered = restore(&disk);
+    let recovered = restore(&zookeeper_disk());
     let mut stream = Vec::new();
     let cursor = SnapshotCursor::new(&recovered.tree);
     snapshot::write_stream(&mut stream, cursor, &recovered.sessions, |visit| visit(&recovered.tree)).unwrap();
@@ -284,8 +271,7 @@ fn snapshot_stream_ends_after_the_last_znode() {
 
 #[test]
 fn snapshot_aborts_if_the_tree_is_replaced() {
-    let mem = MemDisk::new();
-    mem.create_dir_all(Path::new(DIR)).unwrap();
+    let mem = disk_with(&[DIR]);
     let cursor = SnapshotCursor::new(&DataTree::new());
     let other = DataTree::new();
     let options = snapshot::SnapshotWriteOptions::default();
@@ -296,18 +282,16 @@ fn snapshot_aborts_if_the_tree_is_replaced() {
 
 #[test]
 fn files_in_the_wrong_directory_are_refused_and_leftovers_removed() {
-    let options = StorageRecoveryOptions::default();
     for (name, dir) in [("snapshot.0", "/logs"), ("log.1", "/snaps")] {
         let mem = MemDisk::new();
         mem.insert_file(&Path::new(dir).join(name), b"");
-        let disk: Arc<dyn Disk> = Arc::new(mem);
-        let error = recover(&disk, Path::new("/snaps"), Path::new("/logs"), &options).unwrap_err();
+        let error = recover(&mem, "/snaps", "/logs").unwrap_err();
         assert!(matches!(error, storage::Error::Misplaced { .. }), "{error}");
     }
-    let (mem, disk) = zookeeper_disk();
+    let mem = zookeeper_disk();
     mem.insert_file(&Path::new(DIR).join("tmp.snapshot.99"), b"half a snapshot");
     mem.insert_file(&Path::new(DIR).join("log.ff"), b"");
-    let recovered = restore(&disk);
+    let recovered = restore(&mem);
     assert_eq!(recovered.report.empty_logs_removed, [Path::new(DIR).join("log.ff")]);
     let names = mem.list(Path::new(DIR)).unwrap();
     assert!(names.iter().all(|name| name != "tmp.snapshot.99" && name != "log.ff"), "{names:?}");
@@ -315,8 +299,7 @@ fn files_in_the_wrong_directory_are_refused_and_leftovers_removed() {
 
 #[test]
 fn an_empty_directory_is_a_fresh_tree() {
-    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
-    let recovered = restore(&disk);
+    let recovered = restore(&MemDisk::new());
     assert!(recovered.report.is_fresh());
     assert_eq!(recovered.report.to_string(), "no data found on disk; the tree is empty");
     assert_eq!((recovered.last_zxid, recovered.tree.len()), (Zxid::ZERO, 4));

@@ -1,16 +1,43 @@
-//! Helpers for the storage tests: a generator of valid transaction histories, and a comparable dump of a tree.
+//! Helpers for the storage tests: in-memory disks, a generator of valid histories, and a comparable dump of a tree.
 #![cfg(feature = "replica")]
 #![allow(dead_code, clippy::unwrap_used, reason = "not every test uses all helpers; tests panic on failure")]
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor, TreeChange};
-use menagerie_core::storage::{Disk, snapshot};
+use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
+use menagerie_core::storage::{
+    self, Disk, LogAndSnapshotStore, MemDisk, RecoveredData, StorageRecoveryOptions, TxnLog, TxnLogOptions,
+};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::txn::{CreateTxn, DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
 use menagerie_core::wire::{Acl, Perms, StatPersisted, Zxid};
+
+/// Log options with a small preallocation.
+pub(crate) const LOG_OPTIONS: TxnLogOptions =
+    TxnLogOptions { pre_alloc_bytes: 1024, force_sync: true, max_entry_bytes: 1 << 20 };
+
+/// Returns a disk with the empty directories `dirs`.
+pub(crate) fn disk_with(dirs: &[&str]) -> MemDisk {
+    let mem = MemDisk::new();
+    for dir in dirs {
+        mem.create_dir_all(Path::new(dir)).unwrap();
+    }
+    mem
+}
+
+/// Returns a shared handle to `mem`.
+pub(crate) fn shared(mem: &MemDisk) -> Arc<dyn Disk> {
+    Arc::new(mem.clone())
+}
+
+/// Recovers the state from `mem` with the default options.
+pub(crate) fn recover(mem: &MemDisk, snap_dir: &str, log_dir: &str) -> Result<RecoveredData, storage::Error> {
+    storage::recover(&shared(mem), Path::new(snap_dir), Path::new(log_dir), &StorageRecoveryOptions::default())
+}
 
 /// The stored state of a znode: data, ACL, persisted stat and child names.
 pub(crate) type DumpedNode = (Option<Vec<u8>>, Vec<Acl>, StatPersisted, Vec<String>);
@@ -89,10 +116,39 @@ impl TxnGenerator {
         self.step(step).to_bytes()
     }
 
+    /// Applies one step and appends its transaction to `log`.
+    pub(crate) fn log(&mut self, log: &mut TxnLog, step: &GeneratedClientOp) {
+        let entry = self.entry(step);
+        log.append(self.zxid, &entry).unwrap();
+    }
+
+    /// Applies one step and appends its transaction to `store`.
+    pub(crate) fn store(&mut self, store: &mut LogAndSnapshotStore, step: &GeneratedClientOp) {
+        let entry = self.entry(step);
+        store.append(self.zxid, &entry).unwrap();
+    }
+
     /// Writes a snapshot of the current tree and sessions to `dir`.
     pub(crate) fn write_snapshot(&self, disk: &dyn Disk, dir: &str) {
-        let (cursor, options) = (SnapshotCursor::new(&self.tree), snapshot::SnapshotWriteOptions::default());
-        snapshot::write(disk, Path::new(dir), cursor, &self.sessions, &options, |visit| visit(&self.tree)).unwrap();
+        self.finish_snapshot(disk, dir, SnapshotCursor::new(&self.tree), &SnapshotWriteOptions::default());
+    }
+
+    /// Writes the snapshot that began at `cursor`, and returns its path. It is fuzzy if the tree has changed since.
+    pub(crate) fn finish_snapshot(
+        &self,
+        disk: &dyn Disk,
+        dir: &str,
+        cursor: SnapshotCursor,
+        options: &SnapshotWriteOptions,
+    ) -> PathBuf {
+        snapshot::write(disk, Path::new(dir), cursor, &self.sessions, options, |visit| visit(&self.tree)).unwrap().path
+    }
+
+    /// Returns the current state as a leader streams it in a SNAP sync.
+    pub(crate) fn snap_stream(&self) -> Vec<u8> {
+        let (mut bytes, cursor) = (Vec::new(), SnapshotCursor::new(&self.tree));
+        snapshot::write_stream(&mut bytes, cursor, &self.sessions, |visit| visit(&self.tree)).unwrap();
+        bytes
     }
 
     fn txn(&self, step: &GeneratedClientOp) -> (i64, Txn) {
