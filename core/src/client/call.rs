@@ -207,3 +207,22 @@ pub(super) fn missing_is_none(result: RawCallResult) -> Result<Option<Bytes>, Cl
         Err(cause) => Err(cause),
     }
 }
+
+#[cfg(test)]
+impl ReplyDecodeContext {
+    /// Returns the context of a plain read of `path`, without a chroot.
+    pub(super) fn for_tests(op: OpCode, path: &str) -> Self {
+        ReplyDecodeContext {
+            op,
+            path: path.into(),
+            write: false,
+            request_bytes: 0,
+            follows_renewal: false,
+            chroot: Chroot::root(),
+            registration: None,
+            chroot_status: None,
+            multi_ops: None,
+            withdrawn: None,
+        }
+    }
+}

@@ -234,21 +234,18 @@ impl LogIterator {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
+    use crate::storage::fixtures::{disk_with_dir, encode_txn};
     use crate::storage::{MemDisk, TxnLog, TxnLogOptions};
     use crate::wire::ErrorCode;
-    use crate::wire::jute::Encode;
-    use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
+    use crate::wire::txn::Txn;
 
     /// Regression test: starting from a leader's snapshot warned about a gap that the snapshot covered.
     #[test]
     fn gaps_before_the_start_zxid_are_not_reported() {
-        let (disk, dir) = (Arc::new(MemDisk::new()) as Arc<dyn Disk>, Path::new("/log"));
-        disk.create_dir_all(dir).unwrap();
+        let ((_, disk), dir) = (disk_with_dir("/log"), Path::new("/log"));
         let mut log = TxnLog::open(Arc::clone(&disk), dir, TxnLogOptions::default());
         for zxid in [1, 2, 9, 10].map(Zxid) {
-            let txn = Txn::Delete { path: "/a".to_owned() };
-            let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
-            log.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+            log.append(zxid, &encode_txn(zxid, Txn::Delete { path: "/a".to_owned() })).unwrap();
         }
         log.sync().unwrap();
         for (from, gap) in [(0, Some((2, 9))), (3, Some((2, 9))), (6, Some((5, 9))), (9, None), (10, None)] {
@@ -273,9 +270,8 @@ mod tests {
             let mut log = TxnLog::open(Arc::clone(&disk), dir, TxnLogOptions::default());
             for &number in *numbers {
                 let code = if number < 0 { ErrorCode::MarshallingError } else { ErrorCode::NoNode };
-                let (zxid, txn) = (Zxid(number.abs()), Txn::Error { err: code.code() });
-                let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
-                log.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+                let zxid = Zxid(number.abs());
+                log.append(zxid, &encode_txn(zxid, Txn::Error { err: code.code() })).unwrap();
             }
             log.sync().unwrap();
         }

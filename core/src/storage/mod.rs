@@ -36,6 +36,8 @@ mod epoch_files;
 mod epochs;
 mod error;
 mod file_names;
+#[cfg(test)]
+mod fixtures;
 mod initialize_marker;
 mod install;
 mod log_format;

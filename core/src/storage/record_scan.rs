@@ -149,19 +149,13 @@ mod tests {
 
     use super::*;
     use crate::storage::RealDisk;
-    use crate::wire::jute::{Encode, JuteBufMutExt};
-    use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
+    use crate::storage::fixtures::{encode_txn, log_record};
+    use crate::wire::txn::Txn;
 
     /// Skipping a hole must not miss a record after it, or corruption would be mistaken for the end of the log.
     #[test]
     fn record_after_a_hole_is_found() {
-        let txn = Txn::Delete { path: "/a".to_owned() };
-        let header = TxnHeader { zxid: Zxid(9), kind: txn.kind().code(), ..TxnHeader::default() };
-        let entry = TxnRecord { header, txn, digest: None }.to_bytes();
-        let mut record = bytes::BytesMut::new();
-        record.put_long(checksum::compute(&entry));
-        record.put_buffer(Some(&entry));
-        record.extend_from_slice(&[RECORD_END]);
+        let record = log_record(&encode_txn(Zxid(9), Txn::Delete { path: "/a".to_owned() }));
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log.1");
         for at in [100 << 20, (100 << 20) - 5, (100 << 20) + 4000] {

@@ -620,6 +620,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::state::tree::SnapshotCursor;
+    use crate::storage::fixtures::disk_with_dir;
     use crate::wire::Acl;
     use crate::wire::txn::{CreateTxn, TxnHeader};
 
@@ -636,10 +637,29 @@ mod tests {
         TxnHeader { zxid: Zxid(zxid), kind: txn.kind().code(), ..TxnHeader::default() }
     }
 
+    /// Applies `txn` to `tree` at `zxid`.
+    fn apply(tree: &mut DataTree, zxid: i64, txn: &Txn) {
+        tree.apply(&header(zxid, txn), txn, &mut Vec::new());
+    }
+
+    /// Replays `entries` on `image`.
+    fn replay(image: LoadedSnapshotImage, entries: &[TxnRecord]) -> LogReplay {
+        let mut replay = LogReplay::new(image);
+        for entry in entries {
+            replay.apply(entry);
+        }
+        replay
+    }
+
     /// Returns the log records of transactions 1 to 3, and the tree digest after each.
     fn history() -> (Vec<TxnRecord>, Vec<u64>) {
+        history_of([create("/p"), set("two", 1), set("three", 2)])
+    }
+
+    /// Returns the log records of `txns`, numbered from 1, and the tree digest after each.
+    fn history_of(txns: impl IntoIterator<Item = Txn>) -> (Vec<TxnRecord>, Vec<u64>) {
         let (mut tree, mut entries, mut digests) = (DataTree::with_seed(1), Vec::new(), Vec::new());
-        for (zxid, txn) in (1..).zip([create("/p"), set("two", 1), set("three", 2)]) {
+        for (zxid, txn) in (1..).zip(txns) {
             let header = header(zxid, &txn);
             tree.apply(&header, &txn, &mut Vec::new());
             digests.push(tree.digest());
@@ -654,7 +674,7 @@ mod tests {
         let mut tree = DataTree::with_seed(1);
         for txn in [create("/p"), set(data, 1)] {
             // Apply both at zxid 1, because a loaded tree's last zxid comes from the snapshot's file name.
-            tree.apply(&header(1, &txn), &txn, &mut Vec::new());
+            apply(&mut tree, 1, &txn);
         }
         let digest = Some(SnapshotDigest { zxid: Zxid(1), digest });
         LoadedSnapshotImage { tree, sessions: BTreeMap::new(), digest, max_node_zxid: Zxid(1) }
@@ -665,11 +685,7 @@ mod tests {
     #[test]
     fn snapshot_digest_mismatch_is_cleared_by_a_later_match() {
         let (entries, digests) = history();
-        let mut replay = LogReplay::new(image(digests[0], "two"));
-        for entry in &entries[1..] {
-            replay.apply(entry);
-        }
-        let report = replay.digests();
+        let report = replay(image(digests[0], "two"), &entries[1..]).digests();
         assert_eq!((report.matched, report.mismatched, report.first_mismatch), (1, 0, None));
     }
 
@@ -700,12 +716,8 @@ mod tests {
             let (mut entries, _) = history();
             let (txn, digest) = (Txn::Multi(txns), Some(TxnDigest { version: DIGEST_VERSION, tree_digest: 7 }));
             entries.push(TxnRecord { header: header(4, &txn), txn, digest });
-            let mut replay =
-                LogReplay::new(LoadedSnapshotImage { tree: DataTree::new(), digest: None, ..image(0, "") });
-            for entry in &entries {
-                replay.apply(entry);
-            }
-            assert_eq!(replay.digests().mismatched, expected, "{:?}", entries[3].txn);
+            let empty = LoadedSnapshotImage { tree: DataTree::new(), digest: None, ..image(0, "") };
+            assert_eq!(replay(empty, &entries).digests().mismatched, expected, "{:?}", entries[3].txn);
         }
     }
 
@@ -715,11 +727,8 @@ mod tests {
     fn fuzzy_snapshot_without_a_log_is_not_checked_against_its_digest() {
         let (_, digests) = history();
         let found = |max_node_zxid| {
-            let report = LogReplay::without_log(LoadedSnapshotImage {
-                max_node_zxid: Zxid(max_node_zxid),
-                ..image(digests[0], "two")
-            })
-            .digests();
+            let image = LoadedSnapshotImage { max_node_zxid: Zxid(max_node_zxid), ..image(digests[0], "two") };
+            let report = LogReplay::without_log(image).digests();
             (report.matched, report.mismatched)
         };
         assert_eq!(found(2), (0, 0));
@@ -729,70 +738,52 @@ mod tests {
     #[test]
     fn snapshot_digest_mismatch_is_reported_if_no_later_digest_matches() {
         let (entries, digests) = history();
-        let replay = LogReplay::new(image(digests[0], "damage"));
-        assert_eq!(replay.digests().first_mismatch, Some(Zxid(1)), "there is no later digest to clear the mismatch");
+        let report = replay(image(digests[0], "damage"), &[]).digests();
+        assert_eq!(report.first_mismatch, Some(Zxid(1)), "there is no later digest to clear the mismatch");
         // Add an extra znode that no later transaction removes.
         let mut damaged = image(digests[0], "two");
-        let extra = create("/extra");
-        damaged.tree.apply(&header(1, &extra), &extra, &mut Vec::new());
-        let mut replay = LogReplay::new(damaged);
-        for entry in &entries[1..] {
-            replay.apply(entry);
-        }
-        assert_eq!((replay.digests().mismatched, replay.digests().first_mismatch), (3, Some(Zxid(1))));
+        apply(&mut damaged.tree, 1, &create("/extra"));
+        let report = replay(damaged, &entries[1..]).digests();
+        assert_eq!((report.mismatched, report.first_mismatch), (3, Some(Zxid(1))));
     }
 
     /// Regression test, found by killing leaders under load. A member that had started from a fuzzy snapshot reported a
     /// digest that no other member had, for a transaction that the snapshot partly contained.
     #[test]
     fn digests_are_discarded_until_the_tree_is_exact() {
-        let (mut tree, mut digests, mut entries) = (DataTree::with_seed(1), Vec::new(), Vec::new());
-        for zxid in 1..=300 {
-            let txn = if zxid == 1 { create("/p") } else { set(if zxid % 2 == 0 { "even" } else { "odd" }, zxid) };
-            let header = header(zxid.into(), &txn);
-            tree.apply(&header, &txn, &mut Vec::new());
-            digests.push(tree.digest());
-            let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: tree.digest() as i64 });
-            entries.push(TxnRecord { header, txn, digest });
-        }
+        let sets = (2..=300).map(|zxid| set(if zxid % 2 == 0 { "even" } else { "odd" }, zxid));
+        let (entries, digests) = history_of([create("/p")].into_iter().chain(sets));
         // A snapshot at zxid 1 with an extra znode, so that the tree never matches a logged digest.
         let mut ahead = DataTree::with_seed(1);
-        for txn in [create("/p"), create("/q")] {
-            ahead.apply(&header(1, &txn), &txn, &mut Vec::new());
-        }
-        let replay = |image: LoadedSnapshotImage| {
-            let mut replay = LogReplay::new(image);
-            for entry in &entries[1..] {
-                replay.apply(entry);
-            }
-            let recovered = replay.finish(RecoveryReport::default());
+        apply(&mut ahead, 1, &create("/p"));
+        apply(&mut ahead, 1, &create("/q"));
+        let recorded_digests = |image: LoadedSnapshotImage| {
+            let recovered = replay(image, &entries[1..]).finish(RecoveryReport::default());
             recovered.tree.digest_log().map(|(zxid, digest)| (zxid.0, digest)).collect::<Vec<_>>()
         };
-        assert_eq!(replay(LoadedSnapshotImage { tree: ahead, digest: None, ..image(0, "") }), []);
+        assert_eq!(recorded_digests(LoadedSnapshotImage { tree: ahead, digest: None, ..image(0, "") }), []);
         // A snapshot whose znode is merely ahead matches after the next transaction, and digests are recorded from then
         // on.
         let image = LoadedSnapshotImage { digest: None, ..image(0, "ahead") };
-        assert_eq!(replay(image), [(128, digests[127]), (256, digests[255])]);
+        assert_eq!(recorded_digests(image), [(128, digests[127]), (256, digests[255])]);
     }
 
     /// Regression test: after a start on a fuzzy snapshot of ZooKeeper without its log, new snapshots omitted the
     /// znodes that were newer than that file's zxid, although the server still served them.
     #[test]
     fn znodes_beyond_the_last_zxid_stay_in_later_snapshots() {
-        let (disk, dir) = (Arc::new(crate::storage::MemDisk::new()) as Arc<dyn Disk>, Path::new("/data"));
-        disk.create_dir_all(dir).unwrap();
+        let ((_, disk), dir) = (disk_with_dir("/data"), Path::new("/data"));
         let write = |tree: &DataTree| {
             let (cursor, options) = (SnapshotCursor::new(tree), snapshot::SnapshotWriteOptions::default());
             snapshot::write(disk.as_ref(), dir, cursor, &BTreeMap::new(), &options, |visit| visit(tree)).unwrap()
         };
         let recovered = || recover(&disk, dir, dir, &StorageRecoveryOptions::default()).unwrap().tree;
         let mut tree = DataTree::new();
-        for (zxid, txn) in [(5, create("/early")), (9, create("/late"))] {
-            tree.apply(&header(zxid, &txn), &txn, &mut Vec::new());
-        }
+        apply(&mut tree, 5, &create("/early"));
+        apply(&mut tree, 9, &create("/late"));
         disk.rename(&write(&tree).path, &dir.join("snapshot.5")).unwrap();
-        let (mut tree, txn) = (recovered(), create("/late/child"));
-        tree.apply(&header(6, &txn), &txn, &mut Vec::new());
+        let mut tree = recovered();
+        apply(&mut tree, 6, &create("/late/child"));
         write(&tree);
         assert!(recovered().node("/late/child").is_some());
     }
@@ -801,11 +792,9 @@ mod tests {
     /// digest in its next snapshot has such a zxid, and the file was rejected as older than its name.
     #[test]
     fn snapshot_after_zookeepers_restore_is_loaded() {
-        let (memory, dir) = (Arc::new(crate::storage::MemDisk::new()), Path::new("/data"));
-        let disk = Arc::clone(&memory) as Arc<dyn Disk>;
-        disk.create_dir_all(dir).unwrap();
-        let (mut tree, txn) = (DataTree::new(), create("/restored"));
-        tree.apply(&header(0x5000, &txn), &txn, &mut Vec::new());
+        let ((memory, disk), dir) = (disk_with_dir("/data"), Path::new("/data"));
+        let mut tree = DataTree::new();
+        apply(&mut tree, 0x5000, &create("/restored"));
         let path = Backup { tree, sessions: BTreeMap::new() }.write(disk.as_ref(), dir, true).unwrap().path;
         let mut bytes = memory.contents(&path).unwrap();
         // The trailer: a digest of 20 bytes, a seal of 13, the last zxid and another seal.

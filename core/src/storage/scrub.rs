@@ -221,6 +221,7 @@ mod tests {
 
     use super::*;
     use crate::state::tree::{DataTree, SnapshotCursor};
+    use crate::storage::fixtures::disk_with_dir;
     use crate::storage::snapshot::{self, SnapshotWriteOptions};
     use crate::storage::{MemDisk, StorageRecoveryOptions, TxnLog, TxnLogOptions, recover};
     use crate::wire::jute::Encode;
@@ -255,10 +256,9 @@ mod tests {
 
     /// Returns a directory with the files in `NEEDED`.
     fn fixture() -> (MemDisk, ScrubDirectories) {
-        let (disk, dir) = (MemDisk::new(), PathBuf::from("/d"));
-        disk.create_dir_all(&dir).unwrap();
+        let ((disk, shared), dir) = (disk_with_dir("/d"), PathBuf::from("/d"));
         let options = TxnLogOptions { pre_alloc_bytes: 0, ..TxnLogOptions::default() };
-        let mut log = TxnLog::open(Arc::new(disk.clone()), &dir, options);
+        let mut log = TxnLog::open(Arc::clone(&shared), &dir, options);
         for (epoch, counters) in [(1, 1..=3), (1, 4..=6), (2, 1..=3)] {
             for zxid in counters.map(|counter| Zxid::new(epoch, counter)) {
                 log.append(zxid, &record(zxid).to_bytes()).unwrap();
@@ -266,17 +266,19 @@ mod tests {
             log.roll().unwrap();
         }
         write_snapshot(&disk, Zxid::new(1, 2));
-        let files = ScrubDirectories {
-            disk: Arc::new(disk.clone()),
-            snap_dir: dir.clone(),
-            log_dir: dir,
-            max_entry_bytes: 4096,
-        };
-        (disk, files)
+        (disk, ScrubDirectories { disk: shared, snap_dir: dir.clone(), log_dir: dir, max_entry_bytes: 4096 })
     }
 
     fn scrub(files: &ScrubDirectories) -> Option<Box<ScrubDamageReport>> {
         files.scrub(&DURABLE, &mut StopAfterBytesScrubPacer(u64::MAX)).err()
+    }
+
+    /// Writes a new snapshot and retires the damaged files. Returns the directories that received them.
+    fn repair(disk: &MemDisk, files: &ScrubDirectories) -> Vec<PathBuf> {
+        let (damage, mut pacer) = (scrub(files).unwrap(), StopAfterBytesScrubPacer(u64::MAX));
+        write_snapshot(disk, DURABLE[1]);
+        let fresh = files.scrub_replacement(Zxid(i64::MAX), None, &mut pacer).unwrap().unwrap();
+        files.retire(&damage, DURABLE[1], &fresh, "damaged").unwrap()
     }
 
     /// Regression test: the scrub passed such a snapshot, although recovery rejects it.
@@ -334,11 +336,7 @@ mod tests {
     fn retiring_a_damaged_log_leaves_the_full_state_and_no_gap() {
         let (disk, files) = fixture();
         disk.insert_file(Path::new("/d/log.100000004"), b"not a transaction log");
-        let damage = scrub(&files).unwrap();
-        write_snapshot(&disk, DURABLE[1]);
-        let fresh =
-            files.scrub_replacement(Zxid(i64::MAX), None, &mut StopAfterBytesScrubPacer(u64::MAX)).unwrap().unwrap();
-        assert_eq!(files.retire(&damage, DURABLE[1], &fresh, "damaged").unwrap(), [Path::new("/d/damaged")]);
+        assert_eq!(repair(&disk, &files), [Path::new("/d/damaged")]);
         assert_eq!(disk.list(Path::new("/d/damaged")).unwrap().len(), NEEDED.len());
         assert!(scrub(&files).is_none());
         let recovered =
@@ -354,13 +352,7 @@ mod tests {
             let (disk, files) = fixture();
             disk.insert_file(Path::new(name), b"not a snapshot");
             disk.insert_file(Path::new("/d/log.200000001"), b"not a transaction log");
-            let damage = scrub(&files).unwrap();
-            write_snapshot(&disk, DURABLE[1]);
-            let fresh = files
-                .scrub_replacement(Zxid(i64::MAX), None, &mut StopAfterBytesScrubPacer(u64::MAX))
-                .unwrap()
-                .unwrap();
-            files.retire(&damage, DURABLE[1], &fresh, "damaged").unwrap();
+            repair(&disk, &files);
             let recovered = recover(&files.disk, &files.snap_dir, &files.log_dir, &StorageRecoveryOptions::default());
             assert_eq!(recovered.unwrap().last_zxid, DURABLE[1], "{name}");
         }

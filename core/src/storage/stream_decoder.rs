@@ -321,10 +321,8 @@ mod tests {
                 Ok(3)
             }
         }
-        let mut input = JuteStreamDecoder::new(
-            BufferedChecksumReader::new(BufReader::with_capacity(3, InterruptingReader(false))),
-            100,
-        );
+        let source = BufferedChecksumReader::new(BufReader::with_capacity(3, InterruptingReader(false)));
+        let mut input = JuteStreamDecoder::new(source, 100);
         assert_eq!((input.int().unwrap(), input.int().unwrap()), (0x0000_0700, 0x0007_0000));
     }
 
@@ -339,10 +337,8 @@ mod tests {
         let expected = read(&mut JuteStreamDecoder::new(UnbufferedChecksumReader::new(&bytes[..]), 100));
         assert_eq!((expected.0, expected.2.len(), expected.3, &expected.5[..]), (7, 20, -2, &b"the rest"[..]));
         for capacity in 1..=bytes.len() {
-            let mut input = JuteStreamDecoder::new(
-                BufferedChecksumReader::new(BufReader::with_capacity(capacity, &bytes[..])),
-                100,
-            );
+            let source = BufferedChecksumReader::new(BufReader::with_capacity(capacity, &bytes[..]));
+            let mut input = JuteStreamDecoder::new(source, 100);
             assert_eq!(read(&mut input), expected, "with {capacity} bytes at once");
             let end = input.int();
             assert!(matches!(end, Err(JuteStreamDecodeError::Format { reason, .. }) if reason == "it ends too early"));

@@ -415,8 +415,7 @@ mod tests {
     use super::*;
 
     fn hex(text: &str) -> Bytes {
-        let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
-        digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
+        hex::decode(text.replace(char::is_whitespace, "")).unwrap().into()
     }
 
     fn assert_round_trip(bytes: &Bytes) -> TxnRecord {

@@ -334,18 +334,20 @@ mod tests {
         WatchId { path: path.into(), kind, serial }
     }
 
-    fn set(
-        table: &mut ClientWatchTable<FakeWatchSink>,
-        path: &str,
-        kind: WatchKind,
-        serial: u64,
-    ) -> Option<UnneededServerWatch> {
-        let id = id(path, kind, serial);
-        table.add_pending(&id);
-        table.resolve_pending(WatchRegistration { id, watcher: FakeWatchSink(serial) }, WatchRegistrationOutcome::Set)
+    type Table = ClientWatchTable<FakeWatchSink>;
+
+    /// Completes the pending request for the watch `id`.
+    fn resolve(table: &mut Table, id: WatchId, outcome: WatchRegistrationOutcome) -> Option<UnneededServerWatch> {
+        table.resolve_pending(WatchRegistration { watcher: FakeWatchSink(id.serial), id }, outcome)
     }
 
-    fn triggered(table: &mut ClientWatchTable<FakeWatchSink>, kind: WatchedEventKind, path: &str) -> Vec<u64> {
+    fn set(table: &mut Table, path: &str, kind: WatchKind, serial: u64) -> Option<UnneededServerWatch> {
+        let id = id(path, kind, serial);
+        table.add_pending(&id);
+        resolve(table, id, WatchRegistrationOutcome::Set)
+    }
+
+    fn triggered(table: &mut Table, kind: WatchedEventKind, path: &str) -> Vec<u64> {
         table.fire(kind, path, true).into_iter().map(|watcher| watcher.0).collect()
     }
 
@@ -397,10 +399,7 @@ mod tests {
         let next = id("/a", WatchKind::Child, 4);
         table.add_pending(&next);
         assert_eq!(table.remove(&id("/a", WatchKind::Child, 2)), None);
-        let removal = table.resolve_pending(
-            WatchRegistration { id: next, watcher: FakeWatchSink(4) },
-            WatchRegistrationOutcome::NotSet,
-        );
+        let removal = resolve(&mut table, next, WatchRegistrationOutcome::NotSet);
         assert_eq!(removal, Some(UnneededServerWatch { path: "/a".into(), kind: WatcherKind::Children }));
     }
 
@@ -436,10 +435,7 @@ mod tests {
         set(&mut table, "/r", WatchKind::PersistentRecursive, 8);
         let missing = id("/e", WatchKind::Exist, 10);
         table.add_pending(&missing);
-        table.resolve_pending(
-            WatchRegistration { id: missing, watcher: FakeWatchSink(10) },
-            WatchRegistrationOutcome::SetOnMissing,
-        );
+        resolve(&mut table, missing, WatchRegistrationOutcome::SetOnMissing);
         set(&mut table, "/b", WatchKind::Exist, 12);
         table.add_pending(&id("/queued", WatchKind::Data, 14));
         table.disarm();
@@ -487,8 +483,7 @@ mod tests {
         let mut table = ClientWatchTable::new();
         let missing = id("/a", WatchKind::Exist, 2);
         table.add_pending(&missing);
-        let registration = WatchRegistration { id: missing.clone(), watcher: FakeWatchSink(2) };
-        table.resolve_pending(registration, WatchRegistrationOutcome::SetOnMissing);
+        resolve(&mut table, missing.clone(), WatchRegistrationOutcome::SetOnMissing);
         set(&mut table, "/a", WatchKind::Data, 4);
         table.remove(&missing);
         assert_eq!(table.rearm(), [(SetWatchesListKind::Data, "/a".into())]);

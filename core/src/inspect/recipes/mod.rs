@@ -268,6 +268,8 @@ fn assign_roles<'a>(
 
 #[cfg(test)]
 mod tests {
+    use super::DetectedRecipeLibrary::{Curator, Kazoo, ZooKeeper};
+    use super::RecipeZnodeRole::{Holds, Leads, Waits};
     use super::*;
 
     fn named(marker: &str, sequence: i32) -> String {
@@ -286,21 +288,15 @@ mod tests {
     fn detects_recipes_by_child_names() {
         let words = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
         let table = [
-            (vec![named("lock-", 1), named("lock-", 2)], Some(RecipeKind::Lock(DetectedRecipeLibrary::Curator))),
-            (vec![kazoo("__lock__", 1)], Some(RecipeKind::Lock(DetectedRecipeLibrary::Kazoo))),
-            (words(&["x-1f-0000000001"]), Some(RecipeKind::Lock(DetectedRecipeLibrary::ZooKeeper))),
-            (
-                vec![named("__READ__", 1), named("__WRIT__", 2)],
-                Some(RecipeKind::ReadWriteLock(DetectedRecipeLibrary::Curator)),
-            ),
-            (
-                vec![kazoo("__rlock__", 1), kazoo("__lock__", 2)],
-                Some(RecipeKind::ReadWriteLock(DetectedRecipeLibrary::Kazoo)),
-            ),
+            (vec![named("lock-", 1), named("lock-", 2)], Some(RecipeKind::Lock(Curator))),
+            (vec![kazoo("__lock__", 1)], Some(RecipeKind::Lock(Kazoo))),
+            (words(&["x-1f-0000000001"]), Some(RecipeKind::Lock(ZooKeeper))),
+            (vec![named("__READ__", 1), named("__WRIT__", 2)], Some(RecipeKind::ReadWriteLock(Curator))),
+            (vec![kazoo("__rlock__", 1), kazoo("__lock__", 2)], Some(RecipeKind::ReadWriteLock(Kazoo))),
             (words(&["locks", "leases"]), Some(RecipeKind::Semaphore)),
-            (vec![named("latch-", 1)], Some(RecipeKind::Latch(DetectedRecipeLibrary::Curator))),
-            (words(&["queue-0000000001"]), Some(RecipeKind::Queue(DetectedRecipeLibrary::Curator))),
-            (words(&["entry-100-0000000001"]), Some(RecipeKind::Queue(DetectedRecipeLibrary::Kazoo))),
+            (vec![named("latch-", 1)], Some(RecipeKind::Latch(Curator))),
+            (words(&["queue-0000000001"]), Some(RecipeKind::Queue(Curator))),
+            (words(&["entry-100-0000000001"]), Some(RecipeKind::Queue(Kazoo))),
             (words(&["entries", "taken"]), Some(RecipeKind::LockingQueue)),
             (words(&["0123456789abcdef0123456789abcdef", "ready"]), Some(RecipeKind::DoubleBarrier)),
             (words(&["assign", "master", "tasks", "workers"]), Some(RecipeKind::MasterWorker)),
@@ -339,28 +335,14 @@ mod tests {
     #[test]
     fn readers_hold_together_until_the_first_writer() {
         let names = [named("__READ__", 4), named("__WRIT__", 3), named("__READ__", 2), named("__READ__", 1)];
-        let roles = assign_roles(
-            RecipeKind::ReadWriteLock(DetectedRecipeLibrary::Curator),
-            names.iter().map(String::as_str),
-            &BTreeMap::new(),
-        );
-        let expected = [
-            (RecipeZnodeRole::Holds, 3),
-            (RecipeZnodeRole::Holds, 2),
-            (RecipeZnodeRole::Waits, 1),
-            (RecipeZnodeRole::Waits, 0),
-        ];
+        let roles =
+            assign_roles(RecipeKind::ReadWriteLock(Curator), names.iter().map(String::as_str), &BTreeMap::new());
+        let expected = [(Holds, 3), (Holds, 2), (Waits, 1), (Waits, 0)];
         assert_eq!(roles, expected.map(|(role, at)| (role, names[at].as_str())));
         let writer = [named("__WRIT__", 1), named("__READ__", 2)];
-        let roles = assign_roles(
-            RecipeKind::ReadWriteLock(DetectedRecipeLibrary::Curator),
-            writer.iter().map(String::as_str),
-            &BTreeMap::new(),
-        );
-        assert_eq!(
-            roles.iter().map(|(role, _)| *role).collect::<Vec<_>>(),
-            [RecipeZnodeRole::Holds, RecipeZnodeRole::Waits]
-        );
+        let roles =
+            assign_roles(RecipeKind::ReadWriteLock(Curator), writer.iter().map(String::as_str), &BTreeMap::new());
+        assert_eq!(roles.iter().map(|(role, _)| *role).collect::<Vec<_>>(), [Holds, Waits]);
     }
 
     /// Regression test: a Curator writer that also takes the read lock gives both znodes the same sequence number. If
@@ -368,9 +350,9 @@ mod tests {
     #[test]
     fn writer_that_also_reads_holds_both_locks() {
         let names = [named("__READ__", 1), named("__WRIT__", 1), named("__READ__", 2)];
-        let lock = RecipeKind::ReadWriteLock(DetectedRecipeLibrary::Curator);
+        let lock = RecipeKind::ReadWriteLock(Curator);
         let roles = assign_roles(lock, names.iter().map(String::as_str), &BTreeMap::new());
-        let expected = [(RecipeZnodeRole::Holds, 1), (RecipeZnodeRole::Holds, 0), (RecipeZnodeRole::Waits, 2)];
+        let expected = [(Holds, 1), (Holds, 0), (Waits, 2)];
         assert_eq!(roles, expected.map(|(role, at)| (role, names[at].as_str())));
     }
 
@@ -378,11 +360,7 @@ mod tests {
     fn first_latch_contender_is_the_leader() {
         let names = [named("latch-", i32::MAX), "_c_01234567-89ab-cdef-0123-456789abcdef-latch--2147483648".to_owned()];
         let created = names.iter().cloned().zip([7, 9]).collect();
-        let roles = assign_roles(
-            RecipeKind::Latch(DetectedRecipeLibrary::Curator),
-            names.iter().rev().map(String::as_str),
-            &created,
-        );
-        assert_eq!(roles, [(RecipeZnodeRole::Leads, names[0].as_str()), (RecipeZnodeRole::Waits, names[1].as_str())]);
+        let roles = assign_roles(RecipeKind::Latch(Curator), names.iter().rev().map(String::as_str), &created);
+        assert_eq!(roles, [(Leads, names[0].as_str()), (Waits, names[1].as_str())]);
     }
 }

@@ -196,11 +196,8 @@ mod tests {
             ("x-72057594037927936-0000000042".to_owned(), DetectedRecipeLibrary::ZooKeeper, ContenderKind::Lock),
         ];
         for (name, framework, kind) in table {
-            assert_eq!(
-                ContenderName::parse(&name),
-                Some(ContenderName { framework, kind, position: ContenderSortKey::Sequence(42) }),
-                "{name}"
-            );
+            let expected = ContenderName { framework, kind, position: ContenderSortKey::Sequence(42) };
+            assert_eq!(ContenderName::parse(&name), Some(expected), "{name}");
         }
         for name in
             ["task-0000000042", "x-lock-0000000042", &format!("_c_{DASHED}-lock-42"), &format!("_c_{PLAIN}"), ""]

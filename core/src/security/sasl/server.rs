@@ -148,6 +148,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::super::DigestMd5Credentials;
     use super::*;
+    use SaslServiceKind::{Clients, Members};
 
     fn users() -> SaslUsers {
         [("bob", "secret"), ("é€", "päss\"wörd\\"), ("empty", "")].into_iter().collect()
@@ -155,7 +156,7 @@ mod tests {
 
     #[test]
     fn correct_password_authenticates_both_sides() {
-        for service in [SaslServiceKind::Clients, SaslServiceKind::Members] {
+        for service in [Clients, Members] {
             for (user, password) in [("bob", "secret"), ("é€", "päss\"wörd\\"), ("empty", "")] {
                 let challenge = DigestMd5Challenge::new(service, "N1");
                 let answer =
@@ -169,25 +170,17 @@ mod tests {
 
     #[test]
     fn invalid_responses_are_rejected() {
-        let rejection = |login: DigestMd5Credentials, service, nonce| {
-            let issued = DigestMd5Challenge::new(SaslServiceKind::Clients, "N1");
-            let answer = login
-                .respond(service, &DigestMd5Challenge::new(SaslServiceKind::Clients, nonce).token(), "C1")
-                .unwrap();
-            issued.verify(&answer.token, &users()).unwrap_err()
-        };
-        let bob = || DigestMd5Credentials::new("bob", "secret");
-        assert_eq!(
-            rejection(DigestMd5Credentials::new("bob", "x"), SaslServiceKind::Clients, "N1"),
-            DigestMd5Error::WrongPassword("bob".into())
-        );
-        assert_eq!(
-            rejection(DigestMd5Credentials::new("eve", ""), SaslServiceKind::Clients, "N1"),
-            DigestMd5Error::UnknownUser("eve".into())
-        );
-        assert_eq!(rejection(bob(), SaslServiceKind::Clients, "N2"), DigestMd5Error::Malformed("wrong nonce"));
-        assert_eq!(rejection(bob(), SaslServiceKind::Members, "N1"), DigestMd5Error::Malformed("wrong digest-uri"));
-        let verify = |answer: &[u8]| DigestMd5Challenge::new(SaslServiceKind::Clients, "N1").verify(answer, &users());
+        let verify = |answer: &[u8]| DigestMd5Challenge::new(Clients, "N1").verify(answer, &users());
+        for (user, password, service, nonce, expected) in [
+            ("bob", "x", Clients, "N1", DigestMd5Error::WrongPassword("bob".into())),
+            ("eve", "", Clients, "N1", DigestMd5Error::UnknownUser("eve".into())),
+            ("bob", "secret", Clients, "N2", DigestMd5Error::Malformed("wrong nonce")),
+            ("bob", "secret", Members, "N1", DigestMd5Error::Malformed("wrong digest-uri")),
+        ] {
+            let token = DigestMd5Challenge::new(Clients, nonce).token();
+            let answer = DigestMd5Credentials::new(user, password).respond(service, &token, "C1").unwrap();
+            assert_eq!(verify(&answer.token).unwrap_err(), expected);
+        }
         assert!(verify(b"").is_err() && verify(b"username=\"bob\"").is_err());
     }
 
@@ -196,29 +189,26 @@ mod tests {
     fn authzid_does_not_change_the_identity() {
         let digest = DigestMd5Input {
             user: "bob",
-            realm: SaslServiceKind::Clients.realm(),
+            realm: Clients.realm(),
             password: b"secret",
             nonce: "N1",
             cnonce: "C1",
             authzid: Some("super"),
-            uri: SaslServiceKind::Clients.uri(),
+            uri: Clients.uri(),
         };
         let answer = format!(
             "username=\"bob\",realm=\"zk-sasl-md5\",nonce=\"N1\",nc=00000001,cnonce=\"C1\",\
              digest-uri=\"zookeeper/zk-sasl-md5\",response={},authzid=\"super\"",
             digest.client_response()
         );
-        assert_eq!(
-            DigestMd5Challenge::new(SaslServiceKind::Clients, "N1").verify(answer.as_bytes(), &users()).unwrap().user,
-            "bob"
-        );
+        assert_eq!(DigestMd5Challenge::new(Clients, "N1").verify(answer.as_bytes(), &users()).unwrap().user, "bob");
     }
 
     /// Replays an exchange recorded between the Java client and server of ZooKeeper 3.8.0.
     #[test]
     fn accepts_a_recorded_java_exchange() {
         let nonce = "E2aY43GDU9ifdxSyNhcLfuiZZR84ajIsaZYOI0dz";
-        let challenge = DigestMd5Challenge::new(SaslServiceKind::Clients, nonce);
+        let challenge = DigestMd5Challenge::new(Clients, nonce);
         let issued = format!("realm=\"zk-sasl-md5\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess");
         assert_eq!(*challenge.token(), *issued.as_bytes());
         let answer = format!(
@@ -227,15 +217,13 @@ mod tests {
              response=dafd096da6ce23e82966414a4a6d692d,qop=auth,authzid=\"bob\""
         );
         let authenticated = challenge.verify(answer.as_bytes(), &[("bob", "bobsecret")].into_iter().collect()).unwrap();
-        assert_eq!(
-            (authenticated.user.as_str(), &*authenticated.token),
-            ("bob", &b"rspauth=b80dafb02ade31c112ff543e93771b2f"[..])
-        );
+        assert_eq!(authenticated.user, "bob");
+        assert_eq!(*authenticated.token, b"rspauth=b80dafb02ade31c112ff543e93771b2f"[..]);
     }
 
     #[test]
     fn no_secret_is_printed() {
-        let shown = format!("{:?}{:?}", users(), DigestMd5Challenge::new(SaslServiceKind::Clients, "N1").token());
+        let shown = format!("{:?}{:?}", users(), DigestMd5Challenge::new(Clients, "N1").token());
         assert!(shown.contains("bob") && !shown.contains("secret") && !shown.contains("N1"), "{shown}");
     }
 }

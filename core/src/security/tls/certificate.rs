@@ -292,10 +292,8 @@ mod tests {
     #[test]
     fn common_name_is_used_only_without_alternative_names() {
         assert!(names(&[], &[], "zk1").matches_host("zk1") && names(&[], &[], "10.0.0.1").matches_host("10.0.0.1"));
-        assert!(
-            !names(&["zk2"], &[], "zk1").matches_host("zk1")
-                && !names(&[], &[[10, 0, 0, 1]], "zk1").matches_host("zk1")
-        );
+        assert!(!names(&["zk2"], &[], "zk1").matches_host("zk1"));
+        assert!(!names(&[], &[[10, 0, 0, 1]], "zk1").matches_host("zk1"));
         assert!(!CertificateNames::default().matches_host("zk1"));
     }
 
@@ -315,10 +313,8 @@ mod tests {
     #[test]
     fn overly_broad_wildcards_do_not_match() {
         for name in ["*", "*.", "**.org", "zk.*.org", "*org"] {
-            assert!(
-                !names(&[name], &[], "").matches_host("zk1.org") && !names(&[name], &[], "").matches_host("org"),
-                "{name}"
-            );
+            let listed = names(&[name], &[], "");
+            assert!(!listed.matches_host("zk1.org") && !listed.matches_host("org"), "{name}");
         }
         assert!(names(&["*.org"], &[], "").matches_host("zk1.org"));
     }

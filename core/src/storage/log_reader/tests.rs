@@ -1,29 +1,15 @@
 //! Tests of how `LogReader` distinguishes a torn tail from corruption.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use bytes::BytesMut;
-
 use super::*;
 use crate::storage::MemDisk;
+use crate::storage::fixtures::{disk_with_dir, encode_txn, log_record};
 use crate::storage::log_format::{MIN_ENTRY_BYTES, ZXID_OFFSET};
-use crate::wire::jute::JuteBufMutExt;
-use crate::wire::txn::TxnHeader;
 
 const LIMIT: usize = 4096;
 
 fn entry(zxid: i64, path_length: usize) -> Bytes {
-    let txn = Txn::Delete { path: "x".repeat(path_length) };
-    let header = TxnHeader { client_id: 7, cxid: 1, zxid: Zxid(zxid), time_ms: 0, kind: txn.kind().code() };
-    let digest = None;
-    TxnRecord { header, txn, digest }.to_bytes()
-}
-
-fn record(entry: &[u8]) -> Vec<u8> {
-    let mut out = BytesMut::new();
-    out.put_long(checksum::compute(entry));
-    out.put_buffer(Some(entry));
-    out.extend_from_slice(b"B");
-    out.to_vec()
+    encode_txn(Zxid(zxid), Txn::Delete { path: "x".repeat(path_length) })
 }
 
 /// Returns a log file with three records, and the byte offset of each record.
@@ -31,16 +17,15 @@ fn file() -> (Vec<u8>, [usize; 3]) {
     let mut bytes = header().to_bytes().to_vec();
     let starts = [1, 2, 3].map(|zxid| {
         let start = bytes.len();
-        bytes.extend(record(&entry(zxid, 100)));
+        bytes.extend(log_record(&entry(zxid, 100)));
         start
     });
     (bytes, starts)
 }
 
 fn open(bytes: &[u8]) -> Result<LogReader, Error> {
-    let (mem, path) = (MemDisk::new(), Path::new("/log/log.1"));
+    let ((mem, disk), path) = (disk_with_dir("/log"), Path::new("/log/log.1"));
     mem.insert_file(path, bytes);
-    let disk: Arc<dyn Disk> = Arc::new(mem);
     LogReader::open(&disk, path, LIMIT)
 }
 
@@ -60,7 +45,7 @@ fn directory(logs: &[&[i64]]) -> (MemDisk, Arc<dyn Disk>) {
     let mem = MemDisk::new();
     for zxids in logs {
         let mut bytes = header().to_bytes().to_vec();
-        bytes.extend(zxids.iter().flat_map(|zxid| record(&entry(zxid.abs(), if *zxid < 0 { 99 } else { 100 }))));
+        bytes.extend(zxids.iter().flat_map(|zxid| log_record(&entry(zxid.abs(), if *zxid < 0 { 99 } else { 100 }))));
         mem.insert_file(Path::new(&format!("/log/log.{:x}", zxids[0].abs())), &bytes);
     }
     (mem.clone(), Arc::new(mem))
@@ -84,12 +69,10 @@ fn truncation_keeps_a_log_that_the_preceding_log_cannot_replace() {
 /// Regression test: with `preAllocSize` mistakenly given in bytes, a restart after `kill -9` read 64 GiB of zeros.
 #[test]
 fn preallocated_space_is_not_read() {
-    let (mem, path) = (MemDisk::new(), Path::new("/log/log.1"));
-    mem.create_dir_all(Path::new("/log")).unwrap();
+    let ((mem, disk), path) = (disk_with_dir("/log"), Path::new("/log/log.1"));
     let mut file = mem.create(path).unwrap();
     file.write_all(&self::file().0).unwrap();
     file.set_len(1 << 36).unwrap();
-    let disk: Arc<dyn Disk> = Arc::new(mem.clone());
     let mut reader = LogReader::open(&disk, path, LIMIT).unwrap();
     while reader.next_entry().unwrap().is_some() {}
     assert_eq!((reader.last, reader.end()), (Zxid(3), Some(&LogFileEndState::Clean)));
@@ -149,7 +132,7 @@ fn zeros_before_a_valid_record_are_corruption() {
     // A hole that is longer than the scan window is corruption too.
     let mut far = bytes[..starts[1]].to_vec();
     far.resize(100_000, 0);
-    far.extend(record(&entry(9, 10)));
+    far.extend(log_record(&entry(9, 10)));
     let error = read(&far).unwrap_err();
     assert!(error.to_string().contains("at byte 100000"), "{error}");
 }
@@ -158,7 +141,7 @@ fn zeros_before_a_valid_record_are_corruption() {
 #[test]
 fn flipped_bit_in_a_complete_last_record_is_corruption() {
     let (bytes, starts) = file();
-    let torn_next = &record(&entry(4, 100))[..60];
+    let torn_next = &log_record(&entry(4, 100))[..60];
     for (at, bit) in (starts[2]..bytes.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
         for rest in [&[][..], &[0; 300], torn_next] {
             let mut flipped = [&bytes, rest].concat();
@@ -173,9 +156,9 @@ fn flipped_bit_in_a_complete_last_record_is_corruption() {
 fn last_record_without_one_of_its_sectors_is_a_torn_tail() {
     // The lengths put the first sector boundary at every byte of the last record's header.
     for first_length in 430..447 {
-        let mut bytes = [&header().to_bytes()[..], &record(&entry(1, first_length))].concat();
+        let mut bytes = [&header().to_bytes()[..], &log_record(&entry(1, first_length))].concat();
         let start = bytes.len();
-        bytes.extend(record(&entry(2, 1200)));
+        bytes.extend(log_record(&entry(2, 1200)));
         for lost in [start..512, 512..1024, 1024..1536] {
             let mut torn = bytes.clone();
             torn[lost.clone()].fill(0);
@@ -202,7 +185,7 @@ fn invalid_length_is_corruption_even_in_the_last_record() {
 fn transactions_that_are_logged_twice_are_read_once() {
     let with = |more: &[i64]| {
         let (mut bytes, _) = file();
-        bytes.extend(more.iter().flat_map(|zxid| record(&entry(*zxid, 100))));
+        bytes.extend(more.iter().flat_map(|zxid| log_record(&entry(*zxid, 100))));
         read(&bytes)
     };
     assert_eq!(with(&[1, 2, 3, 4, 5, 4, 5, 2]).unwrap(), (vec![1, 2, 3, 4, 5], LogFileEndState::Clean));
@@ -214,9 +197,9 @@ fn invalid_transaction_with_a_valid_checksum_is_corruption() {
     let mut unknown = entry(4, 1).to_vec();
     unknown[28..32].copy_from_slice(&99i32.to_be_bytes());
     for (bad, reason) in [
-        (record(&[1; 31]), "a transaction of 31 bytes"),
-        (record(&entry(3, 1)), "the transaction 0x3 follows 0x3"),
-        (record(&unknown), "the transaction 0x4 cannot be read"),
+        (log_record(&[1; 31]), "a transaction of 31 bytes"),
+        (log_record(&entry(3, 1)), "the transaction 0x3 follows 0x3"),
+        (log_record(&unknown), "the transaction 0x4 cannot be read"),
     ] {
         let (mut bytes, _) = file();
         bytes.extend(bad);
@@ -276,9 +259,8 @@ fn concurrent_append_is_not_reported_as_corruption() {
     let (whole, starts) = file();
     let mut partial = whole[..starts[1]].to_vec();
     partial.resize(whole.len(), 0);
-    let (mem, path) = (MemDisk::new(), Path::new("/log/log.1"));
+    let ((mem, disk), path) = (disk_with_dir("/log"), Path::new("/log/log.1"));
     mem.insert_file(path, &partial);
-    let disk: Arc<dyn Disk> = Arc::new(mem.clone());
     let mut reader = LogReader::open(&disk, path, LIMIT).unwrap();
     assert_eq!(reader.next_entry().unwrap().unwrap().zxid, Zxid(1));
     mem.insert_file(path, &whole);
@@ -291,8 +273,7 @@ fn concurrent_append_is_not_reported_as_corruption() {
 fn error_that_repeats_the_previous_zxid_is_skipped() {
     let log = |zxid| {
         let txn = Txn::Error { err: ErrorCode::MarshallingError.code() };
-        let header = TxnHeader { zxid: Zxid(zxid), kind: txn.kind().code(), ..TxnHeader::default() };
-        [file().0, record(&TxnRecord { header, txn, digest: None }.to_bytes()), record(&entry(4, 100))].concat()
+        [file().0, log_record(&encode_txn(Zxid(zxid), txn)), log_record(&entry(4, 100))].concat()
     };
     assert_eq!(read(&log(3)).unwrap(), (vec![1, 2, 3, 4], LogFileEndState::Clean));
     assert!(read(&log(2)).unwrap_err().is_corruption());

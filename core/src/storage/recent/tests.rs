@@ -2,10 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
+use crate::storage::fixtures::{disk_with_dir, encode_txn};
 use crate::storage::log_format::{FILE_HEADER_BYTES, RECORD_HEADER_BYTES};
 use crate::storage::{MemDisk, TxnLog, TxnLogOptions};
-use crate::wire::jute::Encode;
-use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
+use crate::wire::txn::Txn;
 
 const SNAP: &str = "/snap";
 const LOG: &str = "/log";
@@ -13,12 +13,10 @@ const LIMIT: usize = 4096;
 
 /// Creates a disk with one log file per slice of zxids, and an empty snapshot file for each of `snapshots`.
 fn disk_with(logs: &[&[Zxid]], snapshots: &[Zxid]) -> (MemDisk, Arc<dyn Disk>) {
-    let mem = MemDisk::new();
-    mem.create_dir_all(Path::new(LOG)).unwrap();
+    let (mem, disk) = disk_with_dir(LOG);
     for zxid in snapshots {
         mem.insert_file(&Path::new(SNAP).join(format!("snapshot.{:x}", zxid.0)), b"");
     }
-    let disk: Arc<dyn Disk> = Arc::new(mem.clone());
     for zxids in logs {
         let options = TxnLogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: LIMIT };
         let mut log = TxnLog::open(disk.clone(), LOG, options);
@@ -29,9 +27,7 @@ fn disk_with(logs: &[&[Zxid]], snapshots: &[Zxid]) -> (MemDisk, Arc<dyn Disk>) {
 }
 
 fn entry(zxid: Zxid) -> Bytes {
-    let txn = Txn::Error { err: -4 };
-    let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
-    TxnRecord { header, txn, digest: None }.to_bytes()
+    encode_txn(zxid, Txn::Error { err: -4 })
 }
 
 fn zxids_in_epoch(epoch: u32, counters: std::ops::RangeInclusive<u32>) -> Vec<Zxid> {
@@ -307,9 +303,8 @@ fn damage_before_a_range_never_changes_its_entries() {
 fn error_that_reuses_a_zxid_at_the_start_of_a_file_is_not_returned() {
     let (_, disk) = disk_with(&[&zxids_in_epoch(0, 1..=3)], &[]);
     let txn = Txn::Error { err: crate::wire::ErrorCode::MarshallingError.code() };
-    let header = TxnHeader { zxid: Zxid(3), kind: txn.kind().code(), ..TxnHeader::default() };
     let mut log = TxnLog::open(disk.clone(), LOG, TxnLogOptions::default());
-    log.append(Zxid(3), &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+    log.append(Zxid(3), &encode_txn(Zxid(3), txn)).unwrap();
     log.append(Zxid(4), &entry(Zxid(4))).unwrap();
     log.sync().unwrap();
     assert_eq!(all(&disk, Zxid(4)), (Zxid(3), vec![Zxid(4)]));

@@ -2,9 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
+use crate::storage::fixtures::{disk_with_dir, encode_txn};
 use crate::storage::log_format::{FILE_HEADER_BYTES, RECORD_HEADER_BYTES};
 use crate::storage::{LogIterator, MemDisk};
-use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
+use crate::wire::txn::Txn;
 
 const DIR: &str = "/log";
 const OPTIONS: TxnLogOptions = TxnLogOptions { pre_alloc_bytes: 8192, force_sync: true, max_entry_bytes: 4096 };
@@ -18,6 +19,13 @@ struct TestTxnLog {
 impl TestTxnLog {
     fn new() -> Self {
         Self::on(MemDisk::new())
+    }
+
+    /// Returns a log in which the transactions from 1 to `last` are synced.
+    fn up_to(last: i64) -> Self {
+        let mut fixture = Self::new();
+        fixture.log(1..=last);
+        fixture
     }
 
     fn on(mem: MemDisk) -> Self {
@@ -49,15 +57,12 @@ impl TestTxnLog {
 }
 
 fn entry(zxid: i64) -> bytes::Bytes {
-    let txn = Txn::Error { err: zxid as i32 };
-    let header = TxnHeader { client_id: 7, cxid: 1, zxid: Zxid(zxid), time_ms: 0, kind: txn.kind().code() };
-    TxnRecord { header, txn, digest: None }.to_bytes()
+    encode_txn(Zxid(zxid), Txn::Error { err: zxid as i32 })
 }
 
 #[test]
 fn only_synced_transactions_survive_a_worst_case_crash() {
-    let mut fixture = TestTxnLog::new();
-    fixture.log(1..=3);
+    let mut fixture = TestTxnLog::up_to(3);
     fixture.log.append(Zxid(4), &entry(4)).unwrap();
     assert_eq!(fixture.log.durable(), Zxid(3));
     fixture.mem.crash(|_| 0);
@@ -68,8 +73,7 @@ fn only_synced_transactions_survive_a_worst_case_crash() {
 
 #[test]
 fn one_sync_is_one_fsync_for_any_batch_size() {
-    let mut fixture = TestTxnLog::new();
-    fixture.log(1..=1);
+    let mut fixture = TestTxnLog::up_to(1);
     let before = fixture.mem.sync_count();
     fixture.log(2..=50);
     assert_eq!(fixture.mem.sync_count(), before + 1);
@@ -79,8 +83,7 @@ fn one_sync_is_one_fsync_for_any_batch_size() {
 
 #[test]
 fn roll_starts_a_file_named_after_its_first_zxid() {
-    let mut fixture = TestTxnLog::new();
-    fixture.log(1..=15);
+    let mut fixture = TestTxnLog::up_to(15);
     assert_eq!(fixture.disk.len(&TestTxnLog::path("log.1")).unwrap(), 8192);
     fixture.log.roll().unwrap();
     fixture.log(16..=17);
@@ -92,8 +95,7 @@ fn roll_starts_a_file_named_after_its_first_zxid() {
 
 #[test]
 fn a_restart_opens_a_new_file_and_never_overwrites_transactions() {
-    let mut fixture = TestTxnLog::new();
-    fixture.log(1..=2);
+    let fixture = TestTxnLog::up_to(2);
     let mut fixture = TestTxnLog::on(fixture.mem);
     fixture.log(3..=3);
     assert_eq!(fixture.read(1).unwrap(), [1, 2, 3]);
@@ -105,8 +107,7 @@ fn a_restart_opens_a_new_file_and_never_overwrites_transactions() {
 
 #[test]
 fn log_is_not_overwritten_if_stat_fails() {
-    let mut fixture = TestTxnLog::new();
-    fixture.log(1..=2);
+    let fixture = TestTxnLog::up_to(2);
     let (mut fixture, path) = (TestTxnLog::on(fixture.mem), TestTxnLog::path("log.1"));
     let before = fixture.mem.contents(&path).unwrap();
     fixture.mem.fail_stat(&path);
@@ -129,8 +130,7 @@ fn file_torn_before_its_first_record_is_overwritten() {
 
 #[test]
 fn out_of_order_and_oversized_entries_are_rejected() {
-    let mut fixture = TestTxnLog::new();
-    fixture.log(1..=5);
+    let mut fixture = TestTxnLog::up_to(5);
     let again = fixture.log.append(Zxid(5), &entry(5));
     assert!(matches!(again, Err(Error::OutOfOrder { last: Zxid(5), .. })));
     let long = fixture.log.append(Zxid(6), &[0; 4097]);
@@ -184,8 +184,7 @@ impl WritableFile for FailingFsyncFile {
 /// Linux does not retry the write, so the log had a gap after the next reboot.
 #[test]
 fn batch_of_a_failed_fsync_is_not_recovered() {
-    let mut fixture = TestTxnLog::new();
-    fixture.log(1..=2);
+    let mut fixture = TestTxnLog::up_to(2);
     let mut file = fixture.log.file.take().unwrap();
     file.writer = Box::new(FailingFsyncFile(file.writer));
     fixture.log.file = Some(file);
@@ -197,8 +196,7 @@ fn batch_of_a_failed_fsync_is_not_recovered() {
 #[test]
 fn truncation_cuts_the_file_that_holds_the_zxid_and_removes_later_ones() {
     for to in 0..=9 {
-        let mut fixture = TestTxnLog::new();
-        fixture.log(1..=4);
+        let mut fixture = TestTxnLog::up_to(4);
         fixture.log.roll().unwrap();
         fixture.log(5..=6);
         fixture.log.roll().unwrap();
@@ -207,8 +205,7 @@ fn truncation_cuts_the_file_that_holds_the_zxid_and_removes_later_ones() {
         fixture.mem.crash(|_| 0);
         assert_eq!(fixture.read(1).unwrap(), (1..=to).collect::<Vec<_>>(), "to {to}");
         let mut fixture = TestTxnLog::on(fixture.mem);
-        fixture.log.append(Zxid(to + 1), &entry(to + 1)).unwrap();
-        fixture.log.sync().unwrap();
+        fixture.log(to + 1..=to + 1);
         assert_eq!(fixture.read(1).unwrap(), (1..=to + 1).collect::<Vec<_>>(), "to {to}");
     }
 }
@@ -238,8 +235,7 @@ fn truncation_keeps_unsynced_transactions_up_to_its_zxid() {
 fn failed_truncation_stops_the_log_permanently() {
     let mut failures = 0;
     for failing in 0.. {
-        let mut fixture = TestTxnLog::new();
-        fixture.log(1..=4);
+        let mut fixture = TestTxnLog::up_to(4);
         fixture.log.roll().unwrap();
         fixture.log(5..=6);
         fixture.log.append(Zxid(7), &entry(7)).unwrap();
@@ -262,8 +258,7 @@ fn failed_truncation_stops_the_log_permanently() {
 /// Regression test: truncation also read the record after the target zxid, and failed if that record was corrupt.
 #[test]
 fn truncation_ignores_corruption_after_its_zxid() {
-    let mut fixture = TestTxnLog::new();
-    fixture.log(1..=5);
+    let fixture = TestTxnLog::up_to(5);
     let mut bytes = fixture.mem.contents(&TestTxnLog::path("log.1")).unwrap();
     let fourth = FILE_HEADER_BYTES + 3 * (RECORD_HEADER_BYTES + entry(1).len() + 1);
     bytes[fourth + RECORD_HEADER_BYTES] ^= 1;
@@ -293,10 +288,9 @@ fn crash_during_truncation_leaves_no_gap() {
 
 #[test]
 fn without_force_sync_nothing_is_synced() {
-    let mem = MemDisk::new();
-    mem.create_dir_all(Path::new(DIR)).unwrap();
+    let (mem, disk) = disk_with_dir(DIR);
     let options = TxnLogOptions { force_sync: false, ..OPTIONS };
-    let mut log = TxnLog::open(Arc::new(mem.clone()), DIR, options);
+    let mut log = TxnLog::open(disk, DIR, options);
     log.append(Zxid(1), &entry(1)).unwrap();
     log.sync().unwrap();
     assert_eq!(mem.sync_count(), 0);

@@ -310,33 +310,22 @@ mod tests {
 
     #[test]
     fn parses_every_form_of_a_server_line() {
+        use MemberVotingRole::{Observer, Participant};
         let plain =
             |role| ConfiguredMember { addresses: vec![address("a", 1, 2)], role, client: None, secure_client: None };
         let table = [
-            ("a:1:2", plain(MemberVotingRole::Participant)),
-            ("a:1:2:participant", plain(MemberVotingRole::Participant)),
-            ("a:1:2:OBSERVER", plain(MemberVotingRole::Observer)),
-            (
-                "a:1:2;2181",
-                ConfiguredMember { client: Some(client("0.0.0.0", 2181)), ..plain(MemberVotingRole::Participant) },
-            ),
-            (
-                "a:1:2:observer;b:2181",
-                ConfiguredMember { client: Some(client("b", 2181)), ..plain(MemberVotingRole::Observer) },
-            ),
-            (
-                "a:1:2;;2182",
-                ConfiguredMember {
-                    secure_client: Some(client("0.0.0.0", 2182)),
-                    ..plain(MemberVotingRole::Participant)
-                },
-            ),
+            ("a:1:2", plain(Participant)),
+            ("a:1:2:participant", plain(Participant)),
+            ("a:1:2:OBSERVER", plain(Observer)),
+            ("a:1:2;2181", ConfiguredMember { client: Some(client("0.0.0.0", 2181)), ..plain(Participant) }),
+            ("a:1:2:observer;b:2181", ConfiguredMember { client: Some(client("b", 2181)), ..plain(Observer) }),
+            ("a:1:2;;2182", ConfiguredMember { secure_client: Some(client("0.0.0.0", 2182)), ..plain(Participant) }),
             (
                 "[::1]:1:2|b:3:4;[fe80::2]:5",
                 ConfiguredMember {
                     addresses: vec![address("::1", 1, 2), address("b", 3, 4)],
                     client: Some(client("fe80::2", 5)),
-                    ..plain(MemberVotingRole::Participant)
+                    ..plain(Participant)
                 },
             ),
         ];

@@ -14,8 +14,7 @@ const CONFIG: &str =
     "server.1=127.0.0.1:28881:38881:participant\nserver.2=127.0.0.1:28882:38882:participant\nversion=0";
 
 fn hex(text: &str) -> Bytes {
-    let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
-    digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
+    hex::decode(text.replace(char::is_whitespace, "")).unwrap().into()
 }
 
 fn assert_round_trip(bytes: &Bytes, expected: &ZabPacket) {
@@ -27,6 +26,11 @@ fn assert_round_trip(bytes: &Bytes, expected: &ZabPacket) {
     assert_eq!(expected.to_bytes(), bytes, "encoding of the decoded packet");
 }
 
+/// Like [`assert_round_trip`], for a packet that was recorded as hexadecimal text.
+fn assert_recorded(text: &str, expected: &ZabPacket) {
+    assert_round_trip(&hex(text), expected);
+}
+
 fn at(epoch: u32, counter: u32) -> Zxid {
     Zxid::new(epoch, counter)
 }
@@ -34,43 +38,40 @@ fn at(epoch: u32, counter: u32) -> Zxid {
 #[test]
 fn follower_handshake_matches_recording() {
     let info = LearnerInfo { server_id: 2, protocol_version: 0x1_0000, config_version: 0 };
-    assert_round_trip(
-        &hex("0000000b 0000000000000000 00000014 0000000000000002 00010000 0000000000000000 ffffffff"),
+    assert_recorded(
+        "0000000b 0000000000000000 00000014 0000000000000002 00010000 0000000000000000 ffffffff",
         &ZabPacket::FollowerInfo { zxid: Zxid::ZERO, info },
     );
-    assert_round_trip(
-        &hex("00000011 0000000100000000 00000004 00010000 ffffffff"),
+    assert_recorded(
+        "00000011 0000000100000000 00000004 00010000 ffffffff",
         &ZabPacket::LeaderInfo { zxid: at(1, 0), protocol_version: PROTOCOL_VERSION },
     );
-    assert_round_trip(
-        &hex("00000012 0000000000000000 00000004 00000000 ffffffff"),
+    assert_recorded(
+        "00000012 0000000000000000 00000004 00000000 ffffffff",
         &ZabPacket::AckEpoch { zxid: Zxid::ZERO, current_epoch: Some(0) },
     );
-    assert_round_trip(
-        &hex("0000000d 0000000000000000 ffffffff ffffffff"),
+    assert_recorded(
+        "0000000d 0000000000000000 ffffffff ffffffff",
         &ZabPacket::Diff { zxid: Zxid::ZERO, fingerprint: None },
     );
-    assert_round_trip(
-        &hex(&format!("0000000a 0000000100000000 0000005f {} ffffffff", hex::encode(CONFIG))),
+    assert_recorded(
+        &format!("0000000a 0000000100000000 0000005f {} ffffffff", hex::encode(CONFIG)),
         &ZabPacket::NewLeader { zxid: at(1, 0), config: Some(Bytes::from_static(CONFIG.as_bytes())) },
     );
-    assert_round_trip(&hex("00000003 0000000100000000 ffffffff ffffffff"), &ZabPacket::Ack { zxid: at(1, 0) });
-    assert_round_trip(&hex("0000000c ffffffffffffffff ffffffff ffffffff"), &ZabPacket::UpToDate);
-    assert_round_trip(&hex("0000000f 0000000100000000 ffffffff ffffffff"), &ZabPacket::Snap { zxid: at(1, 0) });
+    assert_recorded("00000003 0000000100000000 ffffffff ffffffff", &ZabPacket::Ack { zxid: at(1, 0) });
+    assert_recorded("0000000c ffffffffffffffff ffffffff ffffffff", &ZabPacket::UpToDate);
+    assert_recorded("0000000f 0000000100000000 ffffffff ffffffff", &ZabPacket::Snap { zxid: at(1, 0) });
 }
 
 #[test]
 fn pings_match_recording() {
-    assert_round_trip(
-        &hex("00000005 0000000100000000 ffffffff ffffffff"),
-        &ZabPacket::Ping { zxid: at(1, 0), touches: None },
-    );
-    assert_round_trip(
-        &hex("00000005 0000000100000000 00000000 ffffffff"),
+    assert_recorded("00000005 0000000100000000 ffffffff ffffffff", &ZabPacket::Ping { zxid: at(1, 0), touches: None });
+    assert_recorded(
+        "00000005 0000000100000000 00000000 ffffffff",
         &ZabPacket::Ping { zxid: at(1, 0), touches: Some(Vec::new()) },
     );
-    assert_round_trip(
-        &hex("00000005 0000000100000005 0000000c 0000000000000123 00000fa0 ffffffff"),
+    assert_recorded(
+        "00000005 0000000100000005 0000000c 0000000000000123 00000fa0 ffffffff",
         &ZabPacket::Ping { zxid: at(1, 5), touches: Some(vec![SessionTouch { session: 0x123, timeout_ms: 4000 }]) },
     );
 }
@@ -79,20 +80,20 @@ fn pings_match_recording() {
 fn proposal_ack_commit_and_inform_match_recording() {
     let payload = hex("010000191fb60000 00000000 0000000100000001 000001a20ab8a897 fffffff6 00002710
         00000002 0000000051c6d660");
-    assert_round_trip(
-        &hex("00000002 0000000100000001 00000030 010000191fb60000 00000000 0000000100000001 000001a20ab8a897 fffffff6
-            00002710 00000002 0000000051c6d660 ffffffff"),
+    assert_recorded(
+        "00000002 0000000100000001 00000030 010000191fb60000 00000000 0000000100000001 000001a20ab8a897 fffffff6
+            00002710 00000002 0000000051c6d660 ffffffff",
         &ZabPacket::Proposal { zxid: at(1, 1), payload: payload.clone() },
     );
-    assert_round_trip(&hex("00000003 0000000100000001 ffffffff ffffffff"), &ZabPacket::Ack { zxid: at(1, 1) });
-    assert_round_trip(&hex("00000004 0000000100000001 ffffffff ffffffff"), &ZabPacket::Commit { zxid: at(1, 1) });
-    assert_round_trip(
-        &hex("00000008 0000000100000001 00000030 010000191fb60000 00000000 0000000100000001 000001a20ab8a897 fffffff6
-            00002710 00000002 0000000051c6d660 ffffffff"),
+    assert_recorded("00000003 0000000100000001 ffffffff ffffffff", &ZabPacket::Ack { zxid: at(1, 1) });
+    assert_recorded("00000004 0000000100000001 ffffffff ffffffff", &ZabPacket::Commit { zxid: at(1, 1) });
+    assert_recorded(
+        "00000008 0000000100000001 00000030 010000191fb60000 00000000 0000000100000001 000001a20ab8a897 fffffff6
+            00002710 00000002 0000000051c6d660 ffffffff",
         &ZabPacket::Inform { zxid: at(1, 1), payload },
     );
-    assert_round_trip(
-        &hex("00000009 0000000100000005 00000008 0000000000000001 ffffffff"),
+    assert_recorded(
+        "00000009 0000000100000005 00000008 0000000000000001 ffffffff",
         &ZabPacket::CommitAndActivate { zxid: at(1, 5), designated_leader: 1 },
     );
 }
@@ -103,14 +104,14 @@ fn forwarded_requests_match_recording() {
     let request = |session, cxid, op, body: &str, ids| {
         ZabPacket::Request(ForwardedRequest { session, cxid, op, body: hex(body), ids })
     };
-    assert_round_trip(
-        &hex("00000001 ffffffffffffffff 00000014 0200000000000001 00000000 fffffff6 00001f40 ffffffff"),
+    assert_recorded(
+        "00000001 ffffffffffffffff 00000014 0200000000000001 00000000 fffffff6 00001f40 ffffffff",
         &request(0x0200_0000_0000_0001, 0, -10, "00001f40", None),
     );
-    assert_round_trip(
-        &hex("00000001 ffffffffffffffff 0000003c 0200000000000001 00000007 00000001 000000042f667764 000000017a
+    assert_recorded(
+        "00000001 ffffffffffffffff 0000003c 0200000000000001 00000007 00000001 000000042f667764 000000017a
             000000010000001f00000005776f726c6400000006616e796f6e65 00000001
-            00000001 000000026970 000000093132372e302e302e31"),
+            00000001 000000026970 000000093132372e302e302e31",
         &request(
             0x0200_0000_0000_0001,
             7,
@@ -119,22 +120,22 @@ fn forwarded_requests_match_recording() {
             ids.clone(),
         ),
     );
-    assert_round_trip(
-        &hex("00000001 ffffffffffffffff 00000010 0100001a0cfc0000 00000004 fffffff5
-            00000001 000000026970 000000093132372e302e302e31"),
+    assert_recorded(
+        "00000001 ffffffffffffffff 00000010 0100001a0cfc0000 00000004 fffffff5
+            00000001 000000026970 000000093132372e302e302e31",
         &request(0x0100_001a_0cfc_0000, 4, -11, "", ids),
     );
 }
 
 #[test]
 fn sync_and_revalidate_match_recording() {
-    assert_round_trip(&hex("00000007 0000000000000000 ffffffff ffffffff"), &ZabPacket::Sync);
-    assert_round_trip(
-        &hex("00000006 ffffffffffffffff 0000000c 0200000000000001 00001f40 ffffffff"),
+    assert_recorded("00000007 0000000000000000 ffffffff ffffffff", &ZabPacket::Sync);
+    assert_recorded(
+        "00000006 ffffffffffffffff 0000000c 0200000000000001 00001f40 ffffffff",
         &ZabPacket::Revalidate { session: 0x0200_0000_0000_0001, timeout_ms: 8000 },
     );
-    assert_round_trip(
-        &hex("00000006 ffffffffffffffff 00000009 0200000000000001 01 ffffffff"),
+    assert_recorded(
+        "00000006 ffffffffffffffff 00000009 0200000000000001 01 ffffffff",
         &ZabPacket::Revalidated { session: 0x0200_0000_0000_0001, valid: true },
     );
 }

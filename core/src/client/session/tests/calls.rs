@@ -72,8 +72,7 @@ fn calls_made_before_there_is_a_session_wait_for_it() {
 
 #[test]
 fn credentials_are_sent_first_on_every_connection() {
-    let mut harness =
-        ClientSessionHarness::with(1, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
+    let mut harness = ClientSessionHarness::with_credentials(1);
     harness.accept();
     harness.read();
     let later = harness.auth();
@@ -86,10 +85,8 @@ fn credentials_are_sent_first_on_every_connection() {
     harness.accept();
     harness.read();
     let sent = harness.sent();
-    assert_eq!(
-        sent.iter().map(|request| request.op).collect::<Vec<_>>(),
-        [OpCode::Auth, OpCode::Auth, OpCode::GetData]
-    );
+    let ops: Vec<_> = sent.iter().map(|request| request.op).collect();
+    assert_eq!(ops, [OpCode::Auth, OpCode::Auth, OpCode::GetData]);
     assert!(sent[..2].iter().all(|request| request.xid == xid::AUTH));
     harness.reply(xid::AUTH, 0, 0);
     harness.reply(xid::AUTH, 0, 0);

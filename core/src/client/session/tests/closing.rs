@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use super::harness::{ClientSessionHarness, ID, TIMEOUT};
+use super::harness::{ClientSessionHarness, ID, RESUMED, TIMEOUT};
+use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
 use crate::client::event::WatchedEventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
-use crate::client::{SessionCredentials, SessionState};
 use crate::wire::proto::xid;
-use crate::wire::{ErrorCode, OpCode, Zxid};
+use crate::wire::{ErrorCode, OpCode};
 
 #[test]
 fn close_completes_earlier_calls_and_rejects_later_ones() {
@@ -72,9 +72,7 @@ fn close_waits_for_a_slow_single_host() {
 #[test]
 fn close_is_retried_in_the_background() {
     let mut harness = ClientSessionHarness::connected(1);
-    let (_, watched, _) = harness.watch(WatchKind::Data);
-    harness.sent();
-    harness.reply(1, 1, 0);
+    let (watched, _) = harness.set_watch(WatchKind::Data, 1);
     harness.fail_connection();
     harness.fail_connection();
     harness.log();
@@ -89,8 +87,7 @@ fn close_is_retried_in_the_background() {
     }
     harness.advance(TIMEOUT / 3);
     harness.log();
-    let connect_request = harness.accept();
-    assert_eq!(connect_request.session_id, ID);
+    assert_eq!(harness.accept().session_id, ID);
     assert_eq!(harness.ops(), [OpCode::CloseSession], "no watches are restored");
     assert!(!harness.session.is_ended());
     harness.reply(2, 2, 0);
@@ -102,8 +99,7 @@ fn close_is_retried_in_the_background() {
 /// authentication then refused the close, and kept the ephemeral znodes until the session expired.
 #[test]
 fn background_close_sends_the_credentials() {
-    let mut harness =
-        ClientSessionHarness::with(1, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
+    let mut harness = ClientSessionHarness::with_credentials(1);
     harness.accept();
     harness.fail_connection();
     let close = harness.close();
@@ -192,8 +188,7 @@ fn a_session_that_expired_while_closing_is_closed() {
     harness.fail_connection();
     let close = harness.close();
     harness.advance(Duration::from_millis(500));
-    harness.open();
-    harness.grant(Duration::ZERO, false);
+    harness.accept_with(Duration::ZERO);
     assert!(close.is_ok());
     assert_eq!(harness.state(), SessionState::Closed);
 }
@@ -202,9 +197,8 @@ fn a_session_that_expired_while_closing_is_closed() {
 /// session.
 #[test]
 fn drop_before_resume_leaves_the_session_open() {
-    let resume = SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) };
     for opens in [false, true] {
-        let mut harness = ClientSessionHarness::with(2, |config| config.resume = Some(resume));
+        let mut harness = ClientSessionHarness::resuming(2, RESUMED);
         if opens {
             harness.open();
         }
@@ -212,7 +206,7 @@ fn drop_before_resume_leaves_the_session_open() {
         assert!(harness.session.is_ended());
         assert_eq!(harness.connects(), 1, "only the initial attempt");
     }
-    let mut harness = ClientSessionHarness::with(2, |config| config.resume = Some(resume));
+    let mut harness = ClientSessionHarness::resuming(2, RESUMED);
     let close = harness.close();
     harness.accept();
     assert_eq!(harness.ops(), [OpCode::CloseSession], "an explicit close still closes the session");
@@ -223,8 +217,7 @@ fn drop_before_resume_leaves_the_session_open() {
 /// Regression test: a cancelled call counted as queued, so the dropped client went on to close the session.
 #[test]
 fn drop_before_resume_ignores_cancelled_calls() {
-    let resume = SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) };
-    let mut harness = ClientSessionHarness::with(2, |config| config.resume = Some(resume));
+    let mut harness = ClientSessionHarness::resuming(2, RESUMED);
     harness.read().abandon();
     harness.command(SessionCommand::Close(None));
     assert!(harness.session.is_ended());
@@ -280,9 +273,7 @@ fn close_fails_if_the_server_refuses_it() {
 #[test]
 fn close_succeeds_although_the_server_refuses_the_watches() {
     let mut harness = ClientSessionHarness::connected(1);
-    let (_, watched, _) = harness.watch(WatchKind::Data);
-    harness.sent();
-    harness.reply(1, 1, 0);
+    let (watched, _) = harness.set_watch(WatchKind::Data, 1);
     harness.fail_connection();
     harness.read();
     let close = harness.close();
@@ -301,7 +292,7 @@ fn close_succeeds_although_the_server_refuses_the_watches() {
 /// reconnected without backoff for the whole session timeout.
 #[test]
 fn closing_session_reconnects_with_backoff() {
-    let mut harness = ClientSessionHarness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
+    let mut harness = ClientSessionHarness::with_credentials(1);
     harness.open();
     let close = harness.close();
     for _ in 0..6 {

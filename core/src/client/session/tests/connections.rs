@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::harness::{ClientSessionHarness, ID, TIMEOUT};
+use super::harness::{ClientSessionHarness, ID, RESUMED, TIMEOUT};
 use crate::client::error::ClientErrorCause;
 use crate::client::session::request::WatchKind;
 use crate::client::{ConnectFailure, SessionCredentials, SessionState};
@@ -18,15 +18,9 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 fn new_session_sends_zero_id_zxid_and_password() {
     let mut harness = ClientSessionHarness::new(1);
     assert_eq!(harness.log(), ["connect 1"]);
-    let connect_request = harness.accept();
-    assert_eq!(
-        (connect_request.session_id, connect_request.last_zxid_seen, connect_request.timeout_ms),
-        (0, Zxid::ZERO, 9000)
-    );
-    assert_eq!(
-        (connect_request.password, connect_request.read_only),
-        (Some(Bytes::from_static(&[0; 16])), Some(false))
-    );
+    let request = harness.accept();
+    assert_eq!((request.session_id, request.last_zxid_seen, request.timeout_ms), (0, Zxid::ZERO, 9000));
+    assert_eq!((request.password, request.read_only), (Some(Bytes::from_static(&[0; 16])), Some(false)));
     assert_eq!(harness.log(), ["Connected"]);
     assert_eq!(harness.credentials().unwrap().id, ID);
 }
@@ -80,8 +74,7 @@ fn reconnects_after_two_thirds_of_the_timeout_without_data() {
 #[test]
 fn pings_use_the_negotiated_timeout() {
     let mut harness = ClientSessionHarness::new(1);
-    harness.open();
-    harness.grant(Duration::from_secs(30), false);
+    harness.accept_with(Duration::from_secs(30));
     harness.advance(Duration::from_secs(10) - MILLISECOND);
     assert_eq!(harness.ops(), []);
     harness.advance(MILLISECOND);
@@ -91,9 +84,7 @@ fn pings_use_the_negotiated_timeout() {
 #[test]
 fn reconnect_sends_session_id_password_and_last_zxid() {
     let mut harness = ClientSessionHarness::connected(1);
-    harness.read();
-    harness.sent();
-    harness.reply(1, 0x77, 0);
+    harness.complete_read(0x77);
     harness.fail_connection();
     let connect_request = harness.accept();
     assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (ID, Zxid(0x77)));
@@ -103,8 +94,7 @@ fn reconnect_sends_session_id_password_and_last_zxid() {
 
 #[test]
 fn resume_sends_the_given_credentials() {
-    let resume = SessionCredentials { id: 0x99, password: [3; 16], last_zxid: Zxid(4) };
-    let mut harness = ClientSessionHarness::with(1, |config| config.resume = Some(resume));
+    let mut harness = ClientSessionHarness::resuming(1, SessionCredentials { id: 0x99, ..RESUMED });
     let connect_request = harness.open();
     assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (0x99, Zxid(4)));
     harness.grant(Duration::ZERO, false);
@@ -115,8 +105,7 @@ fn resume_sends_the_given_credentials() {
 /// connection.
 #[test]
 fn resume_without_credentials_leaves_the_first_request_to_the_application() {
-    let resume = SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) };
-    let mut harness = ClientSessionHarness::with(1, |config| config.resume = Some(resume));
+    let mut harness = ClientSessionHarness::resuming(1, RESUMED);
     harness.accept();
     assert_eq!((harness.ops(), harness.valid_until()), (vec![], None));
     let _auth = harness.auth();
@@ -128,7 +117,7 @@ fn resume_without_credentials_leaves_the_first_request_to_the_application() {
 #[test]
 fn resume_with_credentials_is_valid_only_after_a_ping_reply() {
     let mut harness = ClientSessionHarness::with(1, |config| {
-        config.resume = Some(SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) });
+        config.resume = Some(RESUMED);
         config.auths = vec![("digest".into(), "bob:secret".into())];
     });
     harness.accept();
@@ -190,13 +179,11 @@ fn auth_request_is_not_a_heartbeat() {
 /// ZooKeeper applies the shorter timeout at once, so a lock holder could outlast its session.
 #[test]
 fn shorter_timeout_on_a_reconnect_shortens_validity() {
-    let mut harness =
-        ClientSessionHarness::with(2, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
+    let mut harness = ClientSessionHarness::with_credentials(2);
     harness.accept();
     assert_eq!(harness.valid_until(), Some(TIMEOUT));
     harness.fail_connection();
-    harness.open();
-    harness.grant(TIMEOUT / 3, false);
+    harness.accept_with(TIMEOUT / 3);
     assert_eq!(harness.valid_until(), Some(TIMEOUT / 3));
     assert_eq!(harness.ops(), [OpCode::Auth, OpCode::Ping]);
     harness.reply(xid::AUTH, 0, 0);
@@ -208,8 +195,7 @@ fn shorter_timeout_on_a_reconnect_shortens_validity() {
 /// `Connected` after losing its ephemeral znode.
 #[test]
 fn different_session_id_in_response_means_expiry() {
-    let resume = SessionCredentials { id: ID + 1, password: [3; 16], last_zxid: Zxid(4) };
-    let mut harness = ClientSessionHarness::with(1, |config| config.resume = Some(resume));
+    let mut harness = ClientSessionHarness::resuming(1, SessionCredentials { id: ID + 1, ..RESUMED });
     let call = harness.read();
     harness.accept();
     assert_eq!(harness.log()[1..], ["Expired", "disconnect"]);
@@ -227,8 +213,7 @@ fn only_a_server_expires_a_session() {
         assert_eq!(harness.state(), SessionState::Suspended);
     }
     assert!(call.is_waiting(), "an unsent call stays queued");
-    harness.open();
-    harness.grant(Duration::ZERO, false);
+    harness.accept_with(Duration::ZERO);
     assert_eq!(harness.state(), SessionState::Expired);
     assert!(matches!(call.cause(), ClientErrorCause::SessionExpired));
     assert!(matches!(harness.read().cause(), ClientErrorCause::SessionExpired));
@@ -267,8 +252,7 @@ fn a_delay_is_no_longer_than_a_third_of_the_session_timeout() {
     let granted = Duration::from_secs(2);
     for seed in 0..20 {
         let mut harness = ClientSessionHarness::with(1, |config| config.seed = seed);
-        harness.open();
-        harness.grant(granted, false);
+        harness.accept_with(granted);
         let mut longest = Duration::ZERO;
         for _ in 0..20 {
             harness.fail_connection();
@@ -283,14 +267,11 @@ fn a_delay_is_no_longer_than_a_third_of_the_session_timeout() {
 /// the shell's whole 10 s timeout.
 #[test]
 fn hung_host_leaves_time_for_the_others() {
-    let next = |harness: &mut ClientSessionHarness| {
-        let due = harness.session.poll_timeout().unwrap() - harness.now;
-        harness.advance(due);
-        due
-    };
     let long = |hosts| ClientSessionHarness::with(hosts, |config| config.session_timeout = Duration::from_secs(90));
     let mut harness = long(3);
-    assert_eq!(next(&mut harness), Duration::from_millis(250), "the first connection attempt is slow");
+    let due = harness.session.poll_timeout().unwrap() - harness.now;
+    assert_eq!(due, Duration::from_millis(250), "the first connection attempt is slow");
+    harness.advance(due);
     harness.open();
     harness.connects();
     harness.advance(Duration::from_secs(3) - MILLISECOND);
@@ -343,9 +324,7 @@ fn handshake_alone_does_not_reset_the_backoff() {
     assert_eq!(harness.connects(), 0);
     harness.advance(Duration::from_secs(1));
     harness.accept();
-    harness.read();
-    harness.sent();
-    harness.reply(1, 1, 0);
+    harness.complete_read(1);
     harness.log();
     harness.fail_connection();
     assert_eq!(harness.connects(), 1, "a reply resets the backoff");
@@ -410,8 +389,7 @@ fn read_only_session_is_replaced_on_reconnect() {
     assert_eq!(harness.state(), SessionState::ConnectedReadOnly);
     harness.fail_connection();
     harness.advance(Duration::from_secs(1));
-    assert_eq!(harness.open().session_id, 0, "the ensemble does not know the read-only session");
-    harness.grant(TIMEOUT, false);
+    assert_eq!(harness.accept().session_id, 0, "the ensemble does not know the read-only session");
     assert_eq!(harness.state(), SessionState::Connected);
 }
 
@@ -426,13 +404,9 @@ fn read_only_server_does_not_extend_validity() {
     harness.advance(Duration::from_secs(1));
     assert_eq!(harness.open().session_id, ID);
     harness.grant(TIMEOUT * 2, true);
-    harness.read();
-    harness.sent();
-    harness.reply(1, 1, 0);
+    harness.complete_read(1);
     assert_eq!((harness.state(), harness.valid_until()), (SessionState::ConnectedReadOnly, Some(TIMEOUT)));
-    harness.fail_connection();
-    harness.advance(Duration::from_secs(1));
-    harness.accept();
+    harness.reconnect();
     assert_eq!(harness.ops(), [OpCode::Ping]);
     harness.reply(xid::PING, 1, 0);
     assert_eq!(harness.valid_until(), Some(harness.now + TIMEOUT));
@@ -451,13 +425,10 @@ fn session_is_valid_for_one_timeout_after_the_last_acknowledged_request() {
     harness.notify(1, "/x", 5);
     assert_eq!(harness.valid_until(), Some(TIMEOUT), "a notification does not extend validity");
     harness.reply(1, 5, -101);
-    assert_eq!(
-        harness.valid_until(),
-        Some(TIMEOUT + Duration::from_secs(1)),
-        "validity is measured from the send time"
-    );
+    let extended = Some(TIMEOUT + Duration::from_secs(1));
+    assert_eq!(harness.valid_until(), extended, "validity is measured from the send time");
     harness.fail_connection();
-    assert_eq!(harness.valid_until(), Some(TIMEOUT + Duration::from_secs(1)));
+    assert_eq!(harness.valid_until(), extended);
 }
 
 /// Regression test: if an attempt succeeded after its round had ended, the timeouts of the outage stayed in force. At
@@ -465,9 +436,7 @@ fn session_is_valid_for_one_timeout_after_the_last_acknowledged_request() {
 #[test]
 fn handshake_timeout_is_reset_after_a_connection_between_two_rounds() {
     let mut harness = ClientSessionHarness::connected(3);
-    harness.read();
-    harness.sent();
-    harness.reply(1, 1, 0);
+    harness.complete_read(1);
     let initial = harness.session.handshake_timeout();
     harness.fail_connection();
     for _ in 0..9 {
@@ -478,8 +447,6 @@ fn handshake_timeout_is_reset_after_a_connection_between_two_rounds() {
     }
     assert!(harness.session.attempts == 0 && harness.session.handshake_timeout() > initial);
     harness.accept();
-    harness.read();
-    harness.sent();
-    harness.reply(2, 2, 0);
+    harness.complete_read(2);
     assert_eq!(harness.session.handshake_timeout(), initial);
 }

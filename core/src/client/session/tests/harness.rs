@@ -14,8 +14,8 @@ use crate::client::net::four_letter::SrvrServingState;
 use crate::client::net::hosts::HostList;
 use crate::client::net::login::SaslExchange;
 use crate::client::session::request::{
-    ApplicationWatchSink, CallResponder, EmptyRecord, RawCallResult, SessionCommand, TimeSinceSessionStart,
-    UnsentRequest, WatchId, WatchKind, WatchRegistration,
+    ApplicationWatchSink, CallResponder, EmptyRecord, RawCallResult, SessionCommand, SessionControlRequestKind,
+    TimeSinceSessionStart, UnsentRequest, WatchId, WatchKind, WatchRegistration,
 };
 use crate::client::{HostConnectFailure, SessionCredentials, SessionState};
 use crate::wire::jute::{Decode, Encode, JuteReader};
@@ -24,6 +24,8 @@ use crate::wire::{HostPort, OpCode, Zxid, frame};
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(9);
 pub(super) const ID: i64 = 0x10;
+/// The credentials of the session [`ID`], for a client that resumes it.
+pub(super) const RESUMED: SessionCredentials = SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) };
 
 /// A test call that stores its result.
 #[derive(Debug, Clone, Default)]
@@ -150,6 +152,16 @@ impl ClientSessionHarness {
         harness
     }
 
+    /// Returns a harness whose client has `digest` credentials.
+    pub(super) fn with_credentials(hosts: u16) -> Self {
+        Self::with(hosts, |config| config.auths = vec![("digest".into(), "bob:secret".into())])
+    }
+
+    /// Returns a harness whose client resumes `session`.
+    pub(super) fn resuming(hosts: u16, session: SessionCredentials) -> Self {
+        Self::with(hosts, |config| config.resume = Some(session))
+    }
+
     /// Returns a harness whose session is connected.
     pub(super) fn connected(hosts: u16) -> Self {
         let mut harness = Self::new(hosts);
@@ -247,9 +259,21 @@ impl ClientSessionHarness {
 
     /// Opens the connection and grants the session.
     pub(super) fn accept(&mut self) -> ConnectRequest {
+        self.accept_with(TIMEOUT)
+    }
+
+    /// Opens the connection and grants the session with `timeout`. A timeout of zero reports an expired session.
+    pub(super) fn accept_with(&mut self, timeout: Duration) -> ConnectRequest {
         let connect_request = self.open();
-        self.grant(TIMEOUT, false);
+        self.grant(timeout, false);
         connect_request
+    }
+
+    /// Fails the connection, waits a second, and accepts the next connection.
+    pub(super) fn reconnect(&mut self) -> ConnectRequest {
+        self.fail_connection();
+        self.advance(Duration::from_secs(1));
+        self.accept()
     }
 
     pub(super) fn grant(&mut self, timeout: Duration, read_only: bool) {
@@ -298,6 +322,21 @@ impl ClientSessionHarness {
         self.receive(&ReplyHeader { xid, zxid: Zxid(zxid), err });
     }
 
+    /// Takes the requests that the session has ready to send, and answers each with success at `zxid`.
+    pub(super) fn reply_to_all(&mut self, zxid: i64) {
+        for request in self.sent() {
+            self.reply(request.xid, zxid, 0);
+        }
+    }
+
+    /// Submits a read, sends it, and answers it with success at `zxid`.
+    pub(super) fn complete_read(&mut self, zxid: i64) {
+        let call = self.read();
+        let xid = self.sent().last().unwrap().xid;
+        self.reply(xid, zxid, 0);
+        assert!(call.is_ok());
+    }
+
     pub(super) fn notify(&mut self, kind: i32, path: &str, zxid: i64) {
         let mut frame = BytesMut::new();
         frame::put(&mut frame, |out| {
@@ -332,17 +371,19 @@ impl ClientSessionHarness {
     }
 
     pub(super) fn auth(&mut self) -> RecordingCallResponder {
-        self.submit(UnsentRequest::new(
-            OpCode::Auth,
-            false,
-            Some(crate::client::session::request::SessionControlRequestKind::Auth),
-            &EmptyRecord,
-        ))
+        self.submit(UnsentRequest::new(OpCode::Auth, false, Some(SessionControlRequestKind::Auth), &EmptyRecord))
     }
 
     /// Submits a request that sets a watch on `/a`.
     pub(super) fn watch(&mut self, kind: WatchKind) -> (RecordingCallResponder, RecordingWatchSink, WatchId) {
         self.watch_at("/a", kind)
+    }
+
+    /// Sets a watch on `/a`, with a successful reply at `zxid`.
+    pub(super) fn set_watch(&mut self, kind: WatchKind, zxid: i64) -> (RecordingWatchSink, WatchId) {
+        let (_, watched, id) = self.watch(kind);
+        self.reply_to_all(zxid);
+        (watched, id)
     }
 
     /// Submits a request that sets a watch on `path`.

@@ -35,7 +35,7 @@ impl Encode for FakeSaslReply {
 }
 
 fn harness(hosts: u16) -> ClientSessionHarness {
-    let mut harness = ClientSessionHarness::with(hosts, |_| {});
+    let mut harness = ClientSessionHarness::new(hosts);
     harness.new_sasl_exchange = || Some(Box::new(FakeSaslExchange));
     harness
 }
@@ -97,11 +97,8 @@ fn login_timeout_moves_to_the_next_server() {
     harness.log();
     harness.advance(Duration::from_secs(1));
     assert!(harness.log().contains(&"disconnect".to_owned()) && harness.state() == SessionState::Connecting);
-    assert!(
-        harness.failures.iter().any(|host| host.failure == ConnectFailure::HandshakeTimedOut),
-        "{:?}",
-        harness.failures
-    );
+    let failures = &harness.failures;
+    assert!(failures.iter().any(|host| host.failure == ConnectFailure::HandshakeTimedOut), "{failures:?}");
     harness.accept();
     log_in(&mut harness);
     assert_eq!(harness.state(), SessionState::Connected);

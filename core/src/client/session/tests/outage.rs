@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use self::FakeServerBehavior::{Closes, Hangs, Refuses, Serves, Unreachable};
 use super::harness::{ClientSessionHarness, TIMEOUT};
 use crate::client::net::four_letter::SrvrServingState;
 use crate::client::{ConnectFailure, SessionState};
@@ -23,6 +24,14 @@ enum FakeServerBehavior {
     Serves,
 }
 
+/// Returns a session that has just lost its first connection.
+fn disconnected(hosts: u16, seed: u64) -> ClientSessionHarness {
+    let mut harness = ClientSessionHarness::with(hosts, |config| config.seed = seed);
+    harness.accept();
+    harness.fail_connection();
+    harness
+}
+
 /// Simulates `hosts` for `time`, or until the session connects. Returns the number of connection attempts.
 fn simulate(harness: &mut ClientSessionHarness, hosts: &[FakeServerBehavior], time: Duration) -> usize {
     let (end, mut connects) = (harness.now + time, 0);
@@ -32,17 +41,17 @@ fn simulate(harness: &mut ClientSessionHarness, hosts: &[FakeServerBehavior], ti
             log.iter().filter_map(|line| line.strip_prefix("connect ")).map(|port| port.parse().unwrap()).collect();
         connects += ports.len();
         match ports.last().map(|port| hosts[port - 1]) {
-            Some(FakeServerBehavior::Refuses) => harness.fail_connection_with(ErrorKind::ConnectionRefused),
-            Some(FakeServerBehavior::Closes) => {
+            Some(Refuses) => harness.fail_connection_with(ErrorKind::ConnectionRefused),
+            Some(Closes) => {
                 harness.open();
                 harness.fail_connection_with(ErrorKind::UnexpectedEof);
             }
-            Some(FakeServerBehavior::Hangs) => drop(harness.open()),
-            Some(FakeServerBehavior::Serves) => {
+            Some(Hangs) => drop(harness.open()),
+            Some(Serves) => {
                 harness.accept();
                 return connects;
             }
-            Some(FakeServerBehavior::Unreachable) | None => {
+            Some(Unreachable) | None => {
                 let due = harness.session.poll_timeout().unwrap();
                 harness.advance(due.min(end).saturating_sub(harness.now));
                 if due > end {
@@ -57,7 +66,6 @@ fn simulate(harness: &mut ClientSessionHarness, hosts: &[FakeServerBehavior], ti
 /// jitter.
 #[test]
 fn restarted_host_is_found_within_a_second() {
-    use FakeServerBehavior::{Closes, Refuses, Serves, Unreachable};
     for (kind, others) in [
         (Refuses, vec![]),
         (Unreachable, vec![]),
@@ -69,9 +77,7 @@ fn restarted_host_is_found_within_a_second() {
         for (seed, outage_ms) in (0..40).zip([0, 150, 900, 4000, 61_000].into_iter().cycle()) {
             let mut hosts = vec![kind; 1];
             hosts.extend(&others);
-            let mut harness = ClientSessionHarness::with(hosts.len() as u16, |config| config.seed = seed);
-            harness.accept();
-            harness.fail_connection();
+            let mut harness = disconnected(hosts.len() as u16, seed);
             simulate(&mut harness, &hosts, Duration::from_millis(outage_ms));
             hosts[0] = Serves;
             let back = harness.now;
@@ -86,7 +92,6 @@ fn restarted_host_is_found_within_a_second() {
 /// Regression test: a hung server delayed every client that tried it by three seconds.
 #[test]
 fn a_minority_that_hangs_costs_less_than_a_second() {
-    use FakeServerBehavior::{Hangs, Serves, Unreachable};
     for seed in 0..20 {
         for hosts in [
             vec![Hangs, Serves, Serves],
@@ -94,9 +99,7 @@ fn a_minority_that_hangs_costs_less_than_a_second() {
             vec![Unreachable, Hangs, Serves, Serves, Serves],
             vec![Hangs, Hangs, Hangs, Serves, Serves, Serves, Serves],
         ] {
-            let mut harness = ClientSessionHarness::with(hosts.len() as u16, |config| config.seed = seed);
-            harness.accept();
-            harness.fail_connection();
+            let mut harness = disconnected(hosts.len() as u16, seed);
             simulate(&mut harness, &hosts, SECOND * 10);
             assert_eq!(harness.state(), SessionState::Connected);
             assert!(harness.now <= SECOND, "{hosts:?}, seed {seed}: {:?}", harness.now);
@@ -110,10 +113,10 @@ fn a_minority_that_hangs_costs_less_than_a_second() {
 fn single_host_is_retried_before_the_session_expires() {
     let mut harness = ClientSessionHarness::connected(1);
     // The read timeout leaves a third of the session timeout.
-    let connects = simulate(&mut harness, &[FakeServerBehavior::Hangs], TIMEOUT);
+    let connects = simulate(&mut harness, &[Hangs], TIMEOUT);
     assert_eq!(connects, 3);
     // A server that is only slow still gets the whole session timeout in the end.
-    simulate(&mut harness, &[FakeServerBehavior::Hangs], TIMEOUT * 2);
+    simulate(&mut harness, &[Hangs], TIMEOUT * 2);
     harness.advance_until_connecting();
     harness.open();
     harness.advance(TIMEOUT - SECOND);
@@ -123,11 +126,9 @@ fn single_host_is_retried_before_the_session_expires() {
 /// Ten thousand reconnecting clients must not overload servers that are restarting.
 #[test]
 fn long_outage_makes_one_or_two_attempts_per_host_per_second() {
-    for kind in [FakeServerBehavior::Refuses, FakeServerBehavior::Closes, FakeServerBehavior::Unreachable] {
+    for kind in [Refuses, Closes, Unreachable] {
         for hosts in [1, 3, 7] {
-            let mut harness = ClientSessionHarness::with(hosts, |config| config.seed = 3);
-            harness.accept();
-            harness.fail_connection();
+            let mut harness = disconnected(hosts, 3);
             simulate(&mut harness, &vec![kind; hosts.into()], SECOND * 10);
             let connects = simulate(&mut harness, &vec![kind; hosts.into()], SECOND * 100);
             let each = connects / usize::from(hosts);
@@ -140,10 +141,8 @@ fn long_outage_makes_one_or_two_attempts_per_host_per_second() {
 /// ensemble whose servers are all overloaded.
 #[test]
 fn handshake_timeout_grows_when_all_hosts_are_slow() {
-    let mut harness = ClientSessionHarness::new(3);
-    harness.accept();
-    harness.fail_connection();
-    simulate(&mut harness, &[FakeServerBehavior::Hangs; 3], SECOND * 8);
+    let mut harness = disconnected(3, 1);
+    simulate(&mut harness, &[Hangs; 3], SECOND * 8);
     harness.advance_until_connecting();
     harness.open();
     // The first round allowed each host 800 ms.
@@ -190,7 +189,7 @@ fn long_outage_emits_warnings_and_a_recovery() {
     let mut harness = ClientSessionHarness::connected(2);
     harness.advance(SECOND);
     harness.fail_connection();
-    let hosts = [FakeServerBehavior::Refuses, FakeServerBehavior::Unreachable];
+    let hosts = [Refuses, Unreachable];
     simulate(&mut harness, &hosts, TIMEOUT - SECOND * 2);
     assert!(harness.outage_log.is_empty());
     simulate(&mut harness, &hosts, SECOND);
@@ -201,21 +200,17 @@ fn long_outage_emits_warnings_and_a_recovery() {
     assert!(failures.contains(&"h:2: connection timed out".to_owned()), "{failures:?}");
     simulate(&mut harness, &hosts, TIMEOUT * 4);
     assert_eq!(harness.outage_log, ["outage 9.0", "outage 18.0", "outage 36.0"]);
-    simulate(&mut harness, &[FakeServerBehavior::Serves; 2], SECOND);
-    assert_eq!(harness.outage_log.len(), 4);
-    assert!(
-        harness.outage_log[3].starts_with("recovered 45") && harness.failures.is_empty(),
-        "{:?}",
-        harness.outage_log
-    );
+    simulate(&mut harness, &[Serves; 2], SECOND);
+    let log = &harness.outage_log;
+    assert!(log.len() == 4 && log[3].starts_with("recovered 45") && harness.failures.is_empty(), "{log:?}");
 }
 
 #[test]
 fn short_outage_emits_no_warning() {
     let mut harness = ClientSessionHarness::connected(1);
     harness.fail_connection();
-    simulate(&mut harness, &[FakeServerBehavior::Refuses], TIMEOUT / 2);
-    simulate(&mut harness, &[FakeServerBehavior::Serves], SECOND);
+    simulate(&mut harness, &[Refuses], TIMEOUT / 2);
+    simulate(&mut harness, &[Serves], SECOND);
     harness.advance(TIMEOUT / 2);
     assert!(harness.outage_log.is_empty(), "{:?}", harness.outage_log);
 }
@@ -224,31 +219,25 @@ fn short_outage_emits_no_warning() {
 #[test]
 fn host_that_closes_connections_is_probed() {
     let mut harness = ClientSessionHarness::connected(1);
-    harness.read();
-    harness.sent();
-    harness.reply(1, 0x57, 0);
+    harness.complete_read(0x57);
     harness.fail_connection();
     harness.log();
     // The first attempt is immediate, because the previous connection was healthy.
     harness.open();
     harness.fail_connection_with(ErrorKind::UnexpectedEof);
-    simulate(&mut harness, &[FakeServerBehavior::Closes], SECOND * 3);
+    simulate(&mut harness, &[Closes], SECOND * 3);
     assert_eq!(harness.outage_log, ["probe 1"]);
     let failure = |harness: &ClientSessionHarness| harness.failures[0].failure;
     assert_eq!(failure(&harness), ConnectFailure::Closed);
     harness.complete_state_probe(Some(SrvrServingState::Serving(Zxid(0x5))));
     assert_eq!(failure(&harness), ConnectFailure::Behind(Zxid(0x5)));
-    simulate(&mut harness, &[FakeServerBehavior::Closes], TIMEOUT);
+    simulate(&mut harness, &[Closes], TIMEOUT);
     assert_eq!(harness.outage_log[..2], ["probe 1", "outage 9.0"]);
-    assert_eq!(
-        failure(&harness),
-        ConnectFailure::Behind(Zxid(0x5)),
-        "later closed connections keep the specific reason"
-    );
-    simulate(&mut harness, &[FakeServerBehavior::Closes], TIMEOUT);
+    assert_eq!(failure(&harness), ConnectFailure::Behind(Zxid(0x5)), "later closes keep the specific reason");
+    simulate(&mut harness, &[Closes], TIMEOUT);
     harness.complete_state_probe(Some(SrvrServingState::NotServing));
     assert_eq!(failure(&harness), ConnectFailure::NoQuorum);
-    simulate(&mut harness, &[FakeServerBehavior::Refuses], SECOND);
+    simulate(&mut harness, &[Refuses], SECOND);
     assert_eq!(failure(&harness), ConnectFailure::Refused);
 }
 
@@ -261,8 +250,8 @@ fn host_is_probed_before_the_first_warning() {
         harness.advance(idle);
         harness.fail_connection();
         harness.advance(Duration::ZERO);
-        simulate(&mut harness, &[FakeServerBehavior::Refuses], down);
-        simulate(&mut harness, &[FakeServerBehavior::Closes], TIMEOUT);
+        simulate(&mut harness, &[Refuses], down);
+        simulate(&mut harness, &[Closes], TIMEOUT);
         assert_eq!(harness.outage_log, ["probe 1", "outage 9.0"], "idle for {idle:?}, down for {down:?}");
     }
 }
@@ -273,10 +262,9 @@ fn early_expiry_is_distinguished_from_a_timeout() {
     for (away, is_early) in [(TIMEOUT / 3, true), (TIMEOUT * 2, false)] {
         let mut harness = ClientSessionHarness::connected(1);
         harness.fail_connection();
-        simulate(&mut harness, &[FakeServerBehavior::Refuses], away);
+        simulate(&mut harness, &[Refuses], away);
         harness.advance_until_connecting();
-        harness.open();
-        harness.grant(Duration::ZERO, false);
+        harness.accept_with(Duration::ZERO);
         assert_eq!((harness.state(), harness.session.snapshot().expired_early), (SessionState::Expired, is_early));
     }
 }

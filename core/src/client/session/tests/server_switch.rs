@@ -29,9 +29,7 @@ fn advance(
     let (began, mut lines) = (harness.now, Vec::new());
     while harness.now < began + time {
         harness.advance(SECOND);
-        for ping in harness.sent() {
-            harness.reply(ping.xid, 1, 0);
-        }
+        harness.reply_to_all(1);
         let second = (harness.now - began).as_secs();
         for line in harness.log() {
             on_each(harness);
@@ -92,9 +90,7 @@ fn read_write_server_gets_as_long_to_connect_as_its_probe_took() {
 #[test]
 fn switches_to_read_write_server_after_outstanding_replies() {
     let mut harness = read_only(3);
-    let (_, watched, _) = harness.watch(WatchKind::Persistent);
-    harness.sent();
-    harness.reply(1, 1, 0);
+    let (watched, _) = harness.set_watch(WatchKind::Persistent, 1);
     let outstanding = harness.read();
     harness.sent();
     harness.advance(SECOND);
@@ -106,13 +102,8 @@ fn switches_to_read_write_server_after_outstanding_replies() {
     harness.reply(2, 1, 0);
     assert!(outstanding.is_ok() && later.is_waiting());
     assert_eq!(harness.log(), ["disconnect".to_owned(), "Suspended".to_owned(), format!("connect {host}")]);
-    let connect_request = harness.open();
-    assert_eq!(
-        (connect_request.session_id, connect_request.read_only),
-        (0, Some(true)),
-        "the client requests a new session"
-    );
-    harness.grant(TIMEOUT, false);
+    let request = harness.accept();
+    assert_eq!((request.session_id, request.read_only), (0, Some(true)), "the client requests a new session");
     assert_eq!(harness.state(), SessionState::Connected);
     assert_eq!(watched.take(), [WatchedEventKind::Resynced]);
     assert_eq!(harness.ops(), [OpCode::SetWatches2, OpCode::SetData]);
@@ -143,17 +134,14 @@ fn stale_probe_result_is_ignored() {
     harness.fail_connection();
     harness.session.on_writable_probe(harness.now, true);
     assert!(harness.session.preferred.is_none() && harness.session.switch_deadline.is_none());
-    harness.open();
-    harness.grant(TIMEOUT, false);
+    harness.accept();
     harness.session.on_writable_probe(harness.now, true);
     assert_eq!(harness.state(), SessionState::Connected);
 }
 
 #[test]
 fn a_client_whose_server_was_removed_moves_and_no_call_fails() {
-    let mut harness = ClientSessionHarness::new(1);
-    harness.accept();
-    harness.log();
+    let mut harness = ClientSessionHarness::connected(1);
     let call = harness.read();
     harness.sent();
     harness.command(SessionCommand::SetHosts(hosts(&[2, 3])));
@@ -177,9 +165,7 @@ fn client_stays_when_other_servers_are_removed() {
     harness.log();
     harness.command(SessionCommand::SetHosts(hosts(&[port])));
     assert_eq!(harness.log(), Vec::<String>::new());
-    harness.read();
-    harness.sent();
-    harness.reply(1, 1, 0);
+    harness.complete_read(1);
     harness.fail_connection();
     assert_eq!(harness.log(), ["Suspended".to_owned(), format!("connect {port}")]);
 }

@@ -14,9 +14,7 @@ const DELETED: i32 = 2;
 const CHANGED: i32 = 3;
 
 fn reconnect(harness: &mut ClientSessionHarness) -> Vec<HarnessDecodedRequest> {
-    harness.fail_connection();
-    harness.advance(Duration::from_secs(1));
-    harness.accept();
+    harness.reconnect();
     harness.sent()
 }
 
@@ -46,9 +44,7 @@ fn watch_is_set_only_by_a_successful_reply() {
 #[test]
 fn watches_are_restored_from_the_last_reply_zxid() {
     let mut harness = ClientSessionHarness::connected(1);
-    let (_, watched, _) = harness.watch(WatchKind::Data);
-    harness.sent();
-    harness.reply(1, 0x50, 0);
+    let (watched, _) = harness.set_watch(WatchKind::Data, 0x50);
     harness.notify(CHANGED, "/other", 0x60);
     let sent = reconnect(&mut harness);
     assert_eq!((sent.len(), sent[0].xid, sent[0].op), (1, xid::SET_WATCHES, OpCode::SetWatches));
@@ -66,27 +62,20 @@ fn watches_are_restored_from_the_last_reply_zxid() {
 fn last_zxid_does_not_advance_until_all_watches_are_restored() {
     let mut harness = ClientSessionHarness::connected(1);
     let watched: Vec<_> = (0..200).map(|n| harness.watch_at(&format!("/{n:0>1000}"), WatchKind::Data).1).collect();
-    for xid in harness.sent().into_iter().map(|request| request.xid) {
-        harness.reply(xid, 0x50, 0);
-    }
+    harness.reply_to_all(0x50);
     let relative = |sent: &[HarnessDecodedRequest]| -> Vec<Zxid> {
         sent.iter().map(|request| SetWatches::from_bytes(&request.record).unwrap().relative_zxid).collect()
     };
     assert_eq!(relative(&reconnect(&mut harness)), [Zxid(0x50), Zxid(0x50)]);
     harness.reply(xid::SET_WATCHES, 0x60, 0);
-    harness.fail_connection();
-    harness.advance(Duration::from_secs(1));
-    assert_eq!(harness.accept().last_zxid_seen, Zxid(0x50));
+    assert_eq!(harness.reconnect().last_zxid_seen, Zxid(0x50));
     assert_eq!(relative(&harness.sent()), [Zxid(0x50), Zxid(0x50)]);
     harness.reply(xid::SET_WATCHES, 0x60, 0);
     harness.notify(CHANGED, &format!("/{:0>1000}", 199), -1);
     harness.reply(xid::SET_WATCHES, 0x61, 0);
     assert_eq!(watched[199].take(), [WatchedEventKind::NodeDataChanged]);
-    assert_eq!(
-        relative(&reconnect(&mut harness)),
-        [Zxid(0x61), Zxid(0x61)],
-        "the zxid advances once all watches are restored"
-    );
+    let restored = relative(&reconnect(&mut harness));
+    assert_eq!(restored, [Zxid(0x61), Zxid(0x61)], "the zxid advances once all watches are restored");
 }
 
 /// Regression test: after an event, the client could move to a server that did not have the change yet.
@@ -94,13 +83,9 @@ fn last_zxid_does_not_advance_until_all_watches_are_restored() {
 fn next_server_must_have_the_change_that_an_event_reported() {
     let mut harness = ClientSessionHarness::connected(1);
     let _watched = ["/a", "/b"].map(|path| harness.watch_at(path, WatchKind::Data));
-    for xid in harness.sent().into_iter().map(|request| request.xid) {
-        harness.reply(xid, 0x50, 0);
-    }
+    harness.reply_to_all(0x50);
     harness.notify(CHANGED, "/a", 0x60);
-    harness.fail_connection();
-    harness.advance(Duration::from_secs(1));
-    assert_eq!(harness.accept().last_zxid_seen, Zxid(0x60));
+    assert_eq!(harness.reconnect().last_zxid_seen, Zxid(0x60));
     let restored = SetWatches::from_bytes(&harness.sent()[0].record).unwrap();
     assert_eq!(restored.relative_zxid, Zxid(0x50), "the same transaction may have changed /b");
 }
@@ -108,7 +93,7 @@ fn next_server_must_have_the_change_that_an_event_reported() {
 /// Regression test: the client stayed with a server that failed `setWatches`, so its watches never fired.
 #[test]
 fn failed_set_watches_reconnects_with_backoff() {
-    let mut harness = ClientSessionHarness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
+    let mut harness = ClientSessionHarness::with_credentials(1);
     harness.accept();
     let (_, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
@@ -129,7 +114,7 @@ fn failed_set_watches_reconnects_with_backoff() {
 
 #[test]
 fn watches_come_after_credentials_and_before_calls() {
-    let mut harness = ClientSessionHarness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
+    let mut harness = ClientSessionHarness::with_credentials(1);
     harness.accept();
     harness.watch(WatchKind::Data);
     harness.sent();
@@ -143,9 +128,7 @@ fn watches_come_after_credentials_and_before_calls() {
 #[test]
 fn persistent_watches_get_resynced_after_a_reconnect() {
     let mut harness = ClientSessionHarness::connected(1);
-    let (_, watched, _) = harness.watch(WatchKind::PersistentRecursive);
-    harness.sent();
-    harness.reply(1, 1, 0);
+    let (watched, _) = harness.set_watch(WatchKind::PersistentRecursive, 1);
     assert_eq!(watched.take(), []);
     let sent = reconnect(&mut harness);
     assert_eq!(sent[0].op, OpCode::SetWatches2);
@@ -166,9 +149,7 @@ fn persistent_watch_ignores_the_events_of_restored_one_shot_watches() {
     harness.accept();
     let one_shot = [WatchKind::Data, WatchKind::Child].map(|kind| harness.watch(kind).1);
     let persistent = [WatchKind::Persistent, WatchKind::PersistentRecursive].map(|kind| harness.watch(kind).1);
-    for request in harness.sent() {
-        harness.reply(request.xid, 0x50, 0);
-    }
+    harness.reply_to_all(0x50);
     for request in reconnect(&mut harness) {
         if request.op == OpCode::SetWatches {
             harness.notify(DELETED, "/a", -1);
@@ -200,9 +181,7 @@ fn the_last_watch_dropped_is_removed_from_the_server() {
     let mut harness = ClientSessionHarness::connected(1);
     let (_, first, first_id) = harness.watch(WatchKind::Data);
     let (_, _second, second_id) = harness.watch(WatchKind::Exist);
-    harness.sent();
-    harness.reply(1, 1, 0);
-    harness.reply(2, 1, 0);
+    harness.reply_to_all(1);
     first.abandon();
     harness.command(SessionCommand::Unwatch(first_id));
     assert_eq!(harness.ops(), [], "another watch still needs the server watch");
@@ -212,10 +191,8 @@ fn the_last_watch_dropped_is_removed_from_the_server() {
     let record = CheckOrRemoveWatchesRequest::from_bytes(&sent[0].record).unwrap();
     assert_eq!((record.path.as_str(), record.kind), ("/a", 2));
     harness.reply(3, 1, -121);
-    let call = harness.read();
-    harness.sent();
-    harness.reply(4, 1, 0);
-    assert!(call.is_ok(), "a failed removal is harmless");
+    // The failed removal does not affect the next call.
+    harness.complete_read(1);
 }
 
 #[test]
@@ -234,9 +211,7 @@ fn watch_dropped_before_its_reply_is_removed_after_the_reply() {
 #[test]
 fn watch_dropped_while_disconnected_sends_no_request() {
     let mut harness = ClientSessionHarness::connected(1);
-    let (_, watched, id) = harness.watch(WatchKind::Data);
-    harness.sent();
-    harness.reply(1, 1, 0);
+    let (watched, id) = harness.set_watch(WatchKind::Data, 1);
     harness.fail_connection();
     watched.abandon();
     harness.command(SessionCommand::Unwatch(id));
@@ -247,9 +222,7 @@ fn watch_dropped_while_disconnected_sends_no_request() {
 #[test]
 fn a_removal_does_not_outlive_its_connection() {
     let mut harness = ClientSessionHarness::connected(1);
-    let (_, _watched, id) = harness.watch(WatchKind::Data);
-    harness.sent();
-    harness.reply(1, 1, 0);
+    let (_watched, id) = harness.set_watch(WatchKind::Data, 1);
     harness.command(SessionCommand::Unwatch(id));
     assert_eq!(reconnect_ops(&mut harness), [OpCode::Ping]);
 }
@@ -260,13 +233,10 @@ fn every_watch_is_notified_when_the_session_ends() {
         let mut harness = ClientSessionHarness::connected(1);
         let (_, one_shot, _) = harness.watch(WatchKind::Data);
         let (_, persistent, _) = harness.watch(WatchKind::Persistent);
-        harness.sent();
-        harness.reply(1, 1, 0);
-        harness.reply(2, 1, 0);
+        harness.reply_to_all(1);
         if state == "expired" {
             harness.fail_connection();
-            harness.open();
-            harness.grant(Duration::ZERO, false);
+            harness.accept_with(Duration::ZERO);
         } else {
             harness.close();
             harness.sent();
@@ -286,9 +256,7 @@ fn missed_event_is_delivered_only_once_its_zxid_is_known() {
     harness.accept();
     let (_, watched, _) = harness.watch(WatchKind::Data);
     harness.watch_at("/b", WatchKind::Data);
-    harness.sent();
-    harness.reply(1, 0x50, 0);
-    harness.reply(2, 0x50, 0);
+    harness.reply_to_all(0x50);
     for _ in 0..2 {
         assert_eq!(reconnect(&mut harness).len(), 2, "both watches are restored");
         harness.notify(CHANGED, "/a", -1);
@@ -309,9 +277,7 @@ fn missed_event_is_delivered_only_once_its_zxid_is_known() {
 fn deferred_events_are_bounded_and_keep_their_order() {
     let mut harness = ClientSessionHarness::connected(1);
     let [early, late] = ["/a", "/b"].map(|path| harness.watch_at(path, WatchKind::Data).1);
-    harness.sent();
-    harness.reply(1, 0x50, 0);
-    harness.reply(2, 0x50, 0);
+    harness.reply_to_all(0x50);
     reconnect(&mut harness);
     harness.notify(CHANGED, "/a", -1);
     harness.notify(DELETED, "/a", -1);

@@ -8,6 +8,8 @@ use rcgen::{
     IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber, date_time_ymd,
 };
 
+use super::CertificateError::{Expired, InvalidPurpose, NotValidYet, Revoked, UnknownIssuer};
+use super::TlsExtendedKeyUsage::{Client, Server};
 use super::*;
 
 type TestCa = CertifiedIssuer<'static, KeyPair>;
@@ -36,13 +38,17 @@ fn signed(by: &TestCa, change: impl FnOnce(&mut CertificateParams)) -> Certifica
     params.signed_by(&KeyPair::generate().unwrap(), by).unwrap().der().clone()
 }
 
+/// Returns a certificate from `by` with the serial number `serial`.
+fn numbered(by: &TestCa, serial: u64) -> CertificateDer<'static> {
+    signed(by, |params| params.serial_number = Some(serial.into()))
+}
+
 fn trusting(certificates: &[&CertificateDer<'static>]) -> TrustStore {
     TrustStore::new(certificates.iter().map(|der| (*der).clone()).collect(), &[]).unwrap()
 }
 
 fn verify(trust: &TrustStore, leaf: &CertificateDer<'static>) -> Result<(), CertificateError> {
-    let results =
-        [TlsExtendedKeyUsage::Server, TlsExtendedKeyUsage::Client].map(|usage| trust.verify(leaf, &[], usage, now()));
+    let results = [Server, Client].map(|usage| trust.verify(leaf, &[], usage, now()));
     assert_eq!(results[0], results[1]);
     results[0].clone()
 }
@@ -52,14 +58,14 @@ fn only_valid_certificates_from_a_trusted_ca_are_accepted() {
     let (ca, other) = (authority("ours"), authority("other"));
     let trust = trusting(&[ca.der()]);
     assert_eq!(verify(&trust, &signed(&ca, |_| {})), Ok(()));
-    assert_eq!(verify(&trust, &signed(&other, |_| {})), Err(CertificateError::UnknownIssuer));
+    assert_eq!(verify(&trust, &signed(&other, |_| {})), Err(UnknownIssuer));
     // A CA with the trusted CA's name but a different key.
     let impostor = authority("ours");
-    assert_eq!(verify(&trust, &signed(&impostor, |_| {})), Err(CertificateError::UnknownIssuer));
+    assert_eq!(verify(&trust, &signed(&impostor, |_| {})), Err(UnknownIssuer));
     let expired = signed(&ca, |params| params.not_after = date_time_ymd(2029, 1, 1));
-    assert_eq!(verify(&trust, &expired), Err(CertificateError::Expired));
+    assert_eq!(verify(&trust, &expired), Err(Expired));
     let early = signed(&ca, |params| params.not_before = date_time_ymd(2031, 1, 1));
-    assert_eq!(verify(&trust, &early), Err(CertificateError::NotValidYet));
+    assert_eq!(verify(&trust, &early), Err(NotValidYet));
 }
 
 #[test]
@@ -68,13 +74,10 @@ fn self_signed_certificate_in_the_trust_store_is_accepted() {
     let leaf = authority("zk1");
     assert_eq!(verify(&trusting(&[leaf.der()]), leaf.der()), Ok(()));
     let other = authority("zk1");
-    assert_eq!(verify(&trusting(&[leaf.der()]), other.der()), Err(CertificateError::UnknownIssuer));
+    assert_eq!(verify(&trusting(&[leaf.der()]), other.der()), Err(UnknownIssuer));
     for (change, expected) in [
-        (
-            (|params| params.not_after = date_time_ymd(2029, 1, 1)) as fn(&mut CertificateParams),
-            CertificateError::Expired,
-        ),
-        (|params| params.not_before = date_time_ymd(2031, 1, 1), CertificateError::NotValidYet),
+        ((|params| params.not_after = date_time_ymd(2029, 1, 1)) as fn(&mut CertificateParams), Expired),
+        (|params| params.not_before = date_time_ymd(2031, 1, 1), NotValidYet),
     ] {
         let mut params = params("zk1");
         change(&mut params);
@@ -93,9 +96,9 @@ fn trusted_peer_cannot_act_as_a_ca() {
     let peer = TestCa::signed_by(params, KeyPair::generate().unwrap(), &ca).unwrap();
     let trust = trusting(&[peer.der()]);
     assert_eq!(verify(&trust, peer.der()), Ok(()));
-    assert_eq!(verify(&trust, &signed(&peer, |_| {})), Err(CertificateError::UnknownIssuer));
+    assert_eq!(verify(&trust, &signed(&peer, |_| {})), Err(UnknownIssuer));
     // Other certificates from the peer's issuer are not trusted either.
-    assert_eq!(verify(&trust, &signed(&ca, |_| {})), Err(CertificateError::UnknownIssuer));
+    assert_eq!(verify(&trust, &signed(&ca, |_| {})), Err(UnknownIssuer));
     assert!(trust.hints().is_empty() && trusting(&[ca.der()]).hints().len() == 1);
 }
 
@@ -105,8 +108,8 @@ fn chain_must_be_complete() {
     let intermediate = TestCa::signed_by(ca_params("between", 1), KeyPair::generate().unwrap(), &root).unwrap();
     let leaf = signed(&intermediate, |_| {});
     let trust = trusting(&[root.der()]);
-    assert_eq!(verify(&trust, &leaf), Err(CertificateError::UnknownIssuer));
-    assert_eq!(trust.verify(&leaf, &[intermediate.der().clone()], TlsExtendedKeyUsage::Client, now()), Ok(()));
+    assert_eq!(verify(&trust, &leaf), Err(UnknownIssuer));
+    assert_eq!(trust.verify(&leaf, &[intermediate.der().clone()], Client, now()), Ok(()));
     assert_eq!(verify(&trusting(&[intermediate.der()]), &leaf), Ok(()));
 }
 
@@ -115,34 +118,29 @@ fn key_usage_is_enforced() {
     let ca = authority("ours");
     let trust = trusting(&[ca.der()]);
     let server = signed(&ca, |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
-    assert_eq!(trust.verify(&server, &[], TlsExtendedKeyUsage::Server, now()), Ok(()));
-    assert_eq!(trust.verify(&server, &[], TlsExtendedKeyUsage::Client, now()), Err(CertificateError::InvalidPurpose));
+    assert_eq!(trust.verify(&server, &[], Server, now()), Ok(()));
+    assert_eq!(trust.verify(&server, &[], Client, now()), Err(InvalidPurpose));
     // Key usage is also checked for a certificate that is in the trust store itself.
-    assert_eq!(
-        trusting(&[&server]).verify(&server, &[], TlsExtendedKeyUsage::Client, now()),
-        Err(CertificateError::InvalidPurpose)
-    );
+    assert_eq!(trusting(&[&server]).verify(&server, &[], Client, now()), Err(InvalidPurpose));
     let enciphers = signed(&ca, |params| params.key_usages = vec![KeyUsagePurpose::KeyEncipherment]);
-    assert_eq!(verify(&trust, &enciphers), Err(CertificateError::InvalidPurpose));
+    assert_eq!(verify(&trust, &enciphers), Err(InvalidPurpose));
 }
 
 #[test]
 fn certificate_in_a_crl_is_rejected() {
     let ca = authority("ours");
-    let numbered = |number: u64| signed(&ca, |params| params.serial_number = Some(number.into()));
     let lists = [revocation_list(&ca, 7)];
     let trust = TrustStore::new(vec![ca.der().clone()], &lists).unwrap();
-    assert_eq!(verify(&trust, &numbered(7)), Err(CertificateError::Revoked));
-    assert_eq!(verify(&trust, &numbered(8)), Ok(()));
+    assert_eq!(verify(&trust, &numbered(&ca, 7)), Err(Revoked));
+    assert_eq!(verify(&trust, &numbered(&ca, 8)), Ok(()));
     // Revocation also applies to a certificate that is in the trust store itself.
-    let peers = [numbered(7), numbered(8)];
+    let peers = [numbered(&ca, 7), numbered(&ca, 8)];
     let trust = TrustStore::new(peers.to_vec(), &lists).unwrap();
-    assert_eq!(peers.map(|peer| verify(&trust, &peer)), [Err(CertificateError::Revoked), Ok(())]);
+    assert_eq!(peers.map(|peer| verify(&trust, &peer)), [Err(Revoked), Ok(())]);
 }
 
 #[test]
 fn v1_certificate_needs_a_trusted_issuer_and_cannot_act_as_a_ca() {
-    use CertificateError::{Expired, Revoked, UnknownIssuer};
     fn file<T: rustls::pki_types::pem::PemObject>(name: &str) -> T {
         T::from_pem_file([env!("CARGO_MANIFEST_DIR"), "tests/tls_stores/version1", name].join("/")).unwrap()
     }
@@ -156,12 +154,9 @@ fn v1_certificate_needs_a_trusted_issuer_and_cannot_act_as_a_ca() {
         assert_eq!(verify(&trusting(&[&file(trusted)]), &file(presented)), expected, "{presented} by {trusted}");
     }
     let trust = trusting(&[&file("authority.crt")]);
-    assert_eq!(
-        trust.verify(&file("child.crt"), &[file("leaf.crt")], TlsExtendedKeyUsage::Client, now()),
-        Err(UnknownIssuer)
-    );
+    assert_eq!(trust.verify(&file("child.crt"), &[file("leaf.crt")], Client, now()), Err(UnknownIssuer));
     let in_2198 = UnixTime::since_unix_epoch(Duration::from_hours(2_000_000));
-    assert_eq!(trust.verify(&file("leaf.crt"), &[], TlsExtendedKeyUsage::Client, in_2198), Err(Expired));
+    assert_eq!(trust.verify(&file("leaf.crt"), &[], Client, in_2198), Err(Expired));
     let revoking = TrustStore::new(vec![file("authority.crt")], &[file("revoked.crl")]).unwrap();
     assert_eq!(verify(&revoking, &file("leaf.crt")), Err(Revoked));
 }
@@ -187,14 +182,14 @@ fn rejection_of_an_unsupported_certificate_names_the_cause() {
     let mut extension = rcgen::CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![0x05, 0x00]);
     extension.set_criticality(true);
     let leaf = signed(&root, |params| params.custom_extensions = vec![extension]);
-    let message = explain(trust.verify(&leaf, &[], TlsExtendedKeyUsage::Client, now()));
+    let message = explain(trust.verify(&leaf, &[], Client, now()));
     assert!(message.contains("critical extension"), "{message}");
 
     let mut params = ca_params("servers", 1);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let issuer = TestCa::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
     let leaf = signed(&issuer, |_| {});
-    let message = explain(trust.verify(&leaf, &[issuer.der().clone()], TlsExtendedKeyUsage::Client, now()));
+    let message = explain(trust.verify(&leaf, &[issuer.der().clone()], Client, now()));
     assert!(message.contains("key usage"), "{message}");
 }
 
@@ -227,7 +222,7 @@ fn revocation_matches_the_issuer_and_the_serial_number() {
     let (ca, other) = (authority("ours"), authority("other"));
     let trust = TrustStore::new(Vec::new(), &[revocation_list(&other, 6), revocation_list(&ca, 7)]).unwrap();
     for (issuer, serial, expected) in [(&ca, 6_u64, false), (&ca, 7, true), (&other, 6, true), (&other, 7, false)] {
-        let leaf = signed(issuer, |params| params.serial_number = Some(serial.into()));
+        let leaf = numbered(issuer, serial);
         assert_eq!(trust.is_revoked(&EndEntityCert::try_from(&leaf).unwrap()), expected, "serial number {serial}");
     }
 }
@@ -242,9 +237,9 @@ fn revoked_ca_in_the_trust_store_is_not_trusted() {
     let certificates = vec![root.der().clone(), revoked.der().clone(), valid.der().clone()];
     let trust = TrustStore::new(certificates, &[revocation_list(&root, 7)]).unwrap();
     let leaf = signed(&revoked, |_| {});
-    assert_eq!(verify(&trust, &leaf), Err(CertificateError::UnknownIssuer));
-    let with_chain = trust.verify(&leaf, &[revoked.der().clone()], TlsExtendedKeyUsage::Client, now());
-    assert_eq!(with_chain, Err(CertificateError::Revoked));
+    assert_eq!(verify(&trust, &leaf), Err(UnknownIssuer));
+    let with_chain = trust.verify(&leaf, &[revoked.der().clone()], Client, now());
+    assert_eq!(with_chain, Err(Revoked));
     assert_eq!(verify(&trust, &signed(&valid, |_| {})), Ok(()));
     assert_eq!(verify(&trust, &signed(&root, |_| {})), Ok(()));
 }
@@ -254,7 +249,6 @@ fn revoked_ca_in_the_trust_store_is_not_trusted() {
 #[test]
 fn cas_with_the_same_name_can_have_revocation_lists() {
     let (old, new) = (authority("ours"), authority("ours"));
-    let numbered = |ca: &TestCa, serial: u64| signed(ca, |params| params.serial_number = Some(serial.into()));
     let certificates = vec![old.der().clone(), new.der().clone()];
     let lists = [revocation_list(&old, 6), revocation_list(&new, 7)];
     let trust = TrustStore::new(certificates.clone(), &lists[..1]).unwrap();
@@ -262,7 +256,7 @@ fn cas_with_the_same_name_can_have_revocation_lists() {
     let trust = TrustStore::new(certificates, &lists).unwrap();
     for (ca, revoked) in [(&old, 6), (&new, 7)] {
         assert_eq!(verify(&trust, &numbered(ca, 8)), Ok(()));
-        assert_eq!(verify(&trust, &numbered(ca, revoked)), Err(CertificateError::Revoked));
+        assert_eq!(verify(&trust, &numbered(ca, revoked)), Err(Revoked));
     }
 }
 
@@ -270,8 +264,8 @@ fn cas_with_the_same_name_can_have_revocation_lists() {
 fn revocation_list_with_a_wrong_signature_is_an_error() {
     let (trusted, other) = (authority("ours"), authority("ours"));
     let trust = TrustStore::new(vec![trusted.der().clone()], &[revocation_list(&other, 6)]).unwrap();
-    let leaf = signed(&trusted, |params| params.serial_number = Some(8_u64.into()));
-    let verified = trust.verify(&leaf, &[], TlsExtendedKeyUsage::Server, now());
+    let leaf = numbered(&trusted, 8);
+    let verified = trust.verify(&leaf, &[], Server, now());
     assert!(format!("{verified:?}").contains("InvalidCrlSignatureForPublicKey"), "{verified:?}");
 }
 
@@ -291,7 +285,7 @@ fn name_constraints_apply_to_a_common_name_that_serves_as_the_host() {
             params.distinguished_name.push(DnType::CommonName, name);
             params.is_ca = IsCa::ExplicitNoCa;
         });
-        trusting(&[ca.der()]).verify(&leaf, &[], TlsExtendedKeyUsage::Server, now()).is_ok()
+        trusting(&[ca.der()]).verify(&leaf, &[], Server, now()).is_ok()
     };
     for name in ["dev.example", "zk1.Dev.example", "192.0.2.7", "Billing Service"] {
         assert!(is_trusted(name), "{name}");
