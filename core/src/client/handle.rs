@@ -516,15 +516,21 @@ impl Client {
         Ok(())
     }
 
-    /// Validates `path` as the server would for a write, and returns the server path. If it is invalid, returns a
-    /// failed call.
-    pub(super) fn server_path<T>(&self, op: OpCode, path: &str) -> Result<String, Call<T>> {
-        match path::validate(path) {
-            Ok(()) => Ok(self.chroot.to_server_path(path).into_owned()),
-            Err(error) => {
-                Err(Call::failed(Error::for_call(ClientErrorCause::Invalid(error.to_string().into()), op, path)))
-            }
-        }
+    /// Validates `path` as the server would for a write, and returns the server path.
+    pub(super) fn server_path(&self, op: OpCode, path: &str) -> Result<String, Error> {
+        path::validate(path)
+            .map_err(|error| Error::for_call(ClientErrorCause::Invalid(error.to_string().into()), op, path))?;
+        Ok(self.complete_path(path))
+    }
+
+    /// Calls `submit` with the server path of `path`. If `path` is invalid, returns a failed call instead.
+    pub(super) fn with_server_path<T>(
+        &self,
+        op: OpCode,
+        path: &str,
+        submit: impl FnOnce(String) -> Call<T>,
+    ) -> Call<T> {
+        self.server_path(op, path).map_or_else(Call::failed, submit)
     }
 
     fn register(&self, session: &SharedSessionState, kind: WatchKind, path: &str) -> WatchEventReceiver {

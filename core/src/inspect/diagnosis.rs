@@ -153,6 +153,11 @@ impl DiagnosticFinding {
     fn new(kind: DiagnosticFindingKind, cause: String, next_step: impl Into<String>) -> Self {
         DiagnosticFinding { kind, cause, next_step: next_step.into(), member: None, path: None, client: None }
     }
+
+    /// Attributes the finding to a member.
+    fn about(self, member: Option<i64>) -> Self {
+        DiagnosticFinding { member, ..self }
+    }
 }
 
 /// Returns the problems of the ensemble, most urgent first. The list is empty for a healthy ensemble.
@@ -233,10 +238,7 @@ fn availability(members: &[MemberDiagnosisInput<'_>], reports: &[&MemberReport])
                 continue;
             }
         };
-        findings.push(DiagnosticFinding {
-            member: member.id,
-            ..DiagnosticFinding::new(DiagnosticFindingKind::MemberDown, cause, next_step)
-        });
+        findings.push(DiagnosticFinding::new(DiagnosticFindingKind::MemberDown, cause, next_step).about(member.id));
     }
     if answered > 0 && members.iter().any(|member| member.reports_damage) {
         findings.push(DiagnosticFinding::new(
@@ -280,10 +282,7 @@ fn slow_disk(report: &MemberReport, reports: &[&MemberReport]) -> Option<Diagnos
         "leader" if stands_out => "Move the leader away with `moveleader`, then check the disk with `iostat -x 1`.",
         _ => "Check its disk with `iostat -x 1`, and give dataLogDir a device of its own.",
     };
-    Some(DiagnosticFinding {
-        member: report.id,
-        ..DiagnosticFinding::new(DiagnosticFindingKind::SlowDisk, cause, next_step)
-    })
+    Some(DiagnosticFinding::new(DiagnosticFindingKind::SlowDisk, cause, next_step).about(report.id))
 }
 
 fn lagging_members<'a>(reports: &'a [&'a MemberReport]) -> impl Iterator<Item = DiagnosticFinding> + 'a {
@@ -291,10 +290,7 @@ fn lagging_members<'a>(reports: &'a [&'a MemberReport]) -> impl Iterator<Item = 
         let (id, behind) = (lag.id, milliseconds(lag.lag_ms as f64));
         let cause = format!("Member {id} is {behind} and {} behind the leader.", count(lag.lag_txns, "transaction"));
         let next_step = "Check its CPU and its network link to the leader. Its clients read stale data meanwhile.";
-        DiagnosticFinding {
-            member: Some(id),
-            ..DiagnosticFinding::new(DiagnosticFindingKind::LaggingMember, cause, next_step)
-        }
+        DiagnosticFinding::new(DiagnosticFindingKind::LaggingMember, cause, next_step).about(Some(id))
     })
 }
 
@@ -308,10 +304,7 @@ fn high_latency(reports: &[&MemberReport]) -> Option<DiagnosticFinding> {
     let (name, median) = (member_name(slowest.id), milliseconds(median_ms));
     let cause = format!("{name} takes {median} per write, but no client, path or disk stands out.");
     let next_step = "Look at the stages of the slow requests, and check the members' CPU load and network.";
-    Some(DiagnosticFinding {
-        member: slowest.id,
-        ..DiagnosticFinding::new(DiagnosticFindingKind::HighLatency, cause, next_step)
-    })
+    Some(DiagnosticFinding::new(DiagnosticFindingKind::HighLatency, cause, next_step).about(slowest.id))
 }
 
 fn disk_space(report: &MemberReport) -> Option<DiagnosticFinding> {
@@ -329,7 +322,7 @@ fn disk_space(report: &MemberReport) -> Option<DiagnosticFinding> {
         )
     };
     let next_step = "Free some space or enlarge the volume, and check that autopurge.purgeInterval is set.";
-    Some(DiagnosticFinding { member: report.id, ..DiagnosticFinding::new(kind, cause, next_step) })
+    Some(DiagnosticFinding::new(kind, cause, next_step).about(report.id))
 }
 
 /// The traffic of one path on all members.

@@ -264,27 +264,28 @@ impl ClientTransportStream {
             ClientTransportStream::Other(_) => None,
         }
     }
+
+    /// Returns the underlying stream.
+    fn inner(self: Pin<&mut Self>) -> Pin<&mut dyn Duplex> {
+        let stream: &mut dyn Duplex = match self.get_mut() {
+            ClientTransportStream::Tcp(stream) => stream,
+            #[cfg(feature = "tls")]
+            ClientTransportStream::Tls(stream) => stream.as_mut(),
+            ClientTransportStream::Other(stream) => stream.as_mut(),
+        };
+        Pin::new(stream)
+    }
 }
 
 impl AsyncRead for ClientTransportStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            ClientTransportStream::Tcp(stream) => Pin::new(stream).poll_read(cx, buffer),
-            #[cfg(feature = "tls")]
-            ClientTransportStream::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
-            ClientTransportStream::Other(stream) => Pin::new(stream).poll_read(cx, buffer),
-        }
+        self.inner().poll_read(cx, buffer)
     }
 }
 
 impl AsyncWrite for ClientTransportStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            ClientTransportStream::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
-            #[cfg(feature = "tls")]
-            ClientTransportStream::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
-            ClientTransportStream::Other(stream) => Pin::new(stream).poll_write(cx, bytes),
-        }
+        self.inner().poll_write(cx, bytes)
     }
 
     /// Forwards vectored writes. A fatal TLS alert may span several buffers, and rustls makes only one attempt to write
@@ -294,12 +295,7 @@ impl AsyncWrite for ClientTransportStream {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            ClientTransportStream::Tcp(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
-            #[cfg(feature = "tls")]
-            ClientTransportStream::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
-            ClientTransportStream::Other(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
-        }
+        self.inner().poll_write_vectored(cx, parts)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -312,21 +308,11 @@ impl AsyncWrite for ClientTransportStream {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            ClientTransportStream::Tcp(stream) => Pin::new(stream).poll_flush(cx),
-            #[cfg(feature = "tls")]
-            ClientTransportStream::Tls(stream) => Pin::new(stream).poll_flush(cx),
-            ClientTransportStream::Other(stream) => Pin::new(stream).poll_flush(cx),
-        }
+        self.inner().poll_flush(cx)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            ClientTransportStream::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
-            #[cfg(feature = "tls")]
-            ClientTransportStream::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
-            ClientTransportStream::Other(stream) => Pin::new(stream).poll_shutdown(cx),
-        }
+        self.inner().poll_shutdown(cx)
     }
 }
 
@@ -424,16 +410,19 @@ mod tests {
     /// had no quorum, the client never reached the others. The chance that 200 shuffles miss an address is below 1e-34.
     #[tokio::test]
     async fn attempts_are_spread_over_the_addresses_of_a_name() {
-        let addresses: Vec<SocketAddr> = ["10.0.0.1:1", "[fd00::1]:2", "10.0.0.2:3", "10.0.0.3:4"]
-            .into_iter()
-            .map(|address| address.parse().unwrap())
-            .collect();
+        let addresses = ["10.0.0.1:1", "[fd00::1]:2", "10.0.0.2:3", "10.0.0.3:4"].map(|text| text.parse().unwrap());
         let mut ports = std::collections::BTreeSet::new();
         for _ in 0..200 {
-            let opened = connect_to_any(addresses.clone(), None, |address| std::future::ready(Ok(address.port())));
+            let opened = connect_to_any(addresses.to_vec(), None, |address| std::future::ready(Ok(address.port())));
             ports.insert(opened.await.unwrap());
         }
         assert_eq!(ports.into_iter().collect::<Vec<_>>(), [1, 3, 4], "the resolver prefers IPv4 here");
+    }
+
+    /// Simulates a connection attempt. The port is the time to accept, in milliseconds.
+    async fn connect_slowly(address: SocketAddr) -> io::Result<SocketAddr> {
+        tokio::time::sleep(Duration::from_millis(u64::from(address.port()))).await;
+        Ok(address)
     }
 
     /// Regression test: a server that accepted connections but hung or had no quorum could be chosen again and again.
@@ -441,14 +430,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn previous_address_wins_only_if_no_other_accepts() {
         let address = |port: u16| SocketAddr::from(([10, 0, 0, 1], port));
-        // The port is the time to accept, in milliseconds.
-        let connect = |address: SocketAddr| async move {
-            tokio::time::sleep(Duration::from_millis(u64::from(address.port()))).await;
-            Ok::<_, io::Error>(address.port())
-        };
         for (other, winner) in [(2, 2), (600, 600), (60_000, 1)].repeat(20) {
-            let opened = connect_to_any(vec![address(1), address(other)], Some(address(1)), connect).await;
-            assert_eq!(opened.unwrap(), winner);
+            let opened = connect_to_any(vec![address(1), address(other)], Some(address(1)), connect_slowly).await;
+            assert_eq!(opened.unwrap().port(), winner);
         }
     }
 
@@ -458,13 +442,8 @@ mod tests {
     async fn reconnect_starts_with_the_address_family_that_worked() {
         let (near, distant) = (SocketAddr::from(([10, 0, 0, 1], 1)), SocketAddr::from(([10, 0, 0, 2], 600)));
         let dropped = (1..=5).map(|host| format!("[fd00::{host}]:60000").parse::<SocketAddr>().unwrap());
-        // The port is the time to accept, in milliseconds.
-        let connect = |address: SocketAddr| async move {
-            tokio::time::sleep(Duration::from_millis(u64::from(address.port()))).await;
-            Ok::<_, io::Error>(address)
-        };
         let began = Instant::now();
-        let opened = connect_to_any(dropped.chain([near, distant]).collect(), Some(near), connect).await;
+        let opened = connect_to_any(dropped.chain([near, distant]).collect(), Some(near), connect_slowly).await;
         assert_eq!(opened.unwrap(), distant);
         assert!(began.elapsed() < PREVIOUS_ADDRESS_DELAY);
     }

@@ -181,7 +181,6 @@ fn decode_config(meta: &mut ReplyDecodeContext, result: RawCallResult) -> Result
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::client::chroot::Chroot;
     use crate::wire::jute::Encode;
 
     fn member(host: &str) -> ConfiguredMember {
@@ -219,18 +218,7 @@ mod tests {
     /// Regression test: the error said that invalid UTF-8 was expected.
     #[test]
     fn binary_config_is_reported_as_not_utf8() {
-        let mut meta = ReplyDecodeContext {
-            op: OpCode::GetData,
-            path: CONFIG_PATH.into(),
-            write: false,
-            request_bytes: 0,
-            follows_renewal: false,
-            chroot: Chroot::root(),
-            registration: None,
-            chroot_status: None,
-            multi_ops: None,
-            withdrawn: None,
-        };
+        let mut meta = ReplyDecodeContext::for_tests(OpCode::GetData, CONFIG_PATH);
         let reply = GetDataResponse { data: Some(Bytes::from_static(b"\xff")), stat: Stat::default() };
         let error = decode_config(&mut meta, Ok(reply.to_bytes())).unwrap_err();
         assert_eq!(error.reason().to_string(), "unreadable reply, expected UTF-8 text");

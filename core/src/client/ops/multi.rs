@@ -349,18 +349,8 @@ mod tests {
     fn meta_with(hidden: Vec<usize>) -> ReplyDecodeContext {
         let operations = [OpCode::Check, OpCode::SetData, OpCode::Delete].map(|op| (op, format!("/app/{op:?}")));
         let chroot = Chroot::root().nested("/app").unwrap();
-        ReplyDecodeContext {
-            follows_renewal: false,
-            op: OpCode::Multi,
-            path: "".into(),
-            write: true,
-            request_bytes: 0,
-            chroot,
-            registration: None,
-            chroot_status: None,
-            multi_ops: Some(Box::new(SentMultiOps { operations: operations.into(), hidden })),
-            withdrawn: None,
-        }
+        let multi_ops = Some(Box::new(SentMultiOps { operations: operations.into(), hidden }));
+        ReplyDecodeContext { write: true, chroot, multi_ops, ..ReplyDecodeContext::for_tests(OpCode::Multi, "") }
     }
 
     fn reply(results: Vec<MultiResult>) -> Bytes {

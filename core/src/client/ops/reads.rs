@@ -152,27 +152,22 @@ impl Client {
 
 impl Client {
     fn path_read<T>(&self, op: OpCode, path: &str, decode_reply: ReplyDecoder<T>) -> Call<T> {
-        match self.server_path(op, path) {
-            Ok(server_path) => {
-                self.read(op, path, WatchableReadRequest { path: server_path, watch: false }, decode_reply)
-            }
-            Err(failed) => failed,
-        }
+        self.with_server_path(op, path, |server_path| {
+            self.read(op, path, WatchableReadRequest { path: server_path, watch: false }, decode_reply)
+        })
     }
 
     fn path_only<T>(&self, op: OpCode, path: &str, decode_reply: ReplyDecoder<T>) -> Call<T> {
-        match self.server_path(op, path) {
-            Ok(server_path) => self.read(op, path, PathOnlyMessage { path: server_path }, decode_reply),
-            Err(failed) => failed,
-        }
+        self.with_server_path(op, path, |server_path| {
+            self.read(op, path, PathOnlyMessage { path: server_path }, decode_reply)
+        })
     }
 
     fn read_with_watch<T>(&self, op: OpCode, kind: WatchKind, path: &str, decode_reply: ReplyDecoder<T>) -> Call<T> {
-        let record = match self.server_path(op, path) {
-            Ok(server_path) => WatchableReadRequest { path: server_path, watch: true },
-            Err(failed) => return failed,
-        };
-        self.submit_with_watch(op, kind, path, record, decode_reply)
+        self.with_server_path(op, path, |server_path| {
+            let record = WatchableReadRequest { path: server_path, watch: true };
+            self.submit_with_watch(op, kind, path, record, decode_reply)
+        })
     }
 
     /// Queues a request that sets a watch if it succeeds. An `exists` also sets its watch on NONODE.

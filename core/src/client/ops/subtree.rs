@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll};
 
+use super::writes::decode_empty;
 use crate::client::call::missing_is_none;
 use crate::client::error::ClientErrorCause;
 use crate::client::{Call, Client, Error, Version};
@@ -74,16 +75,10 @@ impl Client {
     /// # Cancel safety
     /// If the future is dropped, either the whole subtree is deleted or none of it.
     pub async fn delete_recursive(&self, path: &str) -> Result<(), Error> {
-        let server_path = match self.server_path::<()>(OpCode::RemoveRecursive, path) {
-            Ok(server_path) => server_path,
-            Err(failed) => return failed.await,
-        };
+        let server_path = self.server_path(OpCode::RemoveRecursive, path)?;
         if self.has_extensions().await? {
             let record = RemoveRecursiveRequest { path: server_path, limit: i32::MAX };
-            let call: Call<()> = self.write(OpCode::RemoveRecursive, path, record, |meta, result| {
-                result.map(|_| ()).map_err(|cause| meta.error(cause))
-            });
-            let result = call.await;
+            let result = self.write(OpCode::RemoveRecursive, path, record, decode_empty).await;
             if !result.as_ref().is_err_and(is_unimplemented) {
                 return result;
             }
@@ -158,10 +153,7 @@ fn is_unimplemented(error: &Error) -> bool {
 }
 
 async fn fetch_page(client: Client, path: String, cursor: i64) -> Result<ChildrenPageResponse, Error> {
-    let server_path = match client.server_path::<ChildrenPageResponse>(OpCode::GetChildrenPage, &path) {
-        Ok(server_path) => server_path,
-        Err(failed) => return failed.await,
-    };
+    let server_path = client.server_path(OpCode::GetChildrenPage, &path)?;
     if client.has_extensions().await? {
         let record = ChildrenPageRequest { path: server_path, cursor, limit: PAGE_NAMES };
         let call: Call<ChildrenPageResponse> =

@@ -51,50 +51,41 @@ impl Client {
 
     /// Deletes a znode. Fails with NONODE, BADVERSION or NOTEMPTY.
     pub fn delete(&self, path: &str, version: impl Into<Version>) -> Call<()> {
-        match self.server_path(OpCode::Delete, path) {
-            Ok(server_path) => match version.into() {
-                WRAPPED_VERSION => {
-                    let ops = delete(server_path, WRAPPED_VERSION).collect();
-                    self.write(OpCode::Multi, path, MultiRequest { ops }, |meta, result| {
-                        decode_single_write(meta, result).map(drop)
-                    })
-                }
-                version => {
-                    let record = PathVersionRequest { path: server_path, version: version.code() };
-                    self.write(OpCode::Delete, path, record, decode_empty)
-                }
-            },
-            Err(failed) => failed,
-        }
+        self.with_server_path(OpCode::Delete, path, |server_path| match version.into() {
+            WRAPPED_VERSION => {
+                let ops = delete(server_path, WRAPPED_VERSION).collect();
+                self.write(OpCode::Multi, path, MultiRequest { ops }, |meta, result| {
+                    decode_single_write(meta, result).map(drop)
+                })
+            }
+            version => {
+                let record = PathVersionRequest { path: server_path, version: version.code() };
+                self.write(OpCode::Delete, path, record, decode_empty)
+            }
+        })
     }
 
     /// Sets a znode's data and returns its new `Stat`. Fails with NONODE or BADVERSION.
     pub fn set_data(&self, path: &str, data: impl Into<Bytes>, version: impl Into<Version>) -> Call<Stat> {
-        match self.server_path(OpCode::SetData, path) {
-            Ok(server_path) => match version.into() {
-                WRAPPED_VERSION => {
-                    let ops = set(server_path, data.into(), WRAPPED_VERSION).collect();
-                    self.write(OpCode::Multi, path, MultiRequest { ops }, decode_single_write)
-                }
-                version => {
-                    let record = SetDataRequest { path: server_path, data: Some(data.into()), version: version.code() };
-                    self.write(OpCode::SetData, path, record, stat)
-                }
-            },
-            Err(failed) => failed,
-        }
+        self.with_server_path(OpCode::SetData, path, |server_path| match version.into() {
+            WRAPPED_VERSION => {
+                let ops = set(server_path, data.into(), WRAPPED_VERSION).collect();
+                self.write(OpCode::Multi, path, MultiRequest { ops }, decode_single_write)
+            }
+            version => {
+                let record = SetDataRequest { path: server_path, data: Some(data.into()), version: version.code() };
+                self.write(OpCode::SetData, path, record, stat)
+            }
+        })
     }
 
     /// Sets a znode's ACL and returns its new `Stat`. `version` is the ACL version (`aversion`). Fails with NONODE,
     /// BADVERSION or INVALIDACL.
     pub fn set_acl(&self, path: &str, acl: Vec<Acl>, version: impl Into<Version>) -> Call<Stat> {
-        match self.server_path(OpCode::SetAcl, path) {
-            Ok(server_path) => {
-                let record = SetAclRequest { path: server_path, acl, version: version.into().code() };
-                self.write(OpCode::SetAcl, path, record, stat)
-            }
-            Err(failed) => failed,
-        }
+        self.with_server_path(OpCode::SetAcl, path, |server_path| {
+            let record = SetAclRequest { path: server_path, acl, version: version.into().code() };
+            self.write(OpCode::SetAcl, path, record, stat)
+        })
     }
 }
 
@@ -137,7 +128,7 @@ impl Client {
     pub fn watch(&self, path: &str, mode: AddWatchMode) -> Call<PersistentWatch> {
         let record = match self.server_path(OpCode::AddWatch, path) {
             Ok(server_path) => AddWatchRequest { path: server_path, mode: mode.code() },
-            Err(failed) => return failed,
+            Err(error) => return Call::failed(error),
         };
         let kind = match mode {
             AddWatchMode::Persistent => WatchKind::Persistent,
@@ -150,7 +141,7 @@ impl Client {
     }
 }
 
-fn decode_empty(meta: &mut ReplyDecodeContext, result: RawCallResult) -> Result<(), Error> {
+pub(super) fn decode_empty(meta: &mut ReplyDecodeContext, result: RawCallResult) -> Result<(), Error> {
     result.map(|_| ()).map_err(|cause| meta.error(cause))
 }
 
