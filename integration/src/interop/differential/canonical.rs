@@ -22,12 +22,7 @@ pub struct ReplyCanonicalizer {
 impl ReplyCanonicalizer {
     /// Creates the mapping for a server whose last zxid is `base` at the wall-clock time `now_ms`.
     pub fn new(base: i64, now_ms: i64) -> Self {
-        ReplyCanonicalizer {
-            bases: vec![(base, String::new())],
-            sessions: BTreeMap::new(),
-            times: BTreeMap::new(),
-            now_ms,
-        }
+        Self { bases: vec![(base, String::new())], sessions: BTreeMap::new(), times: BTreeMap::new(), now_ms }
     }
 
     /// Returns the zxid from which offsets are currently counted. Scripts and transcripts write it as `+0`.

@@ -27,15 +27,10 @@ pub fn play(
     script: &DifferentialScript,
     implementations: &[ServerSoftware],
 ) -> io::Result<Vec<DifferentialTranscript>> {
-    let settings: Vec<(&str, &str)> = SETTINGS
-        .iter()
-        .copied()
-        .chain(script.settings.iter().map(|(key, value)| (key.as_str(), value.as_str())))
-        .collect();
-    let servers: Vec<ServerProcess> = implementations
-        .iter()
-        .map(|software| ServerProcess::start_with(software.clone(), &settings))
-        .collect::<Result<_, _>>()?;
+    let mut settings = SETTINGS.to_vec();
+    settings.extend(script.settings.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    let start = |software: &ServerSoftware| ServerProcess::start_with(software.clone(), &settings);
+    let servers = implementations.iter().map(start).collect::<io::Result<Vec<_>>>()?;
     let ports: Vec<u16> = servers.iter().map(ServerProcess::port).collect();
     play_on(script, &ports)
 }

@@ -109,28 +109,15 @@ impl TranscriptLineBuilder<'_> {
     }
 
     fn zxid(&mut self, name: &str, zxid: i64) {
-        let zxid = self.canonicalizer.zxid(zxid);
-        self.add(name, zxid);
+        self.add(name, self.canonicalizer.zxid(zxid));
     }
 
     fn part(&mut self, reader: &mut JuteReader<'_>, part: DifferentialReplyFieldType) -> Result<(), DecodeError> {
         match part {
-            DifferentialReplyFieldType::Path => {
-                let path = reader.str()?;
-                self.add("path", path.as_deref().unwrap_or(NULL));
-            }
-            DifferentialReplyFieldType::Data => {
-                let data = reader.buffer()?;
-                self.add("data", format_data(data.as_deref()));
-            }
-            DifferentialReplyFieldType::Stat => {
-                let stat = Stat::decode(reader)?;
-                self.stat(&stat);
-            }
-            DifferentialReplyFieldType::Int(name) => {
-                let number = reader.int()?;
-                self.add(name, number);
-            }
+            DifferentialReplyFieldType::Path => self.add("path", reader.str()?.as_deref().unwrap_or(NULL)),
+            DifferentialReplyFieldType::Data => self.add("data", format_data(reader.buffer()?.as_deref())),
+            DifferentialReplyFieldType::Stat => self.stat(&Stat::decode(reader)?),
+            DifferentialReplyFieldType::Int(name) => self.add(name, reader.int()?),
             DifferentialReplyFieldType::Names(name) => {
                 let names: Vec<Option<String>> = Vec::decode(reader)?;
                 self.list(name, names.into_iter().map(|name| name.unwrap_or_else(|| NULL.to_owned())).collect());
@@ -159,8 +146,7 @@ impl TranscriptLineBuilder<'_> {
         self.add("version", stat.version);
         self.add("cversion", stat.cversion);
         self.add("aversion", stat.aversion);
-        let owner = self.canonicalizer.session(stat.ephemeral_owner);
-        self.add("owner", owner);
+        self.add("owner", self.canonicalizer.session(stat.ephemeral_owner));
         self.add("length", stat.data_length);
         self.add("children", stat.num_children);
         self.zxid("pzxid", stat.pzxid.0);
@@ -179,8 +165,7 @@ impl TranscriptLineBuilder<'_> {
             self.add("type", spec.map_or_else(|| op.to_string(), |spec| spec.name.to_owned()));
             self.add("err", ErrorCode::from_i32(err));
             if op == -1 {
-                let body_err = ErrorCode::from_i32(reader.int()?);
-                self.add("again", body_err);
+                self.add("again", ErrorCode::from_i32(reader.int()?));
             } else if let Some(spec) = spec {
                 spec.reply.iter().try_for_each(|part| self.part(reader, *part))?;
             } else {

@@ -58,13 +58,12 @@ pub fn find_mismatch(
             break;
         }
         let seed = seed.wrapping_mul(1_000_003).wrapping_add(episode);
-        let root = FuzzEpisodeRootZnode { seed, attempt: 0 };
         let count = EPISODE_STEPS.min(steps - report.steps);
-        let script = generate::episode(seed, &root.path(), count);
+        let script = generate::episode(seed, &root_path(seed, 0), count);
         let found = attempt(ports, &script, &mut report.outcome_counts)?;
         report.steps += script.len();
         if let Some(mismatch) = found {
-            let (script, mismatch) = minimize(ports, root, &script, mismatch, &mut fresh)?;
+            let (script, mismatch) = minimize(ports, seed, &script, mismatch, &mut fresh)?;
             report.counterexample = Some(DifferentialCounterexample { seed, script, mismatch });
             break;
         }
@@ -80,18 +79,10 @@ pub fn servers(implementations: &[ServerSoftware; 2]) -> io::Result<[ServerProce
     Ok([one?, other?])
 }
 
-/// The root znode of an episode. Its path is not a substring of any other root's, even one from another run on the same
-/// servers.
-#[derive(Debug, Clone, Copy)]
-struct FuzzEpisodeRootZnode {
-    seed: u64,
-    attempt: usize,
-}
-
-impl FuzzEpisodeRootZnode {
-    fn path(self) -> String {
-        format!("/e{}x{}z", self.seed, self.attempt)
-    }
+/// Returns the root znode for one attempt at an episode. Its path is not a substring of any other root's, even one from
+/// another run on the same servers.
+fn root_path(seed: u64, attempt: usize) -> String {
+    format!("/e{seed}x{attempt}z")
 }
 
 /// Plays an episode, and returns the mismatch that ended it, if any.
@@ -153,17 +144,16 @@ fn affects_other_clients(step: &DifferentialScriptStep) -> bool {
 
 fn minimize(
     ports: [u16; 2],
-    root: FuzzEpisodeRootZnode,
+    seed: u64,
     steps: &[DifferentialScriptStep],
     mismatch: DifferentialStepMismatch,
     fresh: &mut impl FnMut() -> io::Result<[ServerProcess; 2]>,
 ) -> io::Result<(DifferentialScript, DifferentialStepMismatch)> {
     let steps = &steps[..=mismatch.index];
-    let mut attempts = root.attempt;
+    let mut attempts = 0;
     let mut below_fresh_root = |steps: &[DifferentialScriptStep]| {
         attempts += 1;
-        let other = FuzzEpisodeRootZnode { attempt: attempts, ..root };
-        attempt(ports, &with_root(steps, root, other)?, &mut BTreeMap::new())
+        attempt(ports, &with_root(steps, &root_path(seed, 0), &root_path(seed, attempts))?, &mut BTreeMap::new())
     };
     let mut tries = 0;
     let mut on_fresh_servers = |steps: &[DifferentialScriptStep]| {
@@ -187,12 +177,8 @@ fn minimize(
 }
 
 /// Rewrites the steps to use another root.
-fn with_root(
-    steps: &[DifferentialScriptStep],
-    from: FuzzEpisodeRootZnode,
-    to: FuzzEpisodeRootZnode,
-) -> io::Result<Vec<DifferentialScriptStep>> {
+fn with_root(steps: &[DifferentialScriptStep], from: &str, to: &str) -> io::Result<Vec<DifferentialScriptStep>> {
     let script = DifferentialScript { settings: Vec::new(), steps: steps.to_vec() };
-    let with_root = script.to_string().replace(&from.path(), &to.path());
+    let with_root = script.to_string().replace(from, to);
     parse::script(&with_root).map(|script| script.steps).map_err(io::Error::other)
 }

@@ -11,9 +11,15 @@
 use fastrand::Rng;
 use menagerie_core::wire::{Acl, Perms};
 
+use self::FuzzClientConnectionState::{Connected, Disconnected, New};
+use self::FuzzWatchMode::{OneShot, Persistent, Recursive};
+use super::step::DifferentialConnectPassword::{Empty, Null, Own, Wrong};
+use super::step::DifferentialRequestArg::{Byte, Data, Int, Long, Ops, Paths, Raw, Str, Zxid};
+use super::step::DifferentialScriptZxid::{After, Exactly, Seen};
+use super::step::DifferentialStepAction::{Connect, Request};
 use super::step::{
-    DifferentialConnectParams, DifferentialConnectPassword, DifferentialRequestArg, DifferentialScriptOp,
-    DifferentialScriptRequest, DifferentialScriptStep, DifferentialScriptZxid, DifferentialStepAction,
+    DifferentialConnectParams, DifferentialRequestArg, DifferentialScriptOp, DifferentialScriptRequest,
+    DifferentialScriptStep, DifferentialStepAction,
 };
 
 const CLIENTS: [&str; 4] = ["a", "b", "c", "d"];
@@ -69,24 +75,15 @@ enum FuzzWatchMode {
 pub fn episode(seed: u64, root: &str, count: usize) -> Vec<DifferentialScriptStep> {
     let mut rng = Rng::with_seed(seed);
     let restricts_reads = rng.bool();
-    let mut generator = DifferentialStepGenerator {
-        rng,
-        root: root.to_owned(),
-        restricts_reads,
-        clients: [FuzzClientConnectionState::New; CLIENTS.len()],
-    };
-    let mut steps = vec![DifferentialScriptStep::new("a", DifferentialStepAction::Connect(connect()))];
-    generator.clients[0] = FuzzClientConnectionState::Connected;
+    let mut generator =
+        DifferentialStepGenerator { rng, root: root.to_owned(), restricts_reads, clients: [New; CLIENTS.len()] };
+    let mut steps = vec![DifferentialScriptStep::new("a", Connect(connect()))];
+    generator.clients[0] = Connected;
     // Start with a small tree.
     for path in ["", "/a", "/b", "/a/a", "/a/b", "/b/a"] {
         let path = text(&format!("{root}{path}"));
-        steps.push(DifferentialScriptStep::request(
-            "a",
-            DifferentialScriptOp::new(
-                "create",
-                vec![path, DifferentialRequestArg::Data(None), open(), DifferentialRequestArg::Int(0)],
-            ),
-        ));
+        let args = vec![path, Data(None), DifferentialRequestArg::Acl(Some(Acl::open())), Int(0)];
+        steps.push(DifferentialScriptStep::request("a", op("create", args)));
     }
     while steps.len() < count {
         generator.next(&mut steps);
@@ -95,49 +92,37 @@ pub fn episode(seed: u64, root: &str, count: usize) -> Vec<DifferentialScriptSte
     steps
 }
 
+/// Shorthand for [`DifferentialScriptOp::new`].
+fn op(name: &str, args: Vec<DifferentialRequestArg>) -> DifferentialScriptOp {
+    DifferentialScriptOp::new(name, args)
+}
+
 fn connect() -> DifferentialConnectParams {
     DifferentialConnectParams { timeout_ms: TIMEOUT_MS, ..DifferentialConnectParams::default() }
 }
 
 fn text(string: &str) -> DifferentialRequestArg {
-    DifferentialRequestArg::Str(Some(string.to_owned()))
-}
-
-fn open() -> DifferentialRequestArg {
-    DifferentialRequestArg::Acl(Some(Acl::open()))
+    Str(Some(string.to_owned()))
 }
 
 impl DifferentialStepGenerator {
     fn next(&mut self, steps: &mut Vec<DifferentialScriptStep>) {
         let client = self.rng.usize(..CLIENTS.len());
         match self.clients[client] {
-            FuzzClientConnectionState::New => {
-                let password = self.pick(&[
-                    DifferentialConnectPassword::Own,
-                    DifferentialConnectPassword::Own,
-                    DifferentialConnectPassword::Null,
-                    DifferentialConnectPassword::Empty,
-                ]);
-                steps.push(DifferentialScriptStep::new(
-                    CLIENTS[client],
-                    DifferentialStepAction::Connect(DifferentialConnectParams { password, ..connect() }),
-                ));
-                self.clients[client] = FuzzClientConnectionState::Connected;
+            New => {
+                let password = self.pick(&[Own, Own, Null, Empty]);
+                let connect = DifferentialConnectParams { password, ..connect() };
+                steps.push(DifferentialScriptStep::new(CLIENTS[client], Connect(connect)));
+                self.clients[client] = Connected;
             }
-            FuzzClientConnectionState::Disconnected => {
+            Disconnected => {
                 let resume = self.resume();
-                let refused = resume.password == DifferentialConnectPassword::Wrong;
-                steps.push(DifferentialScriptStep::new(CLIENTS[client], DifferentialStepAction::Connect(resume)));
-                self.clients[client] = if refused {
-                    FuzzClientConnectionState::Disconnected
-                } else {
-                    FuzzClientConnectionState::Connected
-                };
+                self.clients[client] = if resume.password == Wrong { Disconnected } else { Connected };
+                steps.push(DifferentialScriptStep::new(CLIENTS[client], Connect(resume)));
             }
-            FuzzClientConnectionState::Connected if self.rng.u8(..100) < 4 => self.session_step(client, steps),
-            FuzzClientConnectionState::Connected if self.rng.u8(..100) < 10 => {
-                let count = self.rng.usize(1..6);
-                for _ in 0..count {
+            Connected if self.rng.u8(..100) < 4 => self.session_step(client, steps),
+            Connected if self.rng.u8(..100) < 10 => {
+                for _ in 0..self.rng.usize(1..6) {
                     let step = self.request(client);
                     // Do not pipeline behind `setACL`: later requests must run after the new ACL has been applied.
                     let pipelined = step.op_name() != Some("setACL");
@@ -145,60 +130,44 @@ impl DifferentialStepGenerator {
                 }
                 steps.push(self.request(client));
             }
-            FuzzClientConnectionState::Connected => steps.push(self.request(client)),
+            Connected => steps.push(self.request(client)),
         }
     }
 
     fn resume(&mut self) -> DifferentialConnectParams {
-        let password =
-            if self.rng.u8(..8) == 0 { DifferentialConnectPassword::Wrong } else { DifferentialConnectPassword::Own };
-        let seen = if self.rng.bool() { DifferentialScriptZxid::Seen } else { DifferentialScriptZxid::Exactly(0) };
+        let password = if self.rng.u8(..8) == 0 { Wrong } else { Own };
+        let seen = if self.rng.bool() { Seen } else { Exactly(0) };
         DifferentialConnectParams { resume: true, seen, password, ..connect() }
     }
 
     /// Appends a step that affects the connection, the session or its authentication.
     fn session_step(&mut self, client: usize, steps: &mut Vec<DifferentialScriptStep>) {
-        let name = CLIENTS[client];
         let (action, state) = match self.rng.u8(..8) {
-            0 | 1 => (DifferentialStepAction::Drop, FuzzClientConnectionState::Disconnected),
-            2 => (
-                DifferentialStepAction::Connect(DifferentialConnectParams {
-                    password: DifferentialConnectPassword::Own,
-                    ..self.resume()
-                }),
-                FuzzClientConnectionState::Connected,
-            ),
-            3 | 4 => {
-                (request_of(DifferentialScriptOp::new("closeSession", Vec::new())), FuzzClientConnectionState::New)
-            }
-            5 => (
-                request_of(DifferentialScriptOp::new(
-                    "op",
-                    vec![DifferentialRequestArg::Int(77), DifferentialRequestArg::Raw(Vec::new())],
-                )),
-                FuzzClientConnectionState::Disconnected,
-            ),
+            0 | 1 => (DifferentialStepAction::Drop, Disconnected),
+            2 => (Connect(DifferentialConnectParams { password: Own, ..self.resume() }), Connected),
+            3 | 4 => (request_of(op("closeSession", Vec::new())), New),
+            5 => (request_of(op("op", vec![Int(77), Raw(Vec::new())])), Disconnected),
             6 => {
                 let (scheme, credentials) =
                     self.pick(&[(Some("nobody"), Some("x")), (None, Some("x")), (Some("digest"), None)]);
-                (request_of(auth(scheme, credentials)), FuzzClientConnectionState::Disconnected)
+                (request_of(auth(scheme, credentials)), Disconnected)
             }
             _ => {
                 let digest = (Some("digest"), Some(if client < 2 { "u:p" } else { "v:q" }));
                 let (scheme, credentials) = self.pick(&[digest, digest, digest, (Some("ip"), None)]);
-                (request_of(auth(scheme, credentials)), FuzzClientConnectionState::Connected)
+                (request_of(auth(scheme, credentials)), Connected)
             }
         };
-        steps.push(DifferentialScriptStep::new(name, action));
+        steps.push(DifferentialScriptStep::new(CLIENTS[client], action));
         self.clients[client] = state;
     }
 
     fn request(&mut self, client: usize) -> DifferentialScriptStep {
         let op = match self.rng.u8(..100) {
             0..30 => self.create(false),
-            30..36 => DifferentialScriptOp::new("delete", vec![self.path(), self.version()]),
-            36..46 => DifferentialScriptOp::new("setData", vec![self.path(), self.data(), self.version()]),
-            46..50 => DifferentialScriptOp::new("setACL", vec![self.non_root_path(), self.acl(false), self.version()]),
+            30..36 => op("delete", vec![self.path(), self.version()]),
+            36..46 => op("setData", vec![self.path(), self.data(), self.version()]),
+            46..50 => op("setACL", vec![self.non_root_path(), self.acl(false), self.version()]),
             50..60 => self.multi(),
             60..74 => self.read(client),
             74..90 => self.watch(client),
@@ -207,17 +176,14 @@ impl DifferentialStepGenerator {
         };
         // Only truncate a request that has a body, because an incomplete header closes the connection.
         let cut = if !op.args.is_empty() && self.rng.u8(..60) == 0 { self.rng.usize(1..5) } else { 0 };
-        DifferentialScriptStep::new(
-            CLIENTS[client],
-            DifferentialStepAction::Request(DifferentialScriptRequest { op, xid: None, cut }),
-        )
+        DifferentialScriptStep::new(CLIENTS[client], Request(DifferentialScriptRequest { op, xid: None, cut }))
     }
 
     fn create(&mut self, in_multi: bool) -> DifferentialScriptOp {
         let path = if in_multi { self.episode_path() } else { self.path() };
         let is_sequential = self.rng.u8(..4) == 0;
         let path = match path {
-            DifferentialRequestArg::Str(Some(path)) if is_sequential => text(&format!("{path}/s-")),
+            Str(Some(path)) if is_sequential => text(&format!("{path}/s-")),
             path => path,
         };
         let flags =
@@ -234,38 +200,33 @@ impl DifferentialStepGenerator {
             _ => flags,
         };
         if name != "createTTL" {
-            return DifferentialScriptOp::new(name, vec![path, data, acl, DifferentialRequestArg::Int(flags)]);
+            return op(name, vec![path, data, acl, Int(flags)]);
         }
         let flags = if is_sequential { 6 } else { self.pick(&[5, 5, 5, 0, 1]) };
         // Two TTLs that outlast the run, and zero.
         let ttl_ms = self.pick(&[1_000_000_000, 1 << 39, 0]);
-        DifferentialScriptOp::new(
-            name,
-            vec![path, data, acl, DifferentialRequestArg::Int(flags), DifferentialRequestArg::Long(ttl_ms)],
-        )
+        op(name, vec![path, data, acl, Int(flags), Long(ttl_ms)])
     }
 
     fn multi(&mut self) -> DifferentialScriptOp {
         let ops = (0..self.rng.usize(0..6)).map(|_| match self.rng.u8(..20) {
             0..8 => self.create(true),
-            8..12 => DifferentialScriptOp::new("delete", vec![self.episode_path(), self.version()]),
-            12..16 => DifferentialScriptOp::new("setData", vec![self.episode_path(), self.data(), self.version()]),
-            16..19 => DifferentialScriptOp::new("check", vec![self.episode_path(), self.version()]),
-            _ => DifferentialScriptOp::new("getData", vec![self.episode_path(), DifferentialRequestArg::Byte(0)]),
+            8..12 => op("delete", vec![self.episode_path(), self.version()]),
+            12..16 => op("setData", vec![self.episode_path(), self.data(), self.version()]),
+            16..19 => op("check", vec![self.episode_path(), self.version()]),
+            _ => op("getData", vec![self.episode_path(), Byte(0)]),
         });
-        let ops = ops.collect();
-        DifferentialScriptOp::new("multi", vec![DifferentialRequestArg::Ops(ops)])
+        op("multi", vec![Ops(ops.collect())])
     }
 
     fn multi_read(&mut self) -> DifferentialScriptOp {
-        let count = self.rng.usize(0..4);
         let mut ops = Vec::new();
-        for _ in 0..count {
+        for _ in 0..self.rng.usize(0..4) {
             let name = if self.rng.bool() { "getData" } else { "getChildren" };
-            let path = if self.rng.u8(..16) == 0 { DifferentialRequestArg::Str(None) } else { self.episode_path() };
-            ops.push(DifferentialScriptOp::new(name, vec![path, DifferentialRequestArg::Byte(0)]));
+            let path = if self.rng.u8(..16) == 0 { Str(None) } else { self.episode_path() };
+            ops.push(op(name, vec![path, Byte(0)]));
         }
-        DifferentialScriptOp::new("multiRead", vec![DifferentialRequestArg::Ops(ops)])
+        op("multiRead", vec![Ops(ops)])
     }
 
     fn read(&mut self, client: usize) -> DifferentialScriptOp {
@@ -273,41 +234,24 @@ impl DifferentialStepGenerator {
         let name = self.pick(&["getData", "exists", "getChildren", "getChildren2", "getACL", "getAllChildrenNumber"]);
         let name = if self.restricts_reads && name == "exists" { "getData" } else { name };
         if matches!(name, "getACL" | "getAllChildrenNumber") {
-            return DifferentialScriptOp::new(name, vec![path]);
+            return op(name, vec![path]);
         }
-        let one_shot =
-            matches!(&path, DifferentialRequestArg::Str(Some(path)) if kind(client, path) == FuzzWatchMode::OneShot);
+        let one_shot = matches!(&path, Str(Some(path)) if kind(client, path) == OneShot);
         let watch = one_shot && self.rng.bool();
-        DifferentialScriptOp::new(name, vec![path, DifferentialRequestArg::Byte(u8::from(watch))])
+        op(name, vec![path, Byte(u8::from(watch))])
     }
 
     fn watch(&mut self, client: usize) -> DifferentialScriptOp {
-        let path = self.episode_path();
-        let DifferentialRequestArg::Str(Some(name)) = &path else {
-            return DifferentialScriptOp::new("ping", Vec::new());
-        };
-        let kind = kind(client, name);
+        let path = self.pick_below_root(&PATHS);
+        let (kind, path) = (kind(client, &path), text(&path));
         match (self.rng.u8(..6), kind) {
-            (0 | 1, FuzzWatchMode::Persistent) => {
-                DifferentialScriptOp::new("addWatch", vec![path, DifferentialRequestArg::Int(0)])
-            }
-            (0 | 1, FuzzWatchMode::Recursive) => {
-                DifferentialScriptOp::new("addWatch", vec![path, DifferentialRequestArg::Int(1)])
-            }
-            (0..=2, FuzzWatchMode::OneShot) if !self.restricts_reads => {
-                DifferentialScriptOp::new("exists", vec![path, DifferentialRequestArg::Byte(1)])
-            }
-            (0..=2, _) => DifferentialScriptOp::new(
-                "getChildren",
-                vec![path, DifferentialRequestArg::Byte(u8::from(kind == FuzzWatchMode::OneShot))],
-            ),
-            (3, FuzzWatchMode::OneShot) => {
-                DifferentialScriptOp::new("removeWatches", vec![path, DifferentialRequestArg::Int(self.rng.i32(1..=3))])
-            }
-            (3, _) => DifferentialScriptOp::new("removeWatches", vec![path, DifferentialRequestArg::Int(3)]),
-            (4, _) => {
-                DifferentialScriptOp::new("checkWatches", vec![path, DifferentialRequestArg::Int(self.rng.i32(1..=3))])
-            }
+            (0 | 1, Persistent) => op("addWatch", vec![path, Int(0)]),
+            (0 | 1, Recursive) => op("addWatch", vec![path, Int(1)]),
+            (0..=2, OneShot) if !self.restricts_reads => op("exists", vec![path, Byte(1)]),
+            (0..=2, _) => op("getChildren", vec![path, Byte(u8::from(kind == OneShot))]),
+            (3, OneShot) => op("removeWatches", vec![path, Int(self.rng.i32(1..=3))]),
+            (3, _) => op("removeWatches", vec![path, Int(3)]),
+            (4, _) => op("checkWatches", vec![path, Int(self.rng.i32(1..=3))]),
             _ => self.set_watches(client),
         }
     }
@@ -315,63 +259,56 @@ impl DifferentialStepGenerator {
     fn set_watches(&mut self, client: usize) -> DifferentialScriptOp {
         let mut list = |wanted: FuzzWatchMode| {
             let count = self.rng.usize(0..4);
-            let paths = (0..count).map(|_| self.episode_path()).filter_map(|path| match path {
-                DifferentialRequestArg::Str(Some(path)) if kind(client, &path) == wanted => Some(Some(path)),
-                _ => None,
-            });
-            DifferentialRequestArg::Paths(Some(paths.collect()))
+            let paths = (0..count).map(|_| self.pick_below_root(&PATHS)).filter(|path| kind(client, path) == wanted);
+            Paths(Some(paths.map(Some).collect()))
         };
-        let mut args = vec![list(FuzzWatchMode::OneShot), list(FuzzWatchMode::OneShot), list(FuzzWatchMode::OneShot)];
-        let persistent = [list(FuzzWatchMode::Persistent), list(FuzzWatchMode::Recursive)];
+        let mut args = vec![list(OneShot), list(OneShot), list(OneShot)];
+        let persistent = [list(Persistent), list(Recursive)];
         if self.rng.u8(..12) == 0 {
             // Make the invalid null path the first path of the request. In a later position, a server could set the
             // preceding watches before it rejects the request.
-            args[0] = DifferentialRequestArg::Paths(Some(vec![None]));
+            args[0] = Paths(Some(vec![None]));
         }
-        args.insert(
-            0,
-            DifferentialRequestArg::Zxid(self.pick(&[
-                DifferentialScriptZxid::Seen,
-                DifferentialScriptZxid::After(0),
-                DifferentialScriptZxid::After(20),
-                DifferentialScriptZxid::After(100_000),
-            ])),
-        );
+        args.insert(0, Zxid(self.pick(&[Seen, After(0), After(20), After(100_000)])));
         if self.rng.bool() {
-            return DifferentialScriptOp::new("setWatches", args);
+            return op("setWatches", args);
         }
         args.extend(persistent);
-        DifferentialScriptOp::new("setWatches2", args)
+        op("setWatches2", args)
     }
 
     fn rare_op(&mut self) -> DifferentialScriptOp {
         match self.rng.u8(..7) {
-            0 => DifferentialScriptOp::new("sync", vec![self.path()]),
-            1 => DifferentialScriptOp::new("getEphemerals", vec![self.path()]),
-            2 => DifferentialScriptOp::new("whoAmI", Vec::new()),
+            0 => op("sync", vec![self.path()]),
+            1 => op("getEphemerals", vec![self.path()]),
+            2 => op("whoAmI", Vec::new()),
             3 => {
-                let mut id = || if self.rng.bool() { text("1") } else { DifferentialRequestArg::Str(None) };
-                DifferentialScriptOp::new("reconfig", vec![id(), id(), id(), DifferentialRequestArg::Long(-1)])
+                let mut id = || if self.rng.bool() { text("1") } else { Str(None) };
+                op("reconfig", vec![id(), id(), id(), Long(-1)])
             }
-            4 => DifferentialScriptOp::new("ping", Vec::new()),
+            4 => op("ping", Vec::new()),
             5 => {
                 let name = self.pick(&["checkWatches", "removeWatches"]);
-                DifferentialScriptOp::new(name, vec![DifferentialRequestArg::Str(None), DifferentialRequestArg::Int(1)])
+                op(name, vec![Str(None), Int(1)])
             }
-            _ => DifferentialScriptOp::new("getData", vec![text("/zookeeper/config"), DifferentialRequestArg::Byte(0)]),
+            _ => op("getData", vec![text("/zookeeper/config"), Byte(0)]),
         }
     }
 
     /// Returns the root znode of this episode (one generated script), or a path below it.
     fn episode_path(&mut self) -> DifferentialRequestArg {
-        let path = self.pick(&PATHS);
-        text(&format!("{}{path}", self.root))
+        text(&self.pick_below_root(&PATHS))
     }
 
     /// Returns a path strictly below the root of the episode, so that `setACL` never locks clients out of the root.
     fn non_root_path(&mut self) -> DifferentialRequestArg {
-        let path = self.pick(&PATHS[2..]);
-        text(&format!("{}{path}", self.root))
+        text(&self.pick_below_root(&PATHS[2..]))
+    }
+
+    /// Picks one of the relative `paths`, and prepends the root of the episode.
+    fn pick_below_root(&mut self, paths: &[&str]) -> String {
+        let path = self.pick(paths);
+        format!("{}{path}", self.root)
     }
 
     /// Returns a path that is occasionally invalid or unusual.
@@ -382,30 +319,29 @@ impl DifferentialStepGenerator {
         let odd = ["/", "//a", "/a/", "/a/.", "/..", "/a\u{0}", "/a\u{7}", "/missing/a", "/ä"];
         match self.rng.usize(..odd.len() + 3) {
             index if index < odd.len() => text(&format!("{}{}", self.root, odd[index])),
-            index if index == odd.len() => DifferentialRequestArg::Str(None),
+            index if index == odd.len() => Str(None),
             index if index == odd.len() + 1 => text(""),
             _ => text("nowhere"),
         }
     }
 
     fn version(&mut self) -> DifferentialRequestArg {
-        DifferentialRequestArg::Int(self.pick(&[-1, -1, -1, -1, 0, 0, 1, 2, -2]))
+        Int(self.pick(&[-1, -1, -1, -1, 0, 0, 1, 2, -2]))
     }
 
     fn data(&mut self) -> DifferentialRequestArg {
         let data: &[u8] = self.pick(&[b"", b"x", b"data", b"\x00\xff"]);
-        DifferentialRequestArg::Data(if self.rng.u8(..8) == 0 { None } else { Some(data.to_vec()) })
+        Data(if self.rng.u8(..8) == 0 { None } else { Some(data.to_vec()) })
     }
 
     fn acl(&mut self, in_multi: bool) -> DifferentialRequestArg {
         let all = |scheme: &str, id: &str| Acl::new(Perms::ALL, scheme, id);
-        let read = Acl::read_only();
         let world_readable = |entry: Acl| [vec![entry], Acl::read_only()].concat();
         if self.rng.u8(..40) == 0 {
             return DifferentialRequestArg::Acl(None);
         }
         DifferentialRequestArg::Acl(Some(match self.rng.u8(..32) {
-            0 => read,
+            0 => Acl::read_only(),
             1 => world_readable(Acl::creator_all().swap_remove(0)),
             2 => world_readable(all("digest", DIGEST)),
             3 => world_readable(all("ip", "127.0.0.0/8")),
@@ -432,27 +368,18 @@ impl DifferentialStepGenerator {
 }
 
 fn request_of(op: DifferentialScriptOp) -> DifferentialStepAction {
-    DifferentialStepAction::Request(op.into())
+    Request(op.into())
 }
 
 fn auth(scheme: Option<&str>, credentials: Option<&str>) -> DifferentialScriptOp {
-    let (scheme, credentials) =
-        (scheme.map(str::to_owned), credentials.map(|credentials| credentials.as_bytes().to_vec()));
-    DifferentialScriptOp::new(
-        "auth",
-        vec![
-            DifferentialRequestArg::Int(0),
-            DifferentialRequestArg::Str(scheme),
-            DifferentialRequestArg::Data(credentials),
-        ],
-    )
+    op("auth", vec![Int(0), Str(scheme.map(str::to_owned)), Data(credentials.map(Vec::from))])
 }
 
 fn kind(client: usize, path: &str) -> FuzzWatchMode {
     let sum = path.bytes().skip_while(|byte| *byte != b'z').map(usize::from).sum::<usize>();
     match (client + sum) % 4 {
-        0 => FuzzWatchMode::Persistent,
-        1 => FuzzWatchMode::Recursive,
-        _ => FuzzWatchMode::OneShot,
+        0 => Persistent,
+        1 => Recursive,
+        _ => OneShot,
     }
 }

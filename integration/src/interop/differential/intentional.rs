@@ -4,6 +4,8 @@
 //! Some can occur in any reply, and [`normalize`] removes them from both sides. The others only occur in steps that a
 //! script marks with their name, and a marked step must differ.
 
+use std::io;
+
 use super::line::{DifferentialTranscriptLine, TranscriptFieldValue};
 use super::step::{DifferentialScriptOp, DifferentialScriptStep, DifferentialStepAction};
 use crate::workspace;
@@ -26,22 +28,15 @@ pub struct IntentionalDifference {
 }
 
 /// Reads the list of intentional differences.
-pub fn list() -> std::io::Result<Vec<IntentionalDifference>> {
+pub fn list() -> io::Result<Vec<IntentionalDifference>> {
     let text = workspace::read(LIST_PATH)?;
-    let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines
-        .map(|line| {
-            let mut columns = line.splitn(3, '|').map(|column| column.trim().to_owned());
-            match (columns.next(), columns.next().as_deref(), columns.next()) {
-                (Some(name), Some(kind @ ("everywhere" | "marked")), Some(reason)) => {
-                    Ok(IntentionalDifference { name, everywhere: kind == "everywhere", reason })
-                }
-                _ => Err(std::io::Error::other(format!(
-                    "{LIST_PATH}: expected `name | everywhere or marked | reason`: {line}"
-                ))),
-            }
-        })
-        .collect()
+    let parse = |line: &str| match line.splitn(3, '|').map(str::trim).collect::<Vec<_>>()[..] {
+        [name, kind @ ("everywhere" | "marked"), reason] => {
+            Ok(IntentionalDifference { name: name.into(), everywhere: kind == "everywhere", reason: reason.into() })
+        }
+        _ => Err(io::Error::other(format!("{LIST_PATH}: expected `name | everywhere or marked | reason`: {line}"))),
+    };
+    text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(parse).collect()
 }
 
 /// Returns whether the outputs differ only in intentional ways that do not affect later steps.
@@ -55,12 +50,10 @@ pub fn is_tolerated(
 ) -> bool {
     let (zookeeper, menagerie) = (normalize(pipeline, zookeeper), normalize(pipeline, menagerie));
     let tolerable = |zookeeper: &DifferentialTranscriptLine, menagerie: &DifferentialTranscriptLine| {
-        let field = |line: &DifferentialTranscriptLine, name| line.get(name).unwrap_or_default().to_owned();
-        let both = |name| (field(zookeeper, name), field(menagerie, name));
-        let (to, other_to) = both("to");
-        let (err, other_err) = both("err");
+        let both = |name| [zookeeper, menagerie].map(|line| line.get(name).unwrap_or_default());
+        let ([to, other_to], [err, other_err]) = (both("to"), both("err"));
         to == other_to
-            && match (to.as_str(), err.as_str(), other_err.as_str()) {
+            && match (to, err, other_err) {
                 // The `check-others` difference: ZooKeeper 3.8 also counts other clients' watches.
                 ("checkWatches", "OK", "NOWATCHER") => true,
                 // The `null-ids` difference: Menagerie treats a null id in an ACL as an empty one.
@@ -69,10 +62,7 @@ pub fn is_tolerated(
             }
     };
     zookeeper.len() == menagerie.len()
-        && zookeeper
-            .iter()
-            .zip(&menagerie)
-            .all(|(zookeeper, menagerie)| zookeeper == menagerie || tolerable(zookeeper, menagerie))
+        && zookeeper.iter().zip(&menagerie).all(|(one, other)| one == other || tolerable(one, other))
 }
 
 /// Removes from `output` the differences that can occur anywhere. `pipeline` is the step that produced the output,

@@ -2,7 +2,8 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::text::{self, DifferentialScriptToken};
+use super::text;
+use super::text::DifferentialScriptToken::{Bracket, Quoted, Word};
 
 /// One reply, event or connection change that a client observed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,34 +52,30 @@ impl DifferentialTranscriptLine {
     /// Returns a description of the syntax error.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut tokens = text::tokens(text)?.into_iter().peekable();
-        let (Some(DifferentialScriptToken::Word(client)), Some(DifferentialScriptToken::Word(kind))) =
-            (tokens.next(), tokens.next())
-        else {
+        let (Some(Word(client)), Some(Word(kind))) = (tokens.next(), tokens.next()) else {
             return Err(format!("expected a client name and a line kind: {text}"));
         };
         let mut line = DifferentialTranscriptLine::new(&client, &kind);
         while let Some(token) = tokens.next() {
-            let DifferentialScriptToken::Word(word) = token else {
+            let Word(word) = token else {
                 return Err(format!("expected name=value, found {token:?}: {text}"));
             };
             let (name, value) =
                 word.split_once('=').ok_or_else(|| format!("expected name=value, found {word}: {text}"))?;
             let value = if !value.is_empty() {
                 TranscriptFieldValue::Single(value.to_owned())
-            } else if tokens.next_if_eq(&DifferentialScriptToken::Bracket('[')).is_some() {
+            } else if tokens.next_if_eq(&Bracket('[')).is_some() {
                 let mut list = Vec::new();
                 loop {
                     match tokens.next() {
-                        Some(DifferentialScriptToken::Word(element) | DifferentialScriptToken::Quoted(element)) => {
-                            list.push(element);
-                        }
-                        Some(DifferentialScriptToken::Bracket(']')) => break,
+                        Some(Word(element) | Quoted(element)) => list.push(element),
+                        Some(Bracket(']')) => break,
                         other => return Err(format!("unexpected {other:?} in a list: {text}")),
                     }
                 }
                 TranscriptFieldValue::List(list)
             } else {
-                let Some(DifferentialScriptToken::Quoted(value)) = tokens.next() else {
+                let Some(Quoted(value)) = tokens.next() else {
                     return Err(format!("{name} has no value: {text}"));
                 };
                 TranscriptFieldValue::Single(value)
@@ -116,15 +113,12 @@ mod tests {
             .with("err", "OK")
             .with("data", "\"a b\"")
             .with("none", "null");
-        line.fields.push((
-            "children".to_owned(),
-            TranscriptFieldValue::List(vec!["x".to_owned(), "y z".to_owned(), String::new()]),
-        ));
+        let children = ["x", "y z", ""].map(str::to_owned).into();
+        line.fields.push(("children".to_owned(), TranscriptFieldValue::List(children)));
         line.fields.push(("empty".to_owned(), TranscriptFieldValue::List(Vec::new())));
         let text = line.to_string();
         assert_eq!(DifferentialTranscriptLine::parse(&text).unwrap(), line, "{text}");
-        assert!(
-            DifferentialTranscriptLine::parse("a").is_err() && DifferentialTranscriptLine::parse("a reply x").is_err()
-        );
+        assert!(DifferentialTranscriptLine::parse("a").is_err());
+        assert!(DifferentialTranscriptLine::parse("a reply x").is_err());
     }
 }

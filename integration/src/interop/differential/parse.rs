@@ -29,6 +29,7 @@ use super::step::{
     DifferentialScriptOp, DifferentialScriptRequest, DifferentialScriptStep, DifferentialScriptZxid,
     DifferentialStepAction,
 };
+use super::text::DifferentialScriptToken::{Bracket, Quoted, Word};
 use super::text::{self, DifferentialScriptToken};
 
 type DifferentialTokenStream = Peekable<IntoIter<DifferentialScriptToken>>;
@@ -44,16 +45,13 @@ pub fn script(text: &str) -> Result<DifferentialScript, String> {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let number = index + 1;
-        let read = if let Some(setting) = line.strip_prefix("server ") {
-            setting
-                .split_once('=')
-                .map(|(key, value)| script.settings.push((key.to_owned(), value.to_owned())))
-                .ok_or_else(|| "expected a setting as key=value".to_owned())
+        let located = |reason: &str| format!("line {}: {reason}: {line}", index + 1);
+        if let Some(setting) = line.strip_prefix("server ") {
+            let (key, value) = setting.split_once('=').ok_or_else(|| located("expected a setting as key=value"))?;
+            script.settings.push((key.to_owned(), value.to_owned()));
         } else {
-            step(line, number).map(|step| script.steps.push(step))
-        };
-        read.map_err(|reason| format!("line {number}: {reason}: {line}"))?;
+            script.steps.push(step(line, index + 1).map_err(|reason| located(&reason))?);
+        }
     }
     Ok(script)
 }
@@ -64,7 +62,7 @@ pub fn script(text: &str) -> Result<DifferentialScript, String> {
 /// Returns a description of the syntax error.
 pub fn step(line: &str, number: usize) -> Result<DifferentialScriptStep, String> {
     let mut tokens = text::tokens(line)?;
-    let pipelined = tokens.pop_if(|last| *last == DifferentialScriptToken::Word("&".to_owned())).is_some();
+    let pipelined = tokens.pop_if(|last| *last == Word("&".to_owned())).is_some();
     let mut tokens = tokens.into_iter().peekable();
     let mut client = word(&mut tokens)?;
     let intentional_difference = client.strip_prefix('!').map(str::to_owned);
@@ -79,13 +77,13 @@ pub fn step(line: &str, number: usize) -> Result<DifferentialScriptStep, String>
 }
 
 fn action(tokens: &mut DifferentialTokenStream) -> Result<DifferentialStepAction, String> {
-    let mut request = DifferentialScriptRequest::from(DifferentialScriptOp::new("ping", Vec::new()));
+    let (mut xid, mut cut) = (None, 0);
     loop {
         let name = word(tokens)?;
-        if let Some(xid) = name.strip_prefix("xid=") {
-            request.xid = Some(number(xid)?);
-        } else if let Some(cut) = name.strip_prefix("cut=") {
-            request.cut = number(cut)?;
+        if let Some(value) = name.strip_prefix("xid=") {
+            xid = Some(number(value)?);
+        } else if let Some(value) = name.strip_prefix("cut=") {
+            cut = number(value)?;
         } else {
             return match name.as_str() {
                 "connect" => connect(tokens, false).map(DifferentialStepAction::Connect),
@@ -94,8 +92,7 @@ fn action(tokens: &mut DifferentialTokenStream) -> Result<DifferentialStepAction
                 "await" => number(&word(tokens)?).map(DifferentialStepAction::Await),
                 schema::CHECK => Err("check is only valid in a multi".to_owned()),
                 name => {
-                    request.op = op(name, tokens)?;
-                    Ok(DifferentialStepAction::Request(request))
+                    Ok(DifferentialStepAction::Request(DifferentialScriptRequest { op: op(name, tokens)?, xid, cut }))
                 }
             };
         }
@@ -151,13 +148,13 @@ fn argument(
         DifferentialRequestFieldType::Long => DifferentialRequestArg::Long(number(&word(tokens)?)?),
         DifferentialRequestFieldType::Zxid => DifferentialRequestArg::Zxid(zxid(&word(tokens)?)?),
         DifferentialRequestFieldType::Paths => DifferentialRequestArg::Paths(list(tokens, |token| match token {
-            DifferentialScriptToken::Word(word) if word == "null" => Ok(None),
-            DifferentialScriptToken::Word(string) | DifferentialScriptToken::Quoted(string) => Ok(Some(string)),
-            DifferentialScriptToken::Bracket(_) => Err("expected a string in the list".to_owned()),
+            Word(word) if word == "null" => Ok(None),
+            Word(string) | Quoted(string) => Ok(Some(string)),
+            Bracket(_) => Err("expected a string in the list".to_owned()),
         })?),
         DifferentialRequestFieldType::Ops => {
             let mut ops = Vec::new();
-            while tokens.next_if_eq(&DifferentialScriptToken::Bracket('(')).is_some() {
+            while tokens.next_if_eq(&Bracket('(')).is_some() {
                 ops.push(op(&word(tokens)?, tokens)?);
                 expect(tokens, ')')?;
             }
@@ -168,32 +165,30 @@ fn argument(
 
 fn string(tokens: &mut DifferentialTokenStream) -> Result<Option<String>, String> {
     match tokens.next() {
-        Some(DifferentialScriptToken::Word(word)) if word == "null" => Ok(None),
-        Some(DifferentialScriptToken::Word(string) | DifferentialScriptToken::Quoted(string)) => Ok(Some(string)),
+        Some(Word(word)) if word == "null" => Ok(None),
+        Some(Word(string) | Quoted(string)) => Ok(Some(string)),
         other => Err(format!("expected a string, found {other:?}")),
     }
 }
 
 fn data(tokens: &mut DifferentialTokenStream) -> Result<Option<Vec<u8>>, String> {
     match tokens.next() {
-        Some(DifferentialScriptToken::Word(word)) if word == "null" => Ok(None),
-        Some(DifferentialScriptToken::Word(word)) => {
-            text::parse_data(&word).map(Some).ok_or(format!("invalid data {word}"))
-        }
-        Some(DifferentialScriptToken::Quoted(string)) => Ok(Some(string.into_bytes())),
+        Some(Word(word)) if word == "null" => Ok(None),
+        Some(Word(word)) => text::parse_data(&word).map(Some).ok_or(format!("invalid data {word}")),
+        Some(Quoted(string)) => Ok(Some(string.into_bytes())),
         other => Err(format!("expected data, found {other:?}")),
     }
 }
 
 fn acl(tokens: &mut DifferentialTokenStream) -> Result<Option<Vec<Acl>>, String> {
-    if tokens.next_if_eq(&DifferentialScriptToken::Word("open".to_owned())).is_some() {
+    if tokens.next_if_eq(&Word("open".to_owned())).is_some() {
         return Ok(Some(Acl::open()));
     }
     list(tokens, |token| match token {
-        DifferentialScriptToken::Word(entry) | DifferentialScriptToken::Quoted(entry) => {
+        Word(entry) | Quoted(entry) => {
             text::parse_acl_entry(&entry).ok_or(format!("expected scheme:id:perms, found {entry}"))
         }
-        DifferentialScriptToken::Bracket(_) => Err("expected an ACL entry".to_owned()),
+        Bracket(_) => Err("expected an ACL entry".to_owned()),
     })
 }
 
@@ -201,14 +196,14 @@ fn list<T>(
     tokens: &mut DifferentialTokenStream,
     element: impl Fn(DifferentialScriptToken) -> Result<T, String>,
 ) -> Result<Option<Vec<T>>, String> {
-    if tokens.next_if_eq(&DifferentialScriptToken::Word("null".to_owned())).is_some() {
+    if tokens.next_if_eq(&Word("null".to_owned())).is_some() {
         return Ok(None);
     }
     expect(tokens, '[')?;
     let mut elements = Vec::new();
     loop {
         match tokens.next() {
-            Some(DifferentialScriptToken::Bracket(']')) => return Ok(Some(elements)),
+            Some(Bracket(']')) => return Ok(Some(elements)),
             Some(token) => elements.push(element(token)?),
             None => return Err("a list is not closed".to_owned()),
         }
@@ -225,22 +220,19 @@ fn zxid(word: &str) -> Result<DifferentialScriptZxid, String> {
 
 fn word(tokens: &mut DifferentialTokenStream) -> Result<String, String> {
     match tokens.next() {
-        Some(DifferentialScriptToken::Word(word)) => Ok(word),
+        Some(Word(word)) => Ok(word),
         other => Err(format!("expected a word, found {other:?}")),
     }
 }
 
 fn expect(tokens: &mut DifferentialTokenStream, bracket: char) -> Result<(), String> {
     match tokens.next() {
-        Some(DifferentialScriptToken::Bracket(found)) if found == bracket => Ok(()),
+        Some(Bracket(found)) if found == bracket => Ok(()),
         other => Err(format!("expected {bracket}, found {other:?}")),
     }
 }
 
-fn number<T: std::str::FromStr>(word: &str) -> Result<T, String>
-where
-    T::Err: std::fmt::Display,
-{
+fn number<T: std::str::FromStr<Err: std::fmt::Display>>(word: &str) -> Result<T, String> {
     word.parse().map_err(|error| format!("{word}: {error}"))
 }
 

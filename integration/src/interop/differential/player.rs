@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use menagerie_core::wire::OpCode;
@@ -60,14 +60,11 @@ struct DifferentialScriptClient {
 impl DifferentialScriptRunner {
     /// Creates a player for the server at `127.0.0.1:port`. Zxids are reported as offsets from the server's last zxid.
     pub fn new(port: u16) -> io::Result<Self> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(io::Error::other)?;
+        let now = UNIX_EPOCH.elapsed().map_err(io::Error::other)?;
         let now_ms = i64::try_from(now.as_millis()).map_err(io::Error::other)?;
         let canonicalizer = ReplyCanonicalizer::new(last_zxid(port)?, now_ms);
-        Ok(DifferentialScriptRunner {
-            port,
-            clients: BTreeMap::new(),
-            recorder: TranscriptRecorder { canonicalizer, output: Vec::new() },
-        })
+        let recorder = TranscriptRecorder { canonicalizer, output: Vec::new() };
+        Ok(Self { port, clients: BTreeMap::new(), recorder })
     }
 
     /// Starts a step without waiting for a reply.
@@ -76,17 +73,12 @@ impl DifferentialScriptRunner {
         let client = self.clients.entry(step.client.clone()).or_default();
         let zxids = SymbolicZxidContext { base, seen: client.last_zxid };
         match &step.action {
-            DifferentialStepAction::Connect(connect) => client.connect(self.port, connect, zxids),
-            DifferentialStepAction::Drop => {
-                client.close();
-                Ok(())
-            }
-            DifferentialStepAction::Await(_) => Ok(()),
-            DifferentialStepAction::Request(request) => {
-                client.send_request(request, zxids);
-                Ok(())
-            }
+            DifferentialStepAction::Connect(connect) => client.connect(self.port, connect, zxids)?,
+            DifferentialStepAction::Drop => client.close(),
+            DifferentialStepAction::Await(_) => {}
+            DifferentialStepAction::Request(request) => client.send_request(request, zxids),
         }
+        Ok(())
     }
 
     /// Waits for the step's reply or events, unless the step is pipelined.
@@ -97,10 +89,7 @@ impl DifferentialScriptRunner {
             _ if step.pipelined => Ok(()),
             DifferentialStepAction::Connect(_) => client.read_connect_response(recorder, name),
             DifferentialStepAction::Await(count) => {
-                for _ in 0..*count {
-                    client.read_until(recorder, name, |line| line.kind == "event")?;
-                }
-                Ok(())
+                (0..*count).try_for_each(|_| client.read_until(recorder, name, |line| line.kind == "event"))
             }
             DifferentialStepAction::Request(_) => client.read_replies(recorder, name),
             DifferentialStepAction::Drop => Ok(()),
@@ -109,17 +98,9 @@ impl DifferentialScriptRunner {
 
     /// Sends a ping on every idle connection. Events that the last step triggered arrive before the ping's reply.
     pub fn begin_collect(&mut self) {
-        let ping = encode::request(
-            &DifferentialScriptRequest::from(DifferentialScriptOp::new("ping", Vec::new())),
-            xid::PING,
-            SymbolicZxidContext { base: 0, seen: 0 },
-        );
-        for client in self.clients.values_mut().filter(|client| client.is_idle()) {
-            if let Some(connection) = client.connection.as_mut() {
-                // If the server has closed the connection, the next read reports it.
-                let _ = connection.send_bytes(&ping);
-            }
-        }
+        let ping = DifferentialScriptOp::new("ping", Vec::new()).into();
+        let ping = encode::request(&ping, xid::PING, SymbolicZxidContext { base: 0, seen: 0 });
+        self.clients.values_mut().filter(|client| client.is_idle()).for_each(|client| client.send(&ping));
     }
 
     /// Waits for the replies to the pings that `begin_collect` sent, and for the server to close connections whose
@@ -184,10 +165,7 @@ impl DifferentialScriptClient {
             self.connect(port, &resume, zxids)?;
             self.read_connect_response(recorder, name)?;
         }
-        self.send_request(
-            &DifferentialScriptRequest::from(DifferentialScriptOp::new("closeSession", Vec::new())),
-            zxids,
-        );
+        self.send_request(&DifferentialScriptOp::new("closeSession", Vec::new()).into(), zxids);
         self.read_replies(recorder, name)
     }
 
@@ -217,9 +195,14 @@ impl DifferentialScriptClient {
         let code = encode::opcode(&request.op);
         let reply_xid = if code == OpCode::Ping.code() { xid::PING } else { xid };
         self.pending.push_back((reply_xid, schema::by_opcode(code).unwrap_or(request.op.spec)));
+        self.send(&frame);
+    }
+
+    /// Sends `frame` if the client is connected.
+    fn send(&mut self, frame: &[u8]) {
         if let Some(connection) = self.connection.as_mut() {
             // If the server has closed the connection, the next read reports it.
-            let _ = connection.send_bytes(&frame);
+            let _ = connection.send_bytes(frame);
         }
     }
 
@@ -258,11 +241,9 @@ impl DifferentialScriptClient {
                 self.read_until(recorder, name, |_| false)?;
             }
         }
-        recorder.output.extend(
-            self.pending
-                .drain(..)
-                .map(|(_, spec)| DifferentialTranscriptLine::new(name, "silence").with("to", spec.name)),
-        );
+        for (_, spec) in self.pending.drain(..) {
+            recorder.output.push(DifferentialTranscriptLine::new(name, "silence").with("to", spec.name));
+        }
         Ok(())
     }
 

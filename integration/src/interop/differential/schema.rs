@@ -3,6 +3,9 @@
 //! The table deliberately duplicates the protocol definition. If it reused the server's record types, a mistake in them
 //! would go unnoticed.
 
+use self::DifferentialReplyFieldType as Reply;
+use self::DifferentialRequestFieldType::{Acl, Data, Int, Long, Named, Ops, Path, Paths, Raw, Text, Watch, Zxid};
+
 /// The type of a field in a request record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DifferentialRequestFieldType {
@@ -71,7 +74,7 @@ pub struct DifferentialOpSchema {
     pub reply: &'static [DifferentialReplyFieldType],
 }
 
-const FLAGS: DifferentialRequestFieldType = DifferentialRequestFieldType::Named(&[
+const FLAGS: DifferentialRequestFieldType = Named(&[
     ("persistent", 0),
     ("ephemeral", 1),
     ("sequential", 2),
@@ -80,39 +83,10 @@ const FLAGS: DifferentialRequestFieldType = DifferentialRequestFieldType::Named(
     ("ttl", 5),
     ("sequential_ttl", 6),
 ]);
-const VERSION: DifferentialRequestFieldType = DifferentialRequestFieldType::Named(&[("any", -1)]);
-const WATCHER_TYPE: DifferentialRequestFieldType = DifferentialRequestFieldType::Named(&[
-    ("children", 1),
-    ("data", 2),
-    ("any", 3),
-    ("persistent", 4),
-    ("persistent_recursive", 5),
-]);
-const WATCH_MODE: DifferentialRequestFieldType =
-    DifferentialRequestFieldType::Named(&[("persistent", 0), ("persistent_recursive", 1)]);
-
-const CREATE: &[DifferentialRequestFieldType] =
-    &[DifferentialRequestFieldType::Path, DifferentialRequestFieldType::Data, DifferentialRequestFieldType::Acl, FLAGS];
-const PATH: &[DifferentialRequestFieldType] = &[DifferentialRequestFieldType::Path];
-const PATH_WATCH: &[DifferentialRequestFieldType] =
-    &[DifferentialRequestFieldType::Path, DifferentialRequestFieldType::Watch];
-const PATH_VERSION: &[DifferentialRequestFieldType] = &[DifferentialRequestFieldType::Path, VERSION];
-const PATH_STAT: &[DifferentialReplyFieldType] = &[DifferentialReplyFieldType::Path, DifferentialReplyFieldType::Stat];
-const STAT: &[DifferentialReplyFieldType] = &[DifferentialReplyFieldType::Stat];
-const SET_WATCHES: &[DifferentialRequestFieldType] = &[
-    DifferentialRequestFieldType::Zxid,
-    DifferentialRequestFieldType::Paths,
-    DifferentialRequestFieldType::Paths,
-    DifferentialRequestFieldType::Paths,
-];
-const SET_WATCHES2: &[DifferentialRequestFieldType] = &[
-    DifferentialRequestFieldType::Zxid,
-    DifferentialRequestFieldType::Paths,
-    DifferentialRequestFieldType::Paths,
-    DifferentialRequestFieldType::Paths,
-    DifferentialRequestFieldType::Paths,
-    DifferentialRequestFieldType::Paths,
-];
+const VERSION: DifferentialRequestFieldType = Named(&[("any", -1)]);
+const WATCHER_TYPE: DifferentialRequestFieldType =
+    Named(&[("children", 1), ("data", 2), ("any", 3), ("persistent", 4), ("persistent_recursive", 5)]);
+const WATCH_MODE: DifferentialRequestFieldType = Named(&[("persistent", 0), ("persistent_recursive", 1)]);
 
 const fn op(
     name: &'static str,
@@ -140,72 +114,36 @@ pub const CHECK: &str = "check";
 
 /// All client operations.
 pub const OPS: &[DifferentialOpSchema] = &[
-    op("create", 1, CREATE, &[DifferentialReplyFieldType::Path]),
-    op("create2", 15, CREATE, PATH_STAT),
-    op("createContainer", 19, CREATE, PATH_STAT),
-    op(
-        "createTTL",
-        21,
-        &[
-            DifferentialRequestFieldType::Path,
-            DifferentialRequestFieldType::Data,
-            DifferentialRequestFieldType::Acl,
-            FLAGS,
-            DifferentialRequestFieldType::Long,
-        ],
-        PATH_STAT,
-    ),
-    op("delete", 2, PATH_VERSION, &[]),
-    op("exists", 3, PATH_WATCH, STAT),
-    op("getData", 4, PATH_WATCH, &[DifferentialReplyFieldType::Data, DifferentialReplyFieldType::Stat]),
-    op("setData", 5, &[DifferentialRequestFieldType::Path, DifferentialRequestFieldType::Data, VERSION], STAT),
-    op("getACL", 6, PATH, &[DifferentialReplyFieldType::Acl, DifferentialReplyFieldType::Stat]),
-    op("setACL", 7, &[DifferentialRequestFieldType::Path, DifferentialRequestFieldType::Acl, VERSION], STAT),
-    op("getChildren", 8, PATH_WATCH, &[DifferentialReplyFieldType::Names("children")]),
-    op(
-        "getChildren2",
-        12,
-        PATH_WATCH,
-        &[DifferentialReplyFieldType::Names("children"), DifferentialReplyFieldType::Stat],
-    ),
-    op("sync", 9, PATH, &[DifferentialReplyFieldType::Path]),
-    op(CHECK, 13, PATH_VERSION, &[]),
-    op("multi", 14, &[DifferentialRequestFieldType::Ops], &[DifferentialReplyFieldType::Results]),
-    op("multiRead", 22, &[DifferentialRequestFieldType::Ops], &[DifferentialReplyFieldType::Results]),
-    op(
-        "reconfig",
-        16,
-        &[
-            DifferentialRequestFieldType::Text,
-            DifferentialRequestFieldType::Text,
-            DifferentialRequestFieldType::Text,
-            DifferentialRequestFieldType::Long,
-        ],
-        &[DifferentialReplyFieldType::Data, DifferentialReplyFieldType::Stat],
-    ),
-    op("checkWatches", 17, &[DifferentialRequestFieldType::Path, WATCHER_TYPE], &[]),
-    op("removeWatches", 18, &[DifferentialRequestFieldType::Path, WATCHER_TYPE], &[]),
-    op(
-        "addWatch",
-        106,
-        &[DifferentialRequestFieldType::Path, WATCH_MODE],
-        &[DifferentialReplyFieldType::Int("result")],
-    ),
-    op("getEphemerals", 103, PATH, &[DifferentialReplyFieldType::Names("ephemerals")]),
-    op("getAllChildrenNumber", 104, PATH, &[DifferentialReplyFieldType::Int("total")]),
-    op("whoAmI", 107, &[], &[DifferentialReplyFieldType::Identities]),
-    op("sasl", 102, &[DifferentialRequestFieldType::Data], &[DifferentialReplyFieldType::Data]),
+    op("create", 1, &[Path, Data, Acl, FLAGS], &[Reply::Path]),
+    op("create2", 15, &[Path, Data, Acl, FLAGS], &[Reply::Path, Reply::Stat]),
+    op("createContainer", 19, &[Path, Data, Acl, FLAGS], &[Reply::Path, Reply::Stat]),
+    op("createTTL", 21, &[Path, Data, Acl, FLAGS, Long], &[Reply::Path, Reply::Stat]),
+    op("delete", 2, &[Path, VERSION], &[]),
+    op("exists", 3, &[Path, Watch], &[Reply::Stat]),
+    op("getData", 4, &[Path, Watch], &[Reply::Data, Reply::Stat]),
+    op("setData", 5, &[Path, Data, VERSION], &[Reply::Stat]),
+    op("getACL", 6, &[Path], &[Reply::Acl, Reply::Stat]),
+    op("setACL", 7, &[Path, Acl, VERSION], &[Reply::Stat]),
+    op("getChildren", 8, &[Path, Watch], &[Reply::Names("children")]),
+    op("getChildren2", 12, &[Path, Watch], &[Reply::Names("children"), Reply::Stat]),
+    op("sync", 9, &[Path], &[Reply::Path]),
+    op(CHECK, 13, &[Path, VERSION], &[]),
+    op("multi", 14, &[Ops], &[Reply::Results]),
+    op("multiRead", 22, &[Ops], &[Reply::Results]),
+    op("reconfig", 16, &[Text, Text, Text, Long], &[Reply::Data, Reply::Stat]),
+    op("checkWatches", 17, &[Path, WATCHER_TYPE], &[]),
+    op("removeWatches", 18, &[Path, WATCHER_TYPE], &[]),
+    op("addWatch", 106, &[Path, WATCH_MODE], &[Reply::Int("result")]),
+    op("getEphemerals", 103, &[Path], &[Reply::Names("ephemerals")]),
+    op("getAllChildrenNumber", 104, &[Path], &[Reply::Int("total")]),
+    op("whoAmI", 107, &[], &[Reply::Identities]),
+    op("sasl", 102, &[Data], &[Reply::Data]),
     op("closeSession", -11, &[], &[]),
-    op(RAW_OP, 0, &[DifferentialRequestFieldType::Int, DifferentialRequestFieldType::Raw], &[]),
+    op(RAW_OP, 0, &[Int, Raw], &[]),
     with_reserved_xid("ping", 11, -2, &[]),
-    with_reserved_xid(
-        "auth",
-        100,
-        -4,
-        &[DifferentialRequestFieldType::Int, DifferentialRequestFieldType::Text, DifferentialRequestFieldType::Data],
-    ),
-    with_reserved_xid("setWatches", 101, -8, SET_WATCHES),
-    with_reserved_xid("setWatches2", 105, -8, SET_WATCHES2),
+    with_reserved_xid("auth", 100, -4, &[Int, Text, Data]),
+    with_reserved_xid("setWatches", 101, -8, &[Zxid, Paths, Paths, Paths]),
+    with_reserved_xid("setWatches2", 105, -8, &[Zxid, Paths, Paths, Paths, Paths, Paths]),
 ];
 
 /// Returns the operation with this opcode.

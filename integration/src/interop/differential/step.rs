@@ -163,13 +163,7 @@ impl From<DifferentialScriptOp> for DifferentialScriptRequest {
 impl DifferentialScriptStep {
     /// Creates a step that has no source line.
     pub fn new(client: &str, action: DifferentialStepAction) -> Self {
-        DifferentialScriptStep {
-            line: 0,
-            intentional_difference: None,
-            client: client.to_owned(),
-            action,
-            pipelined: false,
-        }
+        Self { line: 0, intentional_difference: None, client: client.to_owned(), action, pipelined: false }
     }
 
     /// Creates a request step that has no source line.

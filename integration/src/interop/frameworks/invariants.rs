@@ -139,12 +139,8 @@ pub fn check_items(lines: &[InteropJournalLine]) -> Result<(usize, usize), Strin
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
-
-    fn lines(text: &str) -> Vec<InteropJournalLine> {
-        text.split(", ").map(|line| line.parse().unwrap()).collect()
-    }
+    use crate::interop::frameworks::journal::tests::lines;
 
     #[test]
     fn detects_two_holders_unless_one_was_killed() {

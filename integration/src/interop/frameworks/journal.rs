@@ -136,9 +136,14 @@ impl InteropJournalReader {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
+
+    /// Parses comma-separated journal lines.
+    pub(crate) fn lines(text: &str) -> Vec<InteropJournalLine> {
+        text.split(", ").map(|line| line.parse().unwrap()).collect()
+    }
 
     #[test]
     fn line_round_trips_through_the_file() {
@@ -151,9 +156,7 @@ mod tests {
         assert_eq!(reader.lines().unwrap(), std::slice::from_ref(&begin), "a partial line is not returned");
         journal.file.write_all(b"ad 0\n").unwrap();
         assert_eq!(reader.lines().unwrap(), [begin, "end java-0.1 read 0".parse().unwrap()]);
-        assert!(
-            "begin java-0.1 read".parse::<InteropJournalLine>().is_err()
-                && "began a b 1".parse::<InteropJournalLine>().is_err()
-        );
+        assert!("begin java-0.1 read".parse::<InteropJournalLine>().is_err());
+        assert!("began a b 1".parse::<InteropJournalLine>().is_err());
     }
 }

@@ -16,17 +16,6 @@ use std::{fs, io};
 use crate::harness::requirement;
 use crate::harness::zookeeper::{JAR_DIR, ZooKeeperInstall, output_lines};
 
-const CURATOR_SESSION: &str = include_str!("CuratorSession.java");
-const CURATOR_CONSUMER: &str = include_str!("CuratorConsumer.java");
-const CURATOR_COUNT: &str = include_str!("CuratorCount.java");
-const CURATOR_CROWD: &str = include_str!("CuratorCrowd.java");
-const CURATOR_PARTNER: &str = include_str!("CuratorPartner.java");
-const CURATOR_PEER: &str = include_str!("CuratorPeer.java");
-const KAZOO_CONSUMER: &str = include_str!("kazoo_consumer.py");
-const KAZOO_LATENCY: &str = include_str!("kazoo_latency.py");
-const KAZOO_SESSION: &str = include_str!("kazoo_session.py");
-const KAZOO_PEER: &str = include_str!("kazoo_peer.py");
-
 /// The interpreter for which Debian installs its Python packages.
 const PYTHON: &str = "/usr/bin/python3";
 
@@ -71,35 +60,35 @@ impl CuratorInstall {
     /// Runs two clients through locks, elections, counters, barriers, queues, caches and groups, and returns their
     /// output lines.
     pub fn run_recipes(&self, hosts: &str) -> io::Result<Vec<String>> {
-        output_lines(self.program("CuratorSession", CURATOR_SESSION)?.arg(hosts))
+        output_lines(self.program("CuratorSession", include_str!("CuratorSession.java"))?.arg(hosts))
     }
 
     /// Increments the number in `file` `rounds` times, each time under Curator's mutex at `lock`.
     pub fn count(&self, hosts: &str, lock: &str, file: &Path, rounds: usize) -> io::Result<()> {
-        let mut command = self.program("CuratorCount", CURATOR_COUNT)?;
+        let mut command = self.program("CuratorCount", include_str!("CuratorCount.java"))?;
         output_lines(command.args([hosts, lock]).arg(file).arg(rounds.to_string())).map(drop)
     }
 
     /// Returns the command for Curator's side of the [`handover`](crate::bench::handover) benchmark. The caller adds
     /// the arguments.
     pub fn handover_contenders(&self) -> io::Result<Command> {
-        self.program("CuratorCrowd", CURATOR_CROWD)
+        self.program("CuratorCrowd", include_str!("CuratorCrowd.java"))
     }
 
     /// Returns the command for Curator's consumer in `harness queue-rate`. The caller adds the hosts.
     pub fn consumer(&self) -> io::Result<Command> {
-        self.program("CuratorConsumer", CURATOR_CONSUMER)
+        self.program("CuratorConsumer", include_str!("CuratorConsumer.java"))
     }
 
     /// Returns the command for a process that executes recipe commands from its standard input. The caller adds the
     /// hosts.
     pub fn interactive_peer(&self) -> io::Result<Command> {
-        self.program("CuratorPartner", CURATOR_PARTNER)
+        self.program("CuratorPartner", include_str!("CuratorPartner.java"))
     }
 
     /// Returns the command for a Java process of a [`peers`] group. The caller adds the arguments.
     fn peer(&self) -> io::Result<Command> {
-        self.program("CuratorPeer", CURATOR_PEER)
+        self.program("CuratorPeer", include_str!("CuratorPeer.java"))
     }
 
     fn program(&self, main: &str, source: &str) -> io::Result<Command> {
@@ -137,21 +126,22 @@ impl KazooInstall {
     pub fn run_recipes_over_tls(&self, hosts: &str, files: &[&Path]) -> io::Result<Vec<String>> {
         let folder = tempfile::tempdir()?;
         let source = folder.path().join("kazoo_session.py");
-        fs::write(&source, KAZOO_SESSION)?;
+        fs::write(&source, include_str!("kazoo_session.py"))?;
         output_lines(Command::new(PYTHON).arg(&source).arg(hosts).args(files).stdin(Stdio::null()))
     }
 
     /// Runs `kazoo_latency.py`, over TLS if `files` are given as for `run_recipes_over_tls`. Returns one line per
     /// workload: its name, and its slowest call in milliseconds.
     pub fn latencies(&self, hosts: &str, files: &[&Path]) -> io::Result<Vec<String>> {
-        output_lines(Command::new(PYTHON).args(["-c", KAZOO_LATENCY, hosts]).args(files).stdin(Stdio::null()))
+        let source = include_str!("kazoo_latency.py");
+        output_lines(Command::new(PYTHON).args(["-c", source, hosts]).args(files).stdin(Stdio::null()))
     }
 
     /// Returns the command for Kazoo's consumer in `harness queue-rate`. `kind` selects the `locking` or the `plain`
     /// queue. The caller adds the hosts.
     pub fn consumer(&self, kind: &str) -> Command {
         let mut command = Command::new(PYTHON);
-        command.args(["-c", KAZOO_CONSUMER, kind]);
+        command.args(["-c", include_str!("kazoo_consumer.py"), kind]);
         command
     }
 
@@ -159,7 +149,7 @@ impl KazooInstall {
     /// the lock. `kazoo_peer.py` lists the commands that it accepts.
     pub fn peer(&self, hosts: &str, queue: &str, lock: &str, file: &Path) -> io::Result<Child> {
         let mut command = Command::new(PYTHON);
-        command.args(["-c", KAZOO_PEER, hosts, queue, lock]).arg(file);
+        command.args(["-c", include_str!("kazoo_peer.py"), hosts, queue, lock]).arg(file);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()
     }
 }

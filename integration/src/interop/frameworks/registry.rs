@@ -57,6 +57,7 @@ pub fn dead_instances_are_gone(lines: &[InteropJournalLine]) -> bool {
 impl<'a> ServiceRegistryModel<'a> {
     fn apply(&mut self, line: &'a InteropJournalLine) -> Result<(), String> {
         let (author, subject) = (line.process.as_str(), line.subject.as_str());
+        let newest = self.newest.get(author).copied().unwrap_or(0);
         match line.event {
             InteropJournalEvent::Put => {
                 let (_, number) = generation(subject)?;
@@ -74,14 +75,8 @@ impl<'a> ServiceRegistryModel<'a> {
                 }
                 self.seen.insert((author, subject), (number, false));
             }
-            InteropJournalEvent::End | InteropJournalEvent::Dead => {
-                let newest = self.newest.get(author).copied().unwrap_or(0);
-                if line.event == InteropJournalEvent::End {
-                    self.ended.entry(author).or_default().push(newest);
-                } else {
-                    self.dead.insert(author, newest);
-                }
-            }
+            InteropJournalEvent::End => self.ended.entry(author).or_default().push(newest),
+            InteropJournalEvent::Dead => _ = self.dead.insert(author, newest),
             _ => {}
         }
         Ok(())
@@ -114,12 +109,8 @@ fn generation(subject: &str) -> Result<(&str, u64), String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
-
-    fn lines(text: &str) -> Vec<InteropJournalLine> {
-        text.split(", ").map(|line| line.parse().unwrap()).collect()
-    }
+    use crate::interop::frameworks::journal::tests::lines;
 
     fn is_valid(text: &str) -> bool {
         check(&lines(text)).is_ok()
