@@ -13,35 +13,16 @@ use menagerie_integration::sim::service::ServerSimulation;
 
 fn main() -> TestResult<ExitCode> {
     let arguments = SimulateArgs::parse();
-    let has_unusual_quorums = arguments.unusual_quorums;
-    let quorums = if has_unusual_quorums { " --unusual-quorums" } else { "" };
-    let has_random_settings = arguments.random_settings;
-    let settings = if has_random_settings { " --random-settings" } else { "" };
     if arguments.service {
-        let selector = if arguments.storage_faults { " --service --storage-faults" } else { " --service" };
-        let extended = if arguments.extended { " --extended" } else { "" };
-        let simulation = ServerSimulation {
-            damages_storage: arguments.storage_faults,
-            is_extended: arguments.extended,
-            has_unusual_quorums,
-            has_random_settings,
-        };
-        return arguments.search(&simulation, &format!("{selector}{extended}{quorums}{settings}"));
+        return arguments.search(&ServerSimulation(&arguments), "");
     }
     if arguments.partitions {
-        return arguments
-            .search(&NetworkPartitionSimulation { has_unusual_quorums }, &format!(" --partitions{quorums}"));
+        return arguments.search(&NetworkPartitionSimulation { has_unusual_quorums: arguments.unusual_quorums }, "");
     }
-    let Some(names) = &arguments.recipes else {
-        return arguments.search(
-            &ConsensusSimulation { has_unusual_quorums, has_random_settings },
-            &format!("{quorums}{settings}"),
-        );
-    };
+    let Some(names) = &arguments.recipes else { return arguments.search(&ConsensusSimulation(&arguments), "") };
     for scenario in recipes::named(names.as_deref())? {
-        let name = scenario.name();
-        let code = arguments
-            .search(&RunnableRecipeSim { name, has_random_settings }, &format!(" --recipes {name}{settings}"))?;
+        let simulation = RunnableRecipeSim { name: scenario.name(), has_random_settings: arguments.random_settings };
+        let code = arguments.search(&simulation, &format!(" --recipes {}", simulation.name))?;
         if code != ExitCode::SUCCESS {
             return Ok(code);
         }

@@ -43,14 +43,10 @@ pub fn check(
     let mut client = ClientHistoryChecker { log, replay, session: 0, in_flight, last_zxid: Zxid::ZERO, watches };
     for (index, entry) in log.entries.iter().enumerate() {
         client.check_event(&entry.event, summary).map_err(|HistoryViolation { invariant, detail }| {
-            let before: Vec<String> = log.entries[index.saturating_sub(CONTEXT_ENTRIES)..=index]
-                .iter()
-                .map(|entry| format!("\n  {entry:?}"))
-                .collect();
-            HistoryViolation {
-                invariant,
-                detail: format!("{detail}; the client's last log entries:{}", before.concat()),
-            }
+            let context = &log.entries[index.saturating_sub(CONTEXT_ENTRIES)..=index];
+            let context: Vec<String> = context.iter().map(|entry| format!("\n  {entry:?}")).collect();
+            let detail = format!("{detail}; the client's last log entries:{}", context.concat());
+            HistoryViolation { invariant, detail }
         })?;
     }
     Ok(())

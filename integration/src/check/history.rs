@@ -112,11 +112,8 @@ pub enum ModelRequest {
         /// The expected version, or -1 for any.
         version: i32,
     },
-    /// A `multi` request.
-    Multi(
-        /// The operations, in order.
-        Vec<ModelRequest>,
-    ),
+    /// A `multi` request, with its operations in order.
+    Multi(Vec<ModelRequest>),
     /// A `getData` request.
     GetData {
         /// The znode's path.
@@ -186,10 +183,7 @@ pub enum ModelResponse {
         stat: ModelStat,
     },
     /// The result of `exists` or `setData`.
-    Stat(
-        /// The znode's stat.
-        ModelStat,
-    ),
+    Stat(ModelStat),
     /// The result of `getData`.
     Data {
         /// The znode's data.
@@ -197,26 +191,14 @@ pub enum ModelResponse {
         /// The znode's stat.
         stat: ModelStat,
     },
-    /// The result of `getChildren`.
-    Children(
-        /// The children's names, sorted.
-        Vec<String>,
-    ),
-    /// The result of a multi.
-    Multi(
-        /// One result per operation.
-        Vec<ModelResponse>,
-    ),
-    /// The result of `setWatches`.
-    WatchesRestored(
-        /// The events that fired immediately, for changes that the client had missed.
-        Vec<(WatchEventType, String)>,
-    ),
+    /// The result of `getChildren`: the children's names, sorted.
+    Children(Vec<String>),
+    /// The result of a multi, with one element per operation.
+    Multi(Vec<ModelResponse>),
+    /// The result of `setWatches`: the events that fired immediately, for changes that the client had missed.
+    WatchesRestored(Vec<(WatchEventType, String)>),
     /// The request failed.
-    Error(
-        /// The error code.
-        ErrorCode,
-    ),
+    Error(ErrorCode),
 }
 
 /// The subset of a `Stat` that the model tracks. It has no timestamps, so it is the same in every replay.

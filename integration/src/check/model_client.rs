@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use menagerie_core::wire::jute::{Decode, DecodeError, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     ConnectRequest, ConnectResponse, Create2Response, CreateRequest, CreateTtlRequest, GetChildrenResponse,
@@ -25,13 +25,8 @@ pub enum DecodedServerFrame {
     Connected,
     /// The session has expired. The next handshake opens a new one.
     SessionExpired,
-    /// The reply to a request.
-    Response(
-        /// The original request.
-        ModelRequest,
-        /// The decoded result.
-        ModelResponse,
-    ),
+    /// The reply to a request: the original request, and the decoded result.
+    Response(ModelRequest, ModelResponse),
     /// A watch event or a ping reply.
     Other,
 }
@@ -62,11 +57,7 @@ pub struct SansIoRecordingClient {
 impl SansIoRecordingClient {
     /// Creates a client without a session, which will request the given session timeout.
     pub fn new(name: String, timeout_ms: i32) -> Self {
-        SansIoRecordingClient {
-            log: ClientHistory { name, entries: Vec::new() },
-            timeout_ms,
-            ..SansIoRecordingClient::default()
-        }
+        Self { log: ClientHistory { name, entries: Vec::new() }, timeout_ms, ..Self::default() }
     }
 
     /// Returns the session id, or 0 if there is no session.
@@ -301,10 +292,7 @@ fn result(result: MultiResult) -> ModelResponse {
 
 fn encode_frame(xid: i32, request: &ModelRequest) -> Bytes {
     let (op, body) = encode_body(request);
-    let mut frame = BytesMut::new();
-    RequestHeader { xid, op: op.code() }.encode(&mut frame);
-    frame.extend_from_slice(&body);
-    frame.freeze()
+    [RequestHeader { xid, op: op.code() }.to_bytes(), body].concat().into()
 }
 
 fn encode_body(request: &ModelRequest) -> (OpCode, Bytes) {

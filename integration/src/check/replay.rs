@@ -175,10 +175,8 @@ impl ModelTxnReplayer<'_> {
         }
         self.check_session_order(zxid, session, cxid)?;
         let Some(request) = self.requests.get(&(session, cxid)) else {
-            return violation(
-                "every write was requested",
-                format!("{zxid} commits xid {cxid}, which {name} never sent"),
-            );
+            let detail = format!("{zxid} commits xid {cxid}, which {name} never sent");
+            return violation("every write was requested", detail);
         };
         let response = self.model.write(zxid, session, request);
         if committed_error != response_error(&response) {

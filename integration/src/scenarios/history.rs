@@ -135,10 +135,7 @@ impl FromStr for RecipeHistoryLine {
     type Err = io::Error;
 
     fn from_str(line: &str) -> io::Result<Self> {
-        let mut words = line.splitn(4, ' ');
-        let (Some(at), Some(client), Some(subject), Some(event)) =
-            (words.next(), words.next(), words.next(), words.next())
-        else {
+        let [at, client, subject, event] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else {
             return Err(io::Error::other(format!("invalid history line: {line:?}")));
         };
         let at = at.parse().map_err(io::Error::other)?;
@@ -182,11 +179,8 @@ impl RecipeHistoryRecorder {
     /// Opens or creates the history file in `folder`. Each `process` gets its own range of ids.
     pub fn open(folder: &Path, client: &str, process: u32) -> io::Result<Self> {
         let writer = File::options().create(true).append(true).open(folder.join(FILE))?;
-        Ok(Self::new(
-            RecipeHistoryBackend::File { writer, reader: Mutex::new(RecipeHistoryFileReader::open(folder)?) },
-            client,
-            process,
-        ))
+        let reader = Mutex::new(RecipeHistoryFileReader::open(folder)?);
+        Ok(Self::new(RecipeHistoryBackend::File { writer, reader }, client, process))
     }
 
     /// Creates an in-memory history on tokio's clock, which the simulation pauses.
@@ -197,10 +191,8 @@ impl RecipeHistoryRecorder {
 
     fn new(backend: RecipeHistoryBackend, client: &str, process: u32) -> Self {
         let next_id = AtomicI64::new(i64::from(process) * 1_000_000 + 1);
-        RecipeHistoryRecorder {
-            store: Arc::new(RecipeHistoryStore { backend, next_id, facts: Mutex::default() }),
-            client: client.to_owned(),
-        }
+        let store = Arc::new(RecipeHistoryStore { backend, next_id, facts: Mutex::default() });
+        Self { store, client: client.to_owned() }
     }
 
     /// Returns a handle for another client in this process.

@@ -81,7 +81,7 @@ pub fn reproduce_hint(arguments: &str) -> String {
 
 impl SimulateArgs {
     /// Runs seeds until one violates an invariant, and prints the violation and the command that reproduces it.
-    /// `selector` holds the arguments that select `simulation`, each with a leading space.
+    /// That command repeats the flags, after `selector`: further arguments, each with a leading space.
     ///
     /// # Errors
     /// The planted bug is unknown, or `--minutes` is out of range.
@@ -103,7 +103,7 @@ impl SimulateArgs {
                     }
                     let bug = self.planted.as_ref().map(|bug| format!(" --planted {bug}")).unwrap_or_default();
                     println!("{violation}");
-                    let hint = reproduce_hint(&format!("{selector} --seed {current}{bug}"));
+                    let hint = reproduce_hint(&format!("{selector}{} --seed {current}{bug}", self.flags()));
                     println!("after {} seeds; {hint}", runs + 1);
                     return Ok(ExitCode::FAILURE);
                 }
@@ -118,6 +118,19 @@ impl SimulateArgs {
             simulation.format_report(&sum)
         );
         Ok(ExitCode::SUCCESS)
+    }
+
+    /// Returns the flags on the command line that affect a run, each with a leading space.
+    fn flags(&self) -> String {
+        let flags = [
+            (self.service, " --service"),
+            (self.storage_faults, " --storage-faults"),
+            (self.extended, " --extended"),
+            (self.partitions, " --partitions"),
+            (self.unusual_quorums, " --unusual-quorums"),
+            (self.random_settings, " --random-settings"),
+        ];
+        flags.into_iter().filter_map(|(is_given, flag)| is_given.then_some(flag)).collect()
     }
 }
 

@@ -9,7 +9,7 @@ use menagerie_core::zab::{
     DiskWriteSeq, QuorumLinkId, QuorumVerifier, ZabConfig, ZabDiskWrite, ZabInput, ZabOutput, ZabPeer, ZabRole,
 };
 
-use super::command::RunnableSimulation;
+use super::command::{RunnableSimulation, SimulateArgs};
 use super::consensus_bugs::ConsensusSimBug;
 use super::disk::{SimDisk, SimEncodedTxn};
 use super::nemesis::{self, SimFault};
@@ -269,8 +269,7 @@ impl SimWorldCallbacks<ConsensusSimState> for SimWorld<ConsensusSimState> {
         let leaderless = self.members.len() - processes().filter(|process| process.role != ZabRole::Looking).count();
         let applied: Vec<usize> = processes().map(|process| process.applied.len()).collect();
         let commits = &self.oracle.commits;
-        let (committed, epochs, reconfigurations) =
-            (commits.txns().len(), commits.epochs(), commits.reconfigurations());
+        let committed = commits.txns().len();
         // Allow each member to lack one transaction, because the last proposal may not have reached it yet.
         if leaders != 1 || leaderless > 0 || applied.iter().any(|count| count + 1 < committed) {
             let detail =
@@ -286,16 +285,14 @@ impl SimWorldCallbacks<ConsensusSimState> for SimWorld<ConsensusSimState> {
             let detail = format!("the leader has not committed the last two of {proposals} proposals");
             return violated(self.now_ms, "the ensemble recovers", detail);
         }
-        let (events, log_reads, ignored_configs) = (self.events, self.log_reads, self.oracle.ignored_configs());
-        let history_copies = self.history_copies;
         Ok(ConsensusSimReport {
-            events,
+            events: self.events,
             committed,
-            epochs,
-            reconfigurations,
-            log_reads,
-            ignored_configs,
-            history_copies,
+            epochs: commits.epochs(),
+            reconfigurations: commits.reconfigurations(),
+            log_reads: self.log_reads,
+            ignored_configs: self.oracle.ignored_configs,
+            history_copies: self.history_copies,
         })
     }
 }
@@ -453,25 +450,17 @@ impl SimWorld<ConsensusSimState> {
 
 /// The command-line entry point of the consensus simulation.
 #[derive(Debug)]
-pub struct ConsensusSimulation {
-    /// True to apply [`SimOptions::with_unusual_quorums`].
-    pub has_unusual_quorums: bool,
-    /// True if members draw new settings at each start.
-    pub has_random_settings: bool,
-}
+pub struct ConsensusSimulation<'a>(pub &'a SimulateArgs);
 
-impl ConsensusSimulation {
+impl ConsensusSimulation<'_> {
     fn options(&self, seed: u64, planted_bug: Option<ConsensusSimBug>) -> ConsensusSimOptions {
-        let options = ConsensusSimOptions {
-            planted_bug,
-            has_random_settings: self.has_random_settings,
-            ..ConsensusSimOptions::for_seed(seed)
-        };
-        if self.has_unusual_quorums { options.with_unusual_quorums() } else { options }
+        let has_random_settings = self.0.random_settings;
+        let options = ConsensusSimOptions { has_random_settings, planted_bug, ..ConsensusSimOptions::for_seed(seed) };
+        if self.0.unusual_quorums { options.with_unusual_quorums() } else { options }
     }
 }
 
-impl RunnableSimulation for ConsensusSimulation {
+impl RunnableSimulation for ConsensusSimulation<'_> {
     type Bug = ConsensusSimBug;
     type Report = ConsensusSimReport;
 
@@ -494,15 +483,8 @@ impl RunnableSimulation for ConsensusSimulation {
     }
 
     fn format_report(&self, sum: &ConsensusSimReport) -> String {
-        let ConsensusSimReport {
-            events,
-            committed,
-            epochs,
-            reconfigurations,
-            log_reads,
-            ignored_configs,
-            history_copies,
-        } = sum;
+        let ConsensusSimReport { events, committed, epochs, reconfigurations, .. } = sum;
+        let ConsensusSimReport { log_reads, ignored_configs, history_copies, .. } = sum;
         format!(
             "{events} events, {committed} transactions, {epochs} epochs, {reconfigurations} reconfigurations, \
              {ignored_configs} epochs that ignored an uncommitted configuration, {log_reads} log reads for learners, \

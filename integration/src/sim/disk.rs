@@ -108,17 +108,13 @@ impl SimDisk {
 
     /// Simulates a crash. The first `kept` unsynced writes survive, and the others are lost.
     pub fn crash(&mut self, kept: usize) {
-        for _ in 0..kept.min(self.queue.len()) {
-            if let Some(queued) = self.queue.pop_front() {
-                self.apply(queued);
-            }
-        }
-        let lost = std::mem::take(&mut self.queue);
+        let mut lost = std::mem::take(&mut self.queue).into_iter();
+        lost.by_ref().take(kept).for_each(|queued| self.apply(queued));
         if self.planted_bug == Some(ConsensusSimBug::EpochBeforeHistory) {
             let epochs = |write: &Option<ZabDiskWrite>| {
                 matches!(write, Some(ZabDiskWrite::AcceptedEpoch(_) | ZabDiskWrite::CurrentEpoch(_)))
             };
-            lost.into_iter().filter(|queued| epochs(&queued.write)).for_each(|queued| self.apply(queued));
+            lost.filter(|queued| epochs(&queued.write)).for_each(|queued| self.apply(queued));
         }
         if self.planted_bug == Some(ConsensusSimBug::ValidTailDropped) {
             self.durable.log.pop();
@@ -239,9 +235,8 @@ impl SimDisk {
     pub fn recover(&self, config: &ZabConfig) -> Result<(Vec<SimEncodedTxn>, RecoveredZabState), String> {
         let SimDiskDurableState { accepted, current, snapshot, log, .. } = &self.durable;
         let state = self.durable_txns();
-        let last = state.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         // If the epoch files were never written, a server uses the epoch of its last transaction.
-        let accepted = (*accepted).max(last.epoch()).max(*current);
+        let accepted = (*accepted).max(self.durable.last().epoch()).max(*current);
         let epochs = ZabEpochState::new(accepted, *current).map_err(|error| error.to_string())?;
         let epochs = if self.durable.is_lost { epochs.with_history_lost() } else { epochs };
         let recent = log.len().saturating_sub(config.window_entries);

@@ -19,7 +19,8 @@ pub struct ZabInvariantChecker {
     proposed: BTreeMap<Zxid, bytes::Bytes>,
     /// The epochs that each member has acknowledged.
     epoch_acks: BTreeSet<(SimMemberIndex, u32)>,
-    ignored_configs: usize,
+    /// The number of epochs that began without a quorum of the configuration proposed in the leader's log.
+    pub ignored_configs: usize,
 }
 
 impl ZabInvariantChecker {
@@ -27,11 +28,6 @@ impl ZabInvariantChecker {
     pub fn new(quorum: QuorumVerifier) -> Self {
         let (proposed, epoch_acks) = Default::default();
         ZabInvariantChecker { commits: SimCommitChecker::new(quorum), proposed, epoch_acks, ignored_configs: 0 }
-    }
-
-    /// Returns the number of epochs that began without a quorum of the configuration proposed in the leader's log.
-    pub fn ignored_configs(&self) -> usize {
-        self.ignored_configs
     }
 
     /// Records a proposal, and checks that zxids are unique and consecutive within an epoch.
@@ -73,9 +69,7 @@ impl ZabInvariantChecker {
         let Some((change, next)) = reconfig::pending_config(&members[at]) else { return Ok(()) };
         let (current, next) = (QuorumVerifier::of(&members[at].config.ensemble), QuorumVerifier::of(&next));
         let index = |id: i64| members.iter().position(|member| member.id == id);
-        let has_acked = |id| {
-            index(id).is_some_and(|member_index| member_index == at || self.epoch_acks.contains(&(member_index, epoch)))
-        };
+        let has_acked = |id| index(id).is_some_and(|voter| voter == at || self.epoch_acks.contains(&(voter, epoch)));
         if next.is_met(has_acked) {
             return Ok(());
         }
@@ -147,11 +141,8 @@ impl ZabInvariantChecker {
         }
         let (zxid, payload) = txn;
         if self.proposed.get(zxid) != Some(payload) {
-            return violated(
-                at_ms,
-                "integrity",
-                format!("member {at} commits {zxid} with a payload that was not proposed"),
-            );
+            let detail = format!("member {at} commits {zxid} with a payload that was not proposed");
+            return violated(at_ms, "integrity", detail);
         }
         let is_durable_on = |id| members.iter().any(|member| member.id == id && member.disk.is_durable(txn));
         self.commits.commit(at_ms, at, txn, reconfig::config_of(*zxid, payload).as_ref(), is_durable_on)

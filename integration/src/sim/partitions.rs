@@ -4,6 +4,7 @@
 //! the second's quorum port. If the graph has a *hub*, a member that a quorum reaches on both ports, a leader must
 //! commit within `initLimit` and keep committing. The consensus oracle checks safety throughout.
 
+use self::NetworkPartitionOnset::{Reset, Restart, Silent};
 use super::command::RunnableSimulation;
 use super::consensus::{ConsensusSimOptions, ConsensusSimState};
 use super::consensus_bugs::ConsensusSimBug;
@@ -139,13 +140,9 @@ impl SimWorld<ConsensusSimState> {
             }
         }
         match onset {
-            NetworkPartitionOnset::Silent => {}
-            NetworkPartitionOnset::Reset => {
-                (0..graph.members).try_for_each(|at| self.inject(SimFault::BreakLinks(at)))?;
-            }
-            NetworkPartitionOnset::Restart => {
-                self.inject(SimFault::CrashAll).and_then(|()| self.inject(SimFault::StartAll))?;
-            }
+            Silent => {}
+            Reset => (0..graph.members).try_for_each(|at| self.inject(SimFault::BreakLinks(at)))?,
+            Restart => self.inject(SimFault::CrashAll).and_then(|()| self.inject(SimFault::StartAll))?,
         }
         self.run_until(ONSET_MS + STEP_MS)?;
         // In half of the runs, members are notified that their blocked election connections are down.
@@ -214,8 +211,7 @@ impl NetworkPartitionSimulation {
     }
 }
 
-const ONSETS: [NetworkPartitionOnset; 3] =
-    [NetworkPartitionOnset::Silent, NetworkPartitionOnset::Reset, NetworkPartitionOnset::Restart];
+const ONSETS: [NetworkPartitionOnset; 3] = [Silent, Reset, Restart];
 
 impl RunnableSimulation for NetworkPartitionSimulation {
     type Bug = ConsensusSimBug;
@@ -230,7 +226,7 @@ impl RunnableSimulation for NetworkPartitionSimulation {
             let outage_ms = world.run_partitioned(&graph, onset)?;
             report.history_copies += world.history_copies;
             match onset {
-                NetworkPartitionOnset::Silent => report.max_silent_outage_ms = outage_ms,
+                Silent => report.max_silent_outage_ms = outage_ms,
                 _ => report.max_outage_ms = report.max_outage_ms.max(outage_ms),
             }
         }

@@ -112,11 +112,8 @@ impl SimCommitChecker {
             return violated(at_ms, "total order", format!("member {at} commits {zxid} out of order"));
         }
         if !self.quorum.is_met(is_durable_on) || next.as_ref().is_some_and(|next| !next.is_met(is_durable_on)) {
-            return violated(
-                at_ms,
-                "durability",
-                format!("member {at} commits {zxid}, which is not on a quorum's disks"),
-            );
+            let detail = format!("member {at} commits {zxid}, which is not on a quorum's disks");
+            return violated(at_ms, "durability", detail);
         }
         if let Some(next) = next {
             self.quorum = next;

@@ -448,10 +448,8 @@ where
                 let (limit, is_purged) = (self.rng.usize(1..6), self.rng.u8(..20) == 0);
                 let entries = self.members[at].disk.read_log(after, through, limit).filter(|_| !is_purged);
                 self.log_reads += usize::from(entries.is_some());
-                self.zab_input(
-                    at,
-                    entries.map_or(ZabInput::NoHistory { link }, |entries| ZabInput::History { link, entries }),
-                )
+                let input = entries.map_or(ZabInput::NoHistory { link }, |entries| ZabInput::History { link, entries });
+                self.zab_input(at, input)
             }
             SimEvent::PeerDown(at, peer) if !self.members[peer].is_up() => {
                 self.zab_input(at, ZabInput::ElectionLinkDown { peer: self.members[peer].id })

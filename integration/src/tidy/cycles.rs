@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::layers::{RustSourceFile, without_comments};
+use super::layers::{RustSourceFile, identifier, without_comments};
 
 /// The segments of a module or item path, starting at the crate root. The root's path is empty.
 type RustItemPath = Vec<String>;
@@ -191,11 +191,7 @@ fn read_use(before: &RustItemPath, tree: &str, uses: &mut Vec<(RustItemPath, Str
 }
 
 fn names(path: &str) -> RustItemPath {
-    path.split("::").map(identifier).filter(|name| !name.is_empty()).collect()
-}
-
-fn identifier(text: &str) -> String {
-    text.trim().chars().take_while(|letter| letter.is_alphanumeric() || *letter == '_').collect()
+    path.split("::").map(str::trim).map(identifier).filter(|name| !name.is_empty()).collect()
 }
 
 #[cfg(test)]

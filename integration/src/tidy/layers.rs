@@ -33,11 +33,9 @@ impl ModuleImportRules {
             };
             let above: BTreeSet<String> = rules.may_import.keys().cloned().collect();
             let named: BTreeSet<String> = backticked(imports).collect();
-            mistakes.extend(
-                named
-                    .difference(&above)
-                    .map(|name| format!("{modules} names `{name}`, which is not in an earlier row")),
-            );
+            for name in named.difference(&above) {
+                mistakes.push(format!("{modules} names `{name}`, which is not in an earlier row"));
+            }
             let allowed: BTreeSet<String> =
                 if imports.contains("all above") { above.difference(&named).cloned().collect() } else { named };
             for module in backticked(modules) {
@@ -122,35 +120,20 @@ fn backticked(cell: &str) -> impl Iterator<Item = String> {
 fn imports(crate_name: &str, source: &RustSourceFile) -> Vec<(usize, String)> {
     let code = without_comments(&source.text);
     let mut found = Vec::new();
-    for root in ["crate::", &format!("{crate_name}::")] {
+    // In a file that is `depth` modules deep, `depth` repetitions of `super` reach the crate root.
+    for root in ["crate::", &format!("{crate_name}::"), &"super::".repeat(depth(&source.path))] {
         for (at, _) in code.match_indices(root) {
-            let before = code.get(..at).unwrap_or_default();
-            // Accept `$crate::` in macros, but skip `my_crate::`, which is another crate.
-            if before.ends_with(|last: char| last.is_alphanumeric() || last == '_') {
+            let (before, after) = (&code[..at], &code[at + root.len()..]);
+            // Accept `$crate::` in macros, but skip `my_crate::`, which is another crate, and longer `super` chains.
+            if before.ends_with(|last: char| last.is_alphanumeric() || last == '_') || before.ends_with("super::") {
                 continue;
             }
-            let after = code.get(at + root.len()..).unwrap_or_default();
-            found.extend(first_segments(after).into_iter().map(|name| (line_of(before), name)));
+            let line = before.matches('\n').count() + 1;
+            found.extend(first_segments(after).into_iter().map(|name| (line, name)));
         }
     }
-    found.extend(super_imports(&code, depth(&source.path)));
     found.sort();
     found
-}
-
-/// Returns the top-level modules named through `super::super::…`. In a file that is `depth` modules deep, `depth`
-/// repetitions of `super` reach the crate root.
-fn super_imports(code: &str, depth: usize) -> Vec<(usize, String)> {
-    let to_root = "super::".repeat(depth);
-    let starts =
-        code.match_indices(&to_root).filter(|(at, _)| !code.get(..*at).unwrap_or_default().ends_with("super::"));
-    starts
-        .flat_map(|(at, _)| {
-            let after = code.get(at + to_root.len()..).unwrap_or_default();
-            let line = line_of(code.get(..at).unwrap_or_default());
-            first_segments(after).into_iter().map(move |name| (line, name))
-        })
-        .collect()
 }
 
 fn depth(path: &str) -> usize {
@@ -180,24 +163,14 @@ fn first_segments(path: &str) -> Vec<String> {
     first_segments
 }
 
-fn identifier(text: &str) -> String {
+/// Returns the identifier at the start of `text`.
+pub(crate) fn identifier(text: &str) -> String {
     text.chars().take_while(|character| character.is_alphanumeric() || *character == '_').collect()
-}
-
-fn line_of(before: &str) -> usize {
-    before.matches('\n').count() + 1
 }
 
 /// Strips line comments, which may mention any module, and preserves line numbers.
 pub(crate) fn without_comments(text: &str) -> String {
-    text.lines().map(|line| line.split_once("//").map_or(line, |(code, _)| code)).fold(
-        String::with_capacity(text.len()),
-        |mut code, line| {
-            code.push_str(line);
-            code.push('\n');
-            code
-        },
-    )
+    text.lines().flat_map(|line| [line.split_once("//").map_or(line, |(code, _)| code), "\n"]).collect()
 }
 
 #[cfg(test)]

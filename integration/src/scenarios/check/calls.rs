@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{RecipeHistory, RecipeViolation};
+use super::{RecipeHistory, RecipeViolation, violated, violated_between};
 use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryLine};
 
 /// A recorded call, with its result if it succeeded.
@@ -50,9 +50,7 @@ pub fn check_unique(history: &RecipeHistory, subject: &str) -> Result<usize, Rec
     let mut seen: BTreeMap<i64, &RecipeHistoryLine> = BTreeMap::new();
     for (line, value) in of(history, subject).into_values().filter_map(|call| call.done) {
         if let Some(first) = seen.insert(value, line) {
-            let message = format!("{} and {} both got {value}", first.client, line.client);
-            let interval = (first.at.min(line.at), first.at.max(line.at));
-            return Err(RecipeViolation { message, subject: subject.to_owned(), interval });
+            return violated_between(first, line, format!("{} and {} both got {value}", first.client, line.client));
         }
     }
     Ok(seen.len())
@@ -97,10 +95,8 @@ pub fn check_sum(history: &RecipeHistory, subject: &str) -> Result<usize, Recipe
         match call.done {
             Some((line, post)) => {
                 if let Some((_, other)) = spans.insert(post, (post - call.value, line)) {
-                    return Err(RecipeViolation::at(
-                        line,
-                        format!("additions by {} and {} both returned {post}", other.client, line.client),
-                    ));
+                    let message = format!("additions by {} and {} both returned {post}", other.client, line.client);
+                    return violated(line, message);
                 }
             }
             None => unconfirmed += call.value,
@@ -108,10 +104,7 @@ pub fn check_sum(history: &RecipeHistory, subject: &str) -> Result<usize, Recipe
     }
     for ((post, _), (next, (pre, line))) in spans.iter().zip(spans.iter().skip(1)) {
         if pre < post {
-            return Err(RecipeViolation::at(
-                line,
-                format!("the addition from {pre} to {next} overlaps the one up to {post}"),
-            ));
+            return violated(line, format!("the addition from {pre} to {next} overlaps the one up to {post}"));
         }
     }
     let confirmed: i64 = spans.iter().map(|(post, (pre, _))| post - pre).sum();
@@ -123,7 +116,7 @@ pub fn check_sum(history: &RecipeHistory, subject: &str) -> Result<usize, Recipe
             let message = format!(
                 "the final value is {value}, but {confirmed} was added and at most {unconfirmed} more may have been"
             );
-            return Err(RecipeViolation::at(line, message));
+            return violated(line, message);
         }
     }
     Ok(spans.len())
@@ -141,16 +134,11 @@ pub fn check_order(history: &RecipeHistory, subject: &str) -> Result<BTreeSet<i6
         let (known, known_position) =
             (*values.entry(position).or_insert(value), *positions.entry(value).or_insert(position));
         if known != value {
-            return Err(RecipeViolation::at(
-                line,
-                format!("found {value} at position {position}, where an earlier read found {known}"),
-            ));
+            let message = format!("found {value} at position {position}, where an earlier read found {known}");
+            return violated(line, message);
         }
         if known_position != position {
-            return Err(RecipeViolation::at(
-                line,
-                format!("found {value} at both positions {position} and {known_position}"),
-            ));
+            return violated(line, format!("found {value} at both positions {position} and {known_position}"));
         }
     }
     Ok(positions.into_keys().collect())

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use menagerie_core::state::tree::DataTree;
-use menagerie_core::wire::txn::TxnRecord;
+use menagerie_core::wire::txn::{Txn, TxnRecord};
 
 use super::RecipeHistory;
 use crate::scenarios::failure::{ScenarioStepResult, ensure};
@@ -101,6 +101,11 @@ pub fn check_exactly_once(history: &RecipeHistory, subject: &str, committed: &[i
 /// Returns the names of the children of `path`, or none if the znode does not exist.
 pub fn children(tree: &DataTree, path: &str) -> Vec<String> {
     tree.node(path).map(|node| node.children().map(str::to_owned).collect()).unwrap_or_default()
+}
+
+/// Returns the operations of a multi, or else `txn` itself.
+pub fn operations(txn: &Txn) -> &[Txn] {
+    if let Txn::Multi(txns) = txn { txns } else { std::slice::from_ref(txn) }
 }
 
 /// Decodes a decimal number.

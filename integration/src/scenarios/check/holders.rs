@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::calls::RecordedRecipeCall;
-use super::{RecipeHistory, RecipeViolation};
+use super::{RecipeHistory, RecipeViolation, violated_between};
 use crate::scenarios::clock::MS;
 use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryLine, SESSION_ENDED};
 
@@ -79,15 +79,12 @@ pub fn check_writes(history: &RecipeHistory, subject: &str) -> Result<(), Recipe
             writes.insert(version, (token, line));
         }
     }
-    let pairs = writes.values().zip(writes.values().skip(1));
-    match pairs.into_iter().find(|((token, _), (next, _))| next < token) {
-        Some(((token, first), (next, line))) => {
-            let interval = (first.at.min(line.at), first.at.max(line.at));
-            let message = format!("written under the token {next} after {token}");
-            Err(RecipeViolation { message, subject: subject.to_owned(), interval })
+    for ((token, first), (next, line)) in writes.values().zip(writes.values().skip(1)) {
+        if next < token {
+            return violated_between(first, line, format!("written under the token {next} after {token}"));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
 
 /// Returns, for each selected resource, the intervals in which a client was guaranteed to hold it.
@@ -207,11 +204,8 @@ fn check_tokens(
                 && (next.session == first.session || is_reclaimed());
             if next.share == limit && next.to > next.from && !is_resumed {
                 let message = format!("token {} of {} follows {}", next.token, next.line.client, first.token);
-                return Err(RecipeViolation {
-                    message,
-                    subject: next.line.subject.clone(),
-                    interval: (first.from, next.from),
-                });
+                let (subject, interval) = (next.line.subject.clone(), (first.from, next.from));
+                return Err(RecipeViolation { message, subject, interval });
             }
         }
         highest = highest.filter(|first| first.token > next.token).or(Some(next));

@@ -13,6 +13,7 @@ pub mod holders;
 pub mod queue_log;
 pub mod votes;
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use super::clock::MS;
@@ -45,6 +46,11 @@ impl RecipeHistory {
     /// Returns the lines with the given subject.
     pub fn about<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = &'a RecipeHistoryLine> {
         self.lines.iter().filter(move |line| line.subject == subject)
+    }
+
+    /// Returns the distinct subjects that start with `prefix`.
+    pub fn subjects(&self, prefix: &str) -> BTreeSet<&str> {
+        self.lines.iter().map(|line| line.subject.as_str()).filter(|subject| subject.starts_with(prefix)).collect()
     }
 
     /// Returns the facts recorded on `subject`, oldest first.
@@ -86,11 +92,14 @@ impl RecipeHistory {
     }
 }
 
-impl RecipeViolation {
-    /// Creates a violation that a single line shows.
-    pub fn at(line: &RecipeHistoryLine, message: impl Into<String>) -> Self {
-        RecipeViolation { message: message.into(), subject: line.subject.clone(), interval: (line.at, line.at) }
-    }
+/// Returns a violation that a single line shows, as an error.
+pub fn violated<T>(line: &RecipeHistoryLine, message: impl Into<String>) -> Result<T, RecipeViolation> {
+    violated_between(line, line, message.into())
+}
+
+/// Returns a violation that two lines with the same subject show, as an error.
+fn violated_between<T>(a: &RecipeHistoryLine, b: &RecipeHistoryLine, message: String) -> Result<T, RecipeViolation> {
+    Err(RecipeViolation { message, subject: a.subject.clone(), interval: (a.at.min(b.at), a.at.max(b.at)) })
 }
 
 impl fmt::Display for RecipeViolation {

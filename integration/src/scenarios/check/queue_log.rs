@@ -6,6 +6,8 @@ use menagerie_core::wire::txn::{Txn, TxnRecord};
 use menagerie_recipes::queue::QueueDelivery;
 use tokio::time::Instant;
 
+use super::commits::operations;
+
 /// A queue item: the id of its put, its index in the batch, and the batch size.
 pub type QueueScenarioItemId = (i64, usize, usize);
 
@@ -102,13 +104,11 @@ impl CommittedQueueItemStates {
     /// Applies a transaction, and returns the items that it added.
     fn apply(&mut self, paths: &QueuePathsAndCapacity, record: &TxnRecord) -> Result<Vec<QueueScenarioItemId>, String> {
         let session = record.header.client_id;
-        let all = match &record.txn {
-            Txn::Multi(all) if all.iter().any(|txn| matches!(txn, Txn::Error { .. })) => &[],
-            Txn::Multi(all) => all.as_slice(),
-            one => std::slice::from_ref(one),
-        };
+        if matches!(&record.txn, Txn::Multi(all) if all.iter().any(|txn| matches!(txn, Txn::Error { .. }))) {
+            return Ok(Vec::new());
+        }
         let (mut put, mut unlocked, mut removed) = (Vec::new(), Vec::new(), None);
-        for txn in all {
+        for txn in operations(&record.txn) {
             match txn {
                 Txn::Create(_, created) => {
                     let Some((directory, name)) = created.path.rsplit_once('/') else { continue };

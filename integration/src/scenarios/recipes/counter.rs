@@ -23,13 +23,8 @@ pub struct IdAllocatorScenario(pub CounterScenario);
 impl CounterScenario {
     /// Creates the scenario. An odd `variant` selects the 32-bit layout; see [`all`](super::all).
     pub fn new(variant: Option<u64>) -> Self {
-        CounterScenario {
-            layout: if variant.is_some_and(|seed| seed % 2 == 1) {
-                CounterByteLayout::Int
-            } else {
-                CounterByteLayout::Long
-            },
-        }
+        let is_odd = variant.is_some_and(|seed| seed % 2 == 1);
+        CounterScenario { layout: if is_odd { CounterByteLayout::Int } else { CounterByteLayout::Long } }
     }
 
     fn counter(&self, actor: &RecipeScenarioActor, name: &str) -> Counter {

@@ -82,8 +82,8 @@ impl RecipeScenario for DiscoveryScenario {
     fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
         let (mut creators, mut deleted) = (BTreeMap::new(), BTreeSet::new());
         for record in commits.log {
-            let (session, txn) = (record.header.client_id, &record.txn);
-            for txn in if let Txn::Multi(txns) = txn { txns.as_slice() } else { std::slice::from_ref(txn) } {
+            let session = record.header.client_id;
+            for txn in operations(&record.txn) {
                 match txn {
                     Txn::Delete { path } if creators.get(path) == Some(&session) => {
                         deleted.insert((session, path));

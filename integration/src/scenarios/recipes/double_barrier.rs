@@ -62,19 +62,14 @@ impl RecipeScenario for DoubleBarrierScenario {
     }
 
     fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
-        let is_round = |subject: &&str| subject.strip_prefix("double-barrier/").is_some_and(|rest| !rest.contains('/'));
-        let rounds: BTreeSet<&str> = history.lines.iter().map(|line| line.subject.as_str()).filter(is_round).collect();
         let mut entered = 0;
-        for round in rounds {
+        for round in history.subjects("double-barrier/").into_iter().filter(|it| it.matches('/').count() == 1) {
             let mut arrived = 0;
             for line in history.about(round) {
                 match line.event {
                     RecipeHistoryEvent::Invoked { .. } => arrived += 1,
                     RecipeHistoryEvent::Done { value: size, .. } if arrived < size => {
-                        return Err(RecipeViolation::at(
-                            line,
-                            format!("entered after only {arrived} of {size} arrivals"),
-                        ));
+                        return violated(line, format!("entered after only {arrived} of {size} arrivals"));
                     }
                     RecipeHistoryEvent::Done { .. } => entered += 1,
                     _ => {}
@@ -105,12 +100,16 @@ impl RecipeScenario for DoubleBarrierScenario {
 mod tests {
     use super::*;
 
+    fn check(lines: &str) -> Result<usize, RecipeViolation> {
+        DoubleBarrierScenario.check(&history_of(lines))
+    }
+
     #[test]
     fn entering_too_early_is_found() {
         let two = "a double-barrier/1 asked 1 0, b double-barrier/1 asked 2 0";
         let (third, enters) = ("c double-barrier/1 asked 3 0", "a double-barrier/1 done 1 3");
-        assert_eq!(DoubleBarrierScenario.check(&history_of(&format!("{two}, {third}, {enters}"))), Ok(1));
-        assert!(DoubleBarrierScenario.check(&history_of(&format!("{two}, {enters}, {third}"))).is_err());
+        assert_eq!(check(&format!("{two}, {third}, {enters}")), Ok(1));
+        assert!(check(&format!("{two}, {enters}, {third}")).is_err());
     }
 
     #[test]
@@ -118,10 +117,7 @@ mod tests {
         let inside = "b double-barrier/1 begins, b double-barrier/1/inside held 5 1 1 9000000000";
         let (leaves, left) = ("a double-barrier/1/leave asked 1 1", "a double-barrier/1/leave done 1 1");
         let other_leaves = "b double-barrier/1/inside ended 5 4000000";
-        assert_eq!(
-            DoubleBarrierScenario.check(&history_of(&format!("{inside}, {leaves}, {other_leaves}, {left}"))),
-            Ok(0)
-        );
-        assert!(DoubleBarrierScenario.check(&history_of(&format!("{inside}, {leaves}, {left}"))).is_err());
+        assert_eq!(check(&format!("{inside}, {leaves}, {other_leaves}, {left}")), Ok(0));
+        assert!(check(&format!("{inside}, {leaves}, {left}")).is_err());
     }
 }

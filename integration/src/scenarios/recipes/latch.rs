@@ -44,13 +44,7 @@ impl RecipeScenario for CountDownLatchScenario {
     }
 
     fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
-        let rounds: BTreeSet<&str> = history
-            .lines
-            .iter()
-            .map(|line| line.subject.as_str())
-            .filter(|subject| subject.starts_with("latch/"))
-            .collect();
-        rounds.into_iter().map(|round| check_round(history, round)).sum()
+        history.subjects("latch/").into_iter().map(|round| check_round(history, round)).sum()
     }
 
     fn lasting_paths(&self) -> Vec<String> {
@@ -69,14 +63,11 @@ fn check_round(history: &RecipeHistory, round: &str) -> Result<usize, RecipeViol
                 // stays at 0 once the latch is open.
                 let is_new = value == 0 || results.insert(value);
                 if !is_new {
-                    return Err(RecipeViolation::at(line, format!("two count-downs both returned {value}")));
+                    return violated(line, format!("two count-downs both returned {value}"));
                 }
             }
             RecipeHistoryEvent::Done { .. } if count_downs.len() < COUNT as usize => {
-                return Err(RecipeViolation::at(
-                    line,
-                    format!("passed after {} of {COUNT} count-downs", count_downs.len()),
-                ));
+                return violated(line, format!("passed after {} of {COUNT} count-downs", count_downs.len()));
             }
             RecipeHistoryEvent::Done { .. } => passed += 1,
             _ => {}
@@ -89,24 +80,21 @@ fn check_round(history: &RecipeHistory, round: &str) -> Result<usize, RecipeViol
 mod tests {
     use super::*;
 
+    fn check(lines: &str) -> Result<usize, RecipeViolation> {
+        CountDownLatchScenario.check(&history_of(lines))
+    }
+
     #[test]
     fn passing_too_early_is_found() {
         let two = "a latch/1 asked 1 1, b latch/1 asked 2 1, b latch/1 done 2 1, w latch/1 asked 4 0";
-        assert_eq!(
-            CountDownLatchScenario.check(&history_of(&format!("{two}, c latch/1 asked 3 1, w latch/1 done 4 0"))),
-            Ok(1)
-        );
-        assert!(
-            CountDownLatchScenario
-                .check(&history_of(&format!("{two}, w latch/1 done 4 0, c latch/1 asked 3 1")))
-                .is_err()
-        );
+        assert_eq!(check(&format!("{two}, c latch/1 asked 3 1, w latch/1 done 4 0")), Ok(1));
+        assert!(check(&format!("{two}, w latch/1 done 4 0, c latch/1 asked 3 1")).is_err());
     }
 
     #[test]
     fn merged_count_downs_are_found() {
         let both = "a latch/1 asked 1 1, b latch/1 asked 2 1, a latch/1 done 1 2";
-        assert_eq!(CountDownLatchScenario.check(&history_of(&format!("{both}, b latch/1 done 2 1"))), Ok(0));
-        assert!(CountDownLatchScenario.check(&history_of(&format!("{both}, b latch/1 done 2 2"))).is_err());
+        assert_eq!(check(&format!("{both}, b latch/1 done 2 1")), Ok(0));
+        assert!(check(&format!("{both}, b latch/1 done 2 2")).is_err());
     }
 }

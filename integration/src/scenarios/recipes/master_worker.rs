@@ -139,12 +139,12 @@ impl RecipeScenario for MasterWorkerScenario {
             if let RecipeHistoryEvent::Found { position: task, value } = line.event
                 && *results.entry(task).or_insert(value) != value
             {
-                return Err(RecipeViolation::at(line, format!("task {task} has two results")));
+                return violated(line, format!("task {task} has two results"));
             }
         }
         for (line, task) in calls::of(history, SUBMIT).into_values().filter_map(|call| call.done) {
             if !results.contains_key(&task) && !awaited.contains(&task) {
-                return Err(RecipeViolation::at(line, format!("task {task} was submitted and then lost")));
+                return violated(line, format!("task {task} was submitted and then lost"));
             }
         }
         Ok(results.len())
@@ -159,15 +159,12 @@ impl RecipeScenario for MasterWorkerScenario {
             ensure!(tokens.insert(task, token) <= Some(token), "task {task} wrote with the stale token {token}");
         }
         let mut finished = BTreeSet::new();
-        for record in commits.log {
-            let txns = if let Txn::Multi(txns) = &record.txn { txns } else { std::slice::from_ref(&record.txn) };
-            for txn in txns {
-                if let Txn::Create(_, created) = txn {
-                    finished.extend(created.path.strip_suffix("/status").map(task_number));
-                } else if let Txn::SetData { path, data: Some(data), .. } = txn {
-                    let task = String::from_utf8_lossy(data);
-                    ensure!(!is_exhausted(&task), "{path} was retried after its last attempt: {task}");
-                }
+        for txn in commits.log.iter().flat_map(|record| operations(&record.txn)) {
+            if let Txn::Create(_, created) = txn {
+                finished.extend(created.path.strip_suffix("/status").map(task_number));
+            } else if let Txn::SetData { path, data: Some(data), .. } = txn {
+                let task = String::from_utf8_lossy(data);
+                ensure!(!is_exhausted(&task), "{path} was retried after its last attempt: {task}");
             }
         }
         for (line, task) in calls::of(history, SUBMIT).into_values().filter_map(|call| call.done) {

@@ -31,10 +31,12 @@ mod prelude {
     pub(super) use menagerie_recipes::Error;
 
     pub(super) use crate::scenarios::actor::{POLL_INTERVAL, RecipeScenarioActor, fence_path};
-    pub(super) use crate::scenarios::check::commits::{SimCommittedState, check_exactly_once, children, decimal};
+    pub(super) use crate::scenarios::check::commits::{
+        SimCommittedState, check_exactly_once, children, decimal, operations,
+    };
     #[cfg(test)]
     pub(super) use crate::scenarios::check::tests::history_of;
-    pub(super) use crate::scenarios::check::{RecipeHistory, RecipeViolation, calls, holders};
+    pub(super) use crate::scenarios::check::{RecipeHistory, RecipeViolation, calls, holders, violated};
     pub(super) use crate::scenarios::clock::MS;
     pub(super) use crate::scenarios::failure::{ScenarioStepError, ScenarioStepResult, ensure, require, tolerate};
     pub(super) use crate::scenarios::history::RecipeHistoryEvent;

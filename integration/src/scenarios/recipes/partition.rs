@@ -84,11 +84,8 @@ impl RecipeScenario for PartitionRecipeScenario {
     }
 
     fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
-        let is_item = |subject: &str| subject.starts_with("partition/");
-        let items: BTreeSet<&str> =
-            history.lines.iter().map(|line| &*line.subject).filter(|subject| is_item(subject)).collect();
-        items.into_iter().try_for_each(|item| holders::check_writes(history, item))?;
-        holders::check(history, 1, is_item)
+        history.subjects("partition/").into_iter().try_for_each(|item| holders::check_writes(history, item))?;
+        holders::check(history, 1, |subject| subject.starts_with("partition/"))
     }
 
     /// Checks the order of all fenced writes, including writes whose reply was lost.

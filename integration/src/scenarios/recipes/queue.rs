@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use menagerie_recipes::queue::QueueLayout::{CuratorDelay, CuratorId, CuratorPriority, Kazoo, KazooPlain, Native};
 use menagerie_recipes::queue::{QueueDelivery, QueueLayout};
 use menagerie_recipes::{GuardLossPolicy, Queue};
 use tokio::time::Instant;
@@ -34,6 +35,7 @@ const MAX_CLOCK_LAG: Duration = Duration::from_millis(50);
 /// The simulation varies the layout and the limits, removes items by id, and accounts for every item from the
 /// transaction log. The default variant, which runs against real servers, instead puts dead letters back, and accounts
 /// for every item from the history.
+#[derive(Default)]
 pub struct QueueScenario {
     layout: QueueLayout,
     capacity: Option<usize>,
@@ -99,17 +101,17 @@ impl RecipeScenario for QueueScenario {
         for (id, put) in puts.iter().filter(|_| self.observations.is_none()) {
             let mut items = (0..put.value as usize).map(|index| item_number(&(*id, index, 0)));
             if let (Some((line, _)), Some(item)) = (put.done, items.find(|item| !acknowledged_at.contains_key(item))) {
-                return Err(RecipeViolation::at(line, format!("item {item} was put and then lost")));
+                return violated(line, format!("item {item} was put and then lost"));
             }
         }
         for line in &history.lines {
             let item = line.subject.strip_prefix("queue/").and_then(|item| item.parse::<i64>().ok());
             let (Some(item), RecipeHistoryEvent::Held { until: 1.., .. }) = (item, &line.event) else { continue };
             if puts.get(&(item / 10)).is_none_or(|put| put.has_failed) {
-                return Err(RecipeViolation::at(line, "this item was never put"));
+                return violated(line, "this item was never put");
             }
             if acknowledged_at.get(&item).is_some_and(|at| *at < line.at) {
-                return Err(RecipeViolation::at(line, "this item was delivered after its acknowledgement"));
+                return violated(line, "this item was delivered after its acknowledgement");
             }
         }
         calls::check_unique(history, ACK)
@@ -143,13 +145,7 @@ impl QueueScenario {
     /// Creates the scenario. `variant` seeds the choice of layout and limits; see [`all`](super::all).
     pub fn new(variant: Option<u64>) -> Self {
         let Some(seed) = variant else {
-            return QueueScenario {
-                layout: QueueLayout::Native,
-                capacity: None,
-                max_deliveries: None,
-                holds_many: false,
-                observations: None,
-            };
+            return Self { layout: Native, ..Self::default() };
         };
         let mut rng = fastrand::Rng::with_seed(seed);
         QueueScenario {
@@ -170,8 +166,8 @@ impl QueueScenario {
 
     fn paths(&self) -> QueuePathsAndCapacity {
         let (items, locks) = match self.layout {
-            QueueLayout::Kazoo => (self.sibling("entries"), self.sibling("taken")),
-            QueueLayout::Native => (self.sibling("items"), self.sibling("locks")),
+            Kazoo => (self.sibling("entries"), self.sibling("taken")),
+            Native => (self.sibling("items"), self.sibling("locks")),
             _ => (PATH.to_owned(), self.sibling("locks")),
         };
         QueuePathsAndCapacity { items, locks, dead: self.sibling("dead"), limit: self.capacity }
@@ -180,18 +176,15 @@ impl QueueScenario {
     /// Returns the path of the queue's directory `name`: a child of `PATH` in the Kazoo and native layouts, and
     /// otherwise `PATH` with the suffix `-name`.
     fn sibling(&self, name: &str) -> String {
-        format!(
-            "{PATH}{}{name}",
-            if matches!(self.layout, QueueLayout::Kazoo | QueueLayout::Native) { '/' } else { '-' }
-        )
+        format!("{PATH}{}{name}", if matches!(self.layout, Kazoo | Native) { '/' } else { '-' })
     }
 
     fn has_delays(&self) -> bool {
-        matches!(self.layout, QueueLayout::CuratorDelay | QueueLayout::Native)
+        matches!(self.layout, CuratorDelay | Native)
     }
 
     fn has_ids(&self) -> bool {
-        matches!(self.layout, QueueLayout::CuratorId | QueueLayout::Native)
+        matches!(self.layout, CuratorId | Native)
     }
 
     fn observe<T>(&self, update: impl FnOnce(&mut QueueScenarioClientResults) -> T) -> Option<T> {
@@ -204,11 +197,7 @@ impl QueueScenario {
         let items: Vec<QueueScenarioItemId> = (0..count).map(|index| (id, index, count)).collect();
         let queue = self.capacity.into_iter().fold(self.queue(actor), |queue, max| queue.bounded(max, actor.one_in(2)));
         let mut put = queue.put_all(&items);
-        if matches!(
-            self.layout,
-            QueueLayout::CuratorPriority | QueueLayout::Kazoo | QueueLayout::KazooPlain | QueueLayout::Native
-        ) && actor.one_in(2)
-        {
+        if matches!(self.layout, CuratorPriority | Kazoo | KazooPlain | Native) && actor.one_in(2) {
             put = put.priority(actor.random_below(3) as i32);
         }
         if self.has_delays() && actor.one_in(2) {
@@ -342,26 +331,28 @@ async fn take_unless_drained(
 mod tests {
     use super::*;
 
+    const ITEM_PUT: &str = "a queue-put asked 7 1, a queue-put done 7 0";
+    const ITEM_TAKEN: &str = "b queue/70 held 8 1 1 9000000, b queue/70 ended 8 3000000";
+
+    fn check(lines: &[&str]) -> Result<usize, RecipeViolation> {
+        QueueScenario::new(None).check(&history_of(&lines.join(", ")))
+    }
+
     #[test]
     fn failed_calls_do_not_explain_lost_or_extra_items() {
-        let check = |lines: &[&str]| QueueScenario::new(None).check(&history_of(&lines.join(", ")));
-        let put = "a queue-put asked 7 1, a queue-put done 7 0";
-        let taken = "b queue/70 held 8 1 1 9000000, b queue/70 ended 8 3000000";
-        assert!(check(&[put, taken, "b queue-ack asked 9 70, b queue-ack failed 9"]).is_err(), "lost");
-        assert!(check(&["a queue-put asked 7 1, a queue-put failed 7", taken]).is_err(), "never put");
+        assert!(check(&[ITEM_PUT, ITEM_TAKEN, "b queue-ack asked 9 70, b queue-ack failed 9"]).is_err(), "lost");
+        assert!(check(&["a queue-put asked 7 1, a queue-put failed 7", ITEM_TAKEN]).is_err(), "never put");
     }
 
     #[test]
     fn lost_and_repeated_items_are_found() {
-        let check = |lines: &[&str]| QueueScenario::new(None).check(&history_of(&lines.join(", ")));
-        let put = "a queue-put asked 7 1, a queue-put done 7 0";
-        let taken = "b queue/70 held 8 1 1 9000000, b queue/70 ended 8 3000000";
         let ack = "b queue-ack asked 9 70, b queue-ack done 9 70";
-        assert_eq!(check(&[put, taken, ack]), Ok(1));
-        assert_eq!(check(&[put, taken, "b queue-ack asked 9 70"]), Ok(0));
-        assert!(check(&[put, taken]).is_err(), "lost");
-        assert!(check(&[taken, ack]).is_err(), "never put");
-        assert!(check(&[put, taken, ack, taken]).is_err(), "delivered again");
-        assert!(check(&[put, taken, ack, "c queue-ack asked 10 70, c queue-ack done 10 70"]).is_err(), "two acks");
+        assert_eq!(check(&[ITEM_PUT, ITEM_TAKEN, ack]), Ok(1));
+        assert_eq!(check(&[ITEM_PUT, ITEM_TAKEN, "b queue-ack asked 9 70"]), Ok(0));
+        assert!(check(&[ITEM_PUT, ITEM_TAKEN]).is_err(), "lost");
+        assert!(check(&[ITEM_TAKEN, ack]).is_err(), "never put");
+        assert!(check(&[ITEM_PUT, ITEM_TAKEN, ack, ITEM_TAKEN]).is_err(), "delivered again");
+        let other_ack = "c queue-ack asked 10 70, c queue-ack done 10 70";
+        assert!(check(&[ITEM_PUT, ITEM_TAKEN, ack, other_ack]).is_err(), "two acks");
     }
 }

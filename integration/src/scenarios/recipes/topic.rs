@@ -63,13 +63,10 @@ impl RecipeScenario for TopicScenario {
         let read = calls::check_order(history, NAME)?;
         for (id, call) in calls::of(history, PUBLISH) {
             if let (Some((line, _)), false) = (call.done, read.contains(&id)) {
-                return Err(RecipeViolation::at(line, format!("message {id} was published, but never delivered")));
+                return violated(line, format!("message {id} was published, but never delivered"));
             }
             if call.has_failed && read.contains(&id) {
-                return Err(RecipeViolation::at(
-                    call.invoked,
-                    format!("message {id} was delivered, but its publish failed"),
-                ));
+                return violated(call.invoked, format!("message {id} was delivered, but its publish failed"));
             }
         }
         Ok(read.len())

@@ -100,12 +100,12 @@ impl RecipeScenario for TwoPhaseScenario {
                 RecipeHistoryEvent::Found { value, .. }
                     if *decisions.entry(&line.subject).or_insert(value) != value =>
                 {
-                    return Err(RecipeViolation::at(line, "committed for some parties and aborted for others"));
+                    return violated(line, "committed for some parties and aborted for others");
                 }
                 _ => {}
             }
             if vetoed.contains(&line.subject) && decisions.get(&line.subject) == Some(&1) {
-                return Err(RecipeViolation::at(line, "committed although a site voted no"));
+                return violated(line, "committed although a site voted no");
             }
         }
         Ok(decisions.len())

@@ -30,14 +30,7 @@ impl SimClientFaultSchedule {
     /// Creates the schedule for the given number of clients.
     pub fn new(seed: u64, clients: usize) -> Self {
         let rng = fastrand::Rng::with_seed(seed ^ 0x7_0B1E);
-        SimClientFaultSchedule {
-            rng,
-            clients,
-            partitioned: BTreeMap::new(),
-            next_ms: 500,
-            is_stopped: false,
-            lost_messages: 0,
-        }
+        Self { rng, clients, partitioned: BTreeMap::new(), next_ms: 500, is_stopped: false, lost_messages: 0 }
     }
 
     /// Starts and heals the partitions that are due at `now_ms`. Some partitions outlast the session timeout.

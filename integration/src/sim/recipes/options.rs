@@ -36,16 +36,7 @@ impl RecipeSimOptions {
         let observers = [0, 0, 1][rng.usize(..3)];
         let actors = rng.usize(2..=5);
         let faults_ms = [2_000, 4_000, 7_000][rng.usize(..3)];
-        RecipeSimOptions {
-            seed,
-            actors,
-            voters,
-            observers,
-            faults_ms,
-            has_random_settings: false,
-            planted: None,
-            trace: false,
-        }
+        Self { seed, actors, voters, observers, faults_ms, has_random_settings: false, planted: None, trace: false }
     }
 
     /// Returns the options for the simulated ensemble. With `has_accurate_clocks`, the members' wall clocks are not

@@ -42,7 +42,7 @@ struct SimClientLink {
 }
 
 /// A simulated client.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct SimClient {
     protocol: SansIoRecordingClient,
@@ -80,11 +80,8 @@ impl SimClient {
         }
         match &mut self.ahead_of_unknown {
             Some(0) => {
-                return violated(
-                    now_ms,
-                    "replies are in request order",
-                    format!("{request:?} was served after an unknown opcode"),
-                );
+                let detail = format!("{request:?} was served after an unknown opcode");
+                return violated(now_ms, "replies are in request order", detail);
             }
             Some(ahead) => *ahead -= 1,
             None => {}
@@ -149,25 +146,13 @@ impl ServerSimWorld {
     pub fn new_client(&mut self, within_ms: u64) {
         let index = self.model.clients.all.len();
         let timeout_ms = [1_000, 2_000, 3_000][self.rng.usize(..3)];
+        let has_persistent_watches = self.options.is_extended && index.is_multiple_of(2);
         self.model.clients.all.push(SimClient {
-            protocol: SansIoRecordingClient::new(
-                format!("client {index}"),
-                i32::try_from(timeout_ms).unwrap_or(i32::MAX),
-            ),
+            protocol: SansIoRecordingClient::new(format!("client {index}"), timeout_ms as i32),
             timeout_ms,
-            conn: None,
-            since_ms: 0,
-            last_received_ms: 0,
-            last_sent_ms: 0,
-            has_crashed: false,
-            wrote_after_faults: false,
-            sent_final_requests: false,
             has_local_sessions: self.options.has_local_sessions(),
-            last_reply_zxid: Zxid::ZERO,
-            ahead_of_unknown: None,
-            persistent_watches: (self.options.is_extended && index.is_multiple_of(2))
-                .then(SimPersistentWatchSet::default),
-            read_only_member: None,
+            persistent_watches: has_persistent_watches.then(SimPersistentWatchSet::default),
+            ..SimClient::default()
         });
         let delay = self.rng.u64(..within_ms);
         self.schedule(delay, SimEvent::Model(ServerSimEvent::ClientTimer(index)));
@@ -531,8 +516,7 @@ impl ServerSimWorld {
         let alive = |client: &&SimClient| {
             client.protocol.is_open() && client.protocol.session() == session && !client.has_crashed
         };
-        let client = self.model.clients.all.iter().find(alive);
-        match client {
+        match self.model.clients.all.iter().find(alive) {
             Some(client) if settled && client.since_ms + client.timeout_ms + 500 < now_ms => {
                 let detail = format!(
                     "session 0x{session:x} expired, although its client has been connected since {} ms",
@@ -597,11 +581,8 @@ impl ServerSimWorld {
             44..92 => self.draw_write(),
             _ => {
                 let count = self.rng.usize(1..4);
-                ModelRequest::Multi(
-                    (0..count)
-                        .map(|_| if self.rng.u8(..4) == 0 { self.draw_check() } else { self.draw_write() })
-                        .collect(),
-                )
+                let draw = |_| if self.rng.u8(..4) == 0 { self.draw_check() } else { self.draw_write() };
+                ModelRequest::Multi((0..count).map(draw).collect())
             }
         }
     }

@@ -67,7 +67,7 @@ impl ServerSimWorld {
         if !is_reckless && !self.is_quorum_of_all(stays_intact) {
             return Ok(());
         }
-        self.model.damages += 1;
+        self.model.stats.damages += 1;
         let kind = match self.rng.u8(..16) {
             0..3 => FileDamageKind::LostFile,
             3..6 => FileDamageKind::LostTail,

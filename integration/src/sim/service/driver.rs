@@ -8,7 +8,7 @@ use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::quorum::{PROBE_SESSION, ServerState, ZabPacket};
 use menagerie_core::wire::txn::Txn;
-use menagerie_core::zab::{self, DiskWriteSeq, QuorumLinkId, ZabDiskWrite, ZabRole};
+use menagerie_core::zab::{DiskWriteSeq, QuorumLinkId, ZabDiskWrite, ZabInput, ZabOutput, ZabRole};
 
 use super::damage::StorageFaultStep;
 use super::member::SimMemberVolatileState;
@@ -56,26 +56,17 @@ impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
 
     fn handle(&mut self, event: ServerSimEvent) -> Result<(), SimViolation> {
         match event {
-            ServerSimEvent::StateRebuilt(at, incarnation, through) => {
-                self.install_rebuilt_states(at, incarnation, through)
-            }
-            ServerSimEvent::RunConnection(at, incarnation, conn) => self.run_connection(at, incarnation, conn),
-            ServerSimEvent::ToMember(at, conn, message) => self.on_client_message(at, conn, message),
-            ServerSimEvent::ToClient(conn, message) => self.on_member_message(conn, message),
-            ServerSimEvent::ClientTimer(client) => {
-                self.step_client(client);
-                Ok(())
-            }
-            ServerSimEvent::OperatorStep => self.step_operator(),
-            ServerSimEvent::Damage(step) => self.run_damage_step(step),
-            ServerSimEvent::CorruptTree => {
-                self.inject_corruption();
-                Ok(())
-            }
-            ServerSimEvent::ForgedPacket(at, link, packet) => {
-                self.zab_input(at, zab::ZabInput::Packet { link, packet })
-            }
+            ServerSimEvent::StateRebuilt(at, incarnation, seq) => self.install_rebuilt_states(at, incarnation, seq)?,
+            ServerSimEvent::RunConnection(at, incarnation, conn) => self.run_connection(at, incarnation, conn)?,
+            ServerSimEvent::ToMember(at, conn, message) => self.on_client_message(at, conn, message)?,
+            ServerSimEvent::ToClient(conn, message) => self.on_member_message(conn, message)?,
+            ServerSimEvent::ClientTimer(client) => self.step_client(client),
+            ServerSimEvent::OperatorStep => self.step_operator()?,
+            ServerSimEvent::Damage(step) => self.run_damage_step(step)?,
+            ServerSimEvent::CorruptTree => self.inject_corruption(),
+            ServerSimEvent::ForgedPacket(at, link, packet) => self.zab_input(at, ZabInput::Packet { link, packet })?,
         }
+        Ok(())
     }
 
     fn recover(&mut self, at: SimMemberIndex) -> Result<(), String> {
@@ -87,7 +78,7 @@ impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
         self.members[at].crash(kept);
     }
 
-    fn zab_input(&mut self, at: SimMemberIndex, input: zab::ZabInput) -> Result<(), SimViolation> {
+    fn zab_input(&mut self, at: SimMemberIndex, input: ZabInput) -> Result<(), SimViolation> {
         self.input(at, ReplicaInput::Zab(input))
     }
 
@@ -159,7 +150,7 @@ impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
         {
             packets.push(packet);
         }
-        self.inputs(to, packets.into_iter().map(|packet| ReplicaInput::Zab(zab::ZabInput::Packet { link, packet })))
+        self.inputs(to, packets.into_iter().map(|packet| ReplicaInput::Zab(ZabInput::Packet { link, packet })))
     }
 
     fn store_snapshot(
@@ -269,7 +260,7 @@ impl ServerSimWorld {
             let session = header.client_id;
             let is_marker = [RELEASE_MARKER_SESSION, PROTECT_MARKER_SESSION].contains(&session);
             if header.cxid == 0 && !is_marker && matches!(self.oracle.records()[index].txn, Txn::CloseSession { .. }) {
-                self.model.expired += 1;
+                self.model.stats.expired += 1;
                 self.check_expiry(session)?;
             }
         }
@@ -307,20 +298,17 @@ impl ServerSimWorld {
             ReplicaOutput::ReplaceState { seq } => {
                 let Some(running) = &mut self.members[at].running else { return Ok(()) };
                 running.pending_rebuilds.insert(seq, running.log.clone());
-                let delay = self.rng.u64(..60);
-                self.schedule(
-                    delay,
-                    SimEvent::Model(ServerSimEvent::StateRebuilt(at, self.members[at].incarnation, seq)),
-                );
+                let (delay, incarnation) = (self.rng.u64(..60), self.members[at].incarnation);
+                self.schedule(delay, SimEvent::Model(ServerSimEvent::StateRebuilt(at, incarnation, seq)));
             }
-            ReplicaOutput::Zab(zab::ZabOutput::Resigned) => {
+            ReplicaOutput::Zab(ZabOutput::Resigned) => {
                 self.crash(at);
                 if self.faults_have_ended() {
                     return self.start(at);
                 }
             }
-            ReplicaOutput::Zab(zab::ZabOutput::Send { link, packet }) => self.send_packet(at, link, packet)?,
-            ReplicaOutput::Zab(zab::ZabOutput::SendSnapshot { link, zxid }) => {
+            ReplicaOutput::Zab(ZabOutput::Send { link, packet }) => self.send_packet(at, link, packet)?,
+            ReplicaOutput::Zab(ZabOutput::SendSnapshot { link, zxid }) => {
                 self.withdraw_forgotten_acks(at, link)?;
                 self.begin_transfer(at, link);
                 let mut snapshot =
@@ -444,7 +432,7 @@ impl ServerSimWorld {
             let rebuilt = member.machine.image.as_ref().and_then(|image| image.rebuild(&log));
             let (tree, sessions) = rebuilt.unwrap_or_else(|| replay_log(&log, planted_bug));
             running.shared.replace(tree, sessions);
-            self.model.state_rebuilds += 1;
+            self.model.stats.state_rebuilds += 1;
             running.verified = 0;
             self.input(at, ReplicaInput::StateReplaced { through: seq })?;
         }

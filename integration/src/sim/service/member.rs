@@ -13,7 +13,7 @@ use super::ServerSimState;
 use super::file_damage::FileDamageKind;
 use super::host::{SimConnection, SimReplicaOutbox};
 use super::options::{ServerSimBug, ServerSimOptions};
-use super::storage::{CrashRecoveryOutcome, SimMemberDataDir};
+use super::storage::{CrashRecoveryOutcome, SimMemberDataDir, replaces_history};
 use super::txns::{SimTreeSnapshot, last_config, last_zxid_of, replay_log};
 use crate::sim::disk::SimEncodedTxn;
 use crate::sim::world::{self, TICK_MS};
@@ -25,6 +25,7 @@ const RECENT_LOG_ENTRIES: usize = 12;
 pub type ServerSimMember = world::SimMember<ServerSimState>;
 
 /// The state of a member that survives a crash, besides its simulated disk.
+#[derive(Default)]
 pub struct SimMemberHostState {
     /// The files of the real storage code, which receive the same writes as the simulated disk. `None` in runs without
     /// real storage.
@@ -80,13 +81,9 @@ impl SimMemberHostState {
         let work_per_iteration = [1, 5, 50, 2_000][options.seed.wrapping_add_signed(id) as usize % 4];
         SimMemberHostState {
             storage: options.has_real_storage().then(|| SimMemberDataDir::new(id, options)),
-            storage_error: None,
-            next_damage: None,
-            started_ms: 0,
             work_per_iteration,
             has_local_sessions: options.has_local_sessions(),
-            wall_offset_ms: 0,
-            image: None,
+            ..Self::default()
         }
     }
 }
@@ -240,10 +237,7 @@ impl ServerSimMember {
         }
         self.disk.sync(through);
         // After a truncation or snapshot installation, a member reloads its state from the files.
-        if writes
-            .iter()
-            .any(|(write, _)| matches!(write, ZabDiskWrite::Truncate { .. } | ZabDiskWrite::InstallSnapshot { .. }))
-        {
+        if writes.iter().any(|(write, _)| replaces_history(write)) {
             return storage.check(&self.disk.durable_txns());
         }
         Ok(true)

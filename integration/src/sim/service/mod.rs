@@ -43,7 +43,7 @@ use menagerie_core::wire::quorum::ZabPacket;
 use menagerie_core::zab::{DiskWriteSeq, QuorumLinkId, QuorumVerifier, ZabConfig, ZabRole};
 
 use crate::check::{self, ConsistencyCheckHistory};
-use crate::sim::command::RunnableSimulation;
+use crate::sim::command::{RunnableSimulation, SimulateArgs};
 use crate::sim::disk::SimDisk;
 use crate::sim::network::SimMemberIndex;
 use crate::sim::world::{self, SimulatedSystem};
@@ -128,14 +128,8 @@ pub struct ServerSimState {
     pub(super) clients: SimClients,
     pub(super) operator: SimReconfigClient,
     pub(super) trees: trees::SimSnapshotTransfersAndTreeFault,
-    /// Number of expired sessions.
-    pub(super) expired: usize,
-    /// Number of times that a running member rebuilt its state from disk.
-    pub(super) state_rebuilds: usize,
-    /// Number of storage faults.
-    pub(super) damages: usize,
-    /// True if the run ended without a leader because too many members had lost data.
-    pub(super) is_without_quorum: bool,
+    /// The statistics that are counted during the run. [`ServerSimWorld::report`] adds the others.
+    stats: ServerSimReport,
     /// The leader at the end of the run, if the ensemble has recovered.
     final_leader: Option<SimMemberIndex>,
     watcher_frames: extended::SimPersistentWatchFrames,
@@ -192,13 +186,10 @@ impl ServerSimWorld {
             committed: self.oracle.records().len(),
             epochs: self.oracle.commits.epochs(),
             reconfigurations: self.oracle.commits.reconfigurations(),
-            expired: self.model.expired,
-            state_rebuilds: self.model.state_rebuilds,
-            damages: self.model.damages,
-            without_quorum: usize::from(self.model.is_without_quorum),
             outvoted: self.model.trees.outvoted.values().sum(),
             clients: summary
                 .or_else(|check::HistoryViolation { invariant, detail }| violated(self.now_ms, invariant, detail))?,
+            ..self.model.stats
         })
     }
 
@@ -207,8 +198,9 @@ impl ServerSimWorld {
     /// and one that still disputes a corrupt tree is not checked further.
     pub fn check_recovered(&mut self) -> Result<(), SimViolation> {
         let at_ms = self.now_ms;
-        if self.model.damages > 0 && !self.has_voting_quorum() && self.members.iter().any(ServerSimMember::is_looking) {
-            self.model.is_without_quorum = true;
+        let is_damaged = self.model.stats.damages > 0;
+        if is_damaged && !self.has_voting_quorum() && self.members.iter().any(ServerSimMember::is_looking) {
+            self.model.stats.without_quorum = 1;
             return Ok(());
         }
         if self.check_corruption_repaired()? {
@@ -233,32 +225,19 @@ impl ServerSimWorld {
 
 /// The command-line entry point of the service simulation.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each bool is a command-line flag")]
-pub struct ServerSimulation {
-    /// True if every run has storage faults.
-    pub damages_storage: bool,
-    /// True if clients also use persistent watches, container and TTL znodes, and read-only mode.
-    pub is_extended: bool,
-    /// True to apply [`ServerSimOptions::with_unusual_quorums`].
-    pub has_unusual_quorums: bool,
-    /// True if members draw new settings at each start.
-    pub has_random_settings: bool,
-}
+pub struct ServerSimulation<'a>(pub &'a SimulateArgs);
 
-impl ServerSimulation {
+impl ServerSimulation<'_> {
     fn options(&self, seed: u64, planted_bug: Option<ServerSimBug>) -> ServerSimOptions {
-        let options = ServerSimOptions {
-            is_extended: self.is_extended,
-            has_random_settings: self.has_random_settings,
-            ..ServerSimOptions::for_seed(seed)
-        }
-        .with_bug(planted_bug);
-        let options = if self.has_unusual_quorums { options.with_unusual_quorums() } else { options };
-        if self.damages_storage { options.with_storage_faults() } else { options }
+        let (is_extended, has_random_settings) = (self.0.extended, self.0.random_settings);
+        let options = ServerSimOptions { has_random_settings, is_extended, ..ServerSimOptions::for_seed(seed) };
+        let options = options.with_bug(planted_bug);
+        let options = if self.0.unusual_quorums { options.with_unusual_quorums() } else { options };
+        if self.0.storage_faults { options.with_storage_faults() } else { options }
     }
 }
 
-impl RunnableSimulation for ServerSimulation {
+impl RunnableSimulation for ServerSimulation<'_> {
     type Bug = ServerSimBug;
     type Report = ServerSimReport;
 

@@ -13,7 +13,7 @@ use menagerie_core::zab::{QuorumVerifier, ZabRole};
 
 use super::SimViolation;
 use super::member::ServerSimMember;
-use super::txns::{config_of, last_zxid_of};
+use super::txns::{config_of, last_zxid_of, update_sessions};
 use crate::sim::disk::SimEncodedTxn;
 use crate::sim::network::SimMemberIndex;
 use crate::sim::violation::SimCommitChecker;
@@ -172,20 +172,8 @@ impl ServerSimOracle {
         let is_durable_on = |id| members.iter().any(|member| member.id == id && member.disk.is_durable(txn));
         self.commits.commit(at_ms, at, txn, config_of(txn).as_ref(), is_durable_on)?;
         let record = TxnRecord::from_bytes(payload);
-        let record = record.map_err(|error| SimViolation {
-            at_ms,
-            invariant: "transactions decode",
-            detail: error.to_string(),
-        })?;
-        match &record.txn {
-            Txn::CreateSession { timeout_ms, .. } => {
-                self.sessions.insert(record.header.client_id, *timeout_ms);
-            }
-            Txn::CloseSession { .. } => {
-                self.sessions.remove(&record.header.client_id);
-            }
-            _ => {}
-        }
+        let record = record.or_else(|error| violated(at_ms, "transactions decode", error.to_string()))?;
+        update_sessions(&mut self.sessions, &record);
         self.tree.apply(&record.header, &record.txn, &mut Vec::new());
         if let Some(digest) = &record.digest
             && !self.is_explained(digest.tree_digest as u64, self.tree.digest())

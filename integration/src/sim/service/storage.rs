@@ -267,16 +267,13 @@ impl SimMemberDataDir {
         let [accepted, current] =
             [EpochFile::accepted(dir), EpochFile::current(dir)].map(|file| file.read(disk.as_ref()).ok().flatten());
         let started = storage::start(&disk, dir, self.log_dir, &self.options)?;
+        let last = started.data.last_zxid;
         Ok(match started.history {
             LocalHistoryIntegrity::Lost { reason, .. } => CrashRecoveryOutcome::Lost(reason),
             LocalHistoryIntegrity::Unconfirmed if damage == Some(FileDamageKind::EmptyDataDirectory) => {
                 CrashRecoveryOutcome::Wiped
             }
-            _ => CrashRecoveryOutcome::Recovered(RecoveredEpochsAndZxid {
-                accepted,
-                current,
-                last: started.data.last_zxid,
-            }),
+            _ => CrashRecoveryOutcome::Recovered(RecoveredEpochsAndZxid { accepted, current, last }),
         })
     }
 
@@ -300,7 +297,7 @@ impl SimMemberDataDir {
     ) -> Result<(), Error> {
         for (write, state) in writes {
             // A truncation or snapshot installation must wait for the snapshot in progress.
-            if matches!(write, ZabDiskWrite::Truncate { .. } | ZabDiskWrite::InstallSnapshot { .. }) {
+            if replaces_history(write) {
                 self.finish_snapshot(shared)?;
             }
             let received = match write {
@@ -369,4 +366,9 @@ impl SimMemberDataDir {
         storage::purge(&self.disk, dir, self.log_dir, RETAINED_SNAPSHOTS)?;
         Ok(())
     }
+}
+
+/// Returns whether `write` is a truncation or a snapshot installation.
+pub(super) fn replaces_history(write: &ZabDiskWrite) -> bool {
+    matches!(write, ZabDiskWrite::Truncate { .. } | ZabDiskWrite::InstallSnapshot { .. })
 }

@@ -54,22 +54,25 @@ fn replay_onto(
 ) -> (DataTree, BTreeMap<i64, i32>) {
     for (_, payload) in log {
         let Ok(mut record) = TxnRecord::from_bytes(payload) else { continue };
-        let session = record.header.client_id;
-        match &record.txn {
-            Txn::CreateSession { timeout_ms, .. } => {
-                sessions.insert(session, *timeout_ms);
-            }
-            Txn::CloseSession { .. } if planted_bug != Some(ServerSimBug::SessionRevived) => {
-                sessions.remove(&session);
-            }
-            _ => {}
+        let is_close = matches!(record.txn, Txn::CloseSession { .. });
+        if !(is_close && planted_bug == Some(ServerSimBug::SessionRevived)) {
+            update_sessions(&mut sessions, &record);
         }
-        if matches!(record.txn, Txn::CloseSession { .. }) && planted_bug == Some(ServerSimBug::EphemeralsKept) {
+        if is_close && planted_bug == Some(ServerSimBug::EphemeralsKept) {
             record.txn = Txn::Error { err: ErrorCode::Ok.code() };
         }
         tree.apply(&record.header, &record.txn, &mut Vec::new());
     }
     (tree, sessions)
+}
+
+/// Applies a transaction to `sessions`, which maps each open session to its timeout in milliseconds.
+pub fn update_sessions(sessions: &mut BTreeMap<i64, i32>, record: &TxnRecord) {
+    match record.txn {
+        Txn::CreateSession { timeout_ms, .. } => _ = sessions.insert(record.header.client_id, timeout_ms),
+        Txn::CloseSession { .. } => _ = sessions.remove(&record.header.client_id),
+        _ => {}
+    }
 }
 
 /// Returns the ensemble of the last reconfiguration in `log`.
