@@ -4,4 +4,5 @@ pub mod bare_responder;
 pub mod compare;
 pub mod fairness;
 pub mod handover;
+pub mod stats;
 pub mod tasks;

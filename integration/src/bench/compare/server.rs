@@ -70,13 +70,8 @@ impl BenchServerProcesses {
         for member_config in &member_configs {
             member_config.write(&member_configs)?;
         }
-        let start = |member_config: &BenchMemberDirAndPorts| {
-            BenchMemberProcess::start(
-                template.fill(member_config.port, &member_config.data(), &member_config.config()),
-                member_config,
-            )
-        };
-        let members = member_configs.iter().map(start).collect::<Result<Vec<_>, _>>()?;
+        let members = member_configs.iter().map(|member| BenchMemberProcess::start(template, member));
+        let members = members.collect::<Result<Vec<_>, _>>()?;
         let mut server = Self { members, _directory: directory };
         server.wait_until_ready().await?;
         Ok(server)
@@ -196,8 +191,9 @@ struct BenchMemberProcess {
 }
 
 impl BenchMemberProcess {
-    fn start(command: String, member_config: &BenchMemberDirAndPorts) -> io::Result<Self> {
+    fn start(template: &ServerCommandTemplate, member_config: &BenchMemberDirAndPorts) -> io::Result<Self> {
         let (data, log) = (member_config.data(), member_config.home.join("log"));
+        let command = template.fill(member_config.port, &data, &member_config.config());
         Ok(Self { process: ProcessGroupGuard::start(&command, &log)?, command, port: member_config.port, data, log })
     }
 
@@ -229,10 +225,9 @@ impl BenchMemberProcess {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        match tokio::time::timeout(START_TIMEOUT.saturating_sub(began.elapsed()), wait_for_session(self.host())).await {
-            Ok(()) => Ok(()),
-            Err(_) => Err(self.start_error("the server did not accept a session in time")),
-        }
+        let time_left = START_TIMEOUT.saturating_sub(began.elapsed());
+        let session = tokio::time::timeout(time_left, wait_for_session(self.host()));
+        session.await.map_err(|_| self.start_error("the server did not accept a session in time"))
     }
 
     /// Returns an error if the member's process has exited.
@@ -301,10 +296,8 @@ impl ProcessGroupGuard {
     fn kill(&mut self) {
         // Skip a child that has already exited. Otherwise its pid is safe to use: a pid is not reused until the process
         // is reaped.
-        if matches!(self.0.try_wait(), Ok(None))
-            && let Some(group) = Pid::from_raw(self.0.id() as i32)
-        {
-            let _ = kill_process_group(group, Signal::KILL);
+        if matches!(self.0.try_wait(), Ok(None)) {
+            let _ = kill_process_group(Pid::from_child(&self.0), Signal::KILL);
             let _ = self.0.wait();
         }
     }

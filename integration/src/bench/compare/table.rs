@@ -6,6 +6,7 @@ use menagerie::bench::BenchReport;
 use serde_json::{Value, json};
 
 use super::loads::NamedBenchWorkload;
+use crate::bench::stats::median;
 
 /// Labels of the compared servers. The third server is optional.
 pub(super) const SIDES: [&str; 3] = ["a", "b", "c"];
@@ -49,10 +50,8 @@ struct BenchMetricComparisonRow {
 impl BenchComparisonTable {
     /// Creates a table for the given servers and loads, without any results.
     pub(super) fn new(targets: &[&String], loads: &[NamedBenchWorkload]) -> Self {
-        let loads = loads
-            .iter()
-            .map(|load| BenchComparisonTableSection { load: load.name.clone(), rows: Vec::new() })
-            .collect();
+        let section = |load: &NamedBenchWorkload| BenchComparisonTableSection { load: load.name.clone(), rows: vec![] };
+        let loads = loads.iter().map(section).collect();
         Self { targets: targets.iter().copied().cloned().collect(), loads, errors: vec![0; targets.len()] }
     }
 
@@ -67,17 +66,12 @@ impl BenchComparisonTable {
         for (name, a) in a {
             let find = |metrics: &[(&str, f64)]| metrics.iter().find(|it| it.0 == name).map(|it| it.1);
             let Some(b) = find(&b) else { continue };
-            match rows.iter_mut().find(|row| row.name == name) {
-                Some(row) => {
-                    row.pairs.push([a, b]);
-                    row.third.extend(find(&c));
-                }
-                None => rows.push(BenchMetricComparisonRow {
-                    name,
-                    pairs: vec![[a, b]],
-                    third: find(&c).into_iter().collect(),
-                }),
-            }
+            let index = rows.iter().position(|row| row.name == name).unwrap_or_else(|| {
+                rows.push(BenchMetricComparisonRow { name, pairs: Vec::new(), third: Vec::new() });
+                rows.len() - 1
+            });
+            rows[index].pairs.push([a, b]);
+            rows[index].third.extend(find(&c));
         }
     }
 
@@ -153,13 +147,6 @@ impl BenchMetricComparisonRow {
         let max = ratios.iter().copied().fold(f64::NEG_INFINITY, f64::max);
         [min, median(ratios), max]
     }
-}
-
-/// Returns the median of `values`, which must not be empty.
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    let (lower, upper) = ((values.len() - 1) / 2, values.len() / 2);
-    f64::midpoint(values[lower], values[upper])
 }
 
 /// Formats a value with three decimals, or with none from 100 upwards.

@@ -232,11 +232,8 @@ impl GetChildrenBurst {
             stream.write_all(&request_frame(2, OpCode::CloseSession, &EmptyBody)).await?;
             Ok(received)
         };
-        Ok(runtime
-            .block_on(futures_util::future::join_all(self.0.into_iter().map(list)))
-            .into_iter()
-            .flatten()
-            .collect())
+        let sizes = runtime.block_on(futures_util::future::join_all(self.0.into_iter().map(list)));
+        Ok(sizes.into_iter().flatten().collect())
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use clap::ValueEnum;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use super::stats::min_median_max;
 use crate::TestResult;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::harness::peer_proxy::QuorumPortProxy;
@@ -85,10 +86,8 @@ fn figure(name: impl Into<String>, value: f64, target: Option<f64>) -> FairnessM
 /// Runs each scenario on `servers` in alternating rounds, and prints the medians and ranges. Returns true if the
 /// medians of the first server meet all targets.
 pub fn run(options: &FairnessBenchOptions, servers: &[(&str, ServerSoftware)]) -> TestResult<bool> {
-    setrlimit(
-        Resource::Nofile,
-        Rlimit { current: getrlimit(Resource::Nofile).maximum, ..getrlimit(Resource::Nofile) },
-    )?;
+    let open_files = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: open_files.maximum, ..open_files })?;
     let mut all_met = true;
     for scenario in selected(&options.scenarios) {
         let mut fixtures = Vec::new();
@@ -121,9 +120,7 @@ fn selected<T: ValueEnum>(chosen: &[T]) -> Vec<T> {
 fn print_figures(rounds: &[Vec<FairnessMeasurement>]) -> bool {
     let mut all_met = true;
     for (index, FairnessMeasurement { name, target, .. }) in rounds.first().into_iter().flatten().enumerate() {
-        let mut values: Vec<f64> = rounds.iter().map(|round| round[index].value).collect();
-        values.sort_by(f64::total_cmp);
-        let (min, median, max) = (values[0], values[values.len() / 2], values[values.len() - 1]);
+        let [min, median, max] = min_median_max(rounds.iter().map(|round| round[index].value));
         let is_met = target.is_none_or(|target| median <= target);
         let verdict = target.map(|target| format!("  at most {target}: {}", if is_met { "met" } else { "MISSED" }));
         println!("  {name:<58} {median:>10.2} ({min:.2} to {max:.2}){}", verdict.unwrap_or_default());

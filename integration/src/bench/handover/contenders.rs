@@ -63,10 +63,7 @@ pub async fn serve<C: LockBenchClient>(contenders: Vec<C>) -> TestResult {
             acquired_at.push(joined??);
         }
         acquired_at.sort();
-        let times: Vec<String> = acquired_at
-            .windows(2)
-            .filter_map(|pair| Some(pair.last()?.duration_since(*pair.first()?).as_nanos().to_string()))
-            .collect();
+        let times: Vec<_> = acquired_at.windows(2).map(|pair| (pair[1] - pair[0]).as_nanos().to_string()).collect();
         println!("times {}", times.join(" "));
     }
     Ok(())

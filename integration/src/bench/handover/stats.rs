@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::bench::stats::min_median_max;
+
 /// The measurements of one or more benchmark rounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LockHandoverStats {
@@ -25,11 +27,8 @@ impl LockHandoverStats {
 /// Prints the minimum, median and maximum handover time in milliseconds, then the events and requests per handover.
 impl fmt::Display for LockHandoverStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut sorted = self.times.clone();
-        sorted.sort_unstable();
-        let at = |index: usize| sorted.get(index).map_or(f64::NAN, |nanoseconds| *nanoseconds as f64 / 1e6);
-        let per_handover = |count: usize| count as f64 / sorted.len() as f64;
-        let (min, median, max) = (at(0), at(sorted.len() / 2), at(sorted.len().saturating_sub(1)));
+        let [min, median, max] = min_median_max(self.times.iter().map(|nanoseconds| *nanoseconds as f64 / 1e6));
+        let per_handover = |count: usize| count as f64 / self.times.len() as f64;
         write!(f, "{min:>9.3} {median:>9.3} {max:>9.3}")?;
         write!(f, " {:>9.2} {:>9.2}", per_handover(self.events), per_handover(self.requests))
     }

@@ -10,6 +10,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use self::system::{TaskBenchRoundStats, TaskQueueUnderTest, WORKERS};
+use super::stats;
 use crate::TestResult;
 use crate::harness::binary::{CargoProfile, MenagerieBinary, binary};
 
@@ -126,12 +127,8 @@ fn check_targets(
         check(format!("reply and event bytes per task at {tasks}"), bytes, "<=", MAX_REPLY_BYTES_PER_TASK);
     }
     if let Some(baseline) = baseline {
-        check(
-            "Menagerie / baseline, idle latency".to_owned(),
-            menagerie.latencies.divided_by(&baseline.latencies),
-            "<=",
-            1.0,
-        );
+        let ratios = menagerie.latencies.divided_by(&baseline.latencies);
+        check("Menagerie / baseline, idle latency".to_owned(), ratios, "<=", 1.0);
     }
     missed
 }
@@ -203,10 +200,7 @@ impl TaskQueueAndBenchResults {
 impl BenchMetricSamples {
     /// Returns the median, or NaN if there are no values. NaN meets no target.
     fn median(&self) -> f64 {
-        let mut sorted = self.0.clone();
-        sorted.sort_by(f64::total_cmp);
-        let at = |index: usize| sorted.get(index).copied().unwrap_or(f64::NAN);
-        f64::midpoint(at(sorted.len().saturating_sub(1) / 2), at(sorted.len() / 2))
+        stats::median(self.0.clone())
     }
 
     fn divided_by(&self, other: &BenchMetricSamples) -> BenchMetricSamples {

@@ -70,11 +70,8 @@ impl TaskQueueUnderTest {
         };
         let (master, client) = (start("master", 0)?, start("client", 1)?);
         let workers = (0..WORKERS).map(|worker| start("worker", worker)).collect::<TestResult<_>>()?;
-        Ok(TaskQueueUnderTest {
-            client,
-            workers,
-            store: TaskBenchBackendProcesses::Menagerie { _master: master, ensemble: Box::new(ensemble) },
-        })
+        let store = TaskBenchBackendProcesses::Menagerie { _master: master, ensemble: Box::new(ensemble) };
+        Ok(TaskQueueUnderTest { client, workers, store })
     }
 
     /// Starts a Redis server that syncs every write, and Celery's workers and client. Without `python`, first installs
@@ -104,11 +101,8 @@ impl TaskQueueUnderTest {
             start_peer(command)
         };
         let workers = (0..WORKERS).map(|_| start("worker")).collect::<TestResult<_>>()?;
-        Ok(TaskQueueUnderTest {
-            client: start("client")?,
-            workers,
-            store: TaskBenchBackendProcesses::Redis { _server: server, _home: home },
-        })
+        let client = start("client")?;
+        Ok(Self { client, workers, store: TaskBenchBackendProcesses::Redis { _server: server, _home: home } })
     }
 
     /// Submits `tasks` tasks while the workers are paused. Then resumes the workers, and waits for all results.

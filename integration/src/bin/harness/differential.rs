@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::interop::differential::compare::DifferentialTranscript;
 use menagerie_integration::interop::differential::step::DifferentialScript;
 use menagerie_integration::interop::differential::{compare, fuzz, parse, transcript};
 use menagerie_integration::{TestResult, workspace};
@@ -51,11 +52,8 @@ fn random(steps: usize, seed: u64, menagerie_only: bool) -> TestResult {
         fuzz::servers(&implementations)
     })?;
     let seconds = start.elapsed().as_secs_f64();
-    println!(
-        "seed {seed}: {} steps in {seconds:.1} s; {} difference",
-        result.steps,
-        usize::from(result.counterexample.is_some())
-    );
+    let differences = usize::from(result.counterexample.is_some());
+    println!("seed {seed}: {} steps in {seconds:.1} s; {differences} difference", result.steps);
     let reply_counts: Vec<String> =
         result.outcome_counts.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
     println!("replies: {}", reply_counts.join(", "));
@@ -108,10 +106,6 @@ fn play(file: &Path, script: &DifferentialScript, implementations: &[ServerSoftw
     Ok(mismatches.iter().filter(|mismatch| script.steps[mismatch.index].intentional_difference.is_none()).count())
 }
 
-fn play_on_both(
-    script: &DifferentialScript,
-    implementations: &[ServerSoftware],
-) -> TestResult<[compare::DifferentialTranscript; 2]> {
-    let played = compare::play(script, implementations)?;
-    <[compare::DifferentialTranscript; 2]>::try_from(played).map_err(|_| "expected exactly two transcripts".into())
+fn play_on_both(script: &DifferentialScript, software: &[ServerSoftware]) -> TestResult<[DifferentialTranscript; 2]> {
+    compare::play(script, software)?.try_into().map_err(|_| "expected exactly two transcripts".into())
 }

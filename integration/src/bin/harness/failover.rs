@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use menagerie_integration::TestResult;
+use menagerie_integration::bench::stats::min_median_max;
 use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::ensemble::failover::{FailoverTest, FailoverTrigger};
 use menagerie_integration::harness::software::ServerSoftware;
@@ -39,31 +40,20 @@ pub(crate) async fn run(args: &FailoverArgs) -> TestResult {
     let mut pauses = vec![Vec::new(); tests.len()];
     for round in 1..=args.rounds {
         for (test, pauses) in tests.iter_mut().zip(&mut pauses) {
-            // Vary the time of the kill, so that rounds do not all hit the same server state.
-            let after = Duration::from_millis(200 + fastrand::u64(..800));
-            let result = test.round(FailoverTrigger::Kill, after).await?;
+            let result = test.round(FailoverTrigger::Kill, random_delay()).await?;
+            let (name, pause_ms) = (test.name(), result.pause.as_secs_f64() * 1000.0);
             println!(
-                "round {round:>2}  {:<10} leader {} killed, {} elected: {:>7.1} ms; {} acknowledged writes verified",
-                test.name(),
-                result.leader,
-                result.successor,
-                result.pause.as_secs_f64() * 1000.0,
-                result.acknowledged,
+                "round {round:>2}  {name:<10} leader {} killed, {} elected: {pause_ms:>7.1} ms; \
+                 {} acknowledged writes verified",
+                result.leader, result.successor, result.acknowledged,
             );
-            pauses.push(result.pause);
+            pauses.push(pause_ms);
         }
     }
-    println!(
-        "\n{:<10} {:>10} {:>10} {:>10}   kill to the first new acknowledged write, ms",
-        "", "min", "median", "max"
-    );
+    print_header("kill to the first new acknowledged write, ms");
     let mut medians = Vec::new();
-    for (test, pauses) in tests.iter_mut().zip(&mut pauses) {
-        pauses.sort();
-        let at = |index: usize| pauses.get(index).map_or(f64::NAN, |pause| pause.as_secs_f64() * 1000.0);
-        let (min, median, max) = (at(0), at(pauses.len() / 2), at(pauses.len().saturating_sub(1)));
-        println!("{:<10} {min:>10.1} {median:>10.1} {max:>10.1}", test.name());
-        medians.push(median);
+    for (test, pauses) in tests.iter_mut().zip(pauses) {
+        medians.push(print_row(test.name(), pauses));
         let zxid = tokio::task::block_in_place(|| test.ensemble.wait_until_consistent())?;
         println!("{:<10} all members agree at {zxid}", "");
     }
@@ -84,7 +74,7 @@ async fn compare_graceful(test: &mut FailoverTest, args: &FailoverArgs) -> TestR
     let mut sides = [(FailoverTrigger::Move, "move", Vec::new()), (FailoverTrigger::Restart, "restart", Vec::new())];
     for round in 1..=args.rounds {
         for (change, name, pauses) in &mut sides {
-            let result = test.round(*change, Duration::from_millis(200 + fastrand::u64(..800))).await?;
+            let result = test.round(*change, random_delay()).await?;
             let pause_ms = result.pause.as_secs_f64() * 1000.0;
             println!(
                 "round {round:>2}  {name:<10} leader {} to {}: {pause_ms:>7.1} ms; {} acknowledged writes verified",
@@ -93,18 +83,26 @@ async fn compare_graceful(test: &mut FailoverTest, args: &FailoverArgs) -> TestR
             pauses.push(pause_ms);
         }
     }
-    println!(
-        "\n{:<10} {:>10} {:>10} {:>10}   longest pause in writes, ms; no session lost",
-        "", "min", "median", "max"
-    );
-    let [moved, restarted] = sides.map(|(_, name, mut pauses)| {
-        pauses.sort_by(f64::total_cmp);
-        let at = |index: usize| pauses.get(index).copied().unwrap_or(f64::NAN);
-        let (min, median, max) = (at(0), at(pauses.len() / 2), at(pauses.len().saturating_sub(1)));
-        println!("{name:<10} {min:>10.1} {median:>10.1} {max:>10.1}");
-        median
-    });
+    print_header("longest pause in writes, ms; no session lost");
+    let [moved, restarted] = sides.map(|(_, name, pauses)| print_row(name, pauses));
     let (target, met) = ("a move pauses writes no longer than a restart, in the median", moved <= restarted);
     println!("target: {target}: {}", if met { "met" } else { "missed" });
     if args.check_target && !met { Err(format!("target missed: {target}").into()) } else { Ok(()) }
+}
+
+/// Returns a random time before a leader change, so that rounds do not all hit the same server state.
+fn random_delay() -> Duration {
+    Duration::from_millis(200 + fastrand::u64(..800))
+}
+
+/// Prints the column titles for [`print_row`].
+fn print_header(caption: &str) {
+    println!("\n{:<10} {:>10} {:>10} {:>10}   {caption}", "", "min", "median", "max");
+}
+
+/// Prints the minimum, median and maximum of `pauses_ms`, and returns the median.
+fn print_row(name: &str, pauses_ms: Vec<f64>) -> f64 {
+    let [min, median, max] = min_median_max(pauses_ms);
+    println!("{name:<10} {min:>10.1} {median:>10.1} {max:>10.1}");
+    median
 }

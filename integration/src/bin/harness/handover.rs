@@ -48,10 +48,8 @@ pub(crate) fn run(&LockHandoverArgs { rounds, contenders }: &LockHandoverArgs) -
     }
     let mut libraries = Vec::new();
     for (name, program, watches) in programs {
-        libraries.push((
-            LockBenchContendersProcess::start(name, program, &hosts, contenders, watches)?,
-            LockHandoverStats::default(),
-        ));
+        let library = LockBenchContendersProcess::start(name, program, &hosts, contenders, watches)?;
+        libraries.push((library, LockHandoverStats::default()));
     }
 
     println!("{:<28} {:>9} {:>9} {:>9} {:>9} {:>9}", "", "min", "median", "max", "events", "requests");
@@ -105,9 +103,8 @@ impl LockBenchClient for MenagerieLockBenchClient {
 pub(crate) async fn contend(hosts: &str, contenders: usize) -> TestResult {
     let mut sessions = Vec::new();
     for _ in 0..contenders {
-        sessions.push(MenagerieLockBenchClient(
-            Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?,
-        ));
+        let client = Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?;
+        sessions.push(MenagerieLockBenchClient(client));
     }
     contenders::serve(sessions).await
 }

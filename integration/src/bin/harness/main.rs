@@ -114,7 +114,7 @@ fn main() -> ExitCode {
         HarnessCommand::TaskRate(options) => tasks::run(&options),
         HarnessCommand::ThreadCost(args) => thread_cost::run(&args),
         HarnessCommand::TlsCost(args) => tls_cost::run(&args),
-        HarnessCommand::HoldSessions(args) => stress::hold_sessions(args),
+        HarnessCommand::HoldSessions(args) => idle_sessions::hold(args),
         HarnessCommand::LockContenders { hosts, contenders } => handover::contend(&hosts, contenders),
         HarnessCommand::LockWorker(command) => lock_worker::run(&command),
         HarnessCommand::QueueConsumer { prefetch, hosts } => queue_rate::consume(prefetch, &hosts),

@@ -57,12 +57,11 @@ pub(crate) async fn run(args: &QueueThroughputBenchArgs) -> TestResult {
         group.round(&client, &format!("/warm-up-{number}"), takes / 2, 0, CONSUMERS).await?;
     }
     println!("items taken and acknowledged per second\n");
-    println!(
-        "{:>8} {:>10}  {}",
-        "backlog",
-        "consumers",
-        groups.iter().map(QueueBenchConsumerProcesses::title).collect::<String>()
-    );
+    print!("{:>8} {:>10}  ", "backlog", "consumers");
+    for group in &groups {
+        print!("{:>20}", group.name);
+    }
+    println!();
     for &backlog in &args.backlogs {
         for consumers in [1, CONSUMERS] {
             print!("{backlog:>8} {consumers:>10}  ");
@@ -77,54 +76,35 @@ pub(crate) async fn run(args: &QueueThroughputBenchArgs) -> TestResult {
 }
 
 fn start_consumer_groups(hosts: &str) -> TestResult<Vec<QueueBenchConsumerProcesses>> {
-    let menagerie = |prefetch: &str| -> TestResult<Command> {
+    let start = |name, layout, program: &dyn Fn() -> io::Result<Command>| -> io::Result<_> {
+        let consumer = |_| {
+            let mut program = program()?;
+            program.arg(hosts);
+            InteractiveProcess::start(program)
+        };
+        let consumers = (0..CONSUMERS).map(consumer).collect::<io::Result<_>>()?;
+        Ok(QueueBenchConsumerProcesses { name, layout, consumers })
+    };
+    let menagerie = |prefetch: &str| {
         let mut program = Command::new(std::env::current_exe()?);
         program.args(["queue-consumer", prefetch]);
         Ok(program)
     };
     let mut groups = vec![
-        QueueBenchConsumerProcesses::start("menagerie", QueueLayout::Curator, hosts, || menagerie("0"))?,
-        QueueBenchConsumerProcesses::start("menagerie, 16 ahead", QueueLayout::Curator, hosts, || menagerie("16"))?,
+        start("menagerie", QueueLayout::Curator, &|| menagerie("0"))?,
+        start("menagerie, 16 ahead", QueueLayout::Curator, &|| menagerie("16"))?,
     ];
     if let Some(curator) = CuratorInstall::find()?.map(CuratorInstall::for_benchmarks) {
-        groups.push(QueueBenchConsumerProcesses::start("Curator", QueueLayout::Curator, hosts, || {
-            Ok(curator.consumer()?)
-        })?);
+        groups.push(start("Curator", QueueLayout::Curator, &|| curator.consumer())?);
     }
     if let Some(kazoo) = KazooInstall::find()? {
-        groups.push(QueueBenchConsumerProcesses::start("Kazoo, locking", QueueLayout::Kazoo, hosts, || {
-            Ok(kazoo.consumer("locking"))
-        })?);
-        groups.push(QueueBenchConsumerProcesses::start("Kazoo, plain", QueueLayout::KazooPlain, hosts, || {
-            Ok(kazoo.consumer("plain"))
-        })?);
+        groups.push(start("Kazoo, locking", QueueLayout::Kazoo, &|| Ok(kazoo.consumer("locking")))?);
+        groups.push(start("Kazoo, plain", QueueLayout::KazooPlain, &|| Ok(kazoo.consumer("plain")))?);
     }
     Ok(groups)
 }
 
 impl QueueBenchConsumerProcesses {
-    fn start(
-        name: &'static str,
-        layout: QueueLayout,
-        hosts: &str,
-        program: impl Fn() -> TestResult<Command>,
-    ) -> TestResult<Self> {
-        let start = |_| {
-            let mut program = program()?;
-            program.arg(hosts);
-            Ok(InteractiveProcess::start(program)?)
-        };
-        Ok(QueueBenchConsumerProcesses {
-            name,
-            layout,
-            consumers: (0..CONSUMERS).map(start).collect::<TestResult<_>>()?,
-        })
-    }
-
-    fn title(&self) -> String {
-        format!("{:>20}", self.name)
-    }
-
     /// Enqueues at least `takes + backlog` items and has `consumers` processes take `takes` of them. Returns the
     /// combined rate in items per second.
     async fn round(
@@ -140,15 +120,12 @@ impl QueueBenchConsumerProcesses {
         for _ in 0..(takes + backlog).div_ceil(BATCH_SIZE) {
             queue.put_all(&items).await?;
         }
-        let consumers = self.consumers.iter_mut().take(consumers).collect::<Vec<_>>();
-        let per_consumer = takes / consumers.len();
-        let (mut taken, mut longest) = (0, 0);
-        let mut busy = Vec::new();
-        for consumer in consumers {
+        let (per_consumer, consumers) = (takes / consumers, &mut self.consumers[..consumers]);
+        for consumer in &mut *consumers {
             consumer.send_line(&format!("{path} {per_consumer} {MAX_ROUND_SECONDS}"))?;
-            busy.push(consumer);
         }
-        for consumer in busy {
+        let (mut taken, mut longest) = (0, 0);
+        for consumer in consumers {
             consumer.expect("took ")?;
             let fields = consumer.expect("\n")?;
             let mut fields = fields.split_whitespace().map(str::parse::<u64>);

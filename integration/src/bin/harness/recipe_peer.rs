@@ -42,9 +42,8 @@ enum InteropRecipeKind {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(
-    InteropRecipeClientArgs { recipe, hosts, folder, name }: InteropRecipeClientArgs,
-) -> TestResult {
+pub(crate) async fn run(args: InteropRecipeClientArgs) -> TestResult {
+    let InteropRecipeClientArgs { recipe, hosts, folder, name } = args;
     let client = Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?;
     let peer =
         InteropRecipeClient { client: client.clone(), journal: InteropJournalWriter::open(&folder)?, folder, name };
@@ -83,10 +82,7 @@ impl InteropRecipeClient {
 
     async fn readers_and_writers(&self) -> TestResult {
         let lock = RwLock::at("/rw").on(&self.client);
-        for round in 0_u64.. {
-            if self.is_stopped() {
-                break;
-            }
+        for round in (0_u64..).take_while(|_| !self.is_stopped()) {
             if round.is_multiple_of(3) {
                 let held = lock.write().await?;
                 self.critical_section("write", &held).await?;
@@ -102,10 +98,7 @@ impl InteropRecipeClient {
 
     async fn semaphore(&self) -> TestResult {
         let semaphore = Semaphore::at("/semaphore", SemaphoreLimit::Fixed(PERMITS)).on(&self.client);
-        for round in 0_u32.. {
-            if self.is_stopped() {
-                break;
-            }
+        for round in (0_u32..).take_while(|_| !self.is_stopped()) {
             let permit = semaphore.acquire_many(1 + round % PERMITS).await?;
             self.critical_section(&permit.count().to_string(), &permit).await?;
             permit.release().await?;

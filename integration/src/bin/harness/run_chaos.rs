@@ -22,6 +22,8 @@ use menagerie_integration::harness::process::{self, KillOnDrop};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{binary, wait};
 
+use self::LockCommandChaosFault::{KillRunner, KillServer, PartitionServer, PauseRunner, PauseServer};
+
 const SESSION_TIMEOUT: &str = "4s";
 /// Long enough for the holder's session to expire and for other commands to run.
 const FAULT_DURATION: Duration = Duration::from_secs(7);
@@ -68,13 +70,7 @@ enum LockCommandChaosFault {
     PartitionServer,
 }
 
-const FAULTS: [LockCommandChaosFault; 5] = [
-    LockCommandChaosFault::KillRunner,
-    LockCommandChaosFault::PauseRunner,
-    LockCommandChaosFault::KillServer,
-    LockCommandChaosFault::PauseServer,
-    LockCommandChaosFault::PartitionServer,
-];
+const FAULTS: [LockCommandChaosFault; 5] = [KillRunner, PauseRunner, KillServer, PauseServer, PartitionServer];
 
 pub(crate) fn run(args: &LockCommandChaosArgs) -> TestResult {
     let software = if args.zookeeper { ServerSoftware::zookeeper()? } else { Some(ServerSoftware::menagerie()?) };
@@ -166,19 +162,19 @@ fn inject_faults(ensemble: &mut ProcessEnsemble, home: &Path, duration: Duration
         let id = i64::from(member);
         match fault {
             // Ignore signal errors: on a slow machine, `menagerie-run` may already have lost the lock and exited.
-            LockCommandChaosFault::KillRunner => drop(process::signal(runner, "KILL")),
-            LockCommandChaosFault::PauseRunner => paused.extend(process::signal(runner, "STOP").ok().map(|()| runner)),
-            LockCommandChaosFault::KillServer => ensemble.member_mut(id).kill9()?,
-            LockCommandChaosFault::PauseServer => ensemble.member(id).pause()?,
-            LockCommandChaosFault::PartitionServer => network::isolate(member, MEMBERS)?,
+            KillRunner => drop(process::signal(runner, "KILL")),
+            PauseRunner => paused.extend(process::signal(runner, "STOP").ok().map(|()| runner)),
+            KillServer => ensemble.member_mut(id).kill9()?,
+            PauseServer => ensemble.member(id).pause()?,
+            PartitionServer => network::isolate(member, MEMBERS)?,
         }
         thread::sleep(FAULT_DURATION);
         match fault {
-            LockCommandChaosFault::KillRunner => {}
-            LockCommandChaosFault::PauseRunner => drop(process::signal(runner, "CONT")),
-            LockCommandChaosFault::KillServer => ensemble.member_mut(id).start()?,
-            LockCommandChaosFault::PauseServer => ensemble.member(id).resume()?,
-            LockCommandChaosFault::PartitionServer => network::heal()?,
+            KillRunner => {}
+            PauseRunner => drop(process::signal(runner, "CONT")),
+            KillServer => ensemble.member_mut(id).start()?,
+            PauseServer => ensemble.member(id).resume()?,
+            PartitionServer => network::heal()?,
         }
         fs::remove_file(home.join("holder"))?;
         ensemble.wait_until_all_serve()?;

@@ -6,12 +6,14 @@ use std::time::{Duration, Instant};
 
 use clap::builder::PossibleValuesParser;
 use menagerie_integration::TestResult;
+use menagerie_integration::bench::stats::min_median_max;
 use menagerie_integration::harness::binary::{CargoProfile, MenagerieBinary};
 use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::process;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 
+use self::BenchRatioTarget::{AtLeast, AtMost, NoTarget};
 use crate::bench::{BenchJsonReport, LoadGeneratorProcess, ServerBinaryArg};
 
 const LOAD: &str = "--connections 32 --depth 16 --size 100";
@@ -42,7 +44,7 @@ pub(crate) struct ZooKeeperComparisonArgs {
 /// A target for the ratio of Menagerie's result to ZooKeeper's.
 #[derive(Clone, Copy)]
 enum BenchRatioTarget {
-    None,
+    NoTarget,
     AtLeast(f64),
     AtMost(f64),
 }
@@ -60,9 +62,9 @@ pub(crate) fn run(args: &ZooKeeperComparisonArgs) -> TestResult {
     for (name, [menagerie, zookeeper], target) in rows {
         let ratio = menagerie / zookeeper;
         let (target, met) = match target {
-            BenchRatioTarget::None => (String::new(), true),
-            BenchRatioTarget::AtLeast(min) => (format!(">= {min}"), ratio >= min),
-            BenchRatioTarget::AtMost(max) => (format!("<= {max:.2}"), ratio <= max),
+            NoTarget => (String::new(), true),
+            AtLeast(min) => (format!(">= {min}"), ratio >= min),
+            AtMost(max) => (format!("<= {max:.2}"), ratio <= max),
         };
         println!("{name:<22} {menagerie:>12.0} {zookeeper:>12.0} {ratio:>8.2}  {target}");
         missed.extend((!met).then_some(name));
@@ -81,12 +83,7 @@ fn standalone(
         LoadGeneratorProcess::start(binary, &server.connect_string(), workload, &["--server-pid", &pid])?.finish()
     };
     let servers = [start(0)?, start(1)?];
-    let targets = [
-        BenchRatioTarget::None,
-        BenchRatioTarget::AtLeast(4.0),
-        BenchRatioTarget::None,
-        BenchRatioTarget::AtLeast(2.0),
-    ];
+    let targets = [NoTarget, AtLeast(4.0), NoTarget, AtLeast(2.0)];
     let mut rows = throughput(args, sides, targets, |side, op, seconds| {
         let result = bench(&servers[side], &format!("{op} --seconds {seconds} {LOAD}"))?;
         Ok([result.number("/ops_per_second")?, result.number("/server/ops_per_cpu_second")?])
@@ -95,8 +92,8 @@ fn standalone(
     // Memory is measured on fresh servers, so that the earlier load does not count.
     let (menagerie, zookeeper) = (bench(&start(0)?, FILL)?, bench(&start(1)?, FILL)?);
     let mib = |pointer| TestResult::Ok([menagerie.number(pointer)? / 1024.0, zookeeper.number(pointer)? / 1024.0]);
-    rows.push(("idle MiB", mib("/server/rss_before_kib")?, BenchRatioTarget::None));
-    rows.push(("MiB, 200,000 znodes", mib("/server/rss_kib")?, BenchRatioTarget::AtMost(1.0 / 3.0)));
+    rows.push(("idle MiB", mib("/server/rss_before_kib")?, NoTarget));
+    rows.push(("MiB, 200,000 znodes", mib("/server/rss_kib")?, AtMost(1.0 / 3.0)));
     Ok(rows)
 }
 
@@ -110,22 +107,13 @@ fn ensembles(
         ensemble.members().iter().filter_map(MemberProcess::pid).map(process::cpu_time).sum()
     };
     let mut ensembles = [start(0)?, start(1)?];
-    let targets = [
-        BenchRatioTarget::None,
-        BenchRatioTarget::AtLeast(4.0),
-        BenchRatioTarget::AtLeast(2.5),
-        BenchRatioTarget::None,
-    ];
+    let targets = [NoTarget, AtLeast(4.0), AtLeast(2.5), NoTarget];
     let rows = throughput(args, sides, targets, |side, op, seconds| {
         let ensemble = &ensembles[side];
         let sample = Duration::from_secs(seconds).checked_sub(SAMPLE_MARGIN).ok_or("--seconds must be at least 3")?;
+        let workload = format!("{op} --seconds {seconds} {LOAD}");
         // The CPU time of all three members is sampled while the load runs.
-        let bench = LoadGeneratorProcess::start(
-            binary,
-            &ensemble.connect_string(),
-            &format!("{op} --seconds {seconds} {LOAD}"),
-            &[],
-        )?;
+        let bench = LoadGeneratorProcess::start(binary, &ensemble.connect_string(), &workload, &[])?;
         thread::sleep(SAMPLE_DELAY);
         let (before, began) = (cpu(ensemble)?, Instant::now());
         thread::sleep(sample);
@@ -160,11 +148,7 @@ fn throughput(
             samples.push([reads, reads_cpu, sets, sets_cpu]);
         }
     }
-    let median = |side: usize, column: usize| {
-        let mut values: Vec<f64> = samples[side].iter().map(|sample| sample[column]).collect();
-        values.sort_by(f64::total_cmp);
-        values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
-    };
+    let median = |side: usize, column: usize| min_median_max(samples[side].iter().map(|sample| sample[column]))[1];
     let names = ["reads/s", "reads/cpu-s", "sets/s", "sets/cpu-s"];
     Ok((0..4).map(|column| (names[column], [median(0, column), median(1, column)], targets[column])).collect())
 }

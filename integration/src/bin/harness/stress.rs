@@ -1,7 +1,7 @@
 //! `harness stress`: runs one overload or stall scenario and prints its results next to the targets.
 
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::stress::{self, StressScenario, StressedServerSoftware, idle_sessions};
+use menagerie_integration::faults::stress::{self, StressScenario, StressedServerSoftware};
 use menagerie_integration::harness::binary::CargoProfile;
 use menagerie_integration::harness::software::ServerSoftware;
 
@@ -30,9 +30,4 @@ pub(crate) async fn run(args: &StressArgs) -> TestResult {
     let report = stress::run(&args.scenario, &StressedServerSoftware(software)).await?;
     println!("{name}: {report}");
     if report.all_met() { Ok(()) } else { Err("a target was missed".into()) }
-}
-
-#[tokio::main]
-pub(crate) async fn hold_sessions(args: idle_sessions::HoldIdleSessionsArgs) -> TestResult {
-    idle_sessions::hold(args).await
 }

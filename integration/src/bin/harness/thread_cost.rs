@@ -91,10 +91,8 @@ impl SessionThreadBenchOperation {
 
     async fn once(self, client: &Client, path: &str) -> TestResult {
         match self {
-            SessionThreadBenchOperation::Exists => {
-                client.exists("/").await?;
-            }
-            SessionThreadBenchOperation::Lock => Lock::acquire(path).on(client).await?.release().await?,
+            Self::Exists => _ = client.exists("/").await?,
+            Self::Lock => Lock::acquire(path).on(client).await?.release().await?,
         }
         Ok(())
     }

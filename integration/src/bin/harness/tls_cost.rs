@@ -45,10 +45,8 @@ pub(crate) struct TlsOverheadBenchArgs {
 
 pub(crate) fn run(args: &TlsOverheadBenchArgs) -> TestResult {
     let binary = args.binary.or_build(CargoProfile::Release)?;
-    let (menagerie, zookeeper) = (
-        ServerSoftware::Menagerie(binary.clone()),
-        ServerSoftware::zookeeper_for_benchmarks()?.ok_or("ZooKeeper is not installed")?,
-    );
+    let menagerie = ServerSoftware::Menagerie(binary.clone());
+    let zookeeper = ServerSoftware::zookeeper_for_benchmarks()?.ok_or("ZooKeeper is not installed")?;
     let mut all_met = true;
     // Use a fresh server for each measurement, so that it cannot reuse freed memory.
     for (version, settings) in [("1.2", &TLS12_SETTINGS[..]), ("1.3", &[LONG_SESSIONS])] {
@@ -97,10 +95,8 @@ fn bench(generator: &MenagerieBinary, tls_server: &TlsTestServer, load: &str, me
 
 /// Returns the number of full handshakes per second of server CPU time. Each handshake uses a new connection.
 fn handshakes(tls_server: &TlsTestServer, seconds: u64) -> TestResult<f64> {
-    let (client, pid) = (
-        tls_server.rustls_config(&rustls::version::TLS12)?,
-        tls_server.server.pid().ok_or("the server is not running")?,
-    );
+    let client = tls_server.rustls_config(&rustls::version::TLS12)?;
+    let pid = tls_server.server.pid().ok_or("the server is not running")?;
     let (before, end) = (process::cpu_time(pid)?, Instant::now() + Duration::from_secs(seconds));
     let handshake_loop = || -> TestResult<u32> {
         let mut count = 0;

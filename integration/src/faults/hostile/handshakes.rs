@@ -42,11 +42,8 @@ struct HostileTlsClient<'a> {
 
 impl TlsAttackTarget {
     pub(super) fn new(server: &TlsTestServer) -> TestResult<Self> {
-        Ok(TlsAttackTarget {
-            address: server.address(),
-            tls12: server.rustls_config(&TLS12)?,
-            tls13: server.rustls_config(&TLS13)?,
-        })
+        let (tls12, tls13) = (server.rustls_config(&TLS12)?, server.rustls_config(&TLS13)?);
+        Ok(TlsAttackTarget { address: server.address(), tls12, tls13 })
     }
 
     /// Runs one hostile peer until `stop` is set. Returns the number of sends and the number of connections opened.

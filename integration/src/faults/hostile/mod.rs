@@ -119,10 +119,7 @@ impl HostileInputOptions {
             }
             samples
         });
-        let reports = clients
-            .into_iter()
-            .map(WellBehavedBackgroundClient::stop)
-            .collect::<TestResult<Vec<HealthyClientReport>>>()?;
+        let reports = clients.into_iter().map(WellBehavedBackgroundClient::stop).collect::<TestResult<Vec<_>>>()?;
         let memory_kib = samples?;
         let log = server.log();
         if let Some(line) = log.lines().find(|line| line.contains("panicked")) {

@@ -2,7 +2,7 @@
 //! a second lock for the whole test.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use menagerie_core::client::Client;
@@ -10,7 +10,9 @@ use menagerie_recipes::{GuardLossPolicy, Lock};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::{LONG_SESSION, TestResult};
+use crate::TestResult;
+use crate::harness::ensemble::ProcessEnsemble;
+use crate::scenarios::history::lock;
 
 const CONTENDERS: usize = 3;
 
@@ -32,11 +34,11 @@ pub struct RollingMigrationLockClients {
 
 impl RollingMigrationLockClients {
     /// Connects the clients and starts their tasks.
-    pub async fn start(hosts: &str) -> TestResult<Self> {
+    pub async fn start(ensemble: &ProcessEnsemble) -> TestResult<Self> {
         let state = Arc::new(RollingMigrationLockState::default());
         let mut tasks = JoinSet::new();
         for number in 0..CONTENDERS {
-            let client = connect(hosts).await?;
+            let client = ensemble.connect().await?;
             let state = Arc::clone(&state);
             tasks.spawn(async move {
                 if let Err(error) = contend(&client, &state).await {
@@ -44,7 +46,7 @@ impl RollingMigrationLockClients {
                 }
             });
         }
-        let long_holder = connect(hosts).await?;
+        let long_holder = ensemble.connect().await?;
         let guard = Lock::acquire("/kept").on(&long_holder).loss_policy(GuardLossPolicy::Expired).await?;
         let session = long_holder.session_id();
         let shared = Arc::clone(&state);
@@ -74,7 +76,7 @@ impl RollingMigrationLockClients {
 
     /// Returns the violations found so far.
     pub fn violations(&self) -> Vec<String> {
-        self.state.violations.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.state.violations).clone()
     }
 
     /// Stops the clients and waits for their tasks.
@@ -89,12 +91,8 @@ impl RollingMigrationLockClients {
 
 impl RollingMigrationLockState {
     fn report_violation(&self, message: String) {
-        self.violations.lock().unwrap_or_else(PoisonError::into_inner).push(message);
+        lock(&self.violations).push(message);
     }
-}
-
-async fn connect(hosts: &str) -> TestResult<Client> {
-    Ok(Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?)
 }
 
 async fn contend(client: &Client, state: &RollingMigrationLockState) -> TestResult {

@@ -58,11 +58,10 @@ impl RollingMigrationHarness {
 
     /// Starts the clients against an ensemble that is already serving.
     pub async fn with_ensemble(ensemble: ProcessEnsemble) -> TestResult<Self> {
-        let hosts = ensemble.connect_string();
-        let mut writers = BackgroundWriters::connect(&hosts, WRITERS).await?;
+        let mut writers = BackgroundWriters::connect(&ensemble.connect_string(), WRITERS).await?;
         let meters: [Arc<WriteDowntimeMeter>; WRITERS] = Default::default();
         writers.idle.iter_mut().zip(&meters).for_each(|(writer, meter)| writer.report_to(meter));
-        let lock_workload = RollingMigrationLockClients::start(&hosts).await?;
+        let lock_workload = RollingMigrationLockClients::start(&ensemble).await?;
         let reader = ensemble.connect().await?;
         Ok(RollingMigrationHarness { ensemble, writers, meters, lock_workload, reader })
     }
@@ -107,15 +106,8 @@ impl RollingMigrationHarness {
         let (previous_mode, downtime) = restarted?;
         self.check().await?;
         let longest_pause = self.meters.iter().map(|meter| meter.longest_pause()).max().unwrap_or_default();
-        Ok(RollingReplacementStats {
-            id,
-            previous_mode,
-            software: software.name(),
-            longest_pause,
-            downtime,
-            acknowledged,
-            locks: self.lock_workload.acquisitions(),
-        })
+        let (software, locks) = (software.name(), self.lock_workload.acquisitions());
+        Ok(RollingReplacementStats { id, previous_mode, software, longest_pause, downtime, acknowledged, locks })
     }
 
     /// Restarts member `id` as `software`, and returns its previous mode and its downtime. Waits for every writer to

@@ -57,13 +57,8 @@ impl SoakCluster {
             symlink(disk.mount_point(), data)?;
         }
         ensemble.start_all()?;
-        let mut cluster = SoakCluster {
-            ensemble,
-            logs: MergedEnsembleTxnLog::default(),
-            has_network: network.is_some(),
-            disks,
-            clocks,
-        };
+        let (logs, has_network) = (MergedEnsembleTxnLog::default(), network.is_some());
+        let mut cluster = SoakCluster { ensemble, logs, has_network, disks, clocks };
         cluster.wait_for_stable_leader()?;
         Ok(cluster)
     }
@@ -76,10 +71,9 @@ impl SoakCluster {
             let mut others = ensemble.members().iter().filter(|member| member.spec().id != leader);
             others.all(|member| member.health().is_some_and(|health| health.mode == "follower")).then_some(leader)
         })?;
-        self.clocks
-            .keys()
-            .filter_map(|id| self.ensemble.member(*id).pid())
-            .for_each(LibfaketimeWallClock::unlink_shared_memory);
+        for pid in self.clocks.keys().filter_map(|id| self.ensemble.member(*id).pid()) {
+            LibfaketimeWallClock::unlink_shared_memory(pid);
+        }
         Ok(leader)
     }
 

@@ -6,7 +6,8 @@ use menagerie_core::wire::txn::Txn;
 
 use super::history::SoakHistory;
 use super::recipe_clients::LONG_LOCK;
-use crate::check::{ClientHistoryEntry, ClientHistoryEvent, ConsistencyCheckHistory, ModelResponse};
+use crate::check::ClientHistoryEvent::{Response, WatchEvent};
+use crate::check::{ClientHistoryEntry, ConsistencyCheckHistory, ModelResponse};
 use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryLine};
 
 /// A kind of violation to plant in a history.
@@ -44,11 +45,7 @@ impl InjectedHistoryViolation {
 /// Returns the zxid of `entry` if it is the reply to a successful create or to a multi.
 fn write_zxid(entry: &ClientHistoryEntry) -> Option<Zxid> {
     match entry.event {
-        ClientHistoryEvent::Response {
-            zxid,
-            response: ModelResponse::Created { .. } | ModelResponse::Multi(_),
-            ..
-        } => Some(zxid),
+        Response { zxid, response: ModelResponse::Created { .. } | ModelResponse::Multi(_), .. } => Some(zxid),
         _ => None,
     }
 }
@@ -74,7 +71,7 @@ fn reorder_write(entries: &mut [ClientHistoryEntry]) -> Option<()> {
 fn make_read_stale(entries: &mut [ClientHistoryEntry]) -> Option<()> {
     let mut earlier = Vec::new();
     for entry in entries {
-        let ClientHistoryEvent::Response { response: ModelResponse::Data { data, stat }, .. } = &mut entry.event else {
+        let Response { response: ModelResponse::Data { data, stat }, .. } = &mut entry.event else {
             continue;
         };
         earlier.push((data.clone(), stat.clone()));
@@ -88,12 +85,8 @@ fn make_read_stale(entries: &mut [ClientHistoryEntry]) -> Option<()> {
 
 /// Removes a watch event that is followed by a reply on the same connection.
 fn lose_event(entries: &mut Vec<ClientHistoryEntry>) -> Option<()> {
-    let is_candidate = |pair: &[ClientHistoryEntry]| {
-        matches!(
-            (&pair[0].event, &pair[1].event),
-            (ClientHistoryEvent::WatchEvent { .. }, ClientHistoryEvent::Response { .. })
-        )
-    };
+    let is_candidate =
+        |pair: &[ClientHistoryEntry]| matches!((&pair[0].event, &pair[1].event), (WatchEvent { .. }, Response { .. }));
     entries.remove(entries.windows(2).rposition(is_candidate)?);
     Some(())
 }
@@ -101,7 +94,7 @@ fn lose_event(entries: &mut Vec<ClientHistoryEntry>) -> Option<()> {
 /// Swaps a watch event with the preceding reply to a create or multi, if that reply's zxid is lower than the event's.
 fn advance_event(entries: &mut [ClientHistoryEntry]) -> Option<()> {
     let is_candidate = |pair: &[ClientHistoryEntry]| match (write_zxid(&pair[0]), &pair[1].event) {
-        (Some(before), ClientHistoryEvent::WatchEvent { zxid, .. }) => before < *zxid,
+        (Some(before), WatchEvent { zxid, .. }) => before < *zxid,
         _ => false,
     };
     let at = entries.windows(2).rposition(is_candidate)?;
@@ -112,10 +105,7 @@ fn advance_event(entries: &mut [ClientHistoryEntry]) -> Option<()> {
 /// Removes the line that records the end of the first hold of `LONG_LOCK`. The checker then assumes that the lock was
 /// held until its guard's deadline.
 fn extend_hold(lines: &mut Vec<RecipeHistoryLine>) -> Option<()> {
-    lines.remove(
-        lines
-            .iter()
-            .position(|line| line.subject == LONG_LOCK && matches!(line.event, RecipeHistoryEvent::Ended { .. }))?,
-    );
+    let is_end = |line: &RecipeHistoryLine| matches!(line.event, RecipeHistoryEvent::Ended { .. });
+    lines.remove(lines.iter().position(|line| line.subject == LONG_LOCK && is_end(line))?);
     Some(())
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use menagerie_recipes::{GuardLossPolicy, Lock};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::TestResult;
 use crate::faults::storm::run;
@@ -43,28 +44,21 @@ pub async fn start(hosts: &str, journal: &RecipeHistoryRecorder, rng: &mut fastr
     let mut tasks = JoinSet::new();
     for scenario_number in 0..scenarios().len() {
         // The contenders for a recipe start at the same instants. At this low rate they would rarely contend otherwise.
-        let first_tick = tokio::time::Instant::now() + ACTION_INTERVAL.mul_f64(rng.f64());
+        let first_tick = Instant::now() + ACTION_INTERVAL.mul_f64(rng.f64());
         for number in 0..CONTENDERS {
             let scenario = scenarios().swap_remove(scenario_number);
             let (client, journal) =
                 (Client::connect(hosts).await?, journal.for_client(format!("{}-{number}", scenario.name())));
-            tasks.spawn(contend(
-                RecipeScenarioActor::new(number, CONTENDERS, client, journal, rng.fork()),
-                scenario,
-                first_tick,
-            ));
+            let actor = RecipeScenarioActor::new(number, CONTENDERS, client, journal, rng.fork());
+            tasks.spawn(contend(actor, scenario, first_tick));
         }
     }
     Ok(tasks)
 }
 
-async fn contend(
-    mut actor: RecipeScenarioActor,
-    scenario: Box<dyn DynRecipeScenario>,
-    first_tick: tokio::time::Instant,
-) {
-    let mut ticks = tokio::time::interval_at(first_tick, ACTION_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+async fn contend(mut actor: RecipeScenarioActor, scenario: Box<dyn DynRecipeScenario>, first_tick: Instant) {
+    let mut ticks = interval_at(first_tick, ACTION_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
         let outcome = match actor.begin_step() {

@@ -172,15 +172,8 @@ fn inject_faults(
         let next = cluster.wait_for_stable_leader()?;
         let target_count = workload.write_replies() + RECOVERY_WRITES;
         cluster.ensemble.wait("writes did not resume", |_| (workload.write_replies() >= target_count).then_some(()))?;
-        fault_records.push(SoakFaultRecord {
-            fault,
-            member,
-            leaders: (leader, next),
-            began,
-            ended,
-            recovered: now(),
-            evidence,
-        });
+        let (leaders, recovered) = ((leader, next), now());
+        fault_records.push(SoakFaultRecord { fault, member, leaders, began, ended, recovered, evidence });
         states.send(format!("recovered from fault {number}, member {next} leads"))?;
         cluster.read_logs()?;
     }

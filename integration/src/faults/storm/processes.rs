@@ -28,6 +28,13 @@ struct RecipeWorkloadProcess {
     numbers: Range<usize>,
 }
 
+impl RecipeWorkloadProcess {
+    /// Returns an error that names this process.
+    fn error(&self, problem: &str) -> io::Error {
+        io::Error::other(format!("the process of clients {:?} {problem}", self.numbers))
+    }
+}
+
 impl StormClientChildProcesses {
     /// Starts enough processes to run `config.actors` clients.
     pub fn start(config: RecipeWorkloadProcessConfig, recipes: Option<String>) -> io::Result<Self> {
@@ -65,10 +72,7 @@ impl StormClientChildProcesses {
     pub fn check(&mut self) -> io::Result<()> {
         for process in &mut self.all {
             if let Some(status) = process.child.try_wait()? {
-                return Err(io::Error::other(format!(
-                    "the process of clients {:?} exited unexpectedly with {status}",
-                    process.numbers
-                )));
+                return Err(process.error(&format!("exited unexpectedly with {status}")));
             }
         }
         Ok(())
@@ -81,10 +85,7 @@ impl StormClientChildProcesses {
             let left = deadline.saturating_duration_since(Instant::now());
             let Some(status) = wait::for_value(left, || process.child.try_wait())? else { return Ok(false) };
             if !status.success() {
-                return Err(io::Error::other(format!(
-                    "the process of clients {:?} failed with {status}",
-                    process.numbers
-                )));
+                return Err(process.error(&format!("failed with {status}")));
             }
         }
         Ok(true)

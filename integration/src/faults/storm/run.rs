@@ -76,7 +76,8 @@ pub fn run(software: &ServerSoftware, options: &RecipeStormOptions) -> TestResul
         seed: options.seed,
     };
     let mut processes = StormClientChildProcesses::start(config, options.recipes.clone())?;
-    let mut progress = RecipeStormProgressReporter::new(RecipeHistoryFileReader::open(folder.path())?);
+    let reader = RecipeHistoryFileReader::open(folder.path())?;
+    let mut progress = RecipeStormProgressReporter { reader, history: RecipeHistory::default() };
     inject_faults(options, &mut ensemble, &mut processes, &journal, &mut progress)?;
 
     println!("faults stopped; waiting for {actors} clients to finish");
@@ -188,10 +189,6 @@ struct RecipeStormProgressReporter {
 }
 
 impl RecipeStormProgressReporter {
-    fn new(reader: RecipeHistoryFileReader) -> Self {
-        RecipeStormProgressReporter { reader, history: RecipeHistory::default() }
-    }
-
     fn read(&mut self) -> std::io::Result<()> {
         self.history.lines.extend(self.reader.next_lines()?);
         Ok(())

@@ -123,6 +123,10 @@ impl IdleSessionProcess {
 }
 
 /// The body of a session-holding process: opens the sessions, then executes the commands on standard input.
+///
+/// # Panics
+/// Panics if the runtime cannot be created.
+#[tokio::main]
 pub async fn hold(args: HoldIdleSessionsArgs) -> TestResult {
     let HoldIdleSessionsArgs { sessions: IdleSessionSpec { count, each, timeout_ms }, servers } = args;
     let permits = Arc::new(Semaphore::new(CONCURRENT_OPENS));

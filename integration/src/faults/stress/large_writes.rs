@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use menagerie_core::client::{Client, Version};
+use menagerie_core::client::Version;
 use menagerie_core::wire::CreateMode;
 use tokio::task::JoinSet;
 
 use super::{StressReport, StressedServerSoftware};
+use crate::TestResult;
 use crate::harness::ensemble::{MemberProcess, ProcessEnsemble};
 use crate::harness::process;
-use crate::{LONG_SESSION, TestResult};
 
 const MAX_RSS_MIB: u64 = 600;
 /// Time allowed for all writes to complete.
@@ -38,47 +38,18 @@ pub struct LargeWritesOptions {
     bytes: usize,
 }
 
-/// The measurements of one run of the large-writes scenario.
-struct LargeWritesStats {
-    acknowledged: usize,
-    elapsed: Duration,
-    /// Peak resident memory of each member, in MiB.
-    memory: Vec<u64>,
-    leader_changes: u32,
-    learners_lost: usize,
-}
-
-impl LargeWritesStats {
-    fn per_second(&self) -> f64 {
-        self.acknowledged as f64 / self.elapsed.as_secs_f64()
-    }
-}
-
 /// Runs the large-writes scenario, and reports acknowledged writes, lost learners, leader changes and peak memory.
 /// Fails for ZooKeeper, which lacks the limits under test.
 pub async fn run(target: &StressedServerSoftware, options: &LargeWritesOptions) -> TestResult<StressReport> {
     if target.is_zookeeper() {
         return Err("large-writes tests limits that only Menagerie has; run it without --zookeeper".into());
     }
-    let (all, measured) = (options.clients * options.writes, measure(target, options).await?);
-    let LargeWritesOptions { clients, writes, bytes } = options;
-    let mut report = StressReport::new(format!("{clients} clients write {bytes} bytes each, {writes} times"));
-    report.check("writes acknowledged", measured.acknowledged, all, measured.acknowledged == all);
-    report.check("learners lost", measured.learners_lost, 0, measured.learners_lost == 0);
-    report.check("changes of leader", measured.leader_changes, 0, measured.leader_changes == 0);
-    let peak = measured.memory.iter().copied().max().unwrap_or(0);
-    report.check("peak memory of each member, MiB", format!("{:?}", measured.memory), MAX_RSS_MIB, peak < MAX_RSS_MIB);
-    report.record("writes per second", format!("{:.1}", measured.per_second()));
-    Ok(report)
-}
-
-async fn measure(target: &StressedServerSoftware, options: &LargeWritesOptions) -> TestResult<LargeWritesStats> {
     let ensemble = target.ensemble()?;
     let first = ensemble.connect().await?;
     first.create("/large", "", CreateMode::Persistent).await?;
     let mut clients = Vec::new();
     for (number, member) in (0..options.clients).zip(ensemble.members().iter().cycle()) {
-        let client = Client::builder().hosts(member.connect_string()).session_timeout(LONG_SESSION).connect().await?;
+        let client = ensemble.connect_to(&[member.spec().id]).await?;
         let path = format!("/large/{number}");
         client.create(&path, "", CreateMode::Persistent).await?;
         clients.push((client, path));
@@ -108,7 +79,18 @@ async fn measure(target: &StressedServerSoftware, options: &LargeWritesOptions) 
     stop.store(true, Ordering::Relaxed);
     let memory = sampler.join().map_err(|_| "the memory sampling thread panicked")?;
     let leader_changes = tokio::task::block_in_place(|| ensemble.latest_epoch()) - start_epoch;
-    Ok(LargeWritesStats { acknowledged, elapsed, memory, leader_changes, learners_lost: learners_lost(&ensemble) })
+    let learners_lost = learners_lost(&ensemble);
+
+    let LargeWritesOptions { clients, bytes, .. } = options;
+    let all = clients * writes;
+    let mut report = StressReport::new(format!("{clients} clients write {bytes} bytes each, {writes} times"));
+    report.check("writes acknowledged", acknowledged, all, acknowledged == all);
+    report.check("learners lost", learners_lost, 0, learners_lost == 0);
+    report.check("changes of leader", leader_changes, 0, leader_changes == 0);
+    let is_bounded = memory.iter().all(|mib| *mib < MAX_RSS_MIB);
+    report.check("peak memory of each member, MiB", format!("{memory:?}"), MAX_RSS_MIB, is_bounded);
+    report.record("writes per second", format!("{:.1}", acknowledged as f64 / elapsed.as_secs_f64()));
+    Ok(report)
 }
 
 fn learners_lost(ensemble: &ProcessEnsemble) -> usize {

@@ -33,11 +33,8 @@ impl StressReport {
 
     /// Adds a measurement and its target.
     pub fn check(&mut self, label: impl Into<String>, value: impl Display, target: impl Display, met: bool) {
-        self.add(StressReportRow {
-            label: label.into(),
-            value: value.to_string(),
-            target: Some((target.to_string(), met)),
-        });
+        let target = Some((target.to_string(), met));
+        self.add(StressReportRow { label: label.into(), value: value.to_string(), target });
     }
 
     /// Adds a duration that must be shorter than `limit`. `None` means that the operation never completed.

@@ -1,7 +1,6 @@
 //! Stress scenario: all disks hang for seven seconds while 300 clients have writes in flight and keep pinging. No
 //! session may expire.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use menagerie_core::wire::OpCode;
@@ -36,11 +35,11 @@ pub async fn run(target: &StressedServerSoftware) -> TestResult<StressReport> {
         builder = builder.set_for(id, "dataLogDir", &log_dir.display().to_string());
     }
     let ensemble = tokio::task::block_in_place(|| builder.start())?;
-    let servers: Vec<SocketAddr> = ensemble.members().iter().map(|member| member.spec().client_address()).collect();
+    let servers = ensemble.members().iter().map(|member| member.spec().client_address());
     let (hang_sender, hang) = watch::channel(false);
     let (end_sender, end) = watch::channel(false);
     let mut sessions = JoinSet::new();
-    for server in servers.iter().copied().cycle().take(SESSIONS) {
+    for server in servers.cycle().take(SESSIONS) {
         let session = AsyncRawSession::open(server, SESSION_TIMEOUT_MS).await?;
         sessions.spawn(run_session(session, hang.clone(), end.clone()));
     }
@@ -116,13 +115,7 @@ mod tests {
         let open = AsyncRawSession::open(listener.local_addr()?, SESSION_TIMEOUT_MS);
         let accept = async {
             let (mut stream, _) = listener.accept().await?;
-            let response = ConnectResponse {
-                protocol_version: 0,
-                timeout_ms: SESSION_TIMEOUT_MS,
-                session_id: 1,
-                password: Some(vec![0_u8; 16].into()),
-                read_only: Some(false),
-            };
+            let response = ConnectResponse { timeout_ms: SESSION_TIMEOUT_MS, session_id: 1, ..Default::default() };
             stream.write_all(&frame::encode(&response)).await?;
             std::io::Result::Ok(stream)
         };

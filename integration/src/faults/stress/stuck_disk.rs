@@ -50,34 +50,26 @@ impl StuckDiskEnsemble {
         Ok(StuckDiskEnsemble { ensemble: builder.start()?, disks })
     }
 
-    /// Freezes the leader's disk, and measures the time to a new leader and the old leader's memory.
-    fn freeze_leader(&mut self) -> std::io::Result<StuckDiskFailoverResult> {
+    /// Freezes the leader's disk. Returns the time to a new leader, and the growth of the old leader's memory in MiB.
+    fn freeze_leader(&mut self) -> std::io::Result<(Option<Duration>, u64)> {
         let leader = self.ensemble.wait_for_leader()?;
         let at = self.ensemble.ids().iter().position(|id| *id == leader).unwrap_or(0);
         let pid = self.ensemble.member(leader).pid().unwrap_or(0);
         let initial_mib = process::rss_kib(pid)? / 1024;
         let frozen = self.disks[at].freeze(2 * HANG_DURATION)?;
-        let (began, mut measured) =
-            (Instant::now(), StuckDiskFailoverResult { failover_time: None, initial_mib, peak_mib: initial_mib });
+        let (began, mut failover_time, mut peak_mib) = (Instant::now(), None, initial_mib);
         let others: Vec<&MemberProcess> = self.ensemble.members().iter().filter(|it| it.spec().id != leader).collect();
         while began.elapsed() < HANG_DURATION {
-            measured.peak_mib = measured.peak_mib.max(process::rss_kib(pid)? / 1024);
-            if measured.failover_time.is_none() && others.iter().any(|member| member.is_leader()) {
-                measured.failover_time = Some(began.elapsed());
+            peak_mib = peak_mib.max(process::rss_kib(pid)? / 1024);
+            if failover_time.is_none() && others.iter().any(|member| member.is_leader()) {
+                failover_time = Some(began.elapsed());
             }
             thread::sleep(POLL_INTERVAL);
         }
         drop(frozen);
         self.ensemble.wait_until_all_serve()?;
-        Ok(measured)
+        Ok((failover_time, peak_mib - initial_mib))
     }
-}
-
-struct StuckDiskFailoverResult {
-    failover_time: Option<Duration>,
-    /// The old leader's resident memory before the hang and at its peak, in MiB.
-    initial_mib: u64,
-    peak_mib: u64,
 }
 
 /// Freezes the leader's disk under load, and reports the failover time, consistency violations and the old leader's
@@ -87,22 +79,21 @@ pub async fn run(target: &StressedServerSoftware) -> TestResult<StressReport> {
     let (hosts, stop) = (cluster.ensemble.connect_string(), Arc::new(AtomicBool::new(false)));
     let mut load_clients = JoinSet::new();
     for number in 0..LOAD_CLIENTS {
-        let client = Client::builder().hosts(&*hosts).session_timeout(crate::LONG_SESSION).connect().await?;
+        let client = cluster.ensemble.connect().await?;
         load_clients.spawn(generate_load(client, format!("/pump-{number}"), Arc::clone(&stop)));
     }
     let mut writers = BackgroundWriters::connect(&hosts, WRITERS).await?;
     writers.start_round().await?;
     tokio::time::sleep(WARM_UP).await;
-    let measured = tokio::task::block_in_place(|| cluster.freeze_leader())?;
+    let (failover_time, growth) = tokio::task::block_in_place(|| cluster.freeze_leader())?;
     stop.store(true, Ordering::Relaxed);
     let acknowledged = writers.stop().await?;
     load_clients.join_all().await;
     let violations = writers.check(&Client::connect(hosts).await?).await?;
     violations.iter().take(10).for_each(|violation| println!("{violation}"));
     let mut report = StressReport::new("the leader's disk hangs for 25 s");
-    report.check_duration("new leader elected after", measured.failover_time, MAX_FAILOVER_TIME);
+    report.check_duration("new leader elected after", failover_time, MAX_FAILOVER_TIME);
     report.check("consistency violations", violations.len(), 0, violations.is_empty());
-    let growth = measured.peak_mib - measured.initial_mib;
     let limit = format!("< {MAX_GROWTH_MIB}");
     report.check("memory growth of the old leader, MiB", growth, limit, growth < MAX_GROWTH_MIB);
     report.record("acknowledged writes", acknowledged);

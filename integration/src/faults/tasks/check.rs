@@ -114,7 +114,7 @@ pub(super) struct ChaosTaskHistory {
 }
 
 /// The state of a run according to its journal.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct TaskChaosJournalSummary {
     pub(super) tasks: Vec<ChaosTaskHistory>,
     pub(super) released: u32,
@@ -131,14 +131,7 @@ pub struct TaskChaosJournalSummary {
 impl TaskChaosJournalSummary {
     /// Creates the ledger for a run of `tasks` tasks.
     pub fn new(tasks: u32) -> Self {
-        TaskChaosJournalSummary {
-            tasks: vec![ChaosTaskHistory::default(); tasks as usize],
-            released: 0,
-            finished: 0,
-            collected: 0,
-            master: None,
-            interruptions: BTreeMap::new(),
-        }
+        Self { tasks: vec![ChaosTaskHistory::default(); tasks as usize], ..Self::default() }
     }
 
     /// Applies entries in the journal's order.

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
+use super::peer::TaskChaosProcessRole::{Client, Master, Worker};
 use super::peer::{SESSION_TIMEOUT, TaskChaosProcessRole};
 use crate::TestResult;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
@@ -65,11 +66,7 @@ impl TaskChaosCluster {
         arguments.extend(["--hosts".to_owned(), ensemble.connect_string()]);
         let (peers, folder) = (Vec::new(), folder.to_owned());
         let mut cluster = TaskChaosCluster { peers, ensemble, server_fault: None, folder, arguments, aborts: 0 };
-        for (role, count) in [
-            (TaskChaosProcessRole::Master, MASTERS),
-            (TaskChaosProcessRole::Worker, WORKERS),
-            (TaskChaosProcessRole::Client, 1),
-        ] {
+        for (role, count) in [(Master, MASTERS), (Worker, WORKERS), (Client, 1)] {
             for _ in 0..count {
                 let peer = cluster.spawn(role)?;
                 cluster.peers.push(peer);
@@ -89,11 +86,11 @@ impl TaskChaosCluster {
         for index in 0..self.peers.len() {
             let peer = &mut self.peers[index];
             if let Some(status) = peer.child.try_wait()? {
-                if peer.role != TaskChaosProcessRole::Worker || status.signal() != Some(Signal::ABORT.as_raw()) {
+                if peer.role != Worker || status.signal() != Some(Signal::ABORT.as_raw()) {
                     return Err(format!("{:?} {} exited with {status}", peer.role, peer.child.id()).into());
                 }
                 self.aborts += 1;
-                self.peers[index] = self.spawn(TaskChaosProcessRole::Worker)?;
+                self.peers[index] = self.spawn(Worker)?;
             } else if peer.paused_until.take_if(|until| *until <= now).is_some() {
                 signal(peer.child.id(), "CONT")?;
             }
@@ -120,7 +117,7 @@ impl TaskChaosCluster {
             return all_serve.then(|| self.ensemble.leader()).flatten().map(|id| id as usize);
         };
         let matches = |peer: &TaskChaosProcess| {
-            let is_standby = role == TaskChaosProcessRole::Master && master != Some(peer.child.id());
+            let is_standby = role == Master && master != Some(peer.child.id());
             peer.role == role && peer.paused_until.is_none() && !is_standby
         };
         rng.choice((0..self.peers.len()).filter(|index| matches(&self.peers[*index])).collect::<Vec<_>>())

@@ -9,9 +9,12 @@ use menagerie_core::client::{self, Client, Version};
 use tokio::runtime::Runtime;
 
 use super::check::TaskChaosJournalSummary;
-use super::cluster::{TaskChaosCluster, TaskChaosFaultKind, TaskChaosFaultTarget};
+use super::cluster::TaskChaosCluster;
+use super::cluster::TaskChaosFaultKind::{Kill, Pause};
+use super::cluster::TaskChaosFaultTarget::{LeadingServer, Peer};
 use super::journal::{ChaosTaskOutcome, TaskChaosJournal, TaskChaosJournalEntry};
 use super::peer::TaskChaosProcessRole;
+use super::peer::TaskChaosProcessRole::{Master, Worker};
 use crate::TestResult;
 use crate::faults::storm::leaks;
 use crate::harness::software::ServerSoftware;
@@ -91,11 +94,8 @@ impl TaskChaosRun {
     /// Injects the faults, and waits for all tasks to finish. Before each fault, it allows the client to submit another
     /// slice of the tasks, so that every fault hits a busy cluster on a machine of any speed.
     fn run_tasks(&mut self, options: &TaskChaosOptions, rng: &mut fastrand::Rng) -> TestResult {
-        let peers = [TaskChaosProcessRole::Worker, TaskChaosProcessRole::Master, TaskChaosProcessRole::Client]
-            .map(TaskChaosFaultTarget::Peer);
-        let targets = peers.into_iter().chain([TaskChaosFaultTarget::LeadingServer]);
-        let kinds: Vec<_> =
-            targets.flat_map(|it| [(it, TaskChaosFaultKind::Kill), (it, TaskChaosFaultKind::Pause)]).collect();
+        let targets = [Peer(Worker), Peer(Master), Peer(TaskChaosProcessRole::Client), LeadingServer];
+        let kinds: Vec<_> = targets.into_iter().flat_map(|it| [(it, Kill), (it, Pause)]).collect();
         let mut faults = kinds.repeat(options.rounds);
         faults.chunks_mut(kinds.len()).for_each(|round| rng.shuffle(round));
         let slice = options.tasks / faults.len().max(1) as u32;
@@ -114,8 +114,7 @@ impl TaskChaosRun {
                 (is_submitted && run.ledger.finished >= before + finished).then_some(())
             })?;
             let found = self.wait_for("a process", |run| run.cluster.find(target, run.ledger.master, rng))?;
-            let kills_client = (target, action)
-                == (TaskChaosFaultTarget::Peer(TaskChaosProcessRole::Client), TaskChaosFaultKind::Kill);
+            let kills_client = (target, action) == (Peer(TaskChaosProcessRole::Client), Kill);
             let kill_lock = kills_client.then(|| self.journal.lock_kills()).transpose()?;
             self.cluster.inject(target, found, action)?;
             drop(kill_lock);
@@ -138,11 +137,8 @@ impl TaskChaosRun {
         let mut left = runtime.block_on(remove_dead_letters(&client, &self.ledger))?;
         // Each step lists the znodes that may remain, and the processes to stop once all other znodes are gone. The
         // tasks must be deleted before the workers stop, and the workers' znodes before the masters stop.
-        let steps: [(&[&str], _); 3] = [
-            (&["/master", "/workers/*", "/assign/*"], Some(TaskChaosProcessRole::Worker)),
-            (&["/master"], Some(TaskChaosProcessRole::Master)),
-            (&[], None),
-        ];
+        let steps: [(&[&str], _); 3] =
+            [(&["/master", "/workers/*", "/assign/*"], Some(Worker)), (&["/master"], Some(Master)), (&[], None)];
         for (allowed, next_to_stop) in steps {
             let deadline = Instant::now() + if is_passing { STALL_TIMEOUT } else { Duration::ZERO };
             let mut znodes = runtime.block_on(unexpected_znodes(&client, allowed))?;

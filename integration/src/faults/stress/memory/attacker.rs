@@ -49,8 +49,7 @@ impl MemoryAttacker {
     /// Opens sessions until the attacker has `CONNECTIONS` connections.
     pub(super) fn open_all(&mut self) -> io::Result<()> {
         while self.connections.len() < CONNECTIONS {
-            let connection = self.open()?;
-            self.connections.push(connection);
+            self.connections.push(self.open()?);
         }
         Ok(())
     }
@@ -73,8 +72,7 @@ impl MemoryAttacker {
     /// Returns the first connection, opening a session if there is none yet.
     pub(super) fn first(&mut self) -> io::Result<&mut RawConnection> {
         if self.connections.is_empty() {
-            let first = self.open()?;
-            self.connections.push(first);
+            self.connections.push(self.open()?);
         }
         self.connections.first_mut().ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
@@ -85,15 +83,10 @@ impl MemoryAttacker {
         self.open_all()?;
         // If the connections took turns, the sessions of the last ones would expire before they sent anything.
         let sent = thread::scope(|scope| {
-            let senders: Vec<_> = self
-                .connections
-                .iter()
-                .map(|connection| scope.spawn(move || flood(connection, times, request)))
-                .collect();
-            senders
-                .into_iter()
-                .map(|sender| sender.join().map_err(|_| io::Error::other("a thread panicked"))?)
-                .sum::<io::Result<usize>>()
+            let spawn = |connection| scope.spawn(move || flood(connection, times, request));
+            let senders: Vec<_> = self.connections.iter().map(spawn).collect();
+            let joined = senders.into_iter().map(thread::ScopedJoinHandle::join);
+            joined.map(|sent| sent.map_err(|_| io::Error::other("a thread panicked"))?).sum::<io::Result<usize>>()
         })?;
         Ok(sent / 1_000_000)
     }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use menagerie_core::wire::proto::{
-    AddWatchRequest, AuthPacket, ConnectRequest, MultiOp, MultiRequest, PathVersionRequest, SetDataRequest,
-    SetWatches2, WatchableReadRequest,
+    AddWatchRequest, AuthPacket, ConnectRequest, CreateRequest, MultiOp, MultiRequest, PathVersionRequest,
+    SetDataRequest, SetWatches2, WatchableReadRequest,
 };
 use menagerie_core::wire::{Acl, AddWatchMode, Id, OpCode, Perms, frame};
 
@@ -15,28 +15,24 @@ use super::attacker::{CONNECTIONS, MemoryAttacker};
 use crate::TestResult;
 use crate::harness::raw::{create_request, request_frame, set_data_request};
 
-/// A named attack on a server's memory.
-pub(super) struct MemoryAttack {
-    pub(super) name: &'static str,
-    /// Runs the attack and returns a short summary for the report.
-    pub(super) run: fn(&mut MemoryAttacker) -> TestResult<String>,
-}
+/// An attack on a server's memory. It returns a short summary for the report.
+type MemoryAttack = fn(&mut MemoryAttacker) -> TestResult<String>;
 
-#[rustfmt::skip]
-pub(super) const ATTACKS: &[MemoryAttack] = &[
-    MemoryAttack { name: "watches", run: watches },
-    MemoryAttack { name: "watches-again", run: restored_watches },
-    MemoryAttack { name: "identities", run: identities },
-    MemoryAttack { name: "half-frames", run: partial_frames },
-    MemoryAttack { name: "requests", run: requests },
-    MemoryAttack { name: "multis", run: multis },
-    MemoryAttack { name: "replies", run: replies },
-    MemoryAttack { name: "events", run: events },
-    MemoryAttack { name: "access-lists", run: large_acls },
-    MemoryAttack { name: "connections", run: connections },
-    MemoryAttack { name: "words", run: four_letter_words },
+/// All attacks, with their names on the command line.
+pub(super) const ATTACKS: &[(&str, MemoryAttack)] = &[
+    ("watches", watches),
+    ("watches-again", restored_watches),
+    ("identities", identities),
+    ("half-frames", partial_frames),
+    ("requests", requests),
+    ("multis", multis),
+    ("replies", replies),
+    ("events", events),
+    ("access-lists", large_acls),
+    ("connections", connections),
+    ("words", four_letter_words),
     // Must be last: the server temporarily refuses new sessions from an address that has abandoned this many.
-    MemoryAttack { name: "sessions", run: sessions },
+    ("sessions", sessions),
 ];
 
 /// A payload length in bytes that is close to the maximum request size.
@@ -65,11 +61,9 @@ fn restored_watches(attacker: &mut MemoryAttacker) -> TestResult<String> {
         for batch in 0..30 {
             let path = |number| format!("/a/usual/path/{:0>10}", batch * WATCHES_PER_REQUEST + number);
             let persistent = (0..WATCHES_PER_REQUEST).map(path).collect();
+            let request = SetWatches2 { persistent, ..SetWatches2::default() };
             // The server may reject the request by closing the connection.
-            if connection
-                .request(batch as i32, OpCode::SetWatches2, &SetWatches2 { persistent, ..SetWatches2::default() })
-                .is_err()
-            {
+            if connection.request(batch as i32, OpCode::SetWatches2, &request).is_err() {
                 continue 'connections;
             }
             set += WATCHES_PER_REQUEST;
@@ -145,10 +139,7 @@ fn large_acls(attacker: &mut MemoryAttacker) -> TestResult<String> {
     let first = attacker.first()?;
     for number in 0..100 {
         let entry = |user| Acl { perms: Perms::ALL, id: Id::new("digest", format!("{number}-{user}:x")) };
-        let request = menagerie_core::wire::proto::CreateRequest {
-            acl: (0..25_000).map(entry).collect(),
-            ..create_request("/listed", "")
-        };
+        let request = CreateRequest { acl: (0..25_000).map(entry).collect(), ..create_request("/listed", "") };
         first.request(number, OpCode::Create, &request)?;
         first.request(number, OpCode::Delete, &PathVersionRequest { path: "/listed".into(), version: -1 })?;
     }

@@ -32,7 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Clone, Debug, clap::Args)]
 pub struct MemoryStressOptions {
     /// The attacks to run; all by default
-    #[arg(value_name = "ATTACK", value_parser = PossibleValuesParser::new(ATTACKS.iter().map(|attack| attack.name)))]
+    #[arg(value_name = "ATTACK", value_parser = PossibleValuesParser::new(ATTACKS.iter().map(|(name, _)| *name)))]
     only: Vec<String>,
 }
 
@@ -52,24 +52,18 @@ pub fn run(target: &StressedServerSoftware, options: &MemoryStressOptions) -> Te
     let start = for_each_member(&ensemble, process::rss_kib)?;
     let mut report = StressReport::new("memory attacks by one client; resident MiB of the three members");
     report.record("at the start", mib(&start));
-    for attack in
-        ATTACKS.iter().filter(|attack| options.only.is_empty() || options.only.iter().any(|name| name == attack.name))
-    {
+    let is_selected = |name| options.only.is_empty() || options.only.iter().any(|selected| selected == name);
+    for (name, attack) in ATTACKS.iter().filter(|(name, _)| is_selected(name)) {
         for_each_member(&ensemble, process::reset_peak)?;
         let mut attacker = MemoryAttacker::new(port);
-        let summary = (attack.run)(&mut attacker)?;
+        let summary = attack(&mut attacker)?;
         thread::sleep(HOLD_TIME);
         drop(attacker);
         let peak = for_each_member(&ensemble, process::peak_kib)?;
         let (after, released) = wait_until_released(&ensemble, &start)?;
-        let name = attack.name;
         let is_bounded = peak.iter().all(|kib| *kib < MAX_RSS_KIB);
-        report.check(
-            format!("{name}: {summary}"),
-            mib(&peak),
-            format_args!("< {} each", MAX_RSS_KIB >> 10),
-            is_bounded,
-        );
+        let limit = format!("< {} each", MAX_RSS_KIB >> 10);
+        report.check(format!("{name}: {summary}"), mib(&peak), limit, is_bounded);
         report.check(format!("{name}: afterwards"), mib(&after), "within 20 % of the start", released);
     }
     Ok(report)
