@@ -44,3 +44,10 @@ pub(crate) fn escape(text: &str) -> String {
     }
     escaped
 }
+
+/// Parses the arguments of one subcommand, for a test.
+#[cfg(test)]
+pub(crate) fn parse_args<T: clap::Args>(args: &[&str]) -> T {
+    let matches = T::augment_args(clap::Command::new("test").no_binary_name(true)).try_get_matches_from(args);
+    matches.and_then(|matches| T::from_arg_matches(&matches)).unwrap_or_else(|error| panic!("{error}"))
+}

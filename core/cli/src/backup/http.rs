@@ -51,7 +51,38 @@ impl AdminHttpClientOptions {
         command: &str,
         body: Option<Bytes>,
     ) -> Result<(Response<Incoming>, HttpKeepAliveHandle), BackupCommandError> {
-        request(url, command, body, self.authorization()?, self).await
+        const INVALID_URL: BackupCommandError =
+            BackupCommandError::Usage("--server takes a URL such as http://zk1:8080, without a user or a password");
+        let authorization = self.authorization()?;
+        let authority = url.authority().filter(|authority| !authority.as_str().contains('@')).ok_or(INVALID_URL)?;
+        if authority.port_u16().is_none() && authority.as_str() != authority.host() {
+            return Err(BackupCommandError::Usage("the port in --server must be a number up to 65535"));
+        }
+        let commands = Some(url.path().trim_end_matches('/')).filter(|path| !path.is_empty()).unwrap_or("/commands");
+        let method = if body.is_some() { Method::POST } else { Method::GET };
+        let request =
+            Request::builder().method(method).uri(format!("{commands}/{command}")).header(HOST, authority.as_str());
+        let mut request = request.body(Full::new(body.unwrap_or_default())).map_err(|_| INVALID_URL)?;
+        request.headers_mut().extend(authorization.map(|value| (AUTHORIZATION, value)));
+        let host = authority.host().trim_matches(['[', ']']);
+        let connect = |default_port| {
+            let address = HostPort { host: host.to_owned(), port: authority.port_u16().unwrap_or(default_port) };
+            async move { FourLetterClient::connect_tcp(&address).await }
+        };
+        let response = match (url.scheme_str(), self.client_configuration.as_deref()) {
+            (None | Some("http"), None) => async { send(connect(80).await?, request).await }.await,
+            (None | Some("https"), Some(file)) => {
+                let connector = self.tls_connector(file)?;
+                Box::pin(async { send(connector.connect(connect(443).await?, host).await?, request).await }).await
+            }
+            (Some("http" | "https"), _) => {
+                return Err(BackupCommandError::Usage(
+                    "https:// and --client-configuration (which names the trust store) must be used together",
+                ));
+            }
+            _ => return Err(INVALID_URL),
+        };
+        response.map_err(|source| BackupCommandError::Unreachable { url: url.to_string(), source })
     }
 
     fn tls_connector(&self, file: &Path) -> Result<&ReloadingTlsConnector, BackupCommandError> {
@@ -93,46 +124,6 @@ pub(super) async fn json(response: Response<Incoming>) -> Value {
     body.ok().and_then(|body| serde_json::from_slice(&body.to_bytes()).ok()).unwrap_or_default()
 }
 
-async fn request(
-    url: &Uri,
-    command: &str,
-    body: Option<Bytes>,
-    authorization: Option<HeaderValue>,
-    options: &AdminHttpClientOptions,
-) -> Result<(Response<Incoming>, HttpKeepAliveHandle), BackupCommandError> {
-    const INVALID_URL: BackupCommandError =
-        BackupCommandError::Usage("--server takes a URL such as http://zk1:8080, without a user or a password");
-    let authority = url.authority().filter(|authority| !authority.as_str().contains('@')).ok_or(INVALID_URL)?;
-    if authority.port_u16().is_none() && authority.as_str() != authority.host() {
-        return Err(BackupCommandError::Usage("the port in --server must be a number up to 65535"));
-    }
-    let commands = Some(url.path().trim_end_matches('/')).filter(|path| !path.is_empty()).unwrap_or("/commands");
-    let method = if body.is_some() { Method::POST } else { Method::GET };
-    let request =
-        Request::builder().method(method).uri(format!("{commands}/{command}")).header(HOST, authority.as_str());
-    let mut request = request.body(Full::new(body.unwrap_or_default())).map_err(|_| INVALID_URL)?;
-    request.headers_mut().extend(authorization.map(|value| (AUTHORIZATION, value)));
-    let host = authority.host().trim_matches(['[', ']']);
-    let connect = |default_port| {
-        let address = HostPort { host: host.to_owned(), port: authority.port_u16().unwrap_or(default_port) };
-        async move { FourLetterClient::connect_tcp(&address).await }
-    };
-    let response = match (url.scheme_str(), options.client_configuration.as_deref()) {
-        (None | Some("http"), None) => async { send(connect(80).await?, request).await }.await,
-        (None | Some("https"), Some(file)) => {
-            let connector = options.tls_connector(file)?;
-            Box::pin(async { send(connector.connect(connect(443).await?, host).await?, request).await }).await
-        }
-        (Some("http" | "https"), _) => {
-            return Err(BackupCommandError::Usage(
-                "https:// and --client-configuration (which names the trust store) must be used together",
-            ));
-        }
-        _ => return Err(INVALID_URL),
-    };
-    response.map_err(|source| BackupCommandError::Unreachable { url: url.to_string(), source })
-}
-
 async fn send<S>(stream: S, request: Request<Full<Bytes>>) -> io::Result<(Response<Incoming>, HttpKeepAliveHandle)>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -148,18 +139,16 @@ where
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
-    use clap::{Args, FromArgMatches};
 
     use super::*;
+    use crate::text::parse_args;
 
     /// Regression test: `--auth-file` was read for each request. If it was a pipe, such as `/dev/stdin`, the second
     /// request of `restore --server` found it empty and failed.
     #[test]
     fn auth_file_is_read_once() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let command = AdminHttpClientOptions::augment_args(clap::Command::new("restore"));
-        let matches = command.try_get_matches_from(["restore", "--auth-file", file.path().to_str().unwrap()]).unwrap();
-        let options = AdminHttpClientOptions::from_arg_matches(&matches).unwrap();
+        let options: AdminHttpClientOptions = parse_args(&["--auth-file", file.path().to_str().unwrap()]);
         for contents in ["super:secret\n", ""] {
             fs::write(file.path(), contents).unwrap();
             assert_eq!(options.authorization().unwrap().unwrap(), "digest super:secret");
@@ -174,9 +163,7 @@ mod tests {
         let key = rcgen::KeyPair::generate().unwrap();
         let certificate = rcgen::CertificateParams::new(["zk1".to_owned()]).unwrap().self_signed(&key).unwrap();
         fs::write(&store, certificate.pem()).unwrap();
-        let command = AdminHttpClientOptions::augment_args(clap::Command::new("restore"));
-        let matches = command.get_matches_from(["restore", "--client-configuration", file.to_str().unwrap()]);
-        let options = AdminHttpClientOptions::from_arg_matches(&matches).unwrap();
+        let options: AdminHttpClientOptions = parse_args(&["--client-configuration", file.to_str().unwrap()]);
         let settings = format!("zookeeper.client.secure=true\nzookeeper.ssl.trustStore.location={}", store.display());
         for contents in [settings.as_str(), ""] {
             fs::write(&file, contents).unwrap();

@@ -304,27 +304,30 @@ fn check_hosts(statuses: &[RestoreStatusResponse], configs: &[EnsembleConfig]) -
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
-    use clap::{Args, FromArgMatches};
     use serde_json::json;
 
     use super::*;
+    use crate::text::parse_args;
+
+    /// Returns the status of member `id`, which lists the three `hosts`, and has a leader with this id and epoch.
+    fn status(id: i64, [a, b, c]: [&str; 3], leader: Option<(i64, u32)>) -> RestoreStatusResponse {
+        let fields = json!({
+            "server_id": id,
+            "members": format!("server.1={a}:1:2\nserver.2={b}:1:2\nserver.3={c}:1:2\nversion=0"),
+            "epoch": 9,
+            "zxid": 0,
+            "serving": leader.is_some(),
+            "leader_id": leader.map(|(id, _)| id),
+            "leader_epoch": leader.map(|(_, epoch)| epoch),
+        });
+        serde_json::from_value(fields).unwrap()
+    }
 
     /// Regression test: a mistyped URL that led to a member of another ensemble with the same ids and ports passed the
     /// checks, so that member's data was replaced.
     #[test]
     fn members_with_different_leaders_are_refused() {
-        let status = |id: i64, leader: Option<(i64, u32)>| -> RestoreStatusResponse {
-            let fields = json!({
-                "server_id": id,
-                "members": "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion=0",
-                "epoch": 9,
-                "zxid": 0,
-                "serving": leader.is_some(),
-                "leader_id": leader.map(|(id, _)| id),
-                "leader_epoch": leader.map(|(_, epoch)| epoch),
-            });
-            serde_json::from_value(fields).unwrap()
-        };
+        let status = |id, leader| status(id, ["a", "b", "c"], leader);
         for (third, is_accepted) in [(Some((2, 5)), true), (None, true), (Some((2, 6)), false), (Some((1, 5)), false)] {
             let statuses = [status(1, Some((2, 5))), status(2, Some((2, 5))), status(3, third)];
             assert_eq!(check_members(&statuses, false, false).is_ok(), is_accepted, "{third:?}");
@@ -334,28 +337,16 @@ mod tests {
     /// Regression test: a member of another ensemble with the same ids and ports was accepted if it had no leader.
     #[test]
     fn member_without_a_leader_must_list_the_same_hosts() {
-        let status = |id: i64, [a, b, c]: [&str; 3], leader: Option<i64>| -> RestoreStatusResponse {
-            let fields = json!({
-                "server_id": id,
-                "members": format!("server.1={a}:1:2\nserver.2={b}:1:2\nserver.3={c}:1:2\nversion=0"),
-                "epoch": 9,
-                "zxid": 0,
-                "serving": leader.is_some(),
-                "leader_id": leader,
-                "leader_epoch": leader.map(|_| 5),
-            });
-            serde_json::from_value(fields).unwrap()
-        };
         for (hosts, leader, is_accepted) in [
             (["x", "y", "z"], None, false),
-            (["x", "y", "z"], Some(2), true),
+            (["x", "y", "z"], Some((2, 5)), true),
             (["A", "b", "0.0.0.0"], None, true),
             // Regression test: another spelling of an IPv6 address counted as another host.
             (["a", "b", "[fd00:0:0:0:0:0:0:3]"], None, true),
         ] {
             let statuses = [
-                status(1, ["0.0.0.0", "b", "[fd00::3]"], Some(2)),
-                status(2, ["a", "b", "[fd00::3]"], Some(2)),
+                status(1, ["0.0.0.0", "b", "[fd00::3]"], Some((2, 5))),
+                status(2, ["a", "b", "[fd00::3]"], Some((2, 5))),
                 status(3, hosts, leader),
             ];
             assert_eq!(check_members(&statuses, false, false).is_ok(), is_accepted, "{hosts:?} {leader:?}");
@@ -367,9 +358,7 @@ mod tests {
     #[tokio::test]
     async fn incomplete_restore_names_every_failed_member() {
         let urls = "http://127.0.0.1:1,http://127.0.0.1:2";
-        let command = RestoreToServersArgs::augment_args(clap::Command::new("restore"));
-        let matches = command.get_matches_from(["restore", "--server", urls]);
-        let options = RestoreToServersArgs::from_arg_matches(&matches).unwrap();
+        let options: RestoreToServersArgs = parse_args(&["--server", urls]);
         let error = options.commit(Zxid::ZERO).await.unwrap_err().to_string();
         assert!(urls.split(',').all(|url| error.contains(url)), "{error}");
     }
@@ -378,9 +367,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn restore_names_every_member_that_is_not_serving() {
         let urls = "http://127.0.0.1:1,http://127.0.0.1:2";
-        let command = RestoreToServersArgs::augment_args(clap::Command::new("restore"));
-        let matches = command.get_matches_from(["restore", "--server", urls, "--timeout", "1"]);
-        let options = RestoreToServersArgs::from_arg_matches(&matches).unwrap();
+        let options: RestoreToServersArgs = parse_args(&["--server", urls, "--timeout", "1"]);
         let mut signals = SignalReceiver::default();
         let error = options.wait_until_all_serve(Zxid::ZERO, &mut signals).await.unwrap_err().to_string();
         assert!(urls.split(',').all(|url| error.contains(url)), "{error}");

@@ -14,6 +14,7 @@ use menagerie_core::wire::CreateMode;
 const PIPELINE_DEPTH: usize = 512;
 
 /// The root znode of one benchmark run, with a record of the znodes created under it.
+#[derive(Default)]
 pub(super) struct BenchRootZnode {
     root: String,
     keys: AtomicU64,
@@ -27,14 +28,7 @@ pub(super) struct BenchRootZnode {
 impl BenchRootZnode {
     /// Chooses a root path without creating it. The path contains the session id, so it is unique within the ensemble.
     pub(super) fn new(client: &Client) -> Self {
-        let root = format!("/menagerie-bench-{:016x}", client.session_id());
-        Self {
-            root,
-            keys: AtomicU64::new(0),
-            directories: Mutex::default(),
-            removed: AtomicU64::new(0),
-            is_rejected: AtomicBool::new(false),
-        }
+        Self { root: format!("/menagerie-bench-{:016x}", client.session_id()), ..Self::default() }
     }
 
     /// Creates the root znode.
@@ -141,24 +135,21 @@ impl<T> BenchCallPipeline<T> {
 
     pub(super) async fn push(&mut self, call: Call<T>) -> Result<(), Error> {
         self.calls.push_back(call);
-        while self.calls.len() > self.depth {
-            self.finish_one().await?;
-        }
-        Ok(())
+        self.wait_until_at_most(self.depth).await
     }
 
     pub(super) async fn finish(mut self) -> Result<(), Error> {
-        while !self.calls.is_empty() {
-            self.finish_one().await?;
-        }
-        Ok(())
+        self.wait_until_at_most(0).await
     }
 
-    async fn finish_one(&mut self) -> Result<(), Error> {
-        match self.calls.pop_front() {
-            Some(call) => call.await.map(drop),
-            None => Ok(()),
+    /// Awaits the oldest calls until at most `remaining` are in flight.
+    async fn wait_until_at_most(&mut self, remaining: usize) -> Result<(), Error> {
+        while self.calls.len() > remaining
+            && let Some(call) = self.calls.pop_front()
+        {
+            call.await?;
         }
+        Ok(())
     }
 }
 

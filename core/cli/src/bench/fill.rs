@@ -12,8 +12,8 @@ use super::bench_root::{BenchCallPipeline, BenchRootZnode};
 use super::interrupt::ShutdownSignalCounter;
 use super::load::histogram;
 use super::options::BenchOptions;
-use super::process::MonitoredProcesses;
-use super::report::{BenchMemoryBaseline, BenchReport, ServerResourceUsage};
+use super::process::{MonitoredProcesses, ResourceUsage};
+use super::report::{BenchMemoryBaseline, BenchReport};
 use super::{BenchError, MEMORY_SETTLE_TIME, connect, server_error, sessions};
 
 /// Number of znodes created under each parent.
@@ -34,7 +34,7 @@ pub(super) async fn run(
     for _ in 0..options.connections {
         clients.push(interrupt.run_until_interrupted(connect(options)).await?);
     }
-    let before = server.and_then(|server| server.usage().ok());
+    let before = ResourceUsage::sample(server);
     let rss_before_kib = before.as_ref().map(|usage| usage.rss_kib);
     let began = Instant::now();
     let result = create_znodes(options, bench_root, znodes, &clients, interrupt).await;
@@ -42,8 +42,7 @@ pub(super) async fn run(
     sessions::close_unless_interrupted(clients, interrupt).await;
     result?;
     tokio::time::sleep(MEMORY_SETTLE_TIME).await;
-    let after = server.and_then(|server| server.usage().ok());
-    let cost = before.zip(after).map(|(before, after)| ServerResourceUsage::between(&before, after));
+    let cost = before.and_then(|before| before.until_now(server));
     let mut report = BenchReport::new(options, "fill", histogram()?, elapsed, cost);
     report.operations = znodes;
     report.memory_baseline = Some(BenchMemoryBaseline::Znodes { rss_before_kib });
@@ -62,14 +61,7 @@ async fn create_znodes(
     interrupt: &mut ShutdownSignalCounter,
 ) -> Result<(), BenchError> {
     let data = Bytes::from(vec![b'x'; options.size]);
-    let work = Arc::new(BenchZnodeCreationState {
-        bench_root: Arc::clone(bench_root),
-        data,
-        depth: options.depth() as usize,
-        znodes,
-        claimed: AtomicU64::new(0),
-        is_stopped: AtomicBool::new(false),
-    });
+    let work = BenchZnodeCreationState::new(bench_root, data, options.depth() as usize, znodes);
     let mut workers = JoinSet::new();
     for client in clients {
         workers.spawn(Arc::clone(&work).run_worker(client.clone()));
@@ -111,6 +103,11 @@ struct BenchZnodeCreationState {
 }
 
 impl BenchZnodeCreationState {
+    fn new(bench_root: &Arc<BenchRootZnode>, data: Bytes, depth: usize, znodes: u64) -> Arc<Self> {
+        let (claimed, is_stopped) = (AtomicU64::new(0), AtomicBool::new(false));
+        Arc::new(Self { bench_root: Arc::clone(bench_root), data, depth, znodes, claimed, is_stopped })
+    }
+
     /// Prevents the tasks from creating more znodes.
     fn stop(&self) {
         self.is_stopped.store(true, Ordering::Relaxed);
@@ -153,14 +150,7 @@ mod tests {
         let client = Client::builder().hosts(server.connect_string()).dedicated_thread(false).connect().await.unwrap();
         let root = Arc::new(BenchRootZnode::new(&client));
         root.create(&client).await.unwrap();
-        let work = Arc::new(BenchZnodeCreationState {
-            bench_root: Arc::clone(&root),
-            data: Bytes::new(),
-            depth: 3,
-            znodes: 5_000,
-            claimed: AtomicU64::new(0),
-            is_stopped: AtomicBool::new(false),
-        });
+        let work = BenchZnodeCreationState::new(&root, Bytes::new(), 3, 5_000);
         // The worker fills its pipeline before the client, which runs on this thread, can send anything.
         let (result, ()) = tokio::join!(biased; Arc::clone(&work).run_worker(client.clone()), async { work.stop() });
         result.unwrap();

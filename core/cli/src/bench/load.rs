@@ -294,13 +294,7 @@ async fn run_raw(
 
 impl BenchConnectionStats {
     fn new() -> Result<Self, CreationError> {
-        Ok(BenchConnectionStats {
-            latencies: histogram()?,
-            errors: BTreeMap::new(),
-            directory: String::new(),
-            created: 0,
-            late: 0,
-        })
+        Ok(Self { latencies: histogram()?, errors: BTreeMap::new(), directory: String::new(), created: 0, late: 0 })
     }
 
     /// Records `count` requests that failed with `code`.
@@ -336,17 +330,21 @@ pub(super) fn count_error(errors: &mut BTreeMap<String, u64>, error: &Error) {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
-    use clap::{Args, FromArgMatches};
     use tokio::io::AsyncWriteExt;
 
     use super::*;
+    use crate::text::parse_args;
+
+    /// Returns the options of `workload`, and its request generator for the znodes under `directory`.
+    fn generator(workload: BenchWorkload, directory: &str) -> (BenchOptions, BenchRequestGenerator) {
+        let (options, keys) = (parse_args(&[workload.name()]), Vec::new().into());
+        let requests = BenchRequestGenerator::new(&options, workload, keys, &Bytes::new(), directory.to_owned(), 0);
+        (options, requests)
+    }
 
     /// Runs a connection whose measurement is already over. Every request fails at once, because its path is invalid.
     async fn run_failing_requests(depth: usize) -> BenchConnectionStats {
-        let matches = BenchOptions::augment_args(clap::Command::new("bench")).get_matches_from(["bench", "create"]);
-        let options = BenchOptions::from_arg_matches(&matches).unwrap();
-        let (workload, directory) = (BenchWorkload::Create, "relative".to_owned());
-        let requests = BenchRequestGenerator::new(&options, workload, Vec::new().into(), &Bytes::new(), directory, 0);
+        let (options, requests) = generator(BenchWorkload::Create, "relative");
         let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
         let (window, controller) = MeasurementWindow::new(&options, None);
         drop(controller);
@@ -374,16 +372,7 @@ mod tests {
     /// Regression test: if the server hung near the end of a run, the benchmark reported no errors and exited with 0.
     #[tokio::test(start_paused = true)]
     async fn unanswered_request_counts_as_an_error() {
-        let matches = BenchOptions::augment_args(clap::Command::new("bench")).get_matches_from(["bench", "lock"]);
-        let options = BenchOptions::from_arg_matches(&matches).unwrap();
-        let requests = BenchRequestGenerator::new(
-            &options,
-            BenchWorkload::Lock,
-            Vec::new().into(),
-            &Bytes::new(),
-            String::new(),
-            0,
-        );
+        let (options, requests) = generator(BenchWorkload::Lock, "");
         let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
         let (mut window, _controller) = MeasurementWindow::new(&options, None);
         let stuck = [(Instant::now(), PendingBenchRequest::Lock(Box::pin(std::future::pending())))];
@@ -396,10 +385,7 @@ mod tests {
     /// Regression test: after the measurement, `--raw` counted neither error replies nor a lost connection.
     #[tokio::test]
     async fn raw_session_counts_failures_of_its_last_requests() {
-        let matches = BenchOptions::augment_args(clap::Command::new("bench")).get_matches_from(["bench", "create"]);
-        let options = BenchOptions::from_arg_matches(&matches).unwrap();
-        let (workload, keys) = (BenchWorkload::Create, Vec::new().into());
-        let mut requests = BenchRequestGenerator::new(&options, workload, keys, &Bytes::new(), String::new(), 0);
+        let (options, mut requests) = generator(BenchWorkload::Create, "");
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let host = listener.local_addr().unwrap().to_string();
         let serve = async {

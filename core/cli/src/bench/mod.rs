@@ -160,12 +160,8 @@ async fn run_benchmark(
     if let Some(sessions) = options.sessions {
         return interrupt.run_until_interrupted(sessions::run(options, sessions, server)).await;
     }
-    let created = async {
-        bench_root
-            .create(client)
-            .await
-            .map_err(|error| server_error(options, "create the benchmark's root znode", error))
-    };
+    let failed = |error| server_error(options, "create the benchmark's root znode", error);
+    let created = async { bench_root.create(client).await.map_err(failed) };
     interrupt.run_until_interrupted(created).await?;
     match (options.znodes, options.workload) {
         (Some(znodes), _) => fill::run(options, bench_root, znodes, server, interrupt).await,

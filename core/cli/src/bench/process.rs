@@ -26,7 +26,7 @@ pub(super) struct ResourceUsage {
 }
 
 /// CPU time by thread name. Linux truncates thread names to 15 bytes.
-pub(super) type ThreadCpuTimes = BTreeMap<String, Duration>;
+type ThreadCpuTimes = BTreeMap<String, Duration>;
 
 /// The unit of CPU time in `/proc/<pid>/stat` (`USER_HZ`), which is 1/100 s.
 const TICK: Duration = Duration::from_millis(10);
@@ -56,18 +56,33 @@ impl MonitoredProcesses {
     }
 }
 
+impl ResourceUsage {
+    /// Samples the server's resource use. Returns `None` without `--server-pid`, or if a server process has exited.
+    pub(super) fn sample(server: Option<&MonitoredProcesses>) -> Option<Self> {
+        server?.usage().ok()
+    }
+
+    /// Takes another sample. Returns the CPU time used since this one, with the current memory use.
+    pub(super) fn until_now(self, server: Option<&MonitoredProcesses>) -> Option<Self> {
+        let mut now = Self::sample(server)?;
+        now.cpu = now.cpu.saturating_sub(self.cpu);
+        for (name, cpu) in &mut now.threads {
+            *cpu = cpu.saturating_sub(self.threads.get(name).copied().unwrap_or_default());
+        }
+        Some(now)
+    }
+}
+
 impl Sum for ResourceUsage {
     fn sum<I: Iterator<Item = Self>>(usages: I) -> Self {
         usages.fold(Self::default(), |mut sum, usage| {
             for (name, cpu) in usage.threads {
                 *sum.threads.entry(name).or_default() += cpu;
             }
-            Self {
-                cpu: sum.cpu + usage.cpu,
-                threads: sum.threads,
-                rss_kib: sum.rss_kib + usage.rss_kib,
-                peak_rss_kib: sum.peak_rss_kib + usage.peak_rss_kib,
-            }
+            sum.cpu += usage.cpu;
+            sum.rss_kib += usage.rss_kib;
+            sum.peak_rss_kib += usage.peak_rss_kib;
+            sum
         })
     }
 }

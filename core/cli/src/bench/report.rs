@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use super::options::{BenchOptions, BenchWorkload};
-use super::process::{ResourceUsage, ThreadCpuTimes};
+use super::process::ResourceUsage;
 use crate::text::count;
 
 /// The results of one benchmark run.
@@ -26,7 +26,8 @@ pub struct BenchReport {
     latencies: Histogram<u64>,
     /// Number of failed requests by error name, including failures during the warm-up and after the measurement.
     pub errors: BTreeMap<String, u64>,
-    server: Option<ServerResourceUsage>,
+    /// The server's CPU time during the measurement, and its memory use at the end.
+    server: Option<ResourceUsage>,
     /// The target rate and backlog. Set only for an open loop.
     pub(super) open_loop: Option<OpenLoopStats>,
     /// The server's memory use before the run. Set only for `--znodes` and `--sessions`, which measure memory instead
@@ -42,15 +43,6 @@ pub(super) struct OpenLoopStats {
     pub(super) rate: NonZeroU32,
     /// Number of requests that were due, but still unanswered, when the measurement ended.
     pub(super) late: u64,
-}
-
-/// The server's CPU time during a measurement, and its memory use at the end.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ServerResourceUsage {
-    cpu: Duration,
-    threads: ThreadCpuTimes,
-    rss_kib: u64,
-    peak_rss_kib: u64,
 }
 
 /// The kind of object whose memory cost is measured, with the server's RSS before any were created, in KiB.
@@ -74,18 +66,6 @@ impl BenchMemoryBaseline {
     }
 }
 
-impl ServerResourceUsage {
-    /// Returns the CPU time used between two samples, with the memory use of the later one.
-    pub(super) fn between(before: &ResourceUsage, after: ResourceUsage) -> Self {
-        let cpu = after.cpu.saturating_sub(before.cpu);
-        let mut threads = after.threads;
-        for (name, cpu) in &mut threads {
-            *cpu = cpu.saturating_sub(before.threads.get(name).copied().unwrap_or_default());
-        }
-        Self { cpu, threads, rss_kib: after.rss_kib, peak_rss_kib: after.peak_rss_kib }
-    }
-}
-
 impl BenchReport {
     /// Creates a report with no operations or errors.
     pub(super) fn new(
@@ -93,7 +73,7 @@ impl BenchReport {
         workload: &'static str,
         latencies: Histogram<u64>,
         elapsed: Duration,
-        server: Option<ServerResourceUsage>,
+        server: Option<ResourceUsage>,
     ) -> Self {
         Self {
             workload,
@@ -279,15 +259,14 @@ fn in_ms(time: Duration) -> f64 {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
-    use clap::{Args, FromArgMatches};
 
     use super::*;
+    use crate::text::parse_args;
 
     /// Regression test: `bench lock` printed the headline of `bench watch`.
     #[test]
     fn lock_has_its_own_headline() {
-        let matches = BenchOptions::augment_args(clap::Command::new("bench")).get_matches_from(["bench", "lock"]);
-        let options = BenchOptions::from_arg_matches(&matches).unwrap();
+        let options: BenchOptions = parse_args(&["lock"]);
         let report = BenchReport::new(&options, "lock", Histogram::new(3).unwrap(), Duration::ZERO, None);
         assert_eq!(report.headline(), "lock: 32 connections contending for one lock");
     }

@@ -162,11 +162,11 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use std::time::Duration;
 
-    use clap::{Args, FromArgMatches};
     use menagerie_core::embedded::Server;
     use menagerie_core::wire::{Acl, Perms};
 
     use super::*;
+    use crate::text::parse_args;
 
     /// Regression test: a failed request, as during a failover, left the connection's znode in the lock's queue. All
     /// connections then waited for that znode until the end of the run, which was reported as a pause of the server.
@@ -174,8 +174,7 @@ mod tests {
     async fn lock_workload_continues_after_a_failed_release() {
         let server = Server::start().await.unwrap();
         let client = Client::connect(server.connect_string()).await.unwrap();
-        let matches = BenchOptions::augment_args(clap::Command::new("bench")).get_matches_from(["bench", "lock"]);
-        let options = BenchOptions::from_arg_matches(&matches).unwrap();
+        let options: BenchOptions = parse_args(&["lock"]);
         let (workload, lock) = (BenchWorkload::Lock, "/lock".to_owned());
         let mut requests = BenchRequestGenerator::new(&options, workload, Vec::new().into(), &Bytes::new(), lock, 0);
         client.create("/lock", "", CreateMode::Persistent).await.unwrap();

@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 use super::interrupt::ShutdownSignalCounter;
 use super::load::histogram;
 use super::options::BenchOptions;
-use super::process::MonitoredProcesses;
-use super::report::{BenchMemoryBaseline, BenchReport, ServerResourceUsage};
+use super::process::{MonitoredProcesses, ResourceUsage};
+use super::report::{BenchMemoryBaseline, BenchReport};
 use super::{BenchError, CLEANUP_STALL_TIMEOUT, MEMORY_SETTLE_TIME, connect};
 
 /// Maximum number of sessions being opened or closed concurrently.
@@ -23,16 +23,15 @@ pub(super) async fn run(
     sessions: u32,
     server: Option<&MonitoredProcesses>,
 ) -> Result<BenchReport, BenchError> {
-    let before = server.and_then(|server| server.usage().ok());
+    let before = ResourceUsage::sample(server);
     let rss_before_kib = before.as_ref().map(|usage| usage.rss_kib);
     let began = Instant::now();
     let mut latencies = histogram()?;
     let clients = open(options, sessions as usize, &mut latencies).await?;
     let elapsed = began.elapsed();
     tokio::time::sleep(MEMORY_SETTLE_TIME).await;
-    let after = server.and_then(|server| server.usage().ok());
+    let cost = before.and_then(|before| before.until_now(server));
     close(clients).await;
-    let cost = before.zip(after).map(|(before, after)| ServerResourceUsage::between(&before, after));
     let mut report = BenchReport::new(options, "sessions", latencies, elapsed, cost);
     report.operations = sessions.into();
     report.connections = sessions;

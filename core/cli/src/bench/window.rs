@@ -9,7 +9,6 @@ use tokio::sync::watch;
 use super::interrupt::ShutdownSignalCounter;
 use super::options::BenchOptions;
 use super::process::{MonitoredProcesses, ResourceUsage};
-use super::report::ServerResourceUsage;
 
 /// Interval between progress updates.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,7 +29,7 @@ pub(super) struct BenchWindowStats {
     pub(super) elapsed: Duration,
     /// Longest interval in which no operation succeeded, accurate to a few milliseconds.
     pub(super) longest_pause: Duration,
-    pub(super) cost: Option<ServerResourceUsage>,
+    pub(super) cost: Option<ResourceUsage>,
 }
 
 /// Opens and closes the measurement window. Dropping it makes the connections stop waiting for their outstanding
@@ -75,7 +74,7 @@ impl MeasurementWindow {
     }
 
     fn open(&self, options: &BenchOptions, server: Option<&MonitoredProcesses>) -> MeasurementStart {
-        let start = MeasurementStart { began: Instant::now(), before: usage(server) };
+        let start = MeasurementStart { began: Instant::now(), before: ResourceUsage::sample(server) };
         self.is_open.store(true, Ordering::Relaxed);
         options.measurement_started.notify_one();
         start
@@ -117,9 +116,8 @@ impl BenchWindowController {
             () = interrupt.wait_for_count(1) => {}
         }
         window.is_open.store(false, Ordering::Relaxed);
-        let (elapsed, after) = (began.elapsed(), usage(server));
+        let (elapsed, cost) = (began.elapsed(), before.and_then(|before| before.until_now(server)));
         self.is_over.send_replace(true);
-        let cost = before.zip(after).map(|(before, after)| ServerResourceUsage::between(&before, after));
         Some(BenchWindowStats { elapsed, longest_pause, cost })
     }
 }
@@ -148,9 +146,4 @@ async fn report_progress(until: Instant, ops: &AtomicU64) {
         progress.set_message(format!("{rate:>10.0} ops/s, {left:.0} s left"));
         last = now;
     }
-}
-
-/// Samples the server's resource use. Returns `None` without `--server-pid`, or if a server process has exited.
-fn usage(server: Option<&MonitoredProcesses>) -> Option<ResourceUsage> {
-    server.and_then(|server| server.usage().ok())
 }

@@ -22,6 +22,21 @@ fn fresh(variables: &str) -> ServerConfig {
     config
 }
 
+/// Asserts that the configuration is rejected with a message that contains `expected`.
+#[track_caller]
+fn assert_rejected(home: &TempDir, variables: &str, expected: &str) {
+    let error = configured(home, variables).unwrap_err().to_string();
+    assert!(error.contains(expected), "{variables}: {error}");
+}
+
+/// Returns the `zoo.cfg` that is generated if only `dataDir` is set.
+fn generated_for(data_dir: &str) -> String {
+    let mut settings = ContainerZooCfgBuilder::default();
+    settings.set("dataDir", Some(data_dir));
+    settings.finish(&mut ContainerEnvVars::new([]), "").unwrap();
+    settings.to_string()
+}
+
 #[test]
 fn defaults_match_the_official_image() {
     let config = fresh("ZOO_HEAP_SIZE=1024|ZOO_SERVERS=");
@@ -51,10 +66,8 @@ fn flags_without_effect_keep_the_defaults() {
 /// Regression test: the logs went to `/datalog`, which Bitnami's users do not mount, and were lost with the container.
 #[test]
 fn logs_stay_on_bitnamis_volume_if_the_data_directory_is_named() {
-    let mut settings = ContainerZooCfgBuilder::default();
-    settings.set("dataDir", Some("/bitnami/zookeeper/data"));
-    settings.finish(&mut ContainerEnvVars::new([]), "").unwrap();
-    assert!(settings.to_string().contains("dataLogDir=/bitnami/zookeeper/data\n"), "{settings}");
+    let settings = generated_for("/bitnami/zookeeper/data");
+    assert!(settings.contains("dataLogDir=/bitnami/zookeeper/data\n"), "{settings}");
 }
 
 #[test]
@@ -78,10 +91,8 @@ fn unused_volume_is_reported_only_with_the_default_data_directory() {
 
 #[test]
 fn sibling_of_bitnamis_volume_keeps_the_default_log_directory() {
-    let mut settings = ContainerZooCfgBuilder::default();
-    settings.set("dataDir", Some("/bitnami/zookeeper-snapshots"));
-    settings.finish(&mut ContainerEnvVars::new([]), "").unwrap();
-    assert!(settings.to_string().contains("dataLogDir=/datalog\n"), "{settings}");
+    let settings = generated_for("/bitnami/zookeeper-snapshots");
+    assert!(settings.contains("dataLogDir=/datalog\n"), "{settings}");
 }
 
 #[test]
@@ -150,8 +161,7 @@ fn existing_files_are_kept_and_ignored_variables_are_reported() {
         config.warnings.iter().map(|it| &it.key).collect::<Vec<_>>(),
         ["ZOO_TIKC_TIME", "ZOO_* and ZOOKEEPER_*"]
     );
-    let error = configured(&home, "ZOO_MY_ID=2").unwrap_err().to_string();
-    assert!(error.contains("myid says 3"), "{error}");
+    assert_rejected(&home, "ZOO_MY_ID=2", "myid says 3");
 }
 
 /// Regression test: the server did not start once a reconfig had moved its secure port from `zoo.cfg` to the dynamic
@@ -172,8 +182,7 @@ fn secure_port_in_the_dynamic_member_list_replaces_the_variable() {
     assert_eq!(configured(&home, variables).unwrap().tls.client_address, "0.0.0.0:2282".parse().ok());
 
     fs::write(&dynamic, "server.1=a:1:2;2181\nserver.2=b:1:2\nserver.3=c:1:2\n").unwrap();
-    let error = configured(&home, variables).unwrap_err().to_string();
-    assert!(error.contains("does not have secureClientPort"), "{error}");
+    assert_rejected(&home, variables, "does not have secureClientPort");
 }
 
 #[test]
@@ -194,8 +203,7 @@ fn errors_name_the_variable() {
         ("ZOO_CFG_EXTRA=a=b c", "word 2 of ZOO_CFG_EXTRA"),
         ("ZOO_LOG_LEVEL=loud", "ZOO_LOG_LEVEL=loud"),
     ] {
-        let error = configured(&tempdir().unwrap(), variables).unwrap_err().to_string();
-        assert!(error.contains(words), "{error}");
+        assert_rejected(&tempdir().unwrap(), variables, words);
     }
 }
 
@@ -265,8 +273,7 @@ fn member_list_or_security_setting_is_never_ignored() {
         ("ZOO_SERVERS=a:1:2,b:1:2,c:1:2", "does not have the member list"),
         ("ZOOKEEPER_SSL_QUORUM=true", "does not have sslQuorum"),
     ] {
-        let error = configured(&home, variables).unwrap_err().to_string();
-        assert!(error.contains(words), "{error}");
+        assert_rejected(&home, variables, words);
     }
 }
 

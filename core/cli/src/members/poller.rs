@@ -239,12 +239,8 @@ impl EnsemblePoller {
                 if members.iter().all(|member| member.id != id) {
                     let problem =
                         Some("could not check: its client address is not configured; list it in --server".to_owned());
-                    members.push(PolledMemberStatus {
-                        id,
-                        role: UNKNOWN.to_owned(),
-                        problem,
-                        ..PolledMemberStatus::default()
-                    });
+                    let role = UNKNOWN.to_owned();
+                    members.push(PolledMemberStatus { id, role, problem, ..PolledMemberStatus::default() });
                 }
             }
         }

@@ -40,15 +40,8 @@ pub(super) async fn apply(
     let (mut reported_warnings, mut verified) = (Vec::new(), Vec::new());
     let mut last_checked_member = None;
     let mut interrupts = InterruptListener::listen();
-    let to_idle_error = |ended| match ended {
-        MigrateCommandStepError::Signal(signal) => {
-            EnsembleMigrationError::Interrupted { signal, description: "no step was in progress".to_owned() }
-        }
-        MigrateCommandStepError::Failed(never) => match never {},
-    };
     loop {
-        let surveyed = async { Ok::<_, Infallible>(collect_survey(targets).await) };
-        let survey = interrupts.run_until_interrupted(surveyed).await.map_err(to_idle_error)?;
+        let survey = between_steps(&mut interrupts, collect_survey(targets)).await?;
         let unverified = survey.members.iter().find(|&(id, member)| {
             survey.local.contains_key(id) && member.implementation() == Some(goal) && !verified.contains(id)
         });
@@ -75,10 +68,9 @@ pub(super) async fn apply(
         let local = survey.local.get(&step.id).map(|local| &local.config);
         let needs_slow_checks = last_checked_member.take() != Some(step.id);
         if needs_slow_checks {
-            let problems = async { Ok::<_, Infallible>(certificates::find(&survey, goal).await) };
-            found.extend(interrupts.run_until_interrupted(problems).await.map_err(to_idle_error)?);
-            let problems = check_files(step.id, local.cloned(), goal);
-            found.extend(interrupts.run_until_interrupted(problems).await.map_err(to_idle_error)?);
+            found.extend(between_steps(&mut interrupts, certificates::find(&survey, goal)).await?);
+            let file_checks = Box::pin(check_files(step.id, local.cloned(), goal));
+            found.extend(between_steps(&mut interrupts, file_checks).await?);
         }
         if !options.without_digests {
             found.extend(checks::find_digest_blockers(&survey));
@@ -98,6 +90,18 @@ pub(super) async fn apply(
         runner.run(&mut interrupts).await?;
         verified.push(step.id);
     }
+}
+
+/// Runs `work` while no step is in progress, and cancels it if a signal arrives first.
+async fn between_steps<T>(
+    interrupts: &mut InterruptListener,
+    work: impl Future<Output = T>,
+) -> Result<T, EnsembleMigrationError> {
+    let done = interrupts.run_until_interrupted(async { Ok::<_, Infallible>(work.await) }).await;
+    done.map_err(|MigrateCommandStepError::Signal(signal)| EnsembleMigrationError::Interrupted {
+        signal,
+        description: "no step was in progress".to_owned(),
+    })
 }
 
 /// Returns the next step for this host, or `None` if the plan has no step for a member on this host. Unless `any_order`
@@ -125,28 +129,22 @@ fn check_local_members(survey: &EnsembleSurvey, goal: ServerImplementation) -> R
         && !checks::has_blocker(&found)
     {
         let description = format!("{} does not describe a member of the ensemble", local.file.display());
-        let remedy = "pass the zoo.cfg of a member on this host".to_owned();
-        found.insert(0, MigrationFinding { severity: FindingSeverity::Blocker, member: None, description, remedy });
+        found.insert(0, MigrationFinding::blocker(None, description, "pass the zoo.cfg of a member on this host"));
     }
     Err(EnsembleMigrationError::Blocked(found))
 }
 
 /// Checks a member's data files on a blocking thread, so that signals are still handled while a large tree loads.
-async fn check_files(
-    id: i64,
-    config: Option<ServerConfig>,
-    goal: ServerImplementation,
-) -> Result<Vec<MigrationFinding>, Infallible> {
-    let Some(config) = config else { return Ok(Vec::new()) };
+async fn check_files(id: i64, config: Option<ServerConfig>, goal: ServerImplementation) -> Vec<MigrationFinding> {
+    let Some(config) = config else { return Vec::new() };
     let found = spawn_blocking(move || data_checks::find_in_files(id, &config, goal)).await;
-    Ok(found.unwrap_or_else(|panic| vec![data_checks::unrecoverable_finding(id, &panic.to_string())]))
+    found.unwrap_or_else(|panic| vec![data_checks::unrecoverable_finding(id, &panic.to_string())])
 }
 
 fn quorum_loss_finding(id: i64) -> MigrationFinding {
     let description = format!("stopping server.{id} would lose the quorum and make the ensemble unavailable");
-    let remedy =
-        "bring any missing members back; if all are healthy, add voters or replace this member by hand".to_owned();
-    MigrationFinding { severity: FindingSeverity::Blocker, member: Some(id), description, remedy }
+    let remedy = "bring any missing members back; if all are healthy, add voters or replace this member by hand";
+    MigrationFinding::blocker(Some(id), description, remedy)
 }
 
 /// Executes one step of the plan.
@@ -213,7 +211,8 @@ impl MemberMigrationRunner<'_> {
     /// report. If the future is dropped, the command keeps running.
     async fn shell(&self, description: &'static str, command: &str) -> Result<(), String> {
         self.reporter.action(self.step.id, description, command);
-        let mut shell = build_shell_command(command);
+        let mut shell = Command::new("sh");
+        shell.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::from(io::stderr()));
         let mut running = spawn_blocking(move || shell.status());
         // A slow command is neither killed nor abandoned: it could still stop or start a server during the rollback.
         let outcome = loop {
@@ -348,10 +347,4 @@ struct RestartHealthCheckState {
     mismatches: Option<u64>,
     /// Whether the `waiting` line for a common digest has been printed.
     is_digest_wait_reported: bool,
-}
-
-fn build_shell_command(command: &str) -> Command {
-    let mut shell = Command::new("sh");
-    shell.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::from(io::stderr()));
-    shell
 }

@@ -1,6 +1,6 @@
 //! Checks that Menagerie members would accept the certificates of this host's members.
 
-use super::finding::{FindingSeverity, MigrationFinding};
+use super::finding::MigrationFinding;
 use super::server_info::ServerImplementation;
 use super::survey::EnsembleSurvey;
 
@@ -11,13 +11,10 @@ pub(super) async fn find(survey: &EnsembleSurvey, goal: ServerImplementation) ->
     let mut found = Vec::new();
     if goal == ServerImplementation::Menagerie {
         for (id, local) in &survey.local {
-            let problems = local.config.member_certificate_problems().await;
-            found.extend(problems.into_iter().map(|problem| MigrationFinding {
-                severity: FindingSeverity::Warning,
-                member: Some(*id),
-                description: format!("Menagerie members would refuse this member, because {problem}"),
-                remedy: REMEDY.to_owned(),
-            }));
+            for problem in local.config.member_certificate_problems().await {
+                let description = format!("Menagerie members would refuse this member, because {problem}");
+                found.push(MigrationFinding::warning(Some(*id), description, REMEDY));
+            }
         }
     }
     found

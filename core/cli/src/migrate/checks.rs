@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use menagerie_core::security::sasl::JaasConfig;
+use menagerie_core::wire::HostPort;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::QuorumVerifier;
 
@@ -120,25 +121,55 @@ fn would_refuse_leader(id: i64, own: &EnsembleConfig, running: &EnsembleConfig) 
     is_newer_reconfig && old != new && (old.voters().contains(&id) || new.voters().contains(&id))
 }
 
+/// Returns the description and the remedy for a queried address that matches no member.
+fn describe_unidentified(
+    survey: &EnsembleSurvey,
+    address: &HostPort,
+    state: &FourLetterQueryResult,
+) -> (String, String) {
+    let info = match state {
+        _ if is_standalone(state) => {
+            return (format!("{address} is {STANDALONE_PROBLEM}"), STANDALONE_REMEDY.to_owned());
+        }
+        FourLetterQueryResult::Serving(info) => info,
+        FourLetterQueryResult::NotServing(response) => {
+            return (format!("{address} is not serving requests: {response}"), "see its log".to_owned());
+        }
+        FourLetterQueryResult::Unreachable(reason) => {
+            return (format!("{address} is unreachable: {reason}"), "start it, or correct the address".to_owned());
+        }
+    };
+    let Some(id) = info.conf.as_ref().map(|conf| conf.id) else {
+        return (
+            format!("cannot identify the member at {address}: it does not answer `conf`"),
+            format!("add {WHITELIST_SETTING} to its zoo.cfg and restart it, or run this on its host with its zoo.cfg"),
+        );
+    };
+    match survey.members.get(&id).and_then(|member| member.address.as_ref()) {
+        Some(first) => (
+            format!("{first} and {address} both identify as server.{id}"),
+            "pass one address per member with --connect; if these are two servers, check their myid".to_owned(),
+        ),
+        None => (
+            format!("{address} identifies as server.{id}, which is not in the ensemble's member list"),
+            "specify only members of the same ensemble".to_owned(),
+        ),
+    }
+}
+
 struct MigrationFindingCollector(Vec<MigrationFinding>);
 
 impl MigrationFindingCollector {
-    fn add(
-        &mut self,
-        severity: FindingSeverity,
-        member: Option<i64>,
-        description: impl Into<String>,
-        remedy: impl Into<String>,
-    ) {
-        self.0.push(MigrationFinding { severity, member, description: description.into(), remedy: remedy.into() });
+    fn add(&mut self, severity: FindingSeverity, member: Option<i64>, description: impl Into<String>, remedy: &str) {
+        self.0.push(MigrationFinding { severity, member, description: description.into(), remedy: remedy.to_owned() });
     }
 
     fn add_blocker(&mut self, member: Option<i64>, description: impl Into<String>, remedy: impl Into<String>) {
-        self.add(FindingSeverity::Blocker, member, description, remedy);
+        self.0.push(MigrationFinding::blocker(member, description, remedy));
     }
 
     fn add_warning(&mut self, member: Option<i64>, description: impl Into<String>, remedy: impl Into<String>) {
-        self.add(FindingSeverity::Warning, member, description, remedy);
+        self.0.push(MigrationFinding::warning(member, description, remedy));
     }
 
     /// Warns about each member that cannot be replaced without an outage, even if all others are healthy.
@@ -158,40 +189,7 @@ impl MigrationFindingCollector {
             self.add_blocker(None, problem, "fix the reported problem");
         }
         for (address, state) in &survey.unidentified {
-            let (description, remedy) = match state {
-                _ if is_standalone(state) => {
-                    (format!("{address} is {STANDALONE_PROBLEM}"), STANDALONE_REMEDY.to_owned())
-                }
-                FourLetterQueryResult::Serving(info) => match &info.conf {
-                    Some(conf) => match survey.members.get(&conf.id).and_then(|member| member.address.as_ref()) {
-                        Some(first) => (
-                            format!("{first} and {address} both identify as server.{}", conf.id),
-                            "pass one address per member with --connect; if these are two servers, check their myid"
-                                .to_owned(),
-                        ),
-                        None => (
-                            format!(
-                                "{address} identifies as server.{}, which is not in the ensemble's member list",
-                                conf.id
-                            ),
-                            "specify only members of the same ensemble".to_owned(),
-                        ),
-                    },
-                    None => (
-                        format!("cannot identify the member at {address}: it does not answer `conf`"),
-                        format!(
-                            "add {WHITELIST_SETTING} to its zoo.cfg and restart it, or run this on its host with its \
-                             zoo.cfg"
-                        ),
-                    ),
-                },
-                FourLetterQueryResult::NotServing(response) => {
-                    (format!("{address} is not serving requests: {response}"), "see its log".to_owned())
-                }
-                FourLetterQueryResult::Unreachable(reason) => {
-                    (format!("{address} is unreachable: {reason}"), "start it, or correct the address".to_owned())
-                }
-            };
+            let (description, remedy) = describe_unidentified(survey, address, state);
             self.add_blocker(None, description, remedy);
         }
     }
@@ -219,11 +217,8 @@ impl MigrationFindingCollector {
             if !survey.has_same_members(*id, list) {
                 let description =
                     format!("the member list in {} differs from the running ensemble's", local.file.display());
-                self.add_blocker(
-                    Some(*id),
-                    description,
-                    "make its server.N, group.N and weight.N lines match the running ensemble",
-                );
+                let remedy = "make its server.N, group.N and weight.N lines match the running ensemble";
+                self.add_blocker(Some(*id), description, remedy);
             } else if local.config.reconfig_enabled && entries.is_some_and(|(own, named)| is_wildcard_for(own, named)) {
                 let description = "lists its own host as a wildcard address, but with reconfigEnabled=true the other \
                                    members can adopt its list";
@@ -240,19 +235,14 @@ impl MigrationFindingCollector {
             match (&member.state, &member.address) {
                 (FourLetterQueryResult::Serving(info), _) => self.check_server(id, info, goal),
                 (FourLetterQueryResult::NotServing(response), _) => {
-                    self.add_blocker(
-                        id,
-                        format!("not serving requests: {response}"),
-                        "check its log and wait until it serves",
-                    );
+                    let remedy = "check its log and wait until it serves";
+                    self.add_blocker(id, format!("not serving requests: {response}"), remedy);
                 }
                 (FourLetterQueryResult::Unreachable(reason), Some(address)) => {
                     let description = format!("unreachable at {address}: {reason}");
-                    self.add_blocker(
-                        id,
-                        description,
-                        "start it, or remove it from the member list; no other member may be stopped while it is down",
-                    );
+                    let remedy =
+                        "start it, or remove it from the member list; no other member may be stopped while it is down";
+                    self.add_blocker(id, description, remedy);
                 }
                 (FourLetterQueryResult::Unreachable(_), None) => {
                     let remedy = "pass the client addresses of all members with --connect";
@@ -276,11 +266,8 @@ impl MigrationFindingCollector {
             words.iter().filter(|(_, missing)| *missing).map(|(word, _)| format!("`{word}`")).collect();
         if !missing.is_empty() {
             let description = format!("does not answer {}, so some checks are skipped", missing.join(", "));
-            self.add_warning(
-                id,
-                description,
-                format!("add {WHITELIST_SETTING} to its zoo.cfg; this takes effect at its next start"),
-            );
+            let remedy = format!("add {WHITELIST_SETTING} to its zoo.cfg; this takes effect at its next start");
+            self.add_warning(id, description, remedy);
         }
         if let Some(mismatches) = info.digest_mismatches().filter(|mismatches| *mismatches > 0) {
             let times = count(mismatches, "time");
@@ -411,11 +398,8 @@ impl MigrationFindingCollector {
             let mib = |bytes: u64| bytes >> 20;
             let description =
                 format!("only {} MiB of disk space are free, but {} MiB may be needed", mib(free), mib(needed));
-            self.add_blocker(
-                Some(id),
-                description,
-                "free disk space, for example by purging old snapshots and logs (autopurge.purgeInterval)",
-            );
+            let remedy = "free disk space, for example by purging old snapshots and logs (autopurge.purgeInterval)";
+            self.add_blocker(Some(id), description, remedy);
         }
         if goal == ServerImplementation::Apache {
             self.0.extend(rollback_settings::find(id, local));
@@ -453,21 +437,14 @@ impl MigrationFindingCollector {
         let elsewhere: Vec<_> = elsewhere.map(|id| format!("server.{id}")).collect();
         if !elsewhere.is_empty() {
             let description = format!("the files of {} were not checked from this host", elsewhere.join(", "));
-            self.add(
-                FindingSeverity::Note,
-                None,
-                description,
-                "run this command on each host with its zoo.cfg before you begin",
-            );
+            let remedy = "run this command on each host with its zoo.cfg before you begin";
+            self.add(FindingSeverity::Note, None, description, remedy);
         }
         let description = "settings passed to Apache's JVM as -D flags (in zookeeper-env.sh, java.env or a \
             systemd unit) are not in zoo.cfg";
-        self.add(
-            FindingSeverity::Note,
-            None,
-            description,
-            "copy the ones you need, such as jute.maxbuffer, into zoo.cfg without the prefix `-Dzookeeper.` or `-D`",
-        );
+        let remedy =
+            "copy the ones you need, such as jute.maxbuffer, into zoo.cfg without the prefix `-Dzookeeper.` or `-D`";
+        self.add(FindingSeverity::Note, None, description, remedy);
     }
 }
 

@@ -83,12 +83,7 @@ pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> Ensemble
 /// Returns whether the server at `address` is member `id`. Uses the id from `conf` if available, and otherwise the
 /// address.
 fn is_member(id: i64, known: Option<&HostPort>, address: &HostPort, state: &FourLetterQueryResult) -> bool {
-    match state {
-        FourLetterQueryResult::Serving(info) if info.conf.is_some() => {
-            info.conf.as_ref().is_some_and(|conf| conf.id == id)
-        }
-        _ => known == Some(address),
-    }
+    state.info().and_then(|info| info.conf.as_ref()).map_or(known == Some(address), |conf| conf.id == id)
 }
 
 /// Returns the membership with the highest version among the servers that answered `conf`, or else the one in the
@@ -97,10 +92,8 @@ fn running_ensemble(
     responses: &[(HostPort, FourLetterQueryResult)],
     local: &BTreeMap<i64, MigrationLocalConfigAndDisk>,
 ) -> Option<EnsembleConfig> {
-    let lists = responses.iter().filter_map(|(_, state)| match state {
-        FourLetterQueryResult::Serving(info) => Some((info.conf.as_ref()?.ensemble.as_ref()?, &info.mode)),
-        FourLetterQueryResult::NotServing(_) | FourLetterQueryResult::Unreachable(_) => None,
-    });
+    let serving = responses.iter().filter_map(|(_, state)| state.info());
+    let lists = serving.filter_map(|info| Some((info.conf.as_ref()?.ensemble.as_ref()?, &info.mode)));
     // Among equal versions, prefer a voter's list, because an observer's may lack the groups and weights.
     let newest = lists.clone().max_by_key(|(list, mode)| (list.version, mode.as_str() != "observer"));
     let running: Vec<&EnsembleConfig> = lists.map(|(list, _)| list).collect();
@@ -151,10 +144,8 @@ fn addresses(
         if let Some(address) = local.get(id).and_then(|local| local_client_address(local, tls)) {
             // With TLS, use the host name from the member list: certificates rarely cover the loopback address.
             let named = HostPort { host: peer.host.clone(), port: address.port() };
-            return Some((
-                *id,
-                if tls && address.ip().is_unspecified() { named } else { connectable_address(address) },
-            ));
+            let address = if tls && address.ip().is_unspecified() { named } else { connectable_address(address) };
+            return Some((*id, address));
         }
         let is_same_host =
             |other: &&ensemble::ConfiguredMember| other.addresses.iter().any(|address| address.host == peer.host);
@@ -176,11 +167,8 @@ fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, MigrationLocalConfigAndDisk>,
                 let path = found.file.clone();
                 let first = &local.entry(id).or_insert(found).file;
                 if *first != path {
-                    invalid_files.push(format!(
-                        "{} and {} have the same server id, {id}",
-                        first.display(),
-                        path.display()
-                    ));
+                    let (first, second) = (first.display(), path.display());
+                    invalid_files.push(format!("{first} and {second} have the same server id, {id}"));
                 }
             }
             Err(reason) => {
@@ -293,19 +281,7 @@ mod tests {
     fn local(id: i64, port: u16, list: Option<&EnsembleConfig>) -> BTreeMap<i64, MigrationLocalConfigAndDisk> {
         let client_address = Some(SocketAddr::from(([0, 0, 0, 0], port)));
         let config = ServerConfig { client_address, ensemble: list.cloned(), ..ServerConfig::default() };
-        let file = PathBuf::from("zoo.cfg");
-        let disk = DataDirAccessAndSpace::default();
-        BTreeMap::from([(
-            id,
-            MigrationLocalConfigAndDisk {
-                file,
-                config,
-                keys: Vec::new(),
-                disk,
-                tls_error: None,
-                bom_files: Vec::new(),
-            },
-        )])
+        BTreeMap::from([(id, MigrationLocalConfigAndDisk { file: "zoo.cfg".into(), config, ..Default::default() })])
     }
 
     /// Regression test: three members on one machine were all assigned the client port of the one whose file was given.

@@ -9,7 +9,7 @@ use menagerie_core::server::ServerConfig;
 use menagerie_core::state::tree::DataTree;
 use menagerie_core::wire::path;
 
-use super::finding::{FindingSeverity, MigrationFinding};
+use super::finding::MigrationFinding;
 use super::server_info::ServerImplementation;
 use super::survey::EnsembleSurvey;
 use super::{data_settings, files};
@@ -67,24 +67,15 @@ fn schemes(config: &ServerConfig, tree: &DataTree) -> Vec<MigrationFinding> {
 }
 
 fn missing_acls_finding(id: i64, znodes: usize) -> Option<MigrationFinding> {
-    (znodes > 0).then(|| MigrationFinding {
-        severity: FindingSeverity::Warning,
-        member: Some(id),
-        description: format!(
-            "this member's files lack the ACLs of {}, which would deny all access",
-            count(znodes as u64, "znode")
-        ),
-        remedy: "find them with `menagerie snapshot to-json`, and set their ACLs as the super user".to_owned(),
-    })
+    let affected = count(znodes as u64, "znode");
+    let description = format!("this member's files lack the ACLs of {affected}, which would deny all access");
+    let remedy = "find them with `menagerie snapshot to-json`, and set their ACLs as the super user";
+    (znodes > 0).then(|| MigrationFinding::warning(Some(id), description, remedy))
 }
 
 pub(super) fn unrecoverable_finding(id: i64, reason: &str) -> MigrationFinding {
-    MigrationFinding {
-        severity: FindingSeverity::Blocker,
-        member: Some(id),
-        description: format!("this member's data files are not ready for migration: {reason}"),
-        remedy: "fix this before stopping the member, then run the check again".to_owned(),
-    }
+    let description = format!("this member's data files are not ready for migration: {reason}");
+    MigrationFinding::blocker(Some(id), description, "fix this before stopping the member, then run the check again")
 }
 
 /// The reason and the remedy to report for an ACL scheme that Menagerie does not implement.
@@ -136,13 +127,9 @@ fn scheme_finding(scheme: &str, usage: &AclSchemeUsage) -> MigrationFinding {
         "x509" => TLS_DISABLED,
         _ => UNKNOWN_SCHEME,
     };
-    MigrationFinding {
-        severity: FindingSeverity::Blocker,
-        member: None,
-        description: format!(
-            "{znodes} protected by the ACL scheme `{scheme}`, which {reason}: clients would lose access to {}",
-            usage.path
-        ),
-        remedy: remedy.to_owned(),
-    }
+    let description = format!(
+        "{znodes} protected by the ACL scheme `{scheme}`, which {reason}: clients would lose access to {}",
+        usage.path
+    );
+    MigrationFinding::blocker(None, description, remedy)
 }

@@ -8,14 +8,14 @@ use menagerie_core::storage::{RealDisk, has_autopurge_marker};
 use menagerie_core::wire::path;
 use menagerie_core::wire::quota::{Quota, QuotaNodeKind};
 
-use super::finding::{FindingSeverity, MigrationFinding};
+use super::finding::MigrationFinding;
 
 /// Returns a warning for each setting that `tree` needs and `config` lacks.
 pub(super) fn find(id: i64, config: &ServerConfig, tree: &DataTree) -> Vec<MigrationFinding> {
     let mut found = Vec::new();
     let mut warn = |description: String, flag: &str, setting: &str| {
         let remedy = format!("if ZooKeeper runs with -D{flag}, set {setting} in zoo.cfg");
-        found.push(MigrationFinding { severity: FindingSeverity::Warning, member: Some(id), description, remedy });
+        found.push(MigrationFinding::warning(Some(id), description, remedy));
     };
     if !config.extended_types_enabled
         && let Some(path) = tree.ttl_nodes().min()
@@ -39,12 +39,9 @@ pub(super) fn find(id: i64, config: &ServerConfig, tree: &DataTree) -> Vec<Migra
     }
     // ZooKeeper's `DigestCalculator` hashes paths in the JVM's default charset, and Menagerie always uses UTF-8.
     if let Some((_, path)) = znodes(tree).find(|(_, path)| !path.is_ascii()) {
-        found.push(MigrationFinding {
-            severity: FindingSeverity::Warning,
-            member: Some(id),
-            description: format!("the path {path} is not ASCII, so the digests match only if ZooKeeper uses UTF-8"),
-            remedy: "on Java 17 or older, first restart all ZooKeeper members with -Dfile.encoding=UTF-8".to_owned(),
-        });
+        let description = format!("the path {path} is not ASCII, so the digests match only if ZooKeeper uses UTF-8");
+        let remedy = "on Java 17 or older, first restart all ZooKeeper members with -Dfile.encoding=UTF-8";
+        found.push(MigrationFinding::warning(Some(id), description, remedy));
     }
     found
 }
@@ -53,12 +50,9 @@ pub(super) fn find(id: i64, config: &ServerConfig, tree: &DataTree) -> Vec<Migra
 pub(super) fn find_for_rollback(id: i64, config: &ServerConfig) -> Option<MigrationFinding> {
     let purges_by_default = matches!(config.autopurge_purge_interval, PurgeInterval::Default)
         && has_autopurge_marker(&RealDisk, &config.data_dir).unwrap_or(false);
-    purges_by_default.then(|| MigrationFinding {
-        severity: FindingSeverity::Warning,
-        member: Some(id),
-        description: "Menagerie purges old snapshots and logs here by default, but ZooKeeper would not".to_owned(),
-        remedy: "set autopurge.purgeInterval=1 in zoo.cfg, or the disk will fill".to_owned(),
-    })
+    let description = "Menagerie purges old snapshots and logs here by default, but ZooKeeper would not";
+    let remedy = "set autopurge.purgeInterval=1 in zoo.cfg, or the disk will fill";
+    purges_by_default.then(|| MigrationFinding::warning(Some(id), description, remedy))
 }
 
 fn has_hard_limit(tree: &DataTree, path: &str) -> bool {

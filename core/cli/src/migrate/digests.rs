@@ -57,18 +57,13 @@ mod tests {
     fn only_common_zxids_are_compared() {
         let tree = |pairs: &[(u64, u64)]| pairs.iter().copied().collect::<BTreeMap<_, _>>();
         let left = tree(&[(128, 1), (256, 2), (384, 3)]);
-        assert_eq!(
-            compare(&left, &tree(&[(256, 2), (512, 9)])),
-            MemberDigestsComparison { common: 1, differs_at: None }
-        );
-        assert_eq!(
-            compare(&left, &tree(&[(256, 3), (384, 4)])),
-            MemberDigestsComparison { common: 2, differs_at: Some(384) }
-        );
-        assert_eq!(
-            compare(&left, &tree(&[(256, 3), (384, 3)])),
-            MemberDigestsComparison { common: 2, differs_at: None }
-        );
-        assert_eq!(compare(&left, &tree(&[])), MemberDigestsComparison { common: 0, differs_at: None });
+        for (right, common, differs_at) in [
+            (&[(256, 2), (512, 9)][..], 1, None),
+            (&[(256, 3), (384, 4)], 2, Some(384)),
+            (&[(256, 3), (384, 3)], 2, None),
+            (&[], 0, None),
+        ] {
+            assert_eq!(compare(&left, &tree(right)), MemberDigestsComparison { common, differs_at }, "{right:?}");
+        }
     }
 }

@@ -80,7 +80,7 @@ fn describe_loss(recovered: &RecoveredData, durable: Option<Zxid>) -> Option<Str
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests panic on failure and create real files")]
     use std::path::Path;
 
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     /// Returns a data directory with copies of the storage test vectors `files`, and a configuration that uses it.
-    fn member_with_files(files: &[&str]) -> (tempfile::TempDir, ServerConfig) {
+    pub(in crate::migrate) fn member_with_files(files: &[&str]) -> (tempfile::TempDir, ServerConfig) {
         let home = tempfile::tempdir().unwrap();
         let (data_dir, directory) = (home.path().to_owned(), home.path().join("version-2"));
         std::fs::create_dir(&directory).unwrap();

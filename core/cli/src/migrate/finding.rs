@@ -12,6 +12,18 @@ pub(super) struct MigrationFinding {
     pub(super) remedy: String,
 }
 
+impl MigrationFinding {
+    /// Creates a finding that must be fixed before any member is migrated.
+    pub(super) fn blocker(member: Option<i64>, description: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { severity: FindingSeverity::Blocker, member, description: description.into(), remedy: remedy.into() }
+    }
+
+    /// Creates a finding that the operator should review.
+    pub(super) fn warning(member: Option<i64>, description: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { severity: FindingSeverity::Warning, ..Self::blocker(member, description, remedy) }
+    }
+}
+
 /// The severity of a migration finding. The most severe variant sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FindingSeverity {

@@ -40,9 +40,8 @@ use std::time::Duration;
 use collect::MigrationSurveyTargets;
 use menagerie_core::server::FourLetterClient;
 use reporter::MigrationReporter;
-use server_info::ServerImplementation;
-
-use survey::{EnsembleSurvey, MigrationMemberStatus};
+use server_info::{FourLetterQueryResult, ServerImplementation};
+use survey::EnsembleSurvey;
 
 pub use commands::MemberStartStopCommands;
 pub use options::MigrateOptions;
@@ -128,10 +127,7 @@ async fn run_apply(options: &MigrateOptions, targets: &MigrationSurveyTargets, g
 }
 
 fn is_unreachable(survey: &EnsembleSurvey) -> bool {
-    let answers = |state: &server_info::FourLetterQueryResult| {
-        !matches!(state, server_info::FourLetterQueryResult::Unreachable(_))
-    };
-    let members = survey.members.values().map(|member: &MigrationMemberStatus| &member.state);
+    let members = survey.members.values().map(|member| &member.state);
     let unidentified = survey.unidentified.iter().map(|(_, state)| state);
-    !members.chain(unidentified).any(answers)
+    members.chain(unidentified).all(|state| matches!(state, FourLetterQueryResult::Unreachable(_)))
 }

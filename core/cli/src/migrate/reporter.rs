@@ -99,12 +99,7 @@ impl MigrationReporter {
     }
 
     pub(super) fn stopped(self, error: &EnsembleMigrationError) {
-        let found = match error {
-            EnsembleMigrationError::Blocked(found) => found.as_slice(),
-            EnsembleMigrationError::OtherHostFirst(_)
-            | EnsembleMigrationError::StepFailed { .. }
-            | EnsembleMigrationError::Interrupted { .. } => &[],
-        };
+        let found = if let EnsembleMigrationError::Blocked(found) = error { found.as_slice() } else { &[] };
         match self {
             MigrationReporter::Text if found.is_empty() => note!("error: {error}"),
             MigrationReporter::Text => note!("error: {error}\n{}", text::findings(found).trim_end()),

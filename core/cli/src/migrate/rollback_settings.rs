@@ -70,11 +70,8 @@ pub(super) fn find(id: i64, local: &MigrationLocalConfigAndDisk) -> Vec<Migratio
             add(Blocker, description, format!("write {form} in zoo.cfg; no restart is needed"));
         } else if FLAG_ONLY_KEYS.contains(&key) && !value.eq_ignore_ascii_case("false") {
             let description = format!("{key}={value}: ZooKeeper ignores this key in zoo.cfg");
-            add(
-                Warning,
-                description,
-                format!("make sure that ZooKeeper starts with -D{key}={value} in SERVER_JVMFLAGS"),
-            );
+            let remedy = format!("make sure that ZooKeeper starts with -D{key}={value} in SERVER_JVMFLAGS");
+            add(Warning, description, remedy);
         } else if let Some((problem, remedy)) = tls_problem(key, value, &settings) {
             add(Warning, format!("{key}={value}: {problem}"), remedy);
         }

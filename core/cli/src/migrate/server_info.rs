@@ -159,6 +159,13 @@ pub(super) enum FourLetterQueryResult {
     Unreachable(String),
 }
 
+impl FourLetterQueryResult {
+    /// Returns the server's responses, if it is serving requests.
+    pub(super) fn info(&self) -> Option<&ParsedFourLetterResponses> {
+        if let Self::Serving(info) = self { Some(info) } else { None }
+    }
+}
+
 /// Queries one server with `srvr`, `mntr`, `conf` and `hash`. Each query takes at most `timeout`.
 pub(super) async fn query_server(
     client: &FourLetterClient,

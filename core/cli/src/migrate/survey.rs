@@ -11,7 +11,7 @@ use menagerie_core::zab::QuorumVerifier;
 use super::server_info::{FourLetterQueryResult, ParsedFourLetterResponses, ServerImplementation};
 
 /// The state of an ensemble at one point in time, as collected by `menagerie migrate`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct EnsembleSurvey {
     /// The membership reported by the running members, or else the one in `zoo.cfg`. A wildcard host is replaced by the
     /// host that another list gives for that member.
@@ -38,7 +38,7 @@ pub(super) struct MigrationMemberStatus {
 }
 
 /// The configuration and disk usage of a member on this host.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct MigrationLocalConfigAndDisk {
     /// Path of the member's `zoo.cfg`.
     pub(super) file: PathBuf,
@@ -72,10 +72,7 @@ pub(super) struct DataDirAccessAndSpace {
 impl MigrationMemberStatus {
     /// Returns the member's four-letter-word responses, if it is serving requests.
     pub(super) fn info(&self) -> Option<&ParsedFourLetterResponses> {
-        match &self.state {
-            FourLetterQueryResult::Serving(info) => Some(info),
-            FourLetterQueryResult::NotServing(_) | FourLetterQueryResult::Unreachable(_) => None,
-        }
+        self.state.info()
     }
 
     /// Returns whether the member is serving as a leader, follower or observer.

@@ -11,7 +11,9 @@ use menagerie_core::wire::{HostPort, Zxid};
 
 use super::checks;
 use super::commands::MemberStartStopCommands;
+use super::files::tests::member_with_files;
 use super::finding::{FindingSeverity, MigrationFinding};
+use super::server_info::ServerImplementation::{Apache, Menagerie};
 use super::server_info::{
     ConfResponse, FourLetterQueryResult, MntrResponse, ParsedFourLetterResponses, ServerImplementation, digests,
 };
@@ -21,13 +23,9 @@ use super::{json, plan, text};
 const MEMBERS: &str = "server.1=zk1:2888:3888:participant;2181\nserver.2=zk2:2888:3888:participant;2181\n\
     server.3=zk3:2888:3888:participant;2181\nserver.4=zk4:2888:3888:observer;2181\nversion=0";
 
+/// Returns the default commands, which use `systemctl`.
 fn commands() -> MemberStartStopCommands {
-    MemberStartStopCommands {
-        stop_apache: "systemctl stop zookeeper".to_owned(),
-        start_apache: "systemctl start zookeeper".to_owned(),
-        stop_menagerie: "systemctl stop menagerie".to_owned(),
-        start_menagerie: "systemctl start menagerie".to_owned(),
-    }
+    crate::text::parse_args(&[])
 }
 
 fn server_info(id: i64, version: &str, mode: &str, zxid: u64) -> ParsedFourLetterResponses {
@@ -63,16 +61,9 @@ fn healthy() -> EnsembleSurvey {
         ..ServerConfig::default()
     };
     let disk = DataDirAccessAndSpace { free_bytes: Some(1 << 40), ..DataDirAccessAndSpace::default() };
-    let local = MigrationLocalConfigAndDisk {
-        file: PathBuf::from("/etc/zookeeper/zoo.cfg"),
-        config,
-        keys: Vec::new(),
-        disk,
-        tls_error: None,
-        bom_files: Vec::new(),
-    };
-    let local = BTreeMap::from([(1, local)]);
-    EnsembleSurvey { ensemble, members, unidentified: Vec::new(), local, invalid_files: Vec::new() }
+    let local =
+        MigrationLocalConfigAndDisk { file: "/etc/zookeeper/zoo.cfg".into(), config, disk, ..Default::default() };
+    EnsembleSurvey { ensemble, members, local: BTreeMap::from([(1, local)]), ..EnsembleSurvey::default() }
 }
 
 fn server_info_mut(survey: &mut EnsembleSurvey, id: i64) -> &mut ParsedFourLetterResponses {
@@ -80,6 +71,14 @@ fn server_info_mut(survey: &mut EnsembleSurvey, id: i64) -> &mut ParsedFourLette
         FourLetterQueryResult::Serving(server_info) => server_info,
         other => panic!("server.{id} is {other:?}"),
     }
+}
+
+/// Returns a healthy ensemble whose leader was not queried.
+fn without_the_leaders_address() -> EnsembleSurvey {
+    let (mut survey, role) = (healthy(), MemberVotingRole::Participant);
+    let state = FourLetterQueryResult::Unreachable("its client port is unknown".to_owned());
+    survey.members.insert(2, MigrationMemberStatus { role, address: None, state });
+    survey
 }
 
 fn full_report(survey: &EnsembleSurvey, goal: ServerImplementation) -> String {
@@ -98,14 +97,14 @@ fn assert_golden(name: &str, actual: &str) {
 }
 
 fn blockers(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
-    let mut found = checks::find(survey, ServerImplementation::Menagerie);
+    let mut found = checks::find(survey, Menagerie);
     found.retain(|finding| finding.severity == FindingSeverity::Blocker);
     found
 }
 
 #[test]
 fn plan_replaces_observers_first_and_the_leader_last() {
-    assert_golden("plan.txt", &full_report(&healthy(), ServerImplementation::Menagerie));
+    assert_golden("plan.txt", &full_report(&healthy(), Menagerie));
 }
 
 #[test]
@@ -113,19 +112,19 @@ fn plan_resumes_a_partial_migration() {
     let mut survey = healthy();
     *server_info_mut(&mut survey, 4) = server_info(4, "3.9.5-menagerie-0.1.0", "observer", 0x1_0000_0123);
     *server_info_mut(&mut survey, 1) = server_info(1, "3.9.5-menagerie-0.1.0", "follower", 0x1_0000_0123);
-    assert_golden("plan_halfway.txt", &full_report(&survey, ServerImplementation::Menagerie));
-    assert_golden("plan_back.txt", &full_report(&survey, ServerImplementation::Apache));
+    assert_golden("plan_halfway.txt", &full_report(&survey, Menagerie));
+    assert_golden("plan_back.txt", &full_report(&survey, Apache));
 }
 
 #[test]
 fn reports_explain_the_change_of_session_passwords() {
     let mut survey = healthy();
-    assert!(!full_report(&survey, ServerImplementation::Apache).contains("session passwords"));
+    assert!(!full_report(&survey, Apache).contains("session passwords"));
     for id in 1..=4 {
-        server_info_mut(&mut survey, id).implementation = ServerImplementation::Menagerie;
+        server_info_mut(&mut survey, id).implementation = Menagerie;
     }
-    assert!(full_report(&survey, ServerImplementation::Menagerie).contains("unguessable passwords"));
-    assert!(full_report(&survey, ServerImplementation::Apache).contains("ZooKeeper's session passwords"));
+    assert!(full_report(&survey, Menagerie).contains("unguessable passwords"));
+    assert!(full_report(&survey, Apache).contains("ZooKeeper's session passwords"));
 }
 
 #[test]
@@ -138,7 +137,7 @@ fn unhealthy_ensemble_reports_blockers() {
     server_info_mut(&mut survey, 4).digests = None;
     survey.local.get_mut(&1).unwrap().keys = vec![("authProvider.2".to_owned(), "org.example.Badges".to_owned())];
     survey.local.get_mut(&1).unwrap().disk.free_bytes = Some(1 << 20);
-    assert_golden("in_the_way.txt", &full_report(&survey, ServerImplementation::Menagerie));
+    assert_golden("in_the_way.txt", &full_report(&survey, Menagerie));
 }
 
 #[test]
@@ -151,8 +150,7 @@ fn each_problem_yields_exactly_one_blocker() {
             server_info_mut(survey, 2).mntr.as_mut().unwrap().synced_followers = Some(1);
         }),
         ("at zxid 0x100000001, far behind the leader at 0x100100000", |survey| {
-            server_info_mut(survey, 2).zxid.0 = 0x1_0010_0000;
-            for id in [1, 4] {
+            for id in [1, 2, 4] {
                 server_info_mut(survey, id).zxid.0 = 0x1_0010_0000;
             }
             server_info_mut(survey, 3).zxid.0 = 0x1_0000_0001;
@@ -186,7 +184,7 @@ fn each_problem_yields_exactly_one_blocker() {
 fn missing_reconfig_enabled_is_reported() {
     use FindingSeverity::{Blocker, Warning};
     let reported = |survey: &EnsembleSurvey| {
-        let mut found = checks::find(survey, ServerImplementation::Menagerie);
+        let mut found = checks::find(survey, Menagerie);
         found.retain(|finding| finding.description.contains("reconfigEnabled"));
         found.iter().map(|finding| (finding.severity, finding.member.unwrap())).collect::<Vec<_>>()
     };
@@ -215,11 +213,7 @@ fn missing_reconfig_enabled_is_reported() {
 /// Regression test: with only the followers listed, the tool advised waiting for an election.
 #[test]
 fn unqueried_leader_is_not_mistaken_for_an_election() {
-    let mut survey = healthy();
-    let unknown = FourLetterQueryResult::Unreachable("its client port is unknown".to_owned());
-    survey
-        .members
-        .insert(2, MigrationMemberStatus { role: MemberVotingRole::Participant, address: None, state: unknown });
+    let survey = without_the_leaders_address();
     let found: Vec<_> = blockers(&survey).into_iter().map(|finding| finding.description).collect();
     assert_eq!(found, ["the leader was not reached; it must be server.2", "its client port is unknown"]);
 }
@@ -228,7 +222,7 @@ fn unqueried_leader_is_not_mistaken_for_an_election() {
 #[test]
 fn plan_blames_hash_only_if_the_leader_was_reached() {
     let assert_reason = |survey: &EnsembleSurvey, reason: &str| {
-        let report = full_report(survey, ServerImplementation::Menagerie);
+        let report = full_report(survey, Menagerie);
         assert!(report.ends_with(&format!("The trees could not be compared: {reason}.\n")), "{report}");
     };
     let mut survey = healthy();
@@ -236,11 +230,7 @@ fn plan_blames_hash_only_if_the_leader_was_reached() {
     assert_reason(&survey, "the leader does not answer `hash`");
     server_info_mut(&mut survey, 1).mode = "leader".to_owned();
     assert_reason(&survey, "several members claim to be the leader");
-    let mut survey = healthy();
-    let unknown = FourLetterQueryResult::Unreachable("its client port is unknown".to_owned());
-    survey
-        .members
-        .insert(2, MigrationMemberStatus { role: MemberVotingRole::Participant, address: None, state: unknown });
+    let survey = without_the_leaders_address();
     assert_reason(&survey, "no leader was reached");
 }
 
@@ -252,11 +242,8 @@ fn standalone_and_foreign_servers_are_identified() {
     assert!(standalone.conf.is_some());
     let address = HostPort { host: "zk".to_owned(), port: 2181 };
     let survey = |server_info| EnsembleSurvey {
-        ensemble: EnsembleConfig::default(),
-        members: BTreeMap::new(),
         unidentified: vec![(address.clone(), FourLetterQueryResult::Serving(Box::new(server_info)))],
-        local: BTreeMap::new(),
-        invalid_files: Vec::new(),
+        ..EnsembleSurvey::default()
     };
     let found = blockers(&survey(standalone));
     assert_eq!(found.len(), 1, "{found:?}");
@@ -285,11 +272,9 @@ fn members_without_hash_block_digest_comparison() {
 #[test]
 fn plan_flags_steps_that_would_lose_the_quorum() {
     let mut survey = healthy();
-    assert!(
-        plan::plan(&survey, ServerImplementation::Menagerie, &commands()).steps.iter().all(|step| step.keeps_quorum)
-    );
+    assert!(plan::plan(&survey, Menagerie, &commands()).steps.iter().all(|step| step.keeps_quorum));
     survey.members.get_mut(&3).unwrap().state = FourLetterQueryResult::Unreachable("gone".to_owned());
-    let plan = plan::plan(&survey, ServerImplementation::Menagerie, &commands());
+    let plan = plan::plan(&survey, Menagerie, &commands());
     let keeps: Vec<_> = plan.steps.iter().map(|step| (step.id, step.keeps_quorum)).collect();
     assert_eq!(keeps, [(4, true), (1, false), (3, true), (2, false)], "an observer does not count towards the quorum");
 }
@@ -310,10 +295,7 @@ fn json_report_contains_members_and_steps() {
     let survey = healthy();
     let commands =
         MemberStartStopCommands { start_menagerie: "systemctl start menagerie@{id}".to_owned(), ..commands() };
-    let (found, plan) = (
-        checks::find(&survey, ServerImplementation::Menagerie),
-        plan::plan(&survey, ServerImplementation::Menagerie, &commands),
-    );
+    let (found, plan) = (checks::find(&survey, Menagerie), plan::plan(&survey, Menagerie, &commands));
     let value = json::report(&survey, &found, &plan);
     assert_eq!(value["blocked"], false);
     assert_eq!(value["members"].as_array().unwrap().len(), 4);
@@ -354,7 +336,7 @@ fn zookeeper_3_9_3_is_a_blocker() {
         let found = blockers(&survey);
         assert_eq!(found.len(), expected, "{version}: {found:?}");
         assert!(found.iter().all(|finding| finding.description.contains("ZOOKEEPER-4925")), "{found:?}");
-        assert!(!checks::has_blocker(&checks::find(&survey, ServerImplementation::Apache)), "{version}");
+        assert!(!checks::has_blocker(&checks::find(&survey, Apache)), "{version}");
     }
 }
 
@@ -387,18 +369,9 @@ fn order_and_spelling_of_addresses_are_not_a_difference() {
 /// `--apply` then refused to replace the member.
 #[test]
 fn log_gap_after_the_snapshot_is_a_blocker() {
-    let (home, mut survey) = (tempfile::tempdir().unwrap(), healthy());
-    let directory = home.path().join("version-2");
-    std::fs::create_dir(&directory).unwrap();
-    let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/linked/storage_vectors");
-    for file in ["log.1", "log.4d", "snapshot.4b"] {
-        std::fs::copy(vectors.join(file), directory.join(file)).unwrap();
-    }
-    let config = &mut survey.local.get_mut(&1).unwrap().config;
-    (config.data_dir, config.data_log_dir) = (home.path().to_owned(), home.path().to_owned());
-    let mut second = healthy().local.remove(&1).unwrap();
-    second.config = config.clone();
-    survey.local.insert(2, second);
+    let ((_home, config), mut survey) = (member_with_files(&["log.1", "log.4d", "snapshot.4b"]), healthy());
+    let local = MigrationLocalConfigAndDisk { config, ..survey.local[&1].clone() };
+    survey.local = BTreeMap::from([(1, local.clone()), (2, local)]);
     let found = super::data_checks::find(&survey);
     let gaps = found.iter().filter(|finding| finding.description.contains("gap between 0x4b and 0x4d"));
     assert_eq!(gaps.map(|finding| finding.severity).collect::<Vec<_>>(), [FindingSeverity::Blocker; 2], "{found:?}");
@@ -407,15 +380,10 @@ fn log_gap_after_the_snapshot_is_a_blocker() {
 /// Regression test: a member whose files could not be recovered was not reported if another local member's could.
 #[test]
 fn unrecoverable_member_is_reported_beside_a_healthy_one() {
-    let (home, mut survey) = (tempfile::tempdir().unwrap(), healthy());
-    for id in [1, 2] {
-        let (mut local, data_dir) = (survey.local[&1].clone(), home.path().join(id.to_string()));
-        std::fs::create_dir_all(data_dir.join("version-2")).unwrap();
-        local.config = ServerConfig { data_log_dir: data_dir.clone(), data_dir, ..ServerConfig::default() };
-        survey.local.insert(id, local);
+    let (members, mut survey) = ([member_with_files(&["snapshot.4b"]), member_with_files(&[])], healthy());
+    for (id, (_, config)) in (1..).zip(&members) {
+        survey.local.insert(id, MigrationLocalConfigAndDisk { config: config.clone(), ..survey.local[&1].clone() });
     }
-    let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/linked/storage_vectors/snapshot.4b");
-    std::fs::copy(snapshot, home.path().join("1/version-2/snapshot.4b")).unwrap();
     let found = super::data_checks::find(&survey);
     let missing = found.iter().filter(|finding| finding.description.contains("there is no snapshot"));
     assert_eq!(missing.map(|finding| finding.member).collect::<Vec<_>>(), [Some(2)], "{found:?}");
@@ -449,10 +417,10 @@ fn member_that_every_quorum_needs_gets_a_warning() {
         found.filter(|it| it.description.contains("every quorum")).map(|it| it.member.unwrap()).collect()
     };
     let mut survey = healthy();
-    assert!(warned(&survey, ServerImplementation::Menagerie).is_empty());
+    assert!(warned(&survey, Menagerie).is_empty());
     survey.ensemble = format!("group.1=1:2:3\nweight.1=3\n{MEMBERS}").parse().unwrap();
-    assert_eq!(warned(&survey, ServerImplementation::Menagerie), [1]);
-    assert!(warned(&survey, ServerImplementation::Apache).is_empty(), "the member need not be replaced");
+    assert_eq!(warned(&survey, Menagerie), [1]);
+    assert!(warned(&survey, Apache).is_empty(), "the member need not be replaced");
 }
 
 /// Regression test: an observer's weight was ignored, so `--apply` could stop a voter that ZooKeeper's quorum needs.
@@ -472,6 +440,6 @@ fn single_digest_mismatch_is_reported_in_the_singular() {
     let mut survey = healthy();
     server_info_mut(&mut survey, 1).mntr =
         MntrResponse::parse_mntr("zk_version\t3.8.0\nzk_digest_mismatches_count\t1\n");
-    let report = full_report(&survey, ServerImplementation::Menagerie);
+    let report = full_report(&survey, Menagerie);
     assert!(report.contains("the leader's 1 time ("), "{report}");
 }

@@ -20,13 +20,7 @@ pub(super) struct ZeroSkippingChunkReader<'a> {
 impl<'a> ZeroSkippingChunkReader<'a> {
     /// Opens `path` for reading from byte `offset`.
     pub(super) fn open_at(disk: &'a dyn Disk, path: &'a Path, offset: u64) -> io::Result<Self> {
-        Ok(ZeroSkippingChunkReader {
-            disk,
-            path,
-            input: disk.read_from(path, offset)?,
-            offset,
-            chunk: vec![0; CHUNK_BYTES],
-        })
+        Ok(Self { disk, path, input: disk.read_from(path, offset)?, offset, chunk: vec![0; CHUNK_BYTES] })
     }
 
     /// Returns the file offset and the bytes of the next chunk that is not all zeros, or `None` at the end of the file.

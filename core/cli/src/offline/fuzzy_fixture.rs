@@ -9,10 +9,11 @@ use std::sync::Arc;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{Disk, MemDisk};
-use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
-use menagerie_core::wire::{Acl, Zxid};
+use menagerie_core::wire::Zxid;
+use menagerie_core::wire::txn::Txn;
 
 use super::OfflineToolContext;
+use super::txn_fixture::{apply, create_txn};
 
 /// The directory that contains the snapshot.
 pub(super) const DIR: &str = "/data/version-2";
@@ -28,22 +29,14 @@ pub(super) fn disk_with(options: &SnapshotWriteOptions) -> MemDisk {
     let (disk, dir) = (MemDisk::new(), Path::new(DIR));
     disk.create_dir_all(dir).unwrap();
     let mut tree = DataTree::new();
-    create(&mut tree, 5, "/early");
+    apply(&mut tree, Zxid(5), &Txn::Create(false, create_txn("/early")));
     let cursor = SnapshotCursor::new(&tree);
-    create(&mut tree, 6, "/late");
+    apply(&mut tree, Zxid(6), &Txn::Create(false, create_txn("/late")));
     snapshot::write(&disk, dir, cursor, &BTreeMap::new(), options, |visit| visit(&tree)).unwrap();
     disk
 }
 
-/// Returns a tool context that reads the fixture disk and prints to `out`.
-pub(super) fn tool(out: &mut dyn Write) -> OfflineToolContext<'_> {
-    OfflineToolContext { disk: Arc::new(disk()), progress: indicatif::ProgressBar::hidden(), out }
-}
-
-fn create(tree: &mut DataTree, zxid: i64, path: &str) {
-    let create =
-        CreateTxn { path: path.to_owned(), data: None, acl: Acl::open(), ephemeral: false, parent_cversion: -1 };
-    let txn = Txn::Create(false, create);
-    let header = TxnHeader { zxid: Zxid(zxid), kind: txn.kind().code(), ..TxnHeader::default() };
-    tree.apply(&header, &txn, &mut Vec::new());
+/// Returns a tool context that reads `disk` and prints to `out`.
+pub(super) fn tool<'a>(disk: &MemDisk, out: &'a mut dyn Write) -> OfflineToolContext<'a> {
+    OfflineToolContext { disk: Arc::new(disk.clone()), progress: indicatif::ProgressBar::hidden(), out }
 }

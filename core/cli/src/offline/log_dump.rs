@@ -1,6 +1,5 @@
 //! `menagerie log dump`: prints one line per transaction.
 
-use std::io::IsTerminal;
 use std::path::Path;
 
 use menagerie_core::storage::{Error, LogFileEndState, LogFileTxn, LogReader};
@@ -12,9 +11,6 @@ use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, sou
 
 /// Prints the selected transactions. Returns `true` if no damage was found.
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogDumpOptions) -> OfflineToolResult {
-    if std::io::stdout().is_terminal() {
-        tool.progress.set_draw_target(indicatif::ProgressDrawTarget::hidden());
-    }
     let files = source::logs(tool.disk.as_ref(), &options.files)?;
     let mut is_intact = true;
     // The directory whose logs have gone past the `--to` zxid. Its files that start later are skipped.

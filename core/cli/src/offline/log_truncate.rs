@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use menagerie_core::storage::disk::{WritableFile, exists};
 use menagerie_core::storage::snapshot::SnapshotReader;
 use menagerie_core::storage::{
-    Disk, Error, LogIterator, LogReader, RealDisk, SnapshotFile, WATERMARKS_FILE, base_snapshot, check_file_locations,
-    check_no_pending_snapshot, commit_marker, durable_zxids, forget_history, lock, log_files, logs_to_truncate,
-    snapshot_files,
+    DirLock, Disk, Error, LogIterator, LogReader, RealDisk, SnapshotFile, WATERMARKS_FILE, base_snapshot,
+    check_file_locations, check_no_pending_snapshot, commit_marker, durable_zxids, forget_history, lock, log_files,
+    logs_to_truncate, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::DIGEST_VERSION;
@@ -86,10 +86,7 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
     Ok(true)
 }
 
-fn lock_directories(
-    log_dir: &Path,
-    snap_dir: &Path,
-) -> Result<Vec<menagerie_core::storage::DirLock>, OfflineToolError> {
+fn lock_directories(log_dir: &Path, snap_dir: &Path) -> Result<Vec<DirLock>, OfflineToolError> {
     let mut dirs = vec![log_dir];
     if !RealDisk.is_same_dir(snap_dir, log_dir) {
         dirs.push(snap_dir);
@@ -312,10 +309,7 @@ fn print_plan(
 fn execute(plan: &TxnLogTruncatePlan, snap_dir: &Path, backup: Option<&Path>) -> Result<(), Error> {
     if let Some(backup) = backup {
         RealDisk.create_dir_all(backup).map_err(io("create", backup))?;
-        for path in &plan.watermarks {
-            copy(path, &backup.join(source::name(path)))?;
-        }
-        if let Some((path, ..)) = &plan.cut {
+        for path in plan.watermarks.iter().chain(plan.cut.iter().map(|(path, ..)| path)) {
             copy(path, &backup.join(source::name(path)))?;
         }
     }
@@ -378,34 +372,34 @@ fn io(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Error
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use std::collections::BTreeMap;
     use std::sync::Arc;
 
-    use super::super::options::RecordSizeLimitOptions;
-    use super::*;
-    use crate::offline::fuzzy_fixture;
-    use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-    use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
-    use menagerie_core::storage::{TxnLog, TxnLogOptions};
-    use menagerie_core::wire::txn::{Txn, TxnHeader};
+    use menagerie_core::state::tree::DataTree;
+    use menagerie_core::storage::MemDisk;
+    use menagerie_core::wire::txn::Txn;
 
-    /// Encodes an error transaction: a `TxnHeader` (session, cxid, zxid, time, type) followed by the error code.
-    fn error_txn(zxid: i64) -> Vec<u8> {
-        let [session, time] = [0_i64.to_be_bytes(); 2];
-        let [cxid, kind, err] = [0_i32, -1, -101].map(i32::to_be_bytes);
-        [&session[..], &cxid, &zxid.to_be_bytes(), &time, &kind, &err].concat()
+    use super::*;
+    use crate::offline::fuzzy_fixture::{self, DIR};
+    use crate::offline::txn_fixture::{apply, write_log, write_snapshot};
+    use crate::text::parse_args;
+
+    /// Writes a log of failed transactions, from `first` to 6.
+    fn write_log_from(disk: &MemDisk, first: i64) {
+        write_log(Arc::new(disk.clone()), Path::new(DIR), (first..=6).map(|zxid| (zxid, Txn::Error { err: -101 })));
+    }
+
+    /// Plans the truncation of the fixture's directory to `to`, with a size limit of 1 MiB.
+    fn plan_to(disk: &MemDisk, to: i64) -> Result<TxnLogTruncatePlan, OfflineToolError> {
+        let options: LogTruncateOptions = parse_args(&[DIR, "--to", &format!("{to:#x}"), "--max-buffer", "1048576"]);
+        plan(&fuzzy_fixture::tool(disk, &mut Vec::new()), &options, &options.dir, &options.dir)
     }
 
     /// Regression test: a snapshot that began after transaction 5 and also reflects transaction 6 was used as the state
     /// at 5.
     #[test]
     fn fuzzy_snapshot_is_not_a_base_for_an_earlier_zxid() {
-        let mut out = Vec::new();
-        let tool = fuzzy_fixture::tool(&mut out);
-        let base = |to| {
-            let found = base_snapshot(tool.disk.as_ref(), Path::new(fuzzy_fixture::DIR), Zxid(to), 1 << 20, |_| {});
-            found.ok().map(|base| base.zxid)
-        };
+        let disk = fuzzy_fixture::disk();
+        let base = |to| base_snapshot(&disk, Path::new(DIR), Zxid(to), 1 << 20, |_| {}).ok().map(|base| base.zxid);
         assert_eq!((base(4), base(5), base(6)), (None, None, Some(Zxid(5))));
     }
 
@@ -413,77 +407,37 @@ mod tests {
     /// The next start loaded it, which brought back the effects of transaction 6.
     #[test]
     fn fuzzy_snapshot_is_removed_with_later_transactions() {
-        let (dir, tree) = (Path::new(fuzzy_fixture::DIR), DataTree::new());
-        let disk: Arc<dyn Disk> = Arc::new(fuzzy_fixture::disk());
+        let (disk, dir) = (fuzzy_fixture::disk(), Path::new(DIR));
         let fuzzy_snapshot = dir.join("snapshot.5");
-        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
-        snapshot::write(disk.as_ref(), dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
-        let mut out = Vec::new();
-        let tool = OfflineToolContext { disk: Arc::clone(&disk), ..fuzzy_fixture::tool(&mut out) };
-        let plan_of = |to| {
-            let (dir, limits) = (dir.to_owned(), RecordSizeLimitOptions { max_buffer: 1 << 20 });
-            let options = LogTruncateOptions {
-                dir,
-                to: Zxid(to),
-                snapshots: None,
-                backup: None,
-                no_backup: true,
-                dry_run: true,
-                limits,
-            };
-            plan(&tool, &options, &options.dir, &options.dir)
-        };
-        let log = |from| {
-            let log_options = TxnLogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: 1 << 20 };
-            let mut log = TxnLog::open(Arc::clone(&disk), dir.to_owned(), log_options);
-            for zxid in from..=6 {
-                log.append(Zxid(zxid), &error_txn(zxid)).unwrap();
-            }
-            log.sync().unwrap();
-        };
-        log(1);
+        write_snapshot(&disk, dir, &DataTree::new());
+        write_log_from(&disk, 1);
         for (to, removed, is_cut) in
             [(4, vec![&fuzzy_snapshot], true), (5, vec![&fuzzy_snapshot], true), (6, vec![], false)]
         {
-            let plan = plan_of(to).unwrap();
+            let plan = plan_to(&disk, to).unwrap();
             assert_eq!((plan.snapshots.iter().collect(), plan.cut.is_some()), (removed, is_cut), "{to}");
         }
         disk.remove(&dir.join("log.1")).unwrap();
-        log(3);
-        let refused = plan_of(5).err().map(|failure| failure.to_string()).unwrap_or_default();
+        write_log_from(&disk, 3);
+        let refused = plan_to(&disk, 5).err().map(|failure| failure.to_string()).unwrap_or_default();
         assert!(refused.contains("has a gap between 0x0 and 0x3"), "{refused}");
 
         // Regression test: a snapshot above `--max-buffer` was ignored like a corrupt one, but a server could load it.
         let (mut large, data) = (DataTree::new(), Some(vec![0; 2 << 20].into()));
-        let header = TxnHeader { zxid: Zxid(4), ..TxnHeader::default() };
-        large.apply(&header, &Txn::SetData { path: "/".into(), data, version: 1 }, &mut Vec::new());
-        let cursor = SnapshotCursor::new(&large);
-        snapshot::write(disk.as_ref(), dir, cursor, &BTreeMap::new(), &options, |visit| visit(&large)).unwrap();
-        let refused = plan_of(5).err().map(|failure| failure.to_string()).unwrap_or_default();
+        apply(&mut large, Zxid(4), &Txn::SetData { path: "/".into(), data, version: 1 });
+        write_snapshot(&disk, dir, &large);
+        let refused = plan_to(&disk, 5).err().map(|failure| failure.to_string()).unwrap_or_default();
         assert!(refused.contains("snapshot.4") && refused.contains("--max-buffer"), "{refused}");
     }
 
     /// Regression test: after a failed stat, the watermark file was left out of the backup but still removed.
     #[test]
     fn plan_fails_if_stat_of_the_watermarks_fails() {
-        let (disk, dir, mut out) = (fuzzy_fixture::disk(), Path::new(fuzzy_fixture::DIR), Vec::new());
-        let tool = OfflineToolContext { disk: Arc::new(disk.clone()), ..fuzzy_fixture::tool(&mut out) };
-        let log_options = TxnLogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: 1 << 20 };
-        let mut log = TxnLog::open(Arc::clone(&tool.disk), dir, log_options);
-        log.append(Zxid(6), &error_txn(6)).unwrap();
-        log.sync().unwrap();
-        let options = LogTruncateOptions {
-            dir: dir.to_owned(),
-            to: Zxid(6),
-            snapshots: None,
-            backup: None,
-            no_backup: false,
-            dry_run: true,
-            limits: RecordSizeLimitOptions { max_buffer: 1 << 20 },
-        };
-        plan(&tool, &options, dir, dir).unwrap();
-        disk.fail_stat(&dir.join(WATERMARKS_FILE));
-        assert!(plan(&tool, &options, dir, dir).is_err());
+        let disk = fuzzy_fixture::disk();
+        write_log_from(&disk, 6);
+        plan_to(&disk, 6).unwrap();
+        disk.fail_stat(&Path::new(DIR).join(WATERMARKS_FILE));
+        assert!(plan_to(&disk, 6).is_err());
     }
 
     /// Regression test: truncating `.` created a hidden backup directory inside the data directory.

@@ -64,14 +64,7 @@ impl TxnLogVerifyState {
         let durable = storage::durable_zxids(disk, &directory)?;
         let required_end = storage::min_last_zxid(disk, &directory)?;
         let snapshot = newest_snapshot(disk, &directory, options.limits.max_buffer)?;
-        Ok(TxnLogVerifyState {
-            last: None,
-            snapshot,
-            reached: snapshot.unwrap_or_default(),
-            durable,
-            required_end,
-            is_at_start: false,
-        })
+        Ok(Self { snapshot, reached: snapshot.unwrap_or_default(), durable, required_end, ..Self::default() })
     }
 
     /// Returns whether transactions are missing between `before` and the later `next`. A jump to the start of a new
@@ -352,19 +345,21 @@ fn print(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use std::collections::BTreeMap;
+
     use std::sync::Arc;
 
-    use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+    use menagerie_core::state::tree::DataTree;
     use menagerie_core::storage::snapshot::SnapshotWriteOptions;
-    use menagerie_core::storage::{DEFAULT_MAX_ENTRY_BYTES, MemDisk, StorageStartOptions};
-    use menagerie_core::wire::jute::Encode;
-    use menagerie_core::wire::txn::{Txn, TxnHeader, TxnRecord};
+    use menagerie_core::storage::{MemDisk, StorageStartOptions};
+
+    use menagerie_core::wire::txn::Txn;
 
     use super::*;
     use crate::offline::fuzzy_fixture;
-    use crate::offline::options::{RecordSizeLimitOptions, SnapshotVerifyOptions};
+    use crate::offline::options::SnapshotVerifyOptions;
     use crate::offline::snapshot_verify;
+    use crate::offline::txn_fixture::{apply, record, write_snapshot};
+    use crate::text::parse_args;
 
     const DIR: &str = "/data";
     /// The epoch and the first counter of each log file. A file holds two transactions.
@@ -376,19 +371,16 @@ mod tests {
 
     /// Returns a data directory as a server leaves it, with an empty snapshot and the logs of [`FILES`].
     fn data_directory() -> MemDisk {
-        let (memory, dir, tree) = (MemDisk::new(), Path::new(DIR), DataTree::new());
+        let (memory, dir) = (MemDisk::new(), Path::new(DIR));
         let disk: Arc<dyn Disk> = Arc::new(memory.clone());
         disk.create_dir_all(dir).unwrap();
         let mut options = StorageStartOptions::default();
         options.store.log.pre_alloc_bytes = 0;
         let mut store = storage::start(&disk, dir, dir, &options).unwrap().store;
-        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
-        snapshot::write(&memory, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+        write_snapshot(&memory, dir, &DataTree::new());
         for (epoch, first) in FILES {
             for zxid in [first, first + 1].map(|counter| Zxid::new(epoch, counter)) {
-                let txn = Txn::Error { err: -4 };
-                let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
-                store.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+                store.append(zxid, &record(zxid, Txn::Error { err: -4 }, None)).unwrap();
             }
             store.sync().unwrap();
             store.roll().unwrap();
@@ -396,22 +388,28 @@ mod tests {
         memory
     }
 
-    fn verify(disk: MemDisk, argument: impl Into<PathBuf>) -> (bool, String) {
-        let (mut out, limits) = (Vec::new(), RecordSizeLimitOptions { max_buffer: DEFAULT_MAX_ENTRY_BYTES });
-        let options = LogVerifyOptions { files: vec![argument.into()], snapshots: None, json: false, limits };
-        let progress = indicatif::ProgressBar::hidden();
-        let is_intact = run(&mut OfflineToolContext { disk: Arc::new(disk), progress, out: &mut out }, &options);
-        (is_intact.unwrap(), String::from_utf8(out).unwrap())
+    /// Runs `log verify` on `argument`.
+    fn verify(disk: &MemDisk, argument: &str) -> (bool, String) {
+        let mut out = Vec::new();
+        let is_intact = run(&mut fuzzy_fixture::tool(disk, &mut out), &parse_args(&[argument])).unwrap();
+        (is_intact, String::from_utf8(out).unwrap())
+    }
+
+    /// Returns a data directory in which the last record of the log `file` is cut off.
+    fn with_shortened_log(file: (u32, u32)) -> MemDisk {
+        let (disk, path) = (data_directory(), log_path(file));
+        disk.truncate(&path, disk.len(&path).unwrap() - 5).unwrap();
+        disk
     }
 
     /// Regression test: a missing file was found only between two files of the same epoch.
     #[test]
     fn any_missing_log_file_is_reported() {
-        assert!(verify(data_directory(), DIR).0);
+        assert!(verify(&data_directory(), DIR).0);
         for file in FILES {
             let disk = data_directory();
             disk.remove(&log_path(file)).unwrap();
-            let (is_intact, output) = verify(disk, DIR);
+            let (is_intact, output) = verify(&disk, DIR);
             assert!(!is_intact && output.matches("DAMAGED").count() == 1, "without {file:?}:\n{output}");
         }
     }
@@ -425,7 +423,7 @@ mod tests {
         let second_record = &older[16 + (older.len() - 16) / 2..];
         disk.remove(&log_path((1, 3))).unwrap();
         disk.insert_file(&log_path((1, 2)), &[&newer[..16], second_record, &newer[16..]].concat());
-        let (is_intact, output) = verify(disk, DIR);
+        let (is_intact, output) = verify(&disk, DIR);
         assert!(is_intact, "{output}");
     }
 
@@ -436,29 +434,22 @@ mod tests {
             [(Zxid::new(3, 2), false, true), (Zxid::new(3, 2), true, false), (Zxid::new(1, 1), false, false)]
         {
             let (disk, dir, mut tree) = (data_directory(), Path::new(DIR), DataTree::new());
-            let txn = Txn::Error { err: -4 };
-            let header = TxnHeader { zxid: digest_zxid, kind: txn.kind().code(), ..TxnHeader::default() };
-            tree.apply(&header, &txn, &mut Vec::new());
-            let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
-            snapshot::write(&disk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
-            let written = dir.join(format!("snapshot.{:x}", digest_zxid.0));
+            apply(&mut tree, digest_zxid, &Txn::Error { err: -4 });
+            let written = write_snapshot(&disk, dir, &tree);
             let mut bytes = disk.contents(&written).unwrap();
             bytes[100] ^= u8::from(is_flipped);
             disk.remove(&written).unwrap();
             disk.insert_file(&dir.join("snapshot.300000002"), &bytes);
             disk.remove(&log_path(FILES[1])).unwrap();
-            let (is_intact, output) = verify(disk, DIR);
+            let (is_intact, output) = verify(&disk, DIR);
             assert_eq!(is_intact, is_loadable, "{output}");
         }
     }
 
     /// Runs `snapshot verify --replay` on `argument`.
     fn replay(disk: &MemDisk, argument: &str, json: bool) -> (bool, String) {
-        let limits = RecordSizeLimitOptions { max_buffer: DEFAULT_MAX_ENTRY_BYTES };
-        let options = SnapshotVerifyOptions { files: vec![argument.into()], replay: true, logs: None, json, limits };
-        let (mut out, progress) = (Vec::new(), indicatif::ProgressBar::hidden());
-        let mut tool = OfflineToolContext { disk: Arc::new(disk.clone()), progress, out: &mut out };
-        let is_intact = snapshot_verify::run(&mut tool, &options).unwrap();
+        let (options, mut out) = (SnapshotVerifyOptions { json, ..parse_args(&[argument, "--replay"]) }, Vec::new());
+        let is_intact = snapshot_verify::run(&mut fuzzy_fixture::tool(disk, &mut out), &options).unwrap();
         (is_intact, String::from_utf8(out).unwrap())
     }
 
@@ -481,10 +472,7 @@ mod tests {
     /// Regression test: a corrupt log record made an intact snapshot `DAMAGED`.
     #[test]
     fn replay_does_not_blame_the_snapshot_for_a_corrupt_log() {
-        let (disk, path) = (data_directory(), log_path(FILES[0]));
-        let bytes = disk.contents(&path).unwrap();
-        disk.insert_file(&path, &bytes[..bytes.len() - 5]);
-        let (is_intact, output) = replay(&disk, DIR, false);
+        let (is_intact, output) = replay(&with_shortened_log(FILES[0]), DIR, false);
         assert!(!is_intact && output.contains("readable, but the log after it is damaged"), "{output}");
     }
 
@@ -510,7 +498,7 @@ mod tests {
         let (disk, dir, path) = (data_directory(), Path::new(DIR), log_path(FILES[3]));
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let verdicts = || {
-            let (log, snapshot) = (verify(disk.clone(), DIR).0, replay(&disk, DIR, false).0);
+            let (log, snapshot) = (verify(&disk, DIR).0, replay(&disk, DIR, false).0);
             [log, snapshot, storage::start(&shared, dir, dir, &StorageStartOptions::default()).is_ok()]
         };
         for file in [dir.join(storage::WATERMARKS_FILE), log_path(FILES[4]), log_path(FILES[5])] {
@@ -529,18 +517,14 @@ mod tests {
 
     #[test]
     fn file_created_after_the_first_listing_is_not_reported_as_missing() {
-        let (mut out, limits) = (Vec::new(), RecordSizeLimitOptions { max_buffer: DEFAULT_MAX_ENTRY_BYTES });
-        let options = LogVerifyOptions { files: vec![DIR.into()], snapshots: None, json: false, limits };
-        let progress = indicatif::ProgressBar::hidden();
-        let mut tool = OfflineToolContext { disk: Arc::new(data_directory()), progress, out: &mut out };
+        let (mut out, options) = (Vec::new(), parse_args(&[DIR]));
+        let mut tool = fuzzy_fixture::tool(&data_directory(), &mut out);
         assert!(verify_directory(&mut tool, &options, &FILES.map(log_path)[..5], true).unwrap());
     }
 
     #[test]
     fn acknowledged_record_that_is_cut_off_is_not_called_a_torn_write() {
-        let (disk, path) = (data_directory(), log_path(FILES[5]));
-        disk.truncate(&path, disk.len(&path).unwrap() - 5).unwrap();
-        let (is_intact, output) = verify(disk, DIR);
+        let (is_intact, output) = verify(&with_shortened_log(FILES[5]), DIR);
         let problem = "after 0x300000005: the log ends here, but the server had logged transactions up to 0x300000006";
         assert!(!is_intact && output.contains(problem) && !output.contains("never acknowledged"), "{output}");
     }
@@ -548,9 +532,7 @@ mod tests {
     /// Regression test: the same record was called unacknowledged if the file was named instead of its directory.
     #[test]
     fn cut_off_record_of_a_named_file_is_not_called_unacknowledged() {
-        let (disk, path) = (data_directory(), log_path(FILES[5]));
-        disk.truncate(&path, disk.len(&path).unwrap() - 5).unwrap();
-        let output = verify(disk, path).1;
+        let output = verify(&with_shortened_log(FILES[5]), log_path(FILES[5]).to_str().unwrap()).1;
         assert!(output.contains("verify the whole directory") && !output.contains("never acknowledged"), "{output}");
     }
 
@@ -563,7 +545,7 @@ mod tests {
             for file in removed {
                 disk.remove(&log_path(*file)).unwrap();
             }
-            let verified = verify(disk, DIR);
+            let verified = verify(&disk, DIR);
             assert_eq!(verified.0, is_intact, "{}", verified.1);
         }
     }
@@ -572,9 +554,7 @@ mod tests {
     /// damaged.
     #[test]
     fn shortened_older_log_is_reported_as_the_damaged_file() {
-        let (disk, path) = (data_directory(), log_path(FILES[0]));
-        disk.truncate(&path, disk.len(&path).unwrap() - 5).unwrap();
-        let (is_intact, output) = verify(disk, DIR);
+        let (is_intact, output) = verify(&with_shortened_log(FILES[0]), DIR);
         assert!(!is_intact && output.starts_with("log.100000001: DAMAGED"), "{output}");
         assert!(output.matches("DAMAGED").count() == 1 && !output.contains("never acknowledged"), "{output}");
     }

@@ -30,10 +30,12 @@ mod snapshot_map;
 mod snapshot_summary;
 mod snapshot_verify;
 mod source;
+#[cfg(test)]
+mod txn_fixture;
 mod txn_json;
 mod txn_text;
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 use std::sync::Arc;
 
 use error::OfflineToolError;
@@ -97,9 +99,13 @@ pub fn run_snapshot(command: &SnapshotSubcommand) -> u8 {
 fn run(is_dump: bool, work: impl FnOnce(&mut OfflineToolContext<'_>) -> OfflineToolResult) -> u8 {
     let progress = crate::progress::files();
     let stdout = io::stdout().lock();
+    // A progress bar would be drawn between the lines of a dump.
+    if is_dump && stdout.is_terminal() {
+        progress.set_draw_target(indicatif::ProgressDrawTarget::hidden());
+    }
     let stdout: Box<dyn Write> = if is_dump { Box::new(stdout) } else { Box::new(IgnoreBrokenPipe(stdout)) };
     let mut out = BufWriter::new(stdout);
-    let disk = Arc::new(ReadOnlyDisk::new(progress.clone()));
+    let disk = Arc::new(ReadOnlyDisk { progress: progress.clone() });
     let outcome = work(&mut OfflineToolContext { disk, progress: progress.clone(), out: &mut out });
     progress.finish_and_clear();
     // Flush even on failure, so that partial results appear before the error message.

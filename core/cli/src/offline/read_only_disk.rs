@@ -11,13 +11,7 @@ use menagerie_core::storage::{DirLock, Disk, RealDisk};
 /// directory is allowed.
 #[derive(Debug)]
 pub(super) struct ReadOnlyDisk {
-    progress: ProgressBar,
-}
-
-impl ReadOnlyDisk {
-    pub(super) fn new(progress: ProgressBar) -> Self {
-        ReadOnlyDisk { progress }
-    }
+    pub(super) progress: ProgressBar,
 }
 
 impl Disk for ReadOnlyDisk {

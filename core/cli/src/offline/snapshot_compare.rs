@@ -20,12 +20,8 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotCompareOp
     let (left_map, right_map) = (left_map?, right_map?);
     if options.bytes.is_some() || options.nodes.is_some() {
         let limits = (options.bytes.unwrap_or(u64::MAX), options.nodes.unwrap_or(u64::MAX));
-        return Ok(print_subtree_differences(
-            tool.out,
-            &left_map.subtree_totals(),
-            &right_map.subtree_totals(),
-            limits,
-        )?);
+        let (left, right) = (left_map.subtree_totals(), right_map.subtree_totals());
+        return Ok(print_subtree_differences(tool.out, &left, &right, limits)?);
     }
     let mut differences = SnapshotDiffPrinter { out: tool.out, json: options.json, count: 0 };
     differences.nodes(&left_map, &right_map)?;
@@ -90,11 +86,8 @@ impl SnapshotDiffPrinter<'_> {
                 .iter()
                 .map(|(field, left, right)| ((*field).to_owned(), json!({ "left": left, "right": right })))
                 .collect();
-            return writeln!(
-                self.out,
-                "{}",
-                json!({ "path": path, "difference": difference_name(sign), "changes": changes })
-            );
+            let object = json!({ "path": path, "difference": difference_name(sign), "changes": changes });
+            return writeln!(self.out, "{object}");
         }
         write!(self.out, "{sign} {}", render::path(path))?;
         for (index, (field, left, right)) in changes.iter().enumerate() {

@@ -2,7 +2,7 @@
 //! parse.
 
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::sync::Arc;
 
 use menagerie_core::state::tree::{NodeKind, placeholder_acl};
@@ -28,13 +28,9 @@ struct SnapshotTotals {
 /// snapshot is printed first.
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotDumpOptions) -> OfflineToolResult {
     let snapshot = source::snapshot(tool.disk.as_ref(), &options.file)?;
-    if io::stdout().is_terminal() {
-        tool.progress.set_draw_target(indicatif::ProgressDrawTarget::hidden());
-    }
     tool.start_progress(&snapshot.file.path);
     let mut totals = SnapshotTotals::default();
-    let damage = count(tool.disk.as_ref(), &snapshot, options, &mut totals).err();
-    let damage = match damage {
+    let damage = match count(tool.disk.as_ref(), &snapshot, options, &mut totals).err() {
         Some(error) if !(options.partial && error.is_corruption()) => return Err(error.into()),
         damage => damage,
     };
@@ -51,10 +47,7 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotDumpOptio
     } else {
         writeln!(tool.out, "----\nLast zxid: {} or later (the file name contains no zxid)", totals.last)?;
     }
-    match damage {
-        None => Ok(true),
-        Some(error) => Err(error.into()),
-    }
+    damage.map_or(Ok(true), |error| Err(error.into()))
 }
 
 fn count(
@@ -142,19 +135,17 @@ fn print_data(out: &mut dyn Write, data: Option<&[u8]>, is_wanted: bool) -> io::
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use super::super::options::RecordSizeLimitOptions;
     use super::*;
     use crate::offline::fuzzy_fixture;
+    use crate::text::parse_args;
 
     /// The file name gives the zxid at which a snapshot began, but a fuzzy snapshot also reflects later transactions.
     /// ZooKeeper prints the higher of the two zxids.
     #[test]
     fn last_zxid_is_the_highest_in_a_fuzzy_snapshot() {
-        let limits = RecordSizeLimitOptions { max_buffer: 1 << 20 };
-        let options =
-            SnapshotDumpOptions { file: fuzzy_fixture::DIR.into(), data: false, acl: false, partial: false, limits };
+        let options = parse_args(&[fuzzy_fixture::DIR, "--max-buffer", "1048576"]);
         let mut out = Vec::new();
-        assert!(run(&mut fuzzy_fixture::tool(&mut out), &options).unwrap());
+        assert!(run(&mut fuzzy_fixture::tool(&fuzzy_fixture::disk(), &mut out), &options).unwrap());
         let text = String::from_utf8(out).unwrap();
         assert!(text.ends_with("----\nLast zxid: 0x6\n"), "{text}");
     }

@@ -1,7 +1,6 @@
 //! `menagerie snapshot to-json`: prints one JSON object per znode.
 
 use std::collections::BTreeMap;
-use std::io::IsTerminal;
 
 use menagerie_core::state::tree::{NodeKind, placeholder_acl};
 use menagerie_core::storage::snapshot::{SnapshotItem, SnapshotReader};
@@ -14,9 +13,6 @@ use crate::text::hex;
 
 /// Prints the znodes while streaming the snapshot.
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotToJsonOptions) -> OfflineToolResult {
-    if std::io::stdout().is_terminal() {
-        tool.progress.set_draw_target(indicatif::ProgressDrawTarget::hidden());
-    }
     let file = source::snapshot(tool.disk.as_ref(), &options.file)?.file;
     tool.start_progress(&file.path);
     let mut reader = SnapshotReader::open(tool.disk.as_ref(), &file, options.limits.max_buffer)?;

@@ -90,11 +90,8 @@ fn verify(
     let has_lost_acls = options.replay && report.missing_acls > 0;
     let lost_end = required_end.max(fuzzy_until).filter(|end| *end > recovered.last_zxid);
     let is_intact = report.digests.mismatched == 0 && report.gaps.is_empty() && !has_lost_acls && lost_end.is_none();
-    if options.json {
-        print_json(tool.out, snapshot, &recovered, is_intact, lost_end)?;
-    } else {
-        print_text(tool.out, snapshot, &recovered, is_intact, lost_end)?;
-    }
+    let print = if options.json { print_json } else { print_text };
+    print(tool.out, snapshot, &recovered, is_intact, lost_end)?;
     if let Some(dir) = &log_dir
         && log_files(tool.disk.as_ref(), dir)?.is_empty()
     {

@@ -35,17 +35,9 @@ pub(super) fn acl(acl: &[Acl]) -> Value {
 
 fn txn(txn: &Txn) -> Map<String, Value> {
     let mut fields = match txn {
-        Txn::Create(_, record) => {
-            let mut fields = create(record);
-            fields.insert("ephemeral".to_owned(), json!(record.ephemeral));
-            fields
-        }
-        Txn::CreateContainer(record) => create(record),
-        Txn::CreateTtl(record, ttl_ms) => {
-            let mut fields = create(record);
-            fields.insert("ttlMs".to_owned(), json!(ttl_ms));
-            fields
-        }
+        Txn::Create(_, record) => create(record, Some(("ephemeral", json!(record.ephemeral)))),
+        Txn::CreateContainer(record) => create(record, None),
+        Txn::CreateTtl(record, ttl_ms) => create(record, Some(("ttlMs", json!(ttl_ms)))),
         Txn::Delete { path } | Txn::DeleteContainer { path } => map([("path", json!(path))]),
         Txn::SetData { path, data, version } | Txn::Reconfig { path, data, version } => {
             map([("path", json!(path)), ("data", json!(render::base64(data.as_deref()))), ("version", json!(version))])
@@ -63,15 +55,17 @@ fn txn(txn: &Txn) -> Map<String, Value> {
     fields
 }
 
-fn create(record: &CreateTxn) -> Map<String, Value> {
-    map([
+/// Returns the fields of every create transaction, and the `extra` field of this kind of create.
+fn create(record: &CreateTxn, extra: Option<(&str, Value)>) -> Map<String, Value> {
+    let fields = [
         ("path", json!(record.path)),
         ("data", json!(render::base64(record.data.as_deref()))),
         ("acl", acl(&record.acl)),
         ("parentCversion", json!(record.parent_cversion)),
-    ])
+    ];
+    map(fields.into_iter().chain(extra))
 }
 
-fn map<const N: usize>(fields: [(&str, Value); N]) -> Map<String, Value> {
+fn map<'a>(fields: impl IntoIterator<Item = (&'a str, Value)>) -> Map<String, Value> {
     fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }

@@ -1,6 +1,6 @@
 //! Formats a transaction as one line of text.
 
-use std::fmt::Write;
+use std::fmt::{self, Write};
 
 use menagerie_core::wire::ErrorCode;
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnRecord};
@@ -69,13 +69,9 @@ pub(super) fn is_at_or_below(path: &str, top: &str) -> bool {
 fn write_txn(out: &mut String, txn: &Txn, data_shown: usize) {
     out.push_str(kind(txn));
     let _ = match txn {
-        Txn::Create(_, create) | Txn::CreateContainer(create) => {
-            write_create(out, create, data_shown);
-            Ok(())
-        }
+        Txn::Create(_, create) | Txn::CreateContainer(create) => write_create(out, create, data_shown),
         Txn::CreateTtl(create, ttl_ms) => {
-            write_create(out, create, data_shown);
-            write!(out, " ttl {ttl_ms}ms")
+            write_create(out, create, data_shown).and_then(|()| write!(out, " ttl {ttl_ms}ms"))
         }
         Txn::Delete { path } | Txn::DeleteContainer { path } => write!(out, " {}", render::path(path)),
         Txn::SetData { path, data, version } | Txn::Reconfig { path, data, version } => {
@@ -103,11 +99,10 @@ fn write_txn(out: &mut String, txn: &Txn, data_shown: usize) {
     };
 }
 
-fn write_create(out: &mut String, create: &CreateTxn, data_shown: usize) {
-    let data = render::data(create.data.as_deref(), data_shown);
-    let _ = write!(out, " {} data {data} acl {}", render::path(&create.path), render::acl(&create.acl));
-    out.push_str(if create.ephemeral { " ephemeral" } else { "" });
-    let _ = write!(out, " parentCversion {}", create.parent_cversion);
+fn write_create(out: &mut String, create: &CreateTxn, data_shown: usize) -> fmt::Result {
+    let (path, data) = (render::path(&create.path), render::data(create.data.as_deref(), data_shown));
+    let (acl, ephemeral) = (render::acl(&create.acl), if create.ephemeral { " ephemeral" } else { "" });
+    write!(out, " {path} data {data} acl {acl}{ephemeral} parentCversion {}", create.parent_cversion)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! value may be attached with `=`.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::slice::Iter;
 use std::str::FromStr;
 
 /// Description of a flag that a command accepts.
@@ -66,27 +67,24 @@ impl ParsedShellArgs {
         Ok(args)
     }
 
-    fn parse_flag<'a>(
+    fn parse_flag(
         &mut self,
         accepted: &'static [FlagSpec],
         text: &str,
-        words: &mut impl Iterator<Item = &'a String>,
+        words: &mut Iter<'_, String>,
     ) -> Result<(), String> {
-        let (name, attached) = match text.split_once('=') {
-            Some((name, value)) => (name, Some(value)),
-            None => (text, None),
-        };
+        let (name, attached) = text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
         match find(accepted, name.strip_prefix('-').unwrap_or(name)) {
             Some(flag) => self.set(flag, attached, words),
             None => self.parse_short_flags(accepted, text, words),
         }
     }
 
-    fn parse_short_flags<'a>(
+    fn parse_short_flags(
         &mut self,
         accepted: &'static [FlagSpec],
         letters: &str,
-        words: &mut impl Iterator<Item = &'a String>,
+        words: &mut Iter<'_, String>,
     ) -> Result<(), String> {
         for (at, letter) in letters.char_indices() {
             let Some(flag) = find(accepted, &letters[at..at + letter.len_utf8()]) else {
@@ -102,11 +100,11 @@ impl ParsedShellArgs {
         Ok(())
     }
 
-    fn set<'a>(
+    fn set(
         &mut self,
         flag: &'static FlagSpec,
         attached: Option<&str>,
-        words: &mut impl Iterator<Item = &'a String>,
+        words: &mut Iter<'_, String>,
     ) -> Result<(), String> {
         let value = match (flag.value, attached) {
             (None, None) => String::new(),
@@ -164,6 +162,11 @@ impl ParsedShellArgs {
     /// Takes the next argument as a path, or returns the current znode if no argument is left.
     pub(super) fn path_or_current(&mut self) -> Result<String, String> {
         if self.is_empty() { self.current().map(str::to_owned) } else { self.path(false) }
+    }
+
+    /// Takes the next argument as a path, if one is left.
+    pub(super) fn optional_path(&mut self) -> Result<Option<String>, String> {
+        if self.is_empty() { Ok(None) } else { self.path(false).map(Some) }
     }
 
     /// Takes the next argument, or fails with a message that names it by `description`.

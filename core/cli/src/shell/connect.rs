@@ -186,20 +186,13 @@ mod tests {
     use std::io::Read;
     use std::net::TcpListener;
 
-    use clap::Parser;
-
     use super::*;
-
-    #[derive(Parser)]
-    struct TestShellArgsParser {
-        #[command(flatten)]
-        options: ShellOptions,
-    }
+    use crate::text::parse_args;
 
     /// Returns the shell's error once `failed_hosts` hosts have failed, or once the handshake has begun if that is 0.
     async fn failure(server: &str, failed_hosts: usize) -> String {
-        let line = TestShellArgsParser::parse_from(["cli", "--server", server, "--timeout", "1"]);
-        let client = line.options.connect_lazily().unwrap();
+        let options: ShellOptions = parse_args(&["--server", server, "--timeout", "1"]);
+        let client = options.connect_lazily().unwrap();
         let began = std::time::Instant::now();
         while let Some(ClientUnavailableReason::NoServer { hosts, .. }) = client.unavailable_reason()
             && (hosts.len() < failed_hosts || client.status().connect_failure.is_none())
@@ -208,7 +201,7 @@ mod tests {
             // Unlike sleeping, yielding does not advance the paused clock, so no attempt can time out.
             tokio::task::yield_now().await;
         }
-        wait_for_session(&client, &line.options, SERVER_OPTION).await.unwrap_err().to_string()
+        wait_for_session(&client, &options, SERVER_OPTION).await.unwrap_err().to_string()
     }
 
     /// Regression test: the hint said to start the other members, although they may be running. A member also has no
@@ -234,21 +227,16 @@ mod tests {
         let (invalid_name, two_hosts) = ("x".repeat(64), format!("127.0.0.1:1,{address}"));
         let listening = TcpListener::bind("127.0.0.1:0").unwrap();
         let hanging = listening.local_addr().unwrap().to_string();
-        let closed = failure(&address, 1).await;
-        let second = failure(&two_hosts, 2).await;
-        let refused = failure("127.0.0.1:1", 1).await;
-        let unknown = failure(&invalid_name, 1).await;
-        let silent = failure(&hanging, 0).await;
-        assert!(closed.contains("the server closed the connection") && closed.contains("--readonly"), "{closed}");
-        assert!(second.contains("--readonly"), "a closed connection is more informative than a refused one: {second}");
-        assert!(
-            refused.contains("connection refused") && refused.contains("`menagerie server` starts one"),
-            "{refused}"
-        );
-        assert!(
-            unknown.contains("cannot resolve the host name") && unknown.contains("check the host name"),
-            "{unknown}"
-        );
-        assert!(silent.contains("did not respond"), "{silent}");
+        for (server, failed_hosts, expected) in [
+            (address.as_str(), 1, &["the server closed the connection", "--readonly"][..]),
+            // A closed connection is more informative than a refused one.
+            (&two_hosts, 2, &["--readonly"]),
+            ("127.0.0.1:1", 1, &["connection refused", "`menagerie server` starts one"]),
+            (&invalid_name, 1, &["cannot resolve the host name", "check the host name"]),
+            (&hanging, 0, &["did not respond"]),
+        ] {
+            let message = failure(server, failed_hosts).await;
+            assert!(expected.iter().all(|part| message.contains(part)), "{server}: {message}");
+        }
     }
 }

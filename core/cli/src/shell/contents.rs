@@ -55,15 +55,8 @@ impl ZnodeContentsWalk {
     /// Starts a walk at `path`, which must exist. `/zookeeper` is skipped unless `path` is inside it.
     pub(super) fn new(client: &Client, path: &str) -> Self {
         let skips_system = !is_system(client, path);
-        let walk = client.walk(path);
-        Self {
-            client: client.clone(),
-            walk,
-            skips_system,
-            inflight: VecDeque::new(),
-            inflight_bytes: 0,
-            is_exhausted: false,
-        }
+        let (client, walk) = (client.clone(), client.walk(path));
+        Self { client, walk, skips_system, inflight: VecDeque::new(), inflight_bytes: 0, is_exhausted: false }
     }
 
     /// Returns the next znode, or `None` at the end. Descendants that are deleted during the walk are skipped.
@@ -102,11 +95,8 @@ impl ZnodeContentsWalk {
                 Some(Ok(node)) => {
                     self.inflight_bytes += node.stat.data_length.max(0) as usize;
                     let (data, acl) = (self.client.get_data(&node.path), self.client.get_acl(&node.path));
-                    self.inflight.push_back(PendingContentsWalkItem::Znode(Box::new(PendingZnodeRead {
-                        node,
-                        data,
-                        acl,
-                    })));
+                    let read = Box::new(PendingZnodeRead { node, data, acl });
+                    self.inflight.push_back(PendingContentsWalkItem::Znode(read));
                 }
                 Some(Err(error)) => {
                     let path = denied_path(error)?;
@@ -136,8 +126,18 @@ pub(super) fn is_denied(error: &Error) -> bool {
     error.code() == Some(ErrorCode::NoAuth)
 }
 
+/// Returns the next znode of `walk` that the session may read. Adds the number of skipped znodes to `denied`.
+pub(super) async fn next_readable(walk: &mut TreeWalk, denied: &mut u64) -> Result<Option<VisitedNode>, Error> {
+    loop {
+        match walk.next().await {
+            Some(Err(error)) => denied_path(error).map(|_| *denied += 1)?,
+            node => return node.transpose(),
+        }
+    }
+}
+
 /// Returns the path of a `NOAUTH` error, and passes any other error through.
-pub(super) fn denied_path(error: Error) -> Result<String, Error> {
+fn denied_path(error: Error) -> Result<String, Error> {
     match error.path() {
         Some(path) if is_denied(&error) => Ok(path.to_owned()),
         _ => Err(error),

@@ -190,40 +190,8 @@ fn hint(error: &Error, command: &ShellCommand, path: &str, acl_path: &str) -> Op
     if error.is_session_expired() || error.is_closed() || error.is_auth_failed() {
         return Some("`connect` opens a new session".to_owned());
     }
-    match error.code()? {
-        ErrorCode::ReconfigDisabled => {
-            return Some("the servers need reconfigEnabled=true in their zoo.cfg".to_owned());
-        }
-        ErrorCode::QuotaExceeded => {
-            return Some(
-                "a hard quota (`listquota`) or the server's dataSizeLimitInKb is reached; delete data".to_owned(),
-            );
-        }
-        ErrorCode::NewConfigNoQuorum => {
-            let hint = "start the new servers first, and wait until they have synced with the leader. An observer in \
-                        `config` does not count towards the new quorum: remove it, then add it as a voter";
-            return Some(hint.to_owned());
-        }
-        ErrorCode::NoAuth if matches!(command, ShellCommand::Reconfig(_)) => {
-            return Some(
-                "you need write permission on /zookeeper/config; `help addauth` lists the ways to log in".to_owned(),
-            );
-        }
-        ErrorCode::NoAuth
-            if matches!(command, ShellCommand::Import(_) | ShellCommand::Copy { .. } | ShellCommand::Move { .. }) =>
-        {
-            return Some(PERMISSION_HINT.to_owned());
-        }
-        ErrorCode::BadArguments if matches!(command, ShellCommand::Reconfig(_)) => {
-            return Some("the leader logs the reason: search its log for `reconfig request rejected`".to_owned());
-        }
-        ErrorCode::EphemeralOnLocalSession => {
-            return Some("the servers need localSessionsUpgradingEnabled=true in their zoo.cfg".to_owned());
-        }
-        ErrorCode::Unimplemented if matches!(command, ShellCommand::Reconfig(_)) => {
-            return Some("this server is standalone, so it has no membership to change".to_owned());
-        }
-        _ => {}
+    if let Some(hint) = hint_without_path(error.code()?, command) {
+        return Some(hint.to_owned());
     }
     if let Some(reason @ ClientUnavailableReason::NoChroot { path, .. }) = error.unavailable_reason() {
         return Some(missing_chroot_hint(reason, path));
@@ -250,4 +218,34 @@ fn hint(error: &Error, command: &ShellCommand, path: &str, acl_path: &str) -> Op
         }
         _ => None,
     }
+}
+
+/// Returns the advice for errors whose remedy does not depend on the znode.
+fn hint_without_path(code: ErrorCode, command: &ShellCommand) -> Option<&'static str> {
+    Some(match (code, command) {
+        (ErrorCode::ReconfigDisabled, _) => "the servers need reconfigEnabled=true in their zoo.cfg",
+        (ErrorCode::QuotaExceeded, _) => {
+            "a hard quota (`listquota`) or the server's dataSizeLimitInKb is reached; delete data"
+        }
+        (ErrorCode::NewConfigNoQuorum, _) => {
+            "start the new servers first, and wait until they have synced with the leader. An observer in `config` \
+             does not count towards the new quorum: remove it, then add it as a voter"
+        }
+        (ErrorCode::NoAuth, ShellCommand::Reconfig(_)) => {
+            "you need write permission on /zookeeper/config; `help addauth` lists the ways to log in"
+        }
+        (ErrorCode::NoAuth, ShellCommand::Import(_) | ShellCommand::Copy { .. } | ShellCommand::Move { .. }) => {
+            PERMISSION_HINT
+        }
+        (ErrorCode::BadArguments, ShellCommand::Reconfig(_)) => {
+            "the leader logs the reason: search its log for `reconfig request rejected`"
+        }
+        (ErrorCode::EphemeralOnLocalSession, _) => {
+            "the servers need localSessionsUpgradingEnabled=true in their zoo.cfg"
+        }
+        (ErrorCode::Unimplemented, ShellCommand::Reconfig(_)) => {
+            "this server is standalone, so it has no membership to change"
+        }
+        _ => return None,
+    })
 }

@@ -1,9 +1,8 @@
 //! The output of the `help` and `version` commands.
 
-use super::args::FlagSpec;
 use super::catalogue::{commands, find};
 use super::error::ShellError;
-use super::output::{ShellOutputSettings, ShellOutputWriter};
+use super::output::{ShellOutputWriter, write_json};
 
 /// Prints the help for one command, or lists all commands if `topic` is `None`.
 pub(super) fn print(topic: Option<&str>, out: ShellOutputWriter<'_>) -> Result<(), ShellError> {
@@ -13,10 +12,9 @@ pub(super) fn print(topic: Option<&str>, out: ShellOutputWriter<'_>) -> Result<(
     };
     writeln!(out, "{}", format!("{} {}", spec.name, spec.usage()).trim_end())?;
     writeln!(out, "  {}", spec.summary)?;
-    let flag_name = |flag: &FlagSpec| flag.with_dashes();
-    let width = spec.flags.iter().map(|flag| flag_name(flag).len()).max().unwrap_or(0);
+    let width = spec.flags.iter().map(|flag| flag.with_dashes().len()).max().unwrap_or(0);
     for flag in spec.flags {
-        writeln!(out, "  {:<width$}  {}", flag_name(flag), flag.note)?;
+        writeln!(out, "  {:<width$}  {}", flag.with_dashes(), flag.note)?;
     }
     if !spec.notes.is_empty() {
         writeln!(out, "{}", spec.notes)?;
@@ -27,7 +25,7 @@ pub(super) fn print(topic: Option<&str>, out: ShellOutputWriter<'_>) -> Result<(
 /// Prints the shell's version in the format of `zkCli.sh`.
 pub(super) fn print_version(json: bool, out: ShellOutputWriter<'_>) -> Result<(), ShellError> {
     if json {
-        return Ok(ShellOutputSettings::json(out, &serde_json::json!({ "version": env!("CARGO_PKG_VERSION") }))?);
+        return Ok(write_json(out, &serde_json::json!({ "version": env!("CARGO_PKG_VERSION") }))?);
     }
     Ok(writeln!(out, "Menagerie CLI version: {}", env!("CARGO_PKG_VERSION"))?)
 }

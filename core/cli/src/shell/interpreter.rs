@@ -8,7 +8,7 @@ use super::command::ShellCommand;
 use super::error::ShellError;
 use super::execute::ShellCommandRunner;
 use super::options::ShellOptions;
-use super::output::{ShellOutputSettings, ShellOutputWriter};
+use super::output::{ShellOutputSettings, ShellOutputWriter, write_json};
 use super::parser::{ParsedCommand, parse_command};
 use super::style::TerminalStyle;
 use super::watches::{ShellEventPrintFn, ShellWatches};
@@ -65,16 +65,8 @@ impl Shell {
     ) -> Result<Self, ShellError> {
         let client = options.connect_lazily()?;
         let watches = new_watches(&client, &print_event, mode, options.json, true);
-        Ok(Self {
-            options,
-            client,
-            watches,
-            print_event,
-            history: VecDeque::new(),
-            history_start: 0,
-            directory: "/".to_owned(),
-            mode,
-        })
+        let (history, directory) = (VecDeque::new(), "/".to_owned());
+        Ok(Self { options, client, watches, print_event, history, history_start: 0, directory, mode })
     }
 
     /// Returns the client of the current session. The `connect` command replaces it.
@@ -276,9 +268,7 @@ impl Shell {
             ShellCommand::Pwd if self.directory.is_empty() => {
                 Err(ShellError::usage("pwd: the last `cd` failed, so there is no current znode"))
             }
-            ShellCommand::Pwd if format.json => {
-                Ok(ShellOutputSettings::json(out, &serde_json::json!({ "path": self.directory }))?)
-            }
+            ShellCommand::Pwd if format.json => Ok(write_json(out, &serde_json::json!({ "path": self.directory }))?),
             ShellCommand::Pwd => Ok(writeln!(out, "{}", self.directory)?),
             ShellCommand::Connect { hosts } => self.reconnect(hosts.as_deref()).await,
             _ => {
@@ -306,7 +296,7 @@ impl Shell {
         for (number, line) in (self.history_start..).zip(&self.history).skip(first) {
             let line = redact(line);
             if format.json {
-                ShellOutputSettings::json(out, &serde_json::json!({ "number": number, "command": line }))?;
+                write_json(out, &serde_json::json!({ "number": number, "command": line }))?;
                 continue;
             }
             writeln!(out, "{number} - {line}")?;

@@ -122,10 +122,7 @@ async fn run_one_on_server(options: ShellOptions, out: ShellOutputWriter<'_>) ->
 async fn run_terminal(options: ShellOptions, style: TerminalStyle) -> Result<u8, ShellError> {
     let runtime = Handle::current();
     let shell = tokio::task::spawn_blocking(move || terminal::run(options, style, &runtime));
-    match shell.await {
-        Ok(outcome) => outcome.map(|()| exit_code::OK),
-        Err(error) => Err(ShellError::usage(error)),
-    }
+    shell.await.map_err(ShellError::usage)?.map(|()| exit_code::OK)
 }
 
 async fn run_pipe(options: ShellOptions, style: TerminalStyle) -> Result<u8, ShellError> {

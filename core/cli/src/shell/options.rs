@@ -137,6 +137,7 @@ pub fn accept_single_dashes(args: impl IntoIterator<Item = OsString>) -> Vec<OsS
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::text::parse_args;
 
     #[test]
     fn single_dashes_are_accepted_before_the_command_only() {
@@ -161,12 +162,8 @@ mod tests {
     #[tokio::test]
     #[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
     async fn jaas_file_is_read_once() {
-        use clap::{Args, FromArgMatches};
-
         let file = tempfile::NamedTempFile::new().unwrap();
-        let args = ["cli", "--server", "127.0.0.1:1", "--jaas", file.path().to_str().unwrap()];
-        let matches = ShellOptions::augment_args(clap::Command::new("cli")).get_matches_from(args);
-        let options = ShellOptions::from_arg_matches(&matches).unwrap();
+        let options: ShellOptions = parse_args(&["--server", "127.0.0.1:1", "--jaas", file.path().to_str().unwrap()]);
         for contents in [r#"Client { x.DigestLoginModule required username="a" password="b"; };"#, ""] {
             std::fs::write(file.path(), contents).unwrap();
             drop(options.clone().connect_lazily().unwrap());

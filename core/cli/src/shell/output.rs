@@ -17,12 +17,10 @@ pub(super) struct ShellOutputSettings {
     pub(super) style: TerminalStyle,
 }
 
-impl ShellOutputSettings {
-    /// Writes a value as one line of JSON.
-    pub(super) fn json(out: ShellOutputWriter<'_>, value: &impl Serialize) -> std::io::Result<()> {
-        serde_json::to_writer(&mut *out, value)?;
-        out.write_all(b"\n")
-    }
+/// Writes a value as one line of JSON.
+pub(super) fn write_json(out: ShellOutputWriter<'_>, value: &impl Serialize) -> std::io::Result<()> {
+    serde_json::to_writer(&mut *out, value)?;
+    out.write_all(b"\n")
 }
 
 /// The writer that commands print to.

@@ -82,8 +82,19 @@ mod tests {
         parse_command(&words::split(line).unwrap(), "/").map(|parsed| parsed.command)
     }
 
+    /// Asserts that `line` is a usage error whose description contains `expected`.
+    #[track_caller]
+    fn assert_usage_error(line: &str, expected: &str) {
+        match parse(line) {
+            Err(CommandParseError::Usage { detail, .. }) => assert!(detail.contains(expected), "{line}: {detail}"),
+            other => panic!("{line}: {other:?}"),
+        }
+    }
+
     #[test]
     fn parses_zkcli_syntax() {
+        let set =
+            |data: &str, stat, version| ShellCommand::Set { path: "/a".to_owned(), data: data.into(), stat, version };
         let path = || "/a".to_owned();
         let create = |mode, ttl| ShellCommand::Create { path: path(), data: b"x".to_vec(), mode, ttl, acl: None };
         let ttl = Some(Duration::from_millis(5));
@@ -95,18 +106,9 @@ mod tests {
                 "get -x /a",
                 ShellCommand::Get { path: path(), stat: false, watch: false, data_format: ZnodeDataFormat::HexDump },
             ),
-            (
-                "set -s /a 'x y' -v 2",
-                ShellCommand::Set { path: path(), data: b"x y".to_vec(), stat: true, version: Version::Is(2) },
-            ),
-            (
-                "set -b /a eA==",
-                ShellCommand::Set { path: path(), data: b"x".to_vec(), stat: false, version: Version::Any },
-            ),
-            (
-                "set /a -- -1",
-                ShellCommand::Set { path: path(), data: b"-1".to_vec(), stat: false, version: Version::Any },
-            ),
+            ("set -s /a 'x y' -v 2", set("x y", true, Version::Is(2))),
+            ("set -b /a eA==", set("x", false, Version::Any)),
+            ("set /a -- -1", set("-1", false, Version::Any)),
             ("create /a x", create(CreateMode::Persistent, None)),
             ("create -s /a x", create(CreateMode::PersistentSequential, None)),
             ("create -e /a x", create(CreateMode::Ephemeral, None)),
@@ -183,10 +185,7 @@ mod tests {
             ("find -owner x /", "a session"),
         ];
         for (line, words) in table {
-            match parse(line) {
-                Err(CommandParseError::Usage { detail, .. }) => assert!(detail.contains(words), "{line}: {detail}"),
-                other => panic!("{line}: {other:?}"),
-            }
+            assert_usage_error(line, words);
         }
     }
 
@@ -244,10 +243,7 @@ mod tests {
     #[test]
     fn reconfig_rejects_empty_list_entries() {
         for flags in ["-members server.1=a,server.2=b,", "-remove 3 -add ''", "-add ,server.4=d", "-remove '3, ,4'"] {
-            match parse(&format!("reconfig {flags}")) {
-                Err(CommandParseError::Usage { detail, .. }) => assert!(detail.contains("empty entry"), "{detail}"),
-                other => panic!("{flags}: {other:?}"),
-            }
+            assert_usage_error(&format!("reconfig {flags}"), "empty entry");
         }
     }
 
@@ -263,10 +259,7 @@ mod tests {
     fn option_with_two_values_is_a_usage_error() {
         for line in ["reconfig -add server.4=a --add=server.5=b", "reconfig -remove 4 -remove 5", "set -v 1 -sv2 /a x"]
         {
-            match parse(line) {
-                Err(CommandParseError::Usage { detail, .. }) => assert!(detail.contains("more than once"), "{detail}"),
-                other => panic!("{line}: {other:?}"),
-            }
+            assert_usage_error(line, "more than once");
         }
         assert_eq!(parse("set -s -v 1 -s -v 1 /a x").unwrap(), parse("set -s -v 1 /a x").unwrap());
     }

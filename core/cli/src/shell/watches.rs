@@ -260,14 +260,17 @@ mod tests {
     use super::*;
     use menagerie_core::client::WatchedEventKind;
 
+    fn data_changed() -> WatchedEvent {
+        WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state: SessionState::Connected }
+    }
+
     /// Regression test: `removewatches` right after a change lost that change's event if it had not been printed
     /// yet.
     #[tokio::test]
     async fn pending_event_is_printed_before_the_removal_event() {
         let (print_event, printed) = std::sync::mpsc::channel();
         let watches = ShellWatches::new(Arc::new(move |line| print_event.send(line).unwrap()), false);
-        let state = SessionState::Connected;
-        let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state };
+        let (state, event) = (SessionState::Connected, data_changed());
         watches.add_stream("/w", ShellWatchScope::Both, stream::iter([event]).chain(stream::pending()).boxed());
         assert_eq!(watches.remove("/w", RemoveWatchesFilter::All, state).await, 1);
         let lines: Vec<String> = printed.try_iter().collect();
@@ -280,8 +283,7 @@ mod tests {
     #[tokio::test]
     async fn fired_one_shot_watch_cannot_be_removed() {
         let watches = ShellWatches::new(Arc::new(|_| {}), false);
-        let state = SessionState::Connected;
-        let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state };
+        let (state, event) = (SessionState::Connected, data_changed());
         watches.add_stream("/w", ShellWatchScope::Data, stream::iter([event]).boxed());
         assert_eq!(watches.remove("/w", RemoveWatchesFilter::All, state).await, 0);
     }
@@ -295,12 +297,10 @@ mod tests {
             json: false,
         };
         let mut task = ShellWatchTask { watches: SelectAll::new(), persistent_count: 0, output };
-        let (path, state) = ("/w".to_owned(), SessionState::Connected);
-        let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: path.clone(), state };
         for _ in 0..2 {
             // These streams never run out, so the test also checks that the flush ends.
-            let events = stream::repeat(event.clone()).boxed();
-            task.push(ShellWatch { path: path.clone(), target: ShellWatchScope::Both, events });
+            let events = stream::repeat(data_changed()).boxed();
+            task.push(ShellWatch { path: "/w".to_owned(), target: ShellWatchScope::Both, events });
         }
         task.print_pending();
         assert!(printed.try_iter().count() >= 2 * MAX_BUFFERED_EVENTS);

@@ -68,14 +68,9 @@ impl TopViewTab {
                 ranking(&columns, "PATH", rows.collect(), sort)
             }
             TopViewTab::Identities => {
-                let rows = snapshot.identities.iter();
-                let rows = rows.map(|it| {
-                    (
-                        vec![it.identity.clone().or_else(|| Some("(hidden)".to_owned()))],
-                        it.rates,
-                        it.op.as_str(),
-                        it.path.clone(),
-                    )
+                let rows = snapshot.identities.iter().map(|it| {
+                    let identity = it.identity.clone().or_else(|| Some("(hidden)".to_owned()));
+                    (vec![identity], it.rates, it.op.as_str(), it.path.clone())
                 });
                 ranking(&[TextTableColumn::text("IDENTITY", 0)], "PATH", rows.collect(), sort)
             }

@@ -3,7 +3,10 @@
 use super::super::args::{FlagSpec, ParsedShellArgs};
 use super::super::command::{ReconfigArgs, ShellCommand};
 use super::super::quota::{QuotaLimitField, QuotaLimitUpdates};
-use super::{JSON, ShellCommandSpec};
+use super::{JSON, STAT, ShellCommandSpec};
+
+/// The placeholder for a list of members in the flags of `reconfig`.
+const MEMBER_LIST: &str = "server.N=host:port:port;port[,…]";
 
 pub(super) const COMMANDS: &[ShellCommandSpec] = &[
     ShellCommandSpec {
@@ -62,7 +65,7 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
         flags: &[
             FlagSpec::switch("c", "print the version and a client connect string"),
             FlagSpec::switch("w", "set a watch that fires when the configuration changes"),
-            FlagSpec::switch("s", "print the Stat too"),
+            STAT,
             JSON,
         ],
         args: "",
@@ -73,19 +76,11 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
     ShellCommandSpec {
         name: "reconfig",
         flags: &[
-            FlagSpec::switch("s", "print the Stat too"),
+            STAT,
             FlagSpec::with_value("v", "version", "apply only if the configuration has this version (hexadecimal)"),
             FlagSpec::with_value("file", "path", "replace the membership with the server.N lines of this file"),
-            FlagSpec::with_value(
-                "members",
-                "server.N=host:port:port;port[,…]",
-                "replace the membership with this list",
-            ),
-            FlagSpec::with_value(
-                "add",
-                "server.N=host:port:port;port[,…]",
-                "add members, or replace members with the same N",
-            ),
+            FlagSpec::with_value("members", MEMBER_LIST, "replace the membership with this list"),
+            FlagSpec::with_value("add", MEMBER_LIST, "add members, or replace members with the same N"),
             FlagSpec::with_value("remove", "N[,…]", "remove members"),
             JSON,
         ],

@@ -11,7 +11,7 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
         summary: "change the current znode, at which relative paths start",
         notes: "  Without a path, returns to the root; a script must use `cd /`.\n  \
                 In any path, . is the current znode and .. is the parent.",
-        parse: |args| Ok(ShellCommand::Cd { path: if args.is_empty() { None } else { Some(args.path(false)?) } }),
+        parse: |args| Ok(ShellCommand::Cd { path: args.optional_path()? }),
     },
     ShellCommandSpec {
         name: "pwd",

@@ -64,15 +64,9 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
         parse: |args| {
             let left = args.path(false)?;
             let to = args.text("to").map(str::to_owned);
-            let right = if args.is_empty() { None } else { Some(args.path(false)?) };
-            match (&to, right) {
-                (None, None) => {
-                    Err("a second path is missing; give one, or name a second ensemble with -to".to_owned())
-                }
-                (_, right) => {
-                    Ok(ShellCommand::Diff(ShellDiffArgs { right: right.unwrap_or_else(|| left.clone()), left, to }))
-                }
-            }
+            let right = args.optional_path()?.or_else(|| to.is_some().then(|| left.clone()));
+            let right = right.ok_or("a second path is missing; give one, or name a second ensemble with -to")?;
+            Ok(ShellCommand::Diff(ShellDiffArgs { left, right, to }))
         },
     },
     ShellCommandSpec {
@@ -135,11 +129,9 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
 ];
 
 fn import(args: &mut ParsedShellArgs) -> Result<ImportArgs, String> {
-    let file = args.require("the export file")?;
-    let to = if args.is_empty() { None } else { Some(args.path(false)?) };
     Ok(ImportArgs {
-        file,
-        to,
+        file: args.require("the export file")?,
+        to: args.optional_path()?,
         dry_run: args.has("n"),
         overwrite: args.has("o"),
         parents: args.has("p"),

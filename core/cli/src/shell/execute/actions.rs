@@ -4,15 +4,11 @@ use menagerie_core::wire::ErrorCode;
 use menagerie_core::wire::proto::{IdentityRateLimit, OperatorAction, OperatorActionResponse};
 use serde_json::json;
 
-use super::{ShellCommandRunner, ShellExecutionError};
-use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
+use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError};
+use crate::shell::output::{ShellOutputWriter, write_json};
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn action(
-        &self,
-        action: &OperatorAction,
-        out: ShellOutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    pub(super) async fn action(&self, action: &OperatorAction, out: ShellOutputWriter<'_>) -> ExecutionResult {
         let Some(OperatorActionResponse { err, message, limits }) = self.client.operator_action(action).await? else {
             let message = "this server has no operator actions: connect to a member that runs Menagerie";
             return Err(ShellExecutionError::Refused(message.to_owned()));
@@ -24,13 +20,13 @@ impl ShellCommandRunner<'_> {
         }
         match (*action == OperatorAction::ListRateLimits, self.format.json) {
             (false, false) => writeln!(out, "{message}")?,
-            (false, true) => ShellOutputSettings::json(out, &json!({ "message": message }))?,
+            (false, true) => write_json(out, &json!({ "message": message }))?,
             (true, false) if limits.is_empty() => writeln!(out, "There are no rate limits.")?,
             (true, _) => {}
         }
         for IdentityRateLimit { identity, per_second } in limits {
             if self.format.json {
-                ShellOutputSettings::json(out, &json!({ "identity": identity, "perSecond": per_second }))?;
+                write_json(out, &json!({ "identity": identity, "perSecond": per_second }))?;
             } else {
                 writeln!(out, "{identity} {per_second}/s")?;
             }

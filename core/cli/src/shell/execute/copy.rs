@@ -17,8 +17,8 @@ use super::super::contents::{
 };
 use super::super::quota::quota_path;
 use super::super::record::counter;
-use super::ShellExecutionError;
 use super::counter::{SequenceCollisionFinder, advance};
+use super::{ExecutionResult, ShellExecutionError};
 use crate::shell::error::{PERMISSION_HINT, ShellError, describe, is_session_gone};
 
 /// Maximum request size of one transaction, in bytes. Well below the default `jute.maxbuffer`. A larger znode is
@@ -35,7 +35,7 @@ const MAX_SUBTREE_BYTES: usize = 256 << 20;
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Copies the subtree at `from` to `to`, and deletes the source if `is_move` is set.
-pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) -> Result<(), ShellExecutionError> {
+pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) -> ExecutionResult {
     let job = SubtreeCopyJob { client, from, to, is_move };
     // A lagging server would omit recent znodes, and the version checks of `cp` do not detect a new child.
     client.sync(from).await?;
@@ -85,7 +85,7 @@ enum ZnodeCopyOp<'a> {
 }
 
 impl SubtreeCopyJob<'_> {
-    async fn check_paths(&self) -> Result<(), ShellExecutionError> {
+    async fn check_paths(&self) -> ExecutionResult {
         let Self { client, from, to, .. } = *self;
         let refusal = if path::ancestors(to).any(|ancestor| ancestor == from) {
             format!("{to} is {from} or lies below it")
@@ -101,7 +101,7 @@ impl SubtreeCopyJob<'_> {
         Err(self.refused(&refusal))
     }
 
-    async fn read(&self) -> Result<Vec<ZnodeContents>, ShellExecutionError> {
+    async fn read(&self) -> ExecutionResult<Vec<ZnodeContents>> {
         let (mut walk, mut znodes, mut bytes) = (ZnodeContentsWalk::new(self.client, self.from), Vec::new(), 0);
         while let Some(item) = walk.next().await? {
             let znode = match item {
@@ -127,7 +127,7 @@ impl SubtreeCopyJob<'_> {
         Ok(znodes)
     }
 
-    async fn write(&self, znodes: &[ZnodeContents]) -> Result<(), ShellExecutionError> {
+    async fn write(&self, znodes: &[ZnodeContents]) -> ExecutionResult {
         let steps: Vec<ZnodeCopyOp<'_>> =
             znodes.iter().map(ZnodeCopyOp::Create).chain(znodes.iter().rev().map(ZnodeCopyOp::Finish)).collect();
         let mut done = 0;
@@ -293,11 +293,8 @@ impl SubtreeCopyJob<'_> {
     }
 
     fn refused(&self, reason: &str) -> ShellExecutionError {
-        ShellExecutionError::Refused(format!(
-            "cannot {} {}: {reason}",
-            if self.is_move { "move" } else { "copy" },
-            self.from
-        ))
+        let verb = if self.is_move { "move" } else { "copy" };
+        ShellExecutionError::Refused(format!("cannot {verb} {}: {reason}", self.from))
     }
 }
 
@@ -320,7 +317,7 @@ mod tests {
     /// Moves `/a` to `/b`, and runs `change` after the subtree has been read. Returns the error message.
     async fn move_during(client: &Client, change: impl AsyncFnOnce()) -> String {
         let job = SubtreeCopyJob { client, from: "/a", to: "/b", is_move: true };
-        let znodes = job.read().await.ok().unwrap();
+        let znodes = job.read().await.unwrap();
         change().await;
         match job.write(&znodes).await {
             Err(ShellExecutionError::Refused(message)) => message,
@@ -366,7 +363,7 @@ mod tests {
         let server = Server::start().await.unwrap();
         let client = client_with(&server, &[("/a", 1)]).await;
         let job = SubtreeCopyJob { client: &client, from: "/a", to: "/b", is_move: true };
-        let znode = &job.read().await.ok().unwrap()[0];
+        let znode = &job.read().await.unwrap()[0];
         let steps = [[ZnodeCopyOp::Create(znode)].repeat(20_000), [ZnodeCopyOp::Finish(znode)].repeat(20_000)].concat();
         let batches = job.batches(&steps);
         assert_eq!(batches.iter().map(|batch| batch.len()).sum::<usize>(), steps.len());

@@ -4,7 +4,7 @@ use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::path;
 
 use super::super::command::ShellCommand;
-use super::{ShellCommandRunner, ShellExecutionError};
+use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
 
 /// Maximum request size of one batch, in bytes. Well below the default `jute.maxbuffer`.
@@ -14,12 +14,7 @@ const DELETE_OVERHEAD_BYTES: usize = 17;
 
 impl ShellCommandRunner<'_> {
     /// Deletes the subtree bottom-up. Each batch is atomic, and the first failed batch stops the command.
-    pub(super) async fn delete_all(
-        &self,
-        command: &ShellCommand,
-        root: &str,
-        batch: usize,
-    ) -> Result<(), ShellExecutionError> {
+    pub(super) async fn delete_all(&self, command: &ShellCommand, root: &str, batch: usize) -> ExecutionResult {
         // Refuse the built-in znodes. Unlike `delete`, also refuse `/` under a chroot: in a script, `deleteall /$NAME`
         // with an unset variable would otherwise delete everything in the chroot.
         if [root, &self.client.complete_path(root)].iter().any(|path| path::UNDELETABLE.contains(path)) {
@@ -40,17 +35,9 @@ impl ShellCommandRunner<'_> {
         // Paths on the wire include the chroot.
         let overhead = DELETE_OVERHEAD_BYTES + self.client.complete_path("/").len();
         for paths in batches(paths, batch, overhead) {
-            match delete(self.client, paths).await {
-                Ok(count) => deleted += count,
-                Err((path, error)) => {
-                    return Err(ShellExecutionError::Other(ShellError::from_batch(
-                        command,
-                        error,
-                        path.as_deref().unwrap_or(root),
-                        deleted,
-                    )));
-                }
-            }
+            deleted += delete(self.client, paths).await.map_err(|(path, error)| {
+                ShellError::from_batch(command, error, path.as_deref().unwrap_or(root), deleted)
+            })?;
         }
         Ok(())
     }

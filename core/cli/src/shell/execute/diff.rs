@@ -7,19 +7,15 @@ use serde_json::json;
 use super::super::command::ShellDiffArgs;
 use super::super::connect::{connect_to, report_outages, wait_for_outage};
 use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest};
-use super::{ShellCommandRunner, ShellExecutionError, sync_unless_read_only};
+use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError, sync_unless_read_only};
 use crate::shell::error::ShellError;
-use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
+use crate::shell::output::{ShellOutputWriter, write_json};
 
 /// The option that sets the address of the second session.
 const TO_OPTION: &str = "-to";
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn diff(
-        &self,
-        diff: &ShellDiffArgs,
-        out: ShellOutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    pub(super) async fn diff(&self, diff: &ShellDiffArgs, out: ShellOutputWriter<'_>) -> ExecutionResult {
         let other = match &diff.to {
             None => None,
             Some(hosts) => Some(connect_to(self.options, hosts, TO_OPTION).await?),
@@ -37,8 +33,8 @@ impl ShellCommandRunner<'_> {
         }
         match found? {
             0 => Ok(()),
-            1 => Err(ShellExecutionError::Other(ShellError::refused("1 znode differs"))),
-            many => Err(ShellExecutionError::Other(ShellError::refused(format_args!("{many} znodes differ")))),
+            1 => Err(ShellExecutionError::Refused("1 znode differs".to_owned())),
+            many => Err(ShellExecutionError::Refused(format!("{many} znodes differ"))),
         }
     }
 
@@ -51,12 +47,7 @@ impl ShellCommandRunner<'_> {
         }
     }
 
-    async fn compare(
-        &self,
-        diff: &ShellDiffArgs,
-        right: &Client,
-        out: ShellOutputWriter<'_>,
-    ) -> Result<u64, ShellExecutionError> {
+    async fn compare(&self, diff: &ShellDiffArgs, right: &Client, out: ShellOutputWriter<'_>) -> ExecutionResult<u64> {
         tokio::try_join!(sync_unless_read_only(self.client, &diff.left), sync_unless_read_only(right, &diff.right))?;
         let mut left = SubtreeDiffCursor::new(self.client, &diff.left);
         let mut right = SubtreeDiffCursor::new(right, &diff.right);
@@ -70,9 +61,9 @@ impl ShellCommandRunner<'_> {
                 (Some(a), Some(b)) => components(a).cmp(components(b)),
             };
             let (a, b) = match order {
-                std::cmp::Ordering::Less => (left.take(), None),
-                std::cmp::Ordering::Greater => (None, right.take()),
-                std::cmp::Ordering::Equal => (left.take(), right.take()),
+                std::cmp::Ordering::Less => (left.next.take(), None),
+                std::cmp::Ordering::Greater => (None, right.next.take()),
+                std::cmp::Ordering::Equal => (left.next.take(), right.next.take()),
             };
             if let Some(difference) = difference(a.as_ref(), b.as_ref()) {
                 found += 1;
@@ -81,11 +72,7 @@ impl ShellCommandRunner<'_> {
         }
     }
 
-    fn print_difference(
-        &self,
-        difference: &ZnodeDifference,
-        out: ShellOutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    fn print_difference(&self, difference: &ZnodeDifference, out: ShellOutputWriter<'_>) -> ExecutionResult {
         let ZnodeDifference { sign, path, details } = difference;
         if self.format.json {
             let sides = match sign {
@@ -93,7 +80,7 @@ impl ShellCommandRunner<'_> {
                 '+' => "second",
                 _ => "both",
             };
-            return Ok(ShellOutputSettings::json(out, &json!({ "path": path, "in": sides, "differs": details }))?);
+            return Ok(write_json(out, &json!({ "path": path, "in": sides, "differs": details }))?);
         }
         let details = if details.is_empty() { String::new() } else { format!("  ({})", details.join(", ")) };
         Ok(writeln!(out, "{}{}", self.format.style.difference(*sign, path), self.format.style.dim(&details))?)
@@ -125,7 +112,7 @@ impl SubtreeDiffCursor {
     }
 
     /// Returns the relative path of the next znode without consuming it.
-    async fn peek(&mut self) -> Result<Option<&str>, ShellExecutionError> {
+    async fn peek(&mut self) -> ExecutionResult<Option<&str>> {
         if self.next.is_none() {
             self.next = self.contents.next().await?.map(|content| match content {
                 ZnodeWalkItem::Znode(znode) => {
@@ -135,10 +122,6 @@ impl SubtreeDiffCursor {
             });
         }
         Ok(self.next.as_ref().map(|found| found.path.as_str()))
-    }
-
-    fn take(&mut self) -> Option<SubtreeDiffZnode> {
-        self.next.take()
     }
 }
 

@@ -9,10 +9,9 @@ use serde_json::json;
 
 use super::super::command::ReconfigArgs;
 use super::super::json::StatJson;
-use super::super::watches::ShellWatchScope;
-use super::{ShellCommandRunner, ShellExecutionError};
+use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
-use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
+use crate::shell::output::{ShellOutputWriter, write_json};
 
 /// Path of the configuration znode. It is read without the session's chroot.
 const CONFIG_PATH: &str = "/zookeeper/config";
@@ -26,15 +25,8 @@ impl ShellCommandRunner<'_> {
         watch: bool,
         stat: bool,
         out: ShellOutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
-        let tree = self.client.whole_tree();
-        let (data, node) = if watch {
-            let (data, node, watch) = tree.get_data_and_watch(CONFIG_PATH).await?;
-            self.watches.add(CONFIG_PATH, ShellWatchScope::Data, watch);
-            (data, node)
-        } else {
-            tree.get_data(CONFIG_PATH).await?
-        };
+    ) -> ExecutionResult {
+        let (data, node) = self.data(&self.client.whole_tree(), CONFIG_PATH, watch).await?;
         let text = String::from_utf8_lossy(&data);
         if self.format.json {
             return config_json(&text, self.client.status().server, stat, &node, out);
@@ -47,11 +39,7 @@ impl ShellCommandRunner<'_> {
         self.print_stat(stat, &node, out)
     }
 
-    pub(super) async fn reconfig(
-        &self,
-        args: &ReconfigArgs,
-        out: ShellOutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    pub(super) async fn reconfig(&self, args: &ReconfigArgs, out: ShellOutputWriter<'_>) -> ExecutionResult {
         let members = match &args.file {
             Some(file) => Some(read_members_file(file)?),
             None => args.members.clone(),
@@ -74,7 +62,7 @@ fn config_json(
     stat: bool,
     node: &Stat,
     out: ShellOutputWriter<'_>,
-) -> Result<(), ShellExecutionError> {
+) -> ExecutionResult {
     let ensemble = parse(text)?;
     let members = ensemble.members.iter().map(|(id, member)| (id.to_string(), member.to_string().into()));
     let members: serde_json::Map<_, _> = members.collect();
@@ -86,7 +74,7 @@ fn config_json(
     if stat {
         config["stat"] = json!(StatJson::from(node));
     }
-    Ok(ShellOutputSettings::json(out, &config)?)
+    Ok(write_json(out, &config)?)
 }
 
 /// Replaces a wildcard host in `listed` with the IP address of `server`, because a member can list only its own host
@@ -98,7 +86,7 @@ fn replace_wildcard_host(listed: String, server: Option<SocketAddr>) -> Option<S
     }
 }
 
-fn parse(text: &str) -> Result<EnsembleConfig, ShellExecutionError> {
+fn parse(text: &str) -> ExecutionResult<EnsembleConfig> {
     text.parse().map_err(|error| {
         ShellExecutionError::Refused(format!("cannot parse the ensemble's configuration: expected {error}"))
     })
@@ -106,7 +94,7 @@ fn parse(text: &str) -> Result<EnsembleConfig, ShellExecutionError> {
 
 /// Formats the configuration version and the client connect string as `config -c` does in `zkCli.sh`. Both are empty
 /// for a standalone server.
-fn client_config_line(text: &str) -> Result<String, ShellExecutionError> {
+fn client_config_line(text: &str) -> ExecutionResult<String> {
     let ensemble = parse(text)?;
     let version = if text.is_empty() { String::new() } else { format!("{:x}", ensemble.version) };
     let clients = ensemble.members.values().filter_map(|member| member.client.as_ref());
@@ -137,6 +125,7 @@ fn is_membership(line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
     use super::*;
 
     const TEXT: &str = "server.1=127.0.0.1:2001:3001:participant;127.0.0.1:2181\n\
@@ -175,26 +164,25 @@ mod tests {
         }
     }
 
-    #[test]
-    #[expect(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests")]
-    fn members_are_taken_from_a_file() {
+    /// Calls `read_members_file` on a file that contains `text`.
+    fn read_members(text: &str) -> Result<String, String> {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let path = file.path().to_str().unwrap();
-        std::fs::write(path, "tickTime=2000\n server.1=a:1:2;3\ngroup.1=1:2\n").unwrap();
-        assert_eq!(read_members_file(path).unwrap(), "server.1=a:1:2;3\ngroup.1=1:2");
-        std::fs::write(path, "tickTime=2000\n").unwrap();
-        assert!(read_members_file(path).unwrap_err().to_string().contains("no server.N line"));
+        std::fs::write(&file, text).unwrap();
+        read_members_file(file.path().to_str().unwrap()).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn members_are_taken_from_a_file() {
+        let members = read_members("tickTime=2000\n server.1=a:1:2;3\ngroup.1=1:2\n");
+        assert_eq!(members.unwrap(), "server.1=a:1:2;3\ngroup.1=1:2");
+        assert!(read_members("tickTime=2000\n").unwrap_err().contains("no server.N line"));
         assert!(read_members_file("/nowhere/x").unwrap_err().to_string().contains("Error processing /nowhere/x"));
     }
 
     /// Regression test: the file was cut off at the limit, so members listed after it were removed from the ensemble.
     #[test]
-    #[expect(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests")]
     fn oversized_members_file_is_rejected() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let path = file.path().to_str().unwrap();
-        let comment = "#".repeat(MAX_FILE_BYTES as usize);
-        std::fs::write(path, format!("server.1=a:1:2\n{comment}\nserver.2=b:1:2\n")).unwrap();
-        assert!(read_members_file(path).unwrap_err().to_string().contains("larger than 1 MiB"));
+        let text = format!("server.1=a:1:2\n{}\nserver.2=b:1:2\n", "#".repeat(MAX_FILE_BYTES as usize));
+        assert!(read_members(&text).unwrap_err().contains("larger than 1 MiB"));
     }
 }

@@ -15,10 +15,10 @@ use super::super::command::ExportArgs;
 use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest};
 use super::super::progress::{amount, show_totals};
 use super::super::record::{ExportEndMarker, ExportHeader, ExportedZnode};
-use super::{ShellCommandRunner, ShellExecutionError, sync_unless_read_only};
+use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError, sync_unless_read_only};
 use crate::pipe::IgnoreBrokenPipe;
 use crate::shell::error::ShellError;
-use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
+use crate::shell::output::{ShellOutputWriter, write_json};
 
 /// Counters for the summary of an export.
 #[derive(Debug, Default)]
@@ -40,11 +40,7 @@ struct ExportFileWriter {
 }
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn export(
-        &self,
-        export: &ExportArgs,
-        out: ShellOutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    pub(super) async fn export(&self, export: &ExportArgs, out: ShellOutputWriter<'_>) -> ExecutionResult {
         sync_unless_read_only(self.client, &export.path).await?;
         let mut contents = ZnodeContentsWalk::new(self.client, &export.path);
         // Fetch the root first, so that no file is created if it does not exist.
@@ -88,17 +84,12 @@ impl ShellCommandRunner<'_> {
         }
     }
 
-    fn print_exported(
-        &self,
-        file: &str,
-        totals: &ExportTotals,
-        out: ShellOutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    fn print_exported(&self, file: &str, totals: &ExportTotals, out: ShellOutputWriter<'_>) -> ExecutionResult {
         if self.format.json {
             let ExportTotals { znodes, bytes, ephemerals, denied, hidden } = totals;
             let totals = json!({ "file": file, "znodes": znodes, "bytes": bytes, "ephemerals": ephemerals,
                 "denied": denied, "hiddenDigests": hidden });
-            return Ok(ShellOutputSettings::json(out, &totals)?);
+            return Ok(write_json(out, &totals)?);
         }
         Ok(writeln!(out, "exported {} to {file}", totals.summary())?)
     }
@@ -192,16 +183,16 @@ async fn write_all(
     first: Option<ZnodeWalkItem>,
     mut contents: ZnodeContentsWalk,
     out: &mut (dyn Write + Send),
-) -> Result<ExportTotals, ShellExecutionError> {
+) -> ExecutionResult<ExportTotals> {
     let mut totals = ExportTotals::default();
     let progress = crate::progress::line();
-    ShellOutputSettings::json(out, &ExportHeader::new(root))?;
+    write_json(out, &ExportHeader::new(root))?;
     let root_czxid = if let Some(ZnodeWalkItem::Znode(znode)) = &first { Some(znode.stat.czxid) } else { None };
     let mut next = first;
     while let Some(content) = next {
         match content {
             ZnodeWalkItem::Znode(znode) => {
-                ShellOutputSettings::json(out, &ExportedZnode::from(&znode))?;
+                write_json(out, &ExportedZnode::from(&znode))?;
                 totals.add(&znode);
             }
             ZnodeWalkItem::Denied(path) => {
@@ -218,7 +209,7 @@ async fn write_all(
             "{root} was deleted or moved during the export, so the export is incomplete"
         )));
     }
-    ShellOutputSettings::json(out, &ExportEndMarker::new(totals.znodes, totals.denied))?;
+    write_json(out, &ExportEndMarker::new(totals.znodes, totals.denied))?;
     Ok(totals)
 }
 

@@ -2,11 +2,11 @@
 
 use menagerie_core::wire::Stat;
 
-use super::super::contents::{ZnodeContentsWalk, ZnodeWalkItem, denied_path};
+use super::super::contents::{ZnodeContentsWalk, ZnodeWalkItem, next_readable};
 use super::super::find::FindFilter;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
-use super::{ShellCommandRunner, ShellExecutionError, tree};
+use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError, tree};
 use crate::shell::output::ShellOutputWriter;
 use crate::text::java_time;
 
@@ -17,75 +17,38 @@ impl ShellCommandRunner<'_> {
         filter: &FindFilter,
         with_stat: bool,
         out: ShellOutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
-        let denied = if filter.contains.is_some() {
-            self.find_in_data(root, filter, with_stat, out).await?
-        } else {
-            self.find_by_stat(root, filter, with_stat, out).await?
+    ) -> ExecutionResult {
+        let matches = |path: &str, stat: &Stat| {
+            filter.matches(path, stat, self.client.session_id(), jiff::Timestamp::now().as_millisecond())
         };
+        let mut denied: u64 = 0;
+        if filter.contains.is_some() {
+            let mut contents = ZnodeContentsWalk::new(self.client, root);
+            while let Some(content) = contents.next().await? {
+                match content {
+                    ZnodeWalkItem::Znode(znode) => {
+                        if matches(&znode.path, &znode.stat) && filter.matches_data(&znode.data) {
+                            self.print_found(&znode.path, &znode.stat, with_stat, out)?;
+                        }
+                    }
+                    ZnodeWalkItem::Denied(_) => denied += 1,
+                }
+            }
+        } else {
+            let mut walk = self.client.walk(root);
+            while let Some(node) = next_readable(&mut walk, &mut denied).await? {
+                if matches(&node.path, &node.stat) {
+                    self.print_found(&node.path, &node.stat, with_stat, out)?;
+                }
+            }
+        }
         match denied {
             0 => Ok(()),
             _ => Err(ShellExecutionError::Refused(format!("{denied} znode(s) were not searched: permission denied"))),
         }
     }
 
-    async fn find_by_stat(
-        &self,
-        root: &str,
-        filter: &FindFilter,
-        with_stat: bool,
-        out: ShellOutputWriter<'_>,
-    ) -> Result<u64, ShellExecutionError> {
-        let mut walk = self.client.walk(root);
-        let mut denied = 0;
-        while let Some(node) = walk.next().await {
-            match node {
-                Ok(node) if self.matches_filter(&node.path, &node.stat, filter) => {
-                    self.print_found(&node.path, &node.stat, with_stat, out)?;
-                }
-                Ok(_) => {}
-                Err(error) => {
-                    denied_path(error)?;
-                    denied += 1;
-                }
-            }
-        }
-        Ok(denied)
-    }
-
-    async fn find_in_data(
-        &self,
-        root: &str,
-        filter: &FindFilter,
-        with_stat: bool,
-        out: ShellOutputWriter<'_>,
-    ) -> Result<u64, ShellExecutionError> {
-        let mut contents = ZnodeContentsWalk::new(self.client, root);
-        let mut denied = 0;
-        while let Some(content) = contents.next().await? {
-            match content {
-                ZnodeWalkItem::Znode(znode) => {
-                    if self.matches_filter(&znode.path, &znode.stat, filter) && filter.matches_data(&znode.data) {
-                        self.print_found(&znode.path, &znode.stat, with_stat, out)?;
-                    }
-                }
-                ZnodeWalkItem::Denied(_) => denied += 1,
-            }
-        }
-        Ok(denied)
-    }
-
-    fn matches_filter(&self, path: &str, stat: &Stat, filter: &FindFilter) -> bool {
-        filter.matches(path, stat, self.client.session_id(), jiff::Timestamp::now().as_millisecond())
-    }
-
-    fn print_found(
-        &self,
-        path: &str,
-        stat: &Stat,
-        with_stat: bool,
-        out: ShellOutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    fn print_found(&self, path: &str, stat: &Stat, with_stat: bool, out: ShellOutputWriter<'_>) -> ExecutionResult {
         if self.format.json {
             return print_json(ZnodeJson { path, ..ZnodeJson::default() }, with_stat, stat, out);
         }

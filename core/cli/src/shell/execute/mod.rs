@@ -37,48 +37,71 @@ pub(super) struct ShellCommandRunner<'a> {
 }
 
 /// An error inside a command, before it is converted to a user-facing `ShellError`.
+#[derive(Debug, thiserror::Error)]
 enum ShellExecutionError {
-    Client(Error),
+    #[error(transparent)]
+    Client(#[from] Error),
     /// The command's znode does not exist, although no request failed (`exists` returned `None`).
+    #[error("the znode does not exist")]
     Missing,
-    Output(io::Error),
+    #[error(transparent)]
+    Output(#[from] io::Error),
     /// The command is valid, but was rejected or only partly succeeded.
+    #[error("{0}")]
     Refused(String),
-    Other(ShellError),
+    #[error(transparent)]
+    Other(#[from] ShellError),
 }
 
-impl From<Error> for ShellExecutionError {
-    fn from(error: Error) -> Self {
-        Self::Client(error)
-    }
-}
-
-impl From<io::Error> for ShellExecutionError {
-    fn from(error: io::Error) -> Self {
-        Self::Output(error)
-    }
-}
-
-impl From<ShellError> for ShellExecutionError {
-    fn from(failure: ShellError) -> Self {
-        Self::Other(failure)
-    }
-}
+/// The result of a command, or of one of its steps.
+type ExecutionResult<T = ()> = Result<T, ShellExecutionError>;
 
 impl ShellCommandRunner<'_> {
     /// Runs a command. Commands that need no server are ignored here; `Shell` handles them.
     pub(super) async fn run(&self, command: &ShellCommand, out: ShellOutputWriter<'_>) -> Result<(), ShellError> {
-        let done = match command {
-            ShellCommand::Ls { .. }
-            | ShellCommand::Get { .. }
-            | ShellCommand::Stat { .. }
-            | ShellCommand::GetAcl { .. } => self.read(command, out).await,
-            ShellCommand::Set { .. } | ShellCommand::SetAcl { .. } | ShellCommand::Create { .. } => {
-                self.write(command, out).await
+        self.dispatch(command, out).await.map_err(|error| match error {
+            ShellExecutionError::Client(error) => ShellError::from_call(command, error),
+            ShellExecutionError::Missing => ShellError::missing(command, self.client.unavailable_reason().as_ref()),
+            ShellExecutionError::Output(error) => error.into(),
+            ShellExecutionError::Refused(reason) => ShellError::refused(reason),
+            ShellExecutionError::Other(failure) => failure,
+        })
+    }
+
+    async fn dispatch(&self, command: &ShellCommand, out: ShellOutputWriter<'_>) -> ExecutionResult {
+        match command {
+            ShellCommand::Ls { path, recursive: true, watch, .. } => self.list_all(path, *watch, out).await,
+            ShellCommand::Ls { path, stat, watch, .. } => self.list(path, *stat, *watch, out).await,
+            ShellCommand::Get { path, stat, watch, data_format } => {
+                self.get(path, *stat, *watch, *data_format, out).await
             }
-            ShellCommand::Delete { path, version } => {
-                self.client.delete(path, *version).await.map_err(ShellExecutionError::from)
+            ShellCommand::Stat { path, watch } => self.stat(path, *watch, out).await,
+            ShellCommand::GetAcl { path, stat } => self.get_acl(path, *stat, out).await,
+            ShellCommand::SetAcl { path, recursive: true, acl, version, .. } => {
+                self.set_acls(path, acl, *version).await
             }
+            ShellCommand::GetEphemerals { prefix } => self.get_ephemerals(prefix, out).await,
+            ShellCommand::GetAllChildrenNumber { path } => self.count_descendants(path, out).await,
+            ShellCommand::WhoAmI => self.who_am_i(out).await,
+            ShellCommand::Set { path, data, stat, version } => {
+                let node = self.client.set_data(path, data.clone(), *version).await?;
+                self.print_stat_or_json(path, *stat, &node, out)
+            }
+            ShellCommand::SetAcl { path, acl, stat, version, .. } => {
+                let node = self.client.set_acl(path, acl.clone(), *version).await?;
+                self.print_stat_or_json(path, *stat, &node, out)
+            }
+            ShellCommand::Create { path, data, mode, ttl, acl } => {
+                let mut options = CreateOptions::new(*mode);
+                if let Some(ttl) = ttl {
+                    options = options.ttl(*ttl);
+                }
+                if let Some(acl) = acl {
+                    options = options.acl(acl.clone());
+                }
+                self.create(path, data, options, out).await
+            }
+            ShellCommand::Delete { path, version } => Ok(self.client.delete(path, *version).await?),
             ShellCommand::DeleteAll { path, batch } => self.delete_all(command, path, *batch).await,
             ShellCommand::Copy { from, to } => copy::run(self.client, from, to, false).await,
             ShellCommand::Move { from, to } => copy::run(self.client, from, to, true).await,
@@ -94,31 +117,17 @@ impl ShellCommandRunner<'_> {
             ShellCommand::DelQuota { path, only } => self.delete_quota(path, only).await,
             ShellCommand::Config { client, watch, stat } => self.config(*client, *watch, *stat, out).await,
             ShellCommand::Reconfig(reconfig) => self.reconfig(reconfig, out).await,
-            _ => self.run_other(command, out).await,
-        };
-        done.map_err(|error| match error {
-            ShellExecutionError::Client(error) => ShellError::from_call(command, error),
-            ShellExecutionError::Missing => ShellError::missing(command, self.client.unavailable_reason().as_ref()),
-            ShellExecutionError::Output(error) => error.into(),
-            ShellExecutionError::Refused(reason) => ShellError::refused(reason),
-            ShellExecutionError::Other(failure) => failure,
-        })
-    }
-
-    async fn run_other(&self, command: &ShellCommand, out: ShellOutputWriter<'_>) -> Result<(), ShellExecutionError> {
-        match command {
             ShellCommand::Sync { path } => {
                 self.client.sync(path).await?;
-                writeln!(out, "Sync is OK")?;
+                Ok(writeln!(out, "Sync is OK")?)
             }
-            ShellCommand::AddAuth { scheme, auth } => self.client.add_auth(scheme, auth.clone()).await?,
+            ShellCommand::AddAuth { scheme, auth } => Ok(self.client.add_auth(scheme, auth.clone()).await?),
             ShellCommand::AddWatch { path, mode } => {
-                let watch = self.client.watch(path, *mode).await?;
-                self.watches.add_persistent(path, watch);
+                self.watches.add_persistent(path, self.client.watch(path, *mode).await?);
+                Ok(())
             }
-            _ => self.query(command, out).await?,
+            _ => Ok(()),
         }
-        Ok(())
     }
 }
 

@@ -12,12 +12,13 @@ use menagerie_core::inspect::recipes::{
 };
 use menagerie_core::wire::{Stat, path};
 use serde::Serialize;
+use serde_json::json;
 
 use super::super::contents::is_denied;
 use super::super::format;
 use super::super::json::ZnodeDataJson;
-use super::{ShellCommandRunner, ShellExecutionError};
-use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
+use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError};
+use crate::shell::output::{ShellOutputWriter, write_json};
 use crate::text::{hex, java_time};
 
 /// Maximum number of children that are read and shown. By default, each child can hold up to 1 MiB of data.
@@ -45,7 +46,7 @@ struct RecipeZnodeJson<'a> {
 }
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn recipes(&self, root: &str, out: ShellOutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    pub(super) async fn recipes(&self, root: &str, out: ShellOutputWriter<'_>) -> ExecutionResult {
         let now_ms = jiff::Timestamp::now().as_millisecond();
         let znodes = RecipeZnodeReader { client: self.client, denied: Mutex::default() };
         let scanner = RecipeScanner { znodes: &znodes, max_entries: MAX_ENTRIES, now_ms };
@@ -82,13 +83,10 @@ impl ShellCommandRunner<'_> {
         finding: &DetectedRecipe,
         addresses: &BTreeMap<i64, String>,
         out: ShellOutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    ) -> ExecutionResult {
         let DetectedRecipe { path, recipe, entries, more } = finding;
         if let (RecipeKind::Counter(value), true) = (recipe, self.format.json) {
-            return Ok(ShellOutputSettings::json(
-                out,
-                &serde_json::json!({ "recipe": recipe.name(), "path": path, "value": value }),
-            )?);
+            return Ok(write_json(out, &json!({ "recipe": recipe.name(), "path": path, "value": value }))?);
         }
         if !self.format.json {
             let count = match recipe {
@@ -102,7 +100,17 @@ impl ShellCommandRunner<'_> {
             let session = (entry.stat.ephemeral_owner != 0).then_some(entry.stat.ephemeral_owner);
             let address = session.and_then(|session| addresses.get(&session)).map(String::as_str);
             if self.format.json {
-                ShellOutputSettings::json(out, &entry_json(entry, *recipe, session, address))?;
+                let znode = RecipeZnodeJson {
+                    recipe: recipe.name(),
+                    part: entry.role.name(),
+                    path: &entry.path,
+                    session: session.map(hex),
+                    address,
+                    since: entry.stat.ctime,
+                    details: &entry.details,
+                    data: ZnodeDataJson::of(&entry.data),
+                };
+                write_json(out, &znode)?;
             } else {
                 writeln!(out, "  {}", entry_line(entry, path, session, address, now))?;
             }
@@ -110,12 +118,7 @@ impl ShellCommandRunner<'_> {
         match (*more, self.format.json) {
             (0, _) => {}
             (_, false) => writeln!(out, "  and {more} more")?,
-            (_, true) => {
-                ShellOutputSettings::json(
-                    out,
-                    &serde_json::json!({ "recipe": recipe.name(), "path": path, "more": more }),
-                )?;
-            }
+            (_, true) => write_json(out, &json!({ "recipe": recipe.name(), "path": path, "more": more }))?,
         }
         Ok(())
     }
@@ -191,24 +194,6 @@ fn summary(entries: &[DetectedRecipeZnode]) -> String {
     }
     let counts: Vec<String> = counts.into_iter().map(|(name, count)| format!(", {name}: {count}")).collect();
     counts.concat()
-}
-
-fn entry_json<'a>(
-    entry: &'a DetectedRecipeZnode,
-    recipe: RecipeKind,
-    session: Option<i64>,
-    address: Option<&'a str>,
-) -> RecipeZnodeJson<'a> {
-    RecipeZnodeJson {
-        recipe: recipe.name(),
-        part: entry.role.name(),
-        path: &entry.path,
-        session: session.map(hex),
-        address,
-        since: entry.stat.ctime,
-        details: &entry.details,
-        data: ZnodeDataJson::of(&entry.data),
-    }
 }
 
 fn entry_line(

@@ -3,10 +3,10 @@
 use menagerie_core::client::VisitedNode;
 use menagerie_core::wire::{Stat, path};
 
-use super::super::contents::denied_path;
+use super::super::contents::next_readable;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
-use super::{ShellCommandRunner, ShellExecutionError};
+use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError};
 use crate::shell::output::ShellOutputWriter;
 
 impl ShellCommandRunner<'_> {
@@ -16,19 +16,11 @@ impl ShellCommandRunner<'_> {
         depth: Option<usize>,
         with_stat: bool,
         out: ShellOutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    ) -> ExecutionResult {
         let mut walk = self.client.walk(root).max_depth(depth.unwrap_or(usize::MAX));
         let mut drawing = TreeIndentBuilder::default();
         let mut denied: u64 = 0;
-        while let Some(node) = walk.next().await {
-            let node = match node {
-                Ok(node) => node,
-                Err(error) => {
-                    denied_path(error)?;
-                    denied += 1;
-                    continue;
-                }
-            };
+        while let Some(node) = next_readable(&mut walk, &mut denied).await? {
             if self.format.json {
                 print_json(ZnodeJson { path: &node.path, ..ZnodeJson::default() }, with_stat, &node.stat, out)?;
                 continue;
@@ -44,12 +36,8 @@ impl ShellCommandRunner<'_> {
             let is_truncated = depth == Some(node.depth) && node.stat.num_children > 0;
             let below = if is_truncated { format!("  [{} below]", node.stat.num_children) } else { String::new() };
             let details = if with_stat { format!("  ({})", stat_summary(&node.stat)) } else { String::new() };
-            writeln!(
-                out,
-                "{}{name}{}",
-                self.format.style.dim(&branch),
-                self.format.style.dim(&format!("{details}{below}"))
-            )?;
+            let style = self.format.style;
+            writeln!(out, "{}{name}{}", style.dim(&branch), style.dim(&format!("{details}{below}")))?;
         }
         match denied {
             0 => Ok(()),

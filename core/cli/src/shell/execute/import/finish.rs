@@ -12,7 +12,7 @@ use super::super::super::progress::show_count;
 use super::super::super::record::{ExportedZnode, counter};
 use super::super::counter::{SequenceCollisionFinder, advance};
 use super::super::diff::{is_same_acl, may_differ_only_in_masked_digests};
-use super::{MAX_REPORTED, ShellExecutionError, SubtreeImport, ZnodeImportOutcome, is_interruption};
+use super::{ExecutionResult, MAX_REPORTED, SubtreeImport, ZnodeImportOutcome, is_interruption};
 use crate::shell::error::{ShellError, describe};
 
 /// Maximum number of reads in flight, and of writes.
@@ -34,7 +34,7 @@ struct PendingAclWrite {
 }
 
 impl SubtreeImport<'_> {
-    pub(super) async fn finish_all(&mut self) -> Result<(), ShellExecutionError> {
+    pub(super) async fn finish_all(&mut self) -> ExecutionResult {
         if !self.options.counters {
             self.restore_counters_of_numbered_children().await?;
         }
@@ -49,7 +49,7 @@ impl SubtreeImport<'_> {
         outcome
     }
 
-    async fn finish_records(&mut self, writes: &mut VecDeque<PendingAclWrite>) -> Result<(), ShellExecutionError> {
+    async fn finish_records(&mut self, writes: &mut VecDeque<PendingAclWrite>) -> ExecutionResult {
         let (mut reader, progress) = (self.file.open()?, crate::progress::line());
         let (mut reads, mut index) = (VecDeque::new(), 0);
         while let Some((record, path)) = self.next_record(&mut reader)? {
@@ -73,7 +73,7 @@ impl SubtreeImport<'_> {
         &mut self,
         next: Option<PendingAclRead>,
         writes: &mut VecDeque<PendingAclWrite>,
-    ) -> Result<(), ShellExecutionError> {
+    ) -> ExecutionResult {
         let Some(PendingAclRead { index, record, path, call }) = next else { return Ok(()) };
         let (existing, stat) = match call.await {
             Ok(answer) => answer,
@@ -136,7 +136,7 @@ impl SubtreeImport<'_> {
         &mut self,
         writes: &mut VecDeque<PendingAclWrite>,
         remaining: usize,
-    ) -> Result<(), ShellExecutionError> {
+    ) -> ExecutionResult {
         while writes.len() > remaining
             && let Some(PendingAclWrite { index, path, may_match, call }) = writes.pop_front()
         {
@@ -153,7 +153,7 @@ impl SubtreeImport<'_> {
 
     /// Restores the sequence counter of each znode that has a numbered child. This must precede the final ACLs, which
     /// may not let this session create and delete children.
-    async fn restore_counters_of_numbered_children(&mut self) -> Result<(), ShellExecutionError> {
+    async fn restore_counters_of_numbered_children(&mut self) -> ExecutionResult {
         let (mut reader, mut collisions, mut failures) = (self.file.open()?, SequenceCollisionFinder::default(), 0);
         while let Some((record, path)) = self.next_record(&mut reader)? {
             let Some(exported) = collisions.visit(&path, 0..record.counter) else { continue };

@@ -20,9 +20,9 @@ use super::super::contents::is_denied;
 use super::super::progress::amount;
 use super::super::record::{ExportedZnode, ExportedZnodeKind};
 use super::counter::scratch_child;
-use super::{ShellCommandRunner, ShellExecutionError, create_if_missing, sync_unless_read_only};
+use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError, create_if_missing, sync_unless_read_only};
 use crate::shell::error::{PERMISSION_HINT, describe, is_session_gone};
-use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
+use crate::shell::output::{ShellOutputWriter, write_json};
 use file::{ExportFileReader, ValidatedExportFile};
 
 /// Maximum number of failures that are printed individually. Conflicts have a separate limit of the same size.
@@ -81,11 +81,7 @@ impl ImportTotals {
 }
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn import(
-        &self,
-        import: &ImportArgs,
-        out: ShellOutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    pub(super) async fn import(&self, import: &ImportArgs, out: ShellOutputWriter<'_>) -> ExecutionResult {
         let file = ValidatedExportFile::check(&import.file)?;
         if file.unreadable > 0 {
             note!(
@@ -132,13 +128,13 @@ impl ShellCommandRunner<'_> {
         }
     }
 
-    fn print_imported(&self, job: &SubtreeImport<'_>, out: ShellOutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    fn print_imported(&self, job: &SubtreeImport<'_>, out: ShellOutputWriter<'_>) -> ExecutionResult {
         let ImportTotals { created, updated, unchanged, skipped, conflicts, failed, bytes } = &job.totals;
         if self.format.json {
             let totals = json!({ "file": job.options.file, "dryRun": job.options.dry_run, "created": created,
                 "updated": updated, "unchanged": unchanged, "skipped": skipped, "conflicts": conflicts,
                 "failed": failed, "bytes": bytes });
-            return Ok(ShellOutputSettings::json(out, &totals)?);
+            return Ok(write_json(out, &totals)?);
         }
         let would = if job.options.dry_run { "would have " } else { "" };
         writeln!(out, "{would}created {}", amount(*created, *bytes))?;
@@ -158,7 +154,7 @@ impl ShellCommandRunner<'_> {
 }
 
 impl SubtreeImport<'_> {
-    async fn run(&mut self) -> Result<(), ShellExecutionError> {
+    async fn run(&mut self) -> ExecutionResult {
         sync_unless_read_only(self.client, &self.target(&self.file.root)).await?;
         if !self.options.parents {
             self.check_parent_exists().await?;
@@ -173,7 +169,7 @@ impl SubtreeImport<'_> {
         self.finish_all().await
     }
 
-    async fn check_parent_exists(&self) -> Result<(), ShellExecutionError> {
+    async fn check_parent_exists(&self) -> ExecutionResult {
         let root = self.target(&self.file.root);
         let parent = path::parent(&root);
         match self.client.exists(parent).await? {
@@ -184,7 +180,7 @@ impl SubtreeImport<'_> {
         }
     }
 
-    async fn create_parents(&self) -> Result<(), ShellExecutionError> {
+    async fn create_parents(&self) -> ExecutionResult {
         let root = self.target(&self.file.root);
         let ends: Vec<_> = root.match_indices('/').map(|(at, _)| at).skip(1).collect();
         for end in ends {
@@ -194,10 +190,7 @@ impl SubtreeImport<'_> {
     }
 
     /// Returns the next record to import and its destination path. Skips ephemeral znodes unless `-e` is set.
-    fn next_record(
-        &self,
-        reader: &mut ExportFileReader,
-    ) -> Result<Option<(ExportedZnode, String)>, ShellExecutionError> {
+    fn next_record(&self, reader: &mut ExportFileReader) -> ExecutionResult<Option<(ExportedZnode, String)>> {
         while let Some(record) = reader.next_znode()? {
             if record.kind != ExportedZnodeKind::Ephemeral || self.options.ephemerals {
                 let path = self.target(&record.path);
@@ -238,7 +231,7 @@ impl SubtreeImport<'_> {
     }
 
     /// Counts and reports a znode that could not be imported. Returns the error instead if it aborts the import.
-    fn record_failure(&mut self, index: usize, path: &str, error: Error) -> Result<(), ShellExecutionError> {
+    fn record_failure(&mut self, index: usize, path: &str, error: Error) -> ExecutionResult {
         if is_interruption(&error) {
             return Err(error.into());
         }
@@ -277,7 +270,7 @@ impl SubtreeImport<'_> {
 
 /// Returns a temporary ACL that grants access only to this session's IP address, because no ACL scheme identifies a
 /// session. Returns `None` if the server does not report the address or, outside a dry run, rejects it in an ACL.
-async fn interim_acl(client: &Client, is_dry_run: bool) -> Result<Option<Vec<Acl>>, ShellExecutionError> {
+async fn interim_acl(client: &Client, is_dry_run: bool) -> ExecutionResult<Option<Vec<Acl>>> {
     let identities = match client.who_am_i().await {
         // Servers before 3.7 do not implement `whoAmI`.
         Err(error) if error.code() == Some(ErrorCode::Unimplemented) => return Ok(None),
