@@ -2,41 +2,47 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use menagerie_core::storage::{Backup, RealDisk};
 use menagerie_core::wire::Zxid;
+use tempfile::TempDir;
 
 use crate::offline_files;
-use crate::program::{menagerie, stderr};
+use crate::program::{assert_fails, menagerie, run_with_code, stderr, write_config};
+
+/// Creates the files of a standalone server. Returns its `dataDir`, the command for it, and its `version-2`.
+fn standalone() -> (TempDir, Command, PathBuf) {
+    let home = tempfile::tempdir().unwrap();
+    let (command, dir) = (accept_loss(&write_config(home.path(), "clientPort=1\n")), home.path().join("version-2"));
+    fs::create_dir(&dir).unwrap();
+    (home, command, dir)
+}
+
+fn accept_loss(config: &Path) -> Command {
+    let mut command = menagerie();
+    command.arg("accept-loss").arg(config);
+    command
+}
 
 /// Regression test: for an empty directory without a recorded loss, the command advised `--empty`, which then failed.
 #[test]
 fn empty_is_advised_only_if_a_loss_is_recorded() {
-    let home = tempfile::tempdir().unwrap();
-    let [config, dir] = ["zoo.cfg", "version-2"].map(|name| home.path().join(name));
-    fs::write(&config, format!("dataDir={}\nclientPort=1\n", home.path().display())).unwrap();
-    fs::create_dir(&dir).unwrap();
-    let assert_refused = |reason: &str| {
-        let output = menagerie().arg("accept-loss").arg(&config).output().unwrap();
-        assert!(output.status.code() == Some(1) && stderr(&output).contains(reason), "{output:?}");
-    };
-    assert_refused("no loss is recorded");
+    let (_home, mut command, dir) = standalone();
+    assert_fails(&mut command, 1, "no loss is recorded");
     fs::write(dir.join("damaged"), "1\na log is missing").unwrap();
-    assert_refused("--empty");
+    assert_fails(&mut command, 1, "--empty");
 }
 
 /// Regression test: a damaged member had received the leader's snapshot, but crashed before installing it.
 /// `accept-loss` ignored that snapshot, and reported that the member had no data left.
 #[test]
 fn loss_is_not_accepted_while_a_snapshot_is_pending() {
-    let home = tempfile::tempdir().unwrap();
-    let [config, dir] = ["zoo.cfg", "version-2"].map(|name| home.path().join(name));
-    fs::write(&config, format!("dataDir={}\nclientPort=1\n", home.path().display())).unwrap();
-    fs::create_dir(&dir).unwrap();
+    let (_home, mut command, dir) = standalone();
     fs::write(dir.join("damaged"), "1\na log is missing").unwrap();
     fs::copy(offline_files::vectors().join("snapshot.4b"), dir.join("install.4b")).unwrap();
-    let output = menagerie().arg("accept-loss").arg(&config).output().unwrap();
-    assert!(output.status.code() == Some(1) && stderr(&output).contains("install.4b"), "{output:?}");
+    assert_fails(&mut command, 1, "install.4b");
 }
 
 /// Regression test: an interrupted sync had moved intact files to `damaged.<zxid>`, and the command silently accepted
@@ -47,7 +53,7 @@ fn loss_is_not_accepted_while_files_that_were_moved_aside_have_more_data() {
     let [config, data, logs] = ["zoo.cfg", "data", "logs"].map(|name| home.path().join(name));
     fs::write(&config, format!("dataDir={}\ndataLogDir={}\nclientPort=1\n", data.display(), logs.display())).unwrap();
     let [data, logs] = [data, logs].map(|dir| dir.join("version-2"));
-    let copy = |name: &str, dir: &std::path::Path| {
+    let copy = |name: &str, dir: &Path| {
         fs::create_dir_all(dir).unwrap();
         fs::copy(offline_files::vectors().join(name), dir.join(name)).unwrap();
     };
@@ -57,8 +63,8 @@ fn loss_is_not_accepted_while_files_that_were_moved_aside_have_more_data() {
     for (dir, code) in [(logs.join("damaged.26"), 1), (logs, 0)] {
         copy("log.1", &dir);
         copy("log.28", &dir);
-        let output = menagerie().arg("accept-loss").arg(&config).output().unwrap();
-        assert_eq!((output.status.code(), data.join("acceptLoss").exists()), (Some(code), code == 0), "{output:?}");
+        let output = run_with_code(&mut accept_loss(&config), code);
+        assert_eq!(data.join("acceptLoss").exists(), code == 0, "{output:?}");
         assert_eq!(stderr(&output).contains("damaged.26"), code == 1, "{output:?}");
     }
 }
@@ -66,15 +72,11 @@ fn loss_is_not_accepted_while_files_that_were_moved_aside_have_more_data() {
 #[cfg(unix)]
 #[test]
 fn error_for_an_unreadable_damaged_directory_says_how_to_continue() {
-    let home = tempfile::tempdir().unwrap();
-    let [config, dir] = ["zoo.cfg", "version-2"].map(|name| home.path().join(name));
-    fs::write(&config, format!("dataDir={}\nclientPort=1\n", home.path().display())).unwrap();
-    fs::create_dir(&dir).unwrap();
+    let (_home, mut command, dir) = standalone();
     fs::write(dir.join("damaged"), "1\na log is missing").unwrap();
     // Not even root can read a link to itself.
     std::os::unix::fs::symlink("damaged.1", dir.join("damaged.1")).unwrap();
-    let output = menagerie().arg("accept-loss").arg(&config).output().unwrap();
-    assert!(output.status.code() == Some(1) && stderr(&output).contains("out of version-2"), "{output:?}");
+    assert_fails(&mut command, 1, "out of version-2");
 }
 
 /// Regression test: the command refused a promoted observer whose `zoo.cfg` had the list from before the reconfig.
@@ -92,8 +94,7 @@ fn promoted_observer_with_an_outdated_list_may_accept_a_loss() {
         fs::write(&config, format!("{settings}\nreconfigEnabled={is_dynamic}\n{members}:observer\n")).unwrap();
         data.tree.set_config(format!("{members}:{role}\nversion=2").as_bytes(), Zxid(2), 0);
         data.write(&RealDisk, &dir, false).unwrap();
-        let output = menagerie().arg("accept-loss").arg(&config).output().unwrap();
-        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        let output = run_with_code(&mut accept_loss(&config), code);
         assert_eq!(stderr(&output).contains("does not vote"), code == 1, "{output:?}");
     }
 }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use crate::offline_files;
-use crate::program::{menagerie, stderr};
+use crate::program::{assert_fails, menagerie, menagerie_with, run_with_code, stderr, write_config};
 
 /// Regression test: as root, `menagerie backup /dev/stdout` replaced that link with the backup and reported success.
 #[test]
@@ -12,10 +12,7 @@ fn backup_replaces_only_a_regular_file() {
     std::fs::write(&file, "previous").unwrap();
     std::os::unix::fs::symlink(&file, &link).unwrap();
     for (target, code, expected) in [(&link, 2, "regular file"), (&file, 1, "no answer")] {
-        let mut command = menagerie();
-        command.args(["backup", "--server", "http://127.0.0.1:1"]);
-        let output = command.arg(target).output().unwrap();
-        assert!(output.status.code() == Some(code) && stderr(&output).contains(expected), "{output:?}");
+        assert_fails(menagerie_with("backup --server http://127.0.0.1:1").arg(target), code, expected);
     }
 }
 
@@ -24,9 +21,7 @@ fn backup_replaces_only_a_regular_file() {
 #[test]
 fn invalid_port_is_refused() {
     let home = tempfile::tempdir().unwrap();
-    let args = ["backup", "--timeout", "5", "--server", "http://127.0.0.1:80800"];
-    let output = menagerie().args(args).arg(home.path().join("b")).output().unwrap();
-    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    run_with_code(menagerie_with("backup --timeout 5 --server http://127.0.0.1:80800").arg(home.path().join("b")), 2);
 }
 
 /// Regression test: if the server took longer than `--timeout` to prepare the backup, the error blamed the port.
@@ -34,8 +29,7 @@ fn invalid_port_is_refused() {
 fn backup_timeout_is_not_reported_as_a_wrong_port() {
     let (home, listener) = (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let args = ["backup", "--timeout", "1", "--server", url.as_str()];
-    let output = menagerie().args(args).arg(home.path().join("b")).output().unwrap();
+    let output = menagerie_with("backup --timeout 1 --server").arg(url).arg(home.path().join("b")).output().unwrap();
     assert!(stderr(&output).contains("within 1s") && !stderr(&output).contains("HTTP port"), "{output:?}");
 }
 
@@ -43,12 +37,10 @@ fn backup_timeout_is_not_reported_as_a_wrong_port() {
 #[test]
 fn restore_refuses_while_a_snapshot_is_pending() {
     let (home, backup) = (tempfile::tempdir().unwrap(), offline_files::vectors().join("snapshot.4b"));
-    let [config, dir] = ["zoo.cfg", "version-2"].map(|name| home.path().join(name));
-    std::fs::write(&config, format!("dataDir={}\nclientPort=1\n", home.path().display())).unwrap();
+    let (config, dir) = (write_config(home.path(), "clientPort=1\n"), home.path().join("version-2"));
     std::fs::create_dir(&dir).unwrap();
     std::fs::copy(&backup, dir.join("install.4b")).unwrap();
-    let output = menagerie().args(["restore", "--allow-fuzzy"]).args([&backup, &config]).output().unwrap();
-    assert!(output.status.code() == Some(1) && stderr(&output).contains("already contains data"), "{output:?}");
+    assert_fails(menagerie().args(["restore", "--allow-fuzzy"]).args([&backup, &config]), 1, "already contains data");
     assert!(dir.join("install.4b").exists());
 }
 
@@ -64,8 +56,7 @@ fn restore_refuses_a_zxid_below_the_member_list_version() {
     std::fs::write(&config, format!("{paths}\nclientPort=1\ninitLimit=10\nsyncLimit=5\nreconfigEnabled=true")).unwrap();
     for (epochs, code) in [("1000", 1), ("2001", 0)] {
         let args = ["restore", "--allow-fuzzy", "--epochs-ahead", epochs];
-        let output = menagerie().args(args).args([&backup, &config]).output().unwrap();
-        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        let output = run_with_code(menagerie().args(args).args([&backup, &config]), code);
         assert_eq!(stderr(&output).contains("--epochs-ahead 2001"), code == 1, "{output:?}");
     }
 }
@@ -74,12 +65,10 @@ fn restore_refuses_a_zxid_below_the_member_list_version() {
 #[test]
 fn restore_of_an_export_points_to_import() {
     let home = tempfile::tempdir().unwrap();
-    let [export, config] = ["app.jsonl", "zoo.cfg"].map(|name| home.path().join(name));
+    let (export, config) = (home.path().join("app.jsonl"), write_config(home.path(), "clientPort=1\n"));
     std::fs::write(&export, "{\"export\":1,\"root\":\"/a\"}\n{\"end\":true,\"znodes\":0}\n").unwrap();
-    std::fs::write(&config, format!("dataDir={}\nclientPort=1\n", home.path().display())).unwrap();
     for target in [config.to_str().unwrap(), "--server=http://127.0.0.1:1"] {
-        let output = menagerie().arg("restore").arg(&export).arg(target).output().unwrap();
-        assert!(output.status.code() == Some(1) && stderr(&output).contains("`import`"), "{output:?}");
+        assert_fails(menagerie().arg("restore").arg(&export).arg(target), 1, "`import`");
     }
 }
 
@@ -89,7 +78,6 @@ fn backup_refuses_a_list_of_servers() {
     let home = tempfile::tempdir().unwrap();
     for list in ["http://127.0.0.1:1,http://127.0.0.1:2", "127.0.0.1:1,127.0.0.1:2", "http://[::1]:1/,http://[::1]:2/"]
     {
-        let output = menagerie().args(["backup", "--server", list]).arg(home.path().join("b")).output().unwrap();
-        assert!(output.status.code() == Some(2) && stderr(&output).contains("only one URL"), "{output:?}");
+        assert_fails(menagerie().args(["backup", "--server", list]).arg(home.path().join("b")), 2, "only one URL");
     }
 }

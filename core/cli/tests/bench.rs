@@ -3,25 +3,28 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::net::TcpListener;
-use std::process::{Child, Output, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::{Server, port};
+use menagerie_core::server::FourLetterClient;
 use menagerie_core::wire::proto::Create2Response;
-use menagerie_core::wire::{Acl, OpCode, Perms, Stat};
+use menagerie_core::wire::{Acl, HostPort, OpCode, Perms, Stat};
 use rustix::process::Signal;
 use serde_json::Value;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
-use crate::program::{menagerie, send_signal};
-use crate::scripted;
+use crate::program::{assert_fails, menagerie_with, run_ok, send_signal, stderr};
+use crate::{proxy, scripted};
 
-fn bench(server: &Server, args: &str) -> Output {
-    let mut command = menagerie();
-    command.args(["bench", "--connect", &server.connect_string()]).args(args.split(' '));
-    command.output().unwrap()
+/// Returns the command that runs a benchmark against `connect`. `args` are separated by spaces.
+fn bench(connect: &str, args: &str) -> Command {
+    menagerie_with(&format!("bench --connect {connect} {args}"))
+}
+
+/// Parses the report of a benchmark that ran with `--json`.
+fn json_report(output: &Output) -> Value {
+    serde_json::from_slice(&output.stdout).unwrap()
 }
 
 /// Upper bound for any step, generous enough for a slow machine.
@@ -32,9 +35,7 @@ struct BenchProcess(Child);
 
 impl BenchProcess {
     fn start(connect: &str, args: &str) -> Self {
-        let mut command = menagerie();
-        command.args(["bench", "--connect", connect]).args(args.split(' '));
-        BenchProcess(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
+        BenchProcess(bench(connect, args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
     }
 
     /// Sends SIGINT, like Ctrl-C.
@@ -66,12 +67,17 @@ impl BenchProcess {
     }
 }
 
+/// Returns the path of the benchmark's root znode, if it exists.
+async fn bench_root(client: &Client) -> Option<String> {
+    let names = client.get_children("/").await.unwrap();
+    names.into_iter().find(|name| name.starts_with("menagerie-bench-")).map(|name| format!("/{name}"))
+}
+
 /// Waits until the benchmark has created a child under its root znode.
 async fn wait_for_bench_znodes(client: &Client) {
     loop {
-        let names = client.get_children("/").await.unwrap();
-        if let Some(root) = names.into_iter().find(|name| name.starts_with("menagerie-bench-"))
-            && client.get_children(&format!("/{root}")).await.is_ok_and(|children| !children.is_empty())
+        if let Some(root) = bench_root(client).await
+            && client.get_children(&root).await.is_ok_and(|children| !children.is_empty())
         {
             return;
         }
@@ -99,22 +105,26 @@ async fn packets_received(server: &Server) -> u64 {
 
 /// Returns the value of the `mntr` metric `name`.
 async fn mntr_value(server: &Server, name: &str) -> u64 {
-    let mut connection = TcpStream::connect(server.address()).await.unwrap();
-    connection.write_all(b"mntr").await.unwrap();
-    let mut text = String::new();
-    connection.read_to_string(&mut text).await.unwrap();
+    let address = HostPort { host: server.address().ip().to_string(), port: server.address().port() };
+    let text = FourLetterClient::Plain.query(&address, "mntr", TEST_TIMEOUT).await.unwrap();
     let number = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
     number.unwrap_or_else(|| panic!("no {name} in {text}"))
+}
+
+/// Accepts the session that prepares a benchmark, and confirms that it has created `paths`.
+async fn accept_setup(server: &scripted::ScriptedServer, paths: &[&str]) -> scripted::ScriptedServerConnection {
+    let (mut preparing, _) = server.accept_session().await;
+    for &path in paths {
+        let create = preparing.expect(OpCode::Create2).await;
+        preparing.answer(&create, 1, &Create2Response { path: path.to_owned(), stat: Stat::default() }).await;
+    }
+    preparing
 }
 
 /// Serves the setup of a `get` workload with one key and one connection, and waits for its first read. Returns the
 /// connections of both sessions.
 async fn accept_get_workload(server: &scripted::ScriptedServer) -> [scripted::ScriptedServerConnection; 2] {
-    let (mut preparing, _) = server.accept_session().await;
-    for path in ["/bench", "/bench/k0"] {
-        let create = preparing.expect(OpCode::Create2).await;
-        preparing.answer(&create, 1, &Create2Response { path: path.to_owned(), stat: Stat::default() }).await;
-    }
+    let preparing = accept_setup(server, &["/bench", "/bench/k0"]).await;
     let (mut reading, _) = server.accept_session().await;
     reading.expect(OpCode::GetData).await;
     [preparing, reading]
@@ -145,7 +155,7 @@ async fn every_workload_reports_and_cleans_up_after_an_interrupt() {
         wait_for_packets(&server, 500).await;
         let output = running.stop().await;
         assert!(output.status.success(), "{workload}: {output:?}");
-        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let report = json_report(&output);
         let number = |path: &str| report.pointer(path).and_then(Value::as_f64).unwrap();
         assert!(number("/operations") > 0.0 && number("/seconds") < 3600.0, "{report}");
         let rate = number("/operations") / number("/seconds");
@@ -160,9 +170,8 @@ async fn every_workload_reports_and_cleans_up_after_an_interrupt() {
 #[tokio::test(flavor = "multi_thread")]
 async fn znodes_mode_fills_the_server_and_cleans_up() {
     let server = Server::start().await.unwrap();
-    let output = bench(&server, &format!("--znodes 2500 --size 10 --json --server-pid {}", std::process::id()));
-    assert!(output.status.success(), "{output:?}");
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let args = format!("--znodes 2500 --size 10 --json --server-pid {}", std::process::id());
+    let report = json_report(&run_ok(&mut bench(&server.connect_string(), &args)));
     assert_eq!(report["operations"], 2500);
     assert!(report["server"]["bytes_per_znode"].is_number(), "{report}");
     assert_eq!(root_children(&server).await, ["zookeeper"]);
@@ -171,9 +180,8 @@ async fn znodes_mode_fills_the_server_and_cleans_up() {
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_sessions_are_counted_and_closed() {
     let server = Server::start().await.unwrap();
-    let output = bench(&server, &format!("--sessions 150 --json --server-pid {}", std::process::id()));
-    assert!(output.status.success(), "{output:?}");
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let args = format!("--sessions 150 --json --server-pid {}", std::process::id());
+    let report = json_report(&run_ok(&mut bench(&server.connect_string(), &args)));
     assert_eq!((&report["operations"], &report["connections"]), (&150.into(), &150.into()));
     assert!(report["server"]["bytes_per_session"].is_number(), "{report}");
     assert_eq!(mntr_value(&server, "zk_global_sessions").await, 0, "sessions were left open");
@@ -191,7 +199,7 @@ async fn a_stall_counts_for_every_request_that_was_due() {
     // Stall for long enough that more than 1,000 requests become due.
     tokio::time::sleep(Duration::from_millis(1500)).await;
     let output = running.wait_for_exit(BenchProcess::interrupt).await;
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let report = json_report(&output);
     assert_eq!((&report["operations"], &report["rate"]), (&0.into(), &1000.into()));
     assert!(report["late"].as_u64().unwrap() > 1000, "{report}");
     assert!(report["latency_ms"]["p50"].as_f64().unwrap() > 500.0, "{report}");
@@ -213,10 +221,7 @@ fn options_that_do_not_apply_to_the_workload_are_rejected() {
         ("get --rate 0", "--rate"),
     ];
     for (args, expected) in invalid {
-        let output = menagerie().arg("bench").args(args.split(' ')).output().unwrap();
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(2), "{args}: {stderr}");
-        assert!(stderr.contains(expected), "{args}: {stderr}");
+        assert_fails(&mut menagerie_with(&format!("bench {args}")), 2, expected);
     }
 }
 
@@ -230,10 +235,8 @@ async fn failed_requests_are_counted_and_set_the_exit_code() {
     wait_for_packets(&server, 500).await;
     // Delete the benchmark's only key while it is running.
     loop {
-        let root =
-            client.get_children("/").await.unwrap().into_iter().find(|name| name.starts_with("menagerie-bench-"));
-        if let Some(root) = root
-            && client.delete(&format!("/{root}/k0"), -1).await.is_ok()
+        if let Some(root) = bench_root(&client).await
+            && client.delete(&format!("{root}/k0"), -1).await.is_ok()
         {
             break;
         }
@@ -241,7 +244,7 @@ async fn failed_requests_are_counted_and_set_the_exit_code() {
     }
     wait_for_packets(&server, 500).await;
     let output = running.stop().await;
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let report = json_report(&output);
     assert!(report["errors"]["NONODE"].as_u64().unwrap() > 0, "{report}");
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(client.get_children("/").await.unwrap(), ["zookeeper"]);
@@ -320,10 +323,9 @@ async fn second_interrupt_stops_waiting_for_a_stopped_server() {
     let code = output.status.code();
     // Exit code 0 means that the interrupt ended the measurement before any operation failed.
     assert!(matches!(code, Some(0 | 1 | 3 | 130)), "{output:?}");
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(stderr.contains("could not be cleaned up: interrupted"), "{output:?}");
+    assert!(stderr(&output).contains("could not be cleaned up: interrupted"), "{output:?}");
     if code == Some(1) {
-        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let report = json_report(&output);
         assert!(report["errors"]["CONNECTIONLOSS"].as_u64().unwrap() > 0, "{report}");
     }
 }
@@ -337,12 +339,7 @@ async fn second_interrupt_stops_closing_sessions() {
         let server = scripted::ScriptedServer::start().await;
         let args = if is_watch { "watch --connections 1 --warmup 3600" } else { "--znodes 1 --connections 1" };
         let running = BenchProcess::start(&server.listener.local_addr().unwrap().to_string(), args);
-        let (mut preparing, _) = server.accept_session().await;
-        let paths: &[&str] = if is_watch { &["/bench", "/bench/k0"] } else { &["/bench"] };
-        for &path in paths {
-            let create = preparing.expect(OpCode::Create2).await;
-            preparing.answer(&create, 1, &Create2Response { path: path.to_owned(), stat: Stat::default() }).await;
-        }
+        let mut preparing = accept_setup(&server, if is_watch { &["/bench", "/bench/k0"] } else { &["/bench"] }).await;
         let (mut working, _) = server.accept_session().await;
         let first = working.request().await;
         if is_watch {
@@ -363,9 +360,7 @@ async fn denied_request_names_its_cause() {
     let server = Server::start().await.unwrap();
     let client = Client::connect(server.connect_string()).await.unwrap();
     client.set_acl("/", vec![Acl::world(Perms::READ)], Version::Any).await.unwrap();
-    let output = bench(&server, "--znodes 1");
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(3) && stderr.contains("getAcl"), "{output:?}");
+    let stderr = stderr(&assert_fails(&mut bench(&server.connect_string(), "--znodes 1"), 3, "getAcl"));
     assert!(!stderr.contains("is a server running") && !stderr.contains("deleteall"), "{stderr}");
 }
 
@@ -374,13 +369,10 @@ async fn denied_request_names_its_cause() {
 #[allow(clippy::disallowed_methods, reason = "the proxy ends with the runtime of the test")]
 async fn cleanup_continues_after_a_lost_connection() {
     let server = Server::start().await.unwrap();
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let mut command = menagerie();
-    command.args(["bench", "--connect", &listener.local_addr().unwrap().to_string()]);
-    command.args(["--znodes", "20", "--connections", "1"]);
-    tokio::spawn(crate::export::proxy(listener, server.connect_string(), OpCode::Delete, 5, None));
+    let (listener, address) = proxy::listen().await;
+    let mut command = bench(&address, "--znodes 20 --connections 1");
+    tokio::spawn(proxy::interrupt(listener, server.connect_string(), OpCode::Delete, 5, None));
     let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
-    let client = Client::connect(server.connect_string()).await.unwrap();
-    assert_eq!(client.get_children("/").await.unwrap(), ["zookeeper"], "{output:?}");
+    assert_eq!(root_children(&server).await, ["zookeeper"], "{output:?}");
     assert!(output.status.success(), "{output:?}");
 }

@@ -10,13 +10,16 @@ use menagerie_core::embedded::Server;
 use menagerie_core::wire::CreateMode;
 
 use crate::offline_files;
-use crate::program::menagerie;
+use crate::program::{assert_fails, cli, menagerie_with};
 
 /// Runs the program in `directory`, with a standard output that has no reader.
 fn exit_code(directory: &Path, args: &str) -> Option<i32> {
-    let (reader, writer) = std::io::pipe().unwrap();
-    drop(reader);
-    menagerie().current_dir(directory).args(args.split(' ')).stdout(writer).status().unwrap().code()
+    menagerie_with(args).current_dir(directory).stdout(closed_pipe()).status().unwrap().code()
+}
+
+/// Returns a pipe that has no reader.
+fn closed_pipe() -> std::io::PipeWriter {
+    std::io::pipe().unwrap().1
 }
 
 /// Regression test: a closed pipe gave exit code 0, although files were damaged or different, or nothing was truncated.
@@ -58,11 +61,7 @@ async fn script_fails_if_a_closed_pipe_skips_commands() {
     let client = Client::connect(server.connect_string()).await.unwrap();
     client.create("/large", vec![b'x'; 200_000], CreateMode::Persistent).await.unwrap();
     for (script, code) in [("get /large\ncreate /a\n", 1), ("get /large\n", 0), ("get /large\n\nquit\n", 0)] {
-        let (reader, writer) = std::io::pipe().unwrap();
-        drop(reader);
-        let mut command = menagerie();
-        command.args(["cli", "--server", &server.connect_string()]).stdin(Stdio::piped()).stdout(writer);
-        let mut child = command.spawn().unwrap();
+        let mut child = cli(&server.connect_string()).stdin(Stdio::piped()).stdout(closed_pipe()).spawn().unwrap();
         child.stdin.take().unwrap().write_all(script.as_bytes()).unwrap();
         assert_eq!(child.wait().unwrap().code(), Some(code), "{script:?}");
     }
@@ -78,9 +77,7 @@ async fn report_that_cannot_be_written_is_an_error() {
     // The exit code of `health` depends only on the servers.
     for (command, code) in [("status --json", 1), ("migrate --json", 1), ("bench --sessions 1", 2), ("health", 0)] {
         let full = std::fs::File::create("/dev/full").unwrap();
-        let output = menagerie().args(with_server(command).split(' ')).stdout(full).output().unwrap();
-        let is_reported = crate::program::stderr(&output).contains("cannot write the output");
-        assert!(is_reported && output.status.code() == Some(code), "{command}: {output:?}");
+        assert_fails(menagerie_with(&with_server(command)).stdout(full), code, "cannot write the output");
     }
     assert_eq!(exit_code(Path::new("."), &with_server("status")), Some(0), "a closed pipe is not an error");
 }

@@ -252,50 +252,42 @@ fn requests(with_connect: bool) -> Vec<u8> {
         flags,
     };
     let path = "/a".to_owned();
-    let mut add_request = |op: OpCode, body: &dyn Fn(&mut BytesMut)| {
+    let mut add_request = |op: OpCode, body: Bytes| {
         frame::put(&mut out, |out| {
             RequestHeader { xid: 1, op: op.code() }.encode(out);
-            body(out);
+            out.extend_from_slice(&body);
         });
     };
-    add_request(OpCode::Create, &|out| create("/a", 0).encode(out));
-    add_request(OpCode::Create2, &|out| create("/a/s-", 3).encode(out));
-    add_request(OpCode::CreateContainer, &|out| create("/c", 4).encode(out));
-    add_request(OpCode::CreateTtl, &|out| {
-        CreateTtlRequest { path: "/t".into(), data: None, acl: Acl::open(), flags: 5, ttl_ms: 1000 }.encode(out);
-    });
-    add_request(OpCode::SetData, &|out| SetDataRequest { path: path.clone(), data: None, version: -1 }.encode(out));
-    add_request(OpCode::SetAcl, &|out| {
-        SetAclRequest { path: path.clone(), acl: Acl::read_only(), version: 0 }.encode(out);
-    });
+    add_request(OpCode::Create, create("/a", 0).to_bytes());
+    add_request(OpCode::Create2, create("/a/s-", 3).to_bytes());
+    add_request(OpCode::CreateContainer, create("/c", 4).to_bytes());
+    let ttl = CreateTtlRequest { path: "/t".into(), data: None, acl: Acl::open(), flags: 5, ttl_ms: 1000 };
+    add_request(OpCode::CreateTtl, ttl.to_bytes());
+    add_request(OpCode::SetData, SetDataRequest { path: path.clone(), data: None, version: -1 }.to_bytes());
+    add_request(OpCode::SetAcl, SetAclRequest { path: path.clone(), acl: Acl::read_only(), version: 0 }.to_bytes());
     for op in [OpCode::Exists, OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2] {
-        add_request(op, &|out| WatchableReadRequest { path: path.clone(), watch: true }.encode(out));
+        add_request(op, WatchableReadRequest { path: path.clone(), watch: true }.to_bytes());
     }
     for op in [OpCode::GetAcl, OpCode::Sync, OpCode::GetAllChildrenNumber, OpCode::GetEphemerals] {
-        add_request(op, &|out| PathOnlyMessage { path: path.clone() }.encode(out));
+        add_request(op, PathOnlyMessage { path: path.clone() }.to_bytes());
     }
-    add_request(OpCode::Multi, &|out| multi_request().encode(out));
-    add_request(OpCode::MultiRead, &|out| {
-        MultiRequest { ops: vec![MultiOp::GetData(WatchableReadRequest { path: path.clone(), watch: false })] }
-            .encode(out);
-    });
-    add_request(OpCode::AddWatch, &|out| AddWatchRequest { path: path.clone(), mode: 1 }.encode(out));
+    add_request(OpCode::Multi, multi_request().to_bytes());
+    let read = MultiOp::GetData(WatchableReadRequest { path: path.clone(), watch: false });
+    add_request(OpCode::MultiRead, MultiRequest { ops: vec![read] }.to_bytes());
+    add_request(OpCode::AddWatch, AddWatchRequest { path: path.clone(), mode: 1 }.to_bytes());
     for op in [OpCode::CheckWatches, OpCode::RemoveWatches] {
-        add_request(op, &|out| CheckOrRemoveWatchesRequest { path: path.clone(), kind: 3 }.encode(out));
+        add_request(op, CheckOrRemoveWatchesRequest { path: path.clone(), kind: 3 }.to_bytes());
     }
-    add_request(OpCode::SetWatches2, &|out| {
-        SetWatches2 { data: vec![path.clone()], ..SetWatches2::default() }.encode(out);
-    });
-    add_request(OpCode::Auth, &|out| {
-        let auth = Some("bob:secret".into());
-        AuthPacket { kind: 0, scheme: "digest".into(), auth }.encode(out);
-    });
-    add_request(OpCode::Reconfig, &|out| {
-        ReconfigRequest { joining: Some("server.1=a".into()), ..Default::default() }.encode(out);
-    });
-    add_request(OpCode::Delete, &|out| PathVersionRequest { path: path.clone(), version: -1 }.encode(out));
-    add_request(OpCode::Ping, &|_| {});
-    add_request(OpCode::WhoAmI, &|_| {});
+    add_request(OpCode::SetWatches2, SetWatches2 { data: vec![path.clone()], ..SetWatches2::default() }.to_bytes());
+    add_request(
+        OpCode::Auth,
+        AuthPacket { kind: 0, scheme: "digest".into(), auth: Some("bob:secret".into()) }.to_bytes(),
+    );
+    let reconfig = ReconfigRequest { joining: Some("server.1=a".into()), ..Default::default() };
+    add_request(OpCode::Reconfig, reconfig.to_bytes());
+    add_request(OpCode::Delete, PathVersionRequest { path: path.clone(), version: -1 }.to_bytes());
+    add_request(OpCode::Ping, Bytes::new());
+    add_request(OpCode::WhoAmI, Bytes::new());
     out.to_vec()
 }
 
@@ -304,16 +296,16 @@ fn replies() -> Vec<u8> {
     let password = Some(Bytes::from_static(&[1; 16]));
     let connected = ConnectResponse { timeout_ms: 10_000, session_id: 7, password, ..Default::default() };
     frame::put(&mut out, |out| connected.encode(out));
-    let mut reply = |body: &dyn Fn(&mut BytesMut)| {
+    let mut reply = |body: Bytes| {
         frame::put(&mut out, |out| {
             ReplyHeader::default().encode(out);
-            body(out);
+            out.extend_from_slice(&body);
         });
     };
-    reply(&|out| GetDataResponse { data: Some(Bytes::from_static(b"x")), stat: Stat::default() }.encode(out));
-    reply(&|out| WatcherEvent { path: "/a".into(), kind: 3, state: 3 }.encode(out));
-    reply(&|out| multi_response().encode(out));
-    reply(&|out| vec!["a".to_owned(), "b".to_owned()].encode(out));
+    reply(GetDataResponse { data: Some(Bytes::from_static(b"x")), stat: Stat::default() }.to_bytes());
+    reply(WatcherEvent { path: "/a".into(), kind: 3, state: 3 }.to_bytes());
+    reply(multi_response().to_bytes());
+    reply(vec!["a".to_owned(), "b".to_owned()].to_bytes());
     out.to_vec()
 }
 

@@ -12,18 +12,15 @@
 //! - `$DIR`: an empty directory.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
-use crate::program::menagerie;
+use crate::program::{CLOSED_ADDRESS, menagerie, write_input};
 use std::fmt::Write as _;
 use std::fs;
-use std::io::{ErrorKind, Read as _, Seek as _, Write as _};
+use std::io::{Read as _, Seek as _};
 use std::path::Path;
 use std::process::Stdio;
 
 use crate::offline_files;
 use menagerie_core::embedded::Server;
-
-/// A local address with no listener.
-const CLOSED_ADDRESS: &str = "127.0.0.1:1";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn output_matches_the_transcripts() {
@@ -95,11 +92,7 @@ fn run(words: &[String], input: &str) -> String {
     command.stdout(output_file.try_clone().unwrap()).stderr(output_file.try_clone().unwrap());
     command.args(words).stdin(Stdio::piped());
     let mut child = command.spawn().unwrap();
-    match child.stdin.take().unwrap().write_all(input.as_bytes()) {
-        // The program exited without reading all input. The output comparison decides whether that is correct.
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => {}
-        written => written.unwrap(),
-    }
+    write_input(&mut child, input.as_bytes());
     let status = child.wait().unwrap();
     let mut text = String::new();
     output_file.rewind().unwrap();

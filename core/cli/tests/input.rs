@@ -1,28 +1,14 @@
 //! Tests how `menagerie cli` handles invalid or unreadable input, and commands that need no server.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
-use crate::program::{cli, menagerie, run_ok, stderr};
+use crate::cli_fixture::CliFixture;
+use crate::program::{CLOSED_ADDRESS, cli, menagerie, run_ok, run_with_input, stderr, stdout};
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io::{ErrorKind, Write};
 use std::os::unix::ffi::OsStrExt;
-use std::process::{Command, Output, Stdio};
+use std::process::Command;
 
-use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
-
-/// A local address with no listener.
-const CLOSED_ADDRESS: &str = "127.0.0.1:1";
-
-fn run_with_input(mut command: Command, input: &[u8]) -> Output {
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    match child.stdin.take().unwrap().write_all(input) {
-        // The program exited without reading its input. The caller's assertions decide whether that is correct.
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => {}
-        written => written.unwrap(),
-    }
-    child.wait_with_output().unwrap()
-}
 
 /// Regression test: `menagerie cli version` waited 10 s for a server that it does not need, and failed without one.
 #[test]
@@ -38,13 +24,12 @@ fn local_commands_work_without_a_server() {
 /// the session stayed open.
 #[tokio::test(flavor = "multi_thread")]
 async fn non_utf8_line_is_rejected_and_later_lines_run() {
-    let server = Server::start().await.unwrap();
-    let output =
-        run_with_input(cli(&server.connect_string()), b"create -e /a\ncreate /b \xff\r\ncreate /c x\r\nget /c");
+    let shell = CliFixture::start().await;
+    let output = shell.run_script(b"create -e /a\ncreate /b \xff\r\ncreate /c x\r\nget /c");
     assert_eq!(output.stdout, b"Created /a\nCreated /c\nx\n", "{output:?}");
     assert!(stderr(&output).starts_with("error: line 2 is not UTF-8"), "{output:?}");
     assert_eq!(output.status.code(), Some(2));
-    let client = Client::connect(server.connect_string()).await.unwrap();
+    let client = shell.client().await;
     let mut names = client.get_children("/").await.unwrap();
     names.sort();
     assert_eq!(names, ["c", "zookeeper"], "closing the session must delete the ephemeral /a");
@@ -53,8 +38,7 @@ async fn non_utf8_line_is_rejected_and_later_lines_run() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unreadable_stdin_is_reported() {
     let server = Server::start().await.unwrap();
-    let mut command = cli(&server.connect_string());
-    let output = command.stdin(File::open(env!("CARGO_MANIFEST_DIR")).unwrap()).output().unwrap();
+    let output = cli(&server.connect_string()).stdin(File::open(env!("CARGO_MANIFEST_DIR")).unwrap()).output().unwrap();
     assert!(stderr(&output).starts_with("error: cannot read the commands: "), "{output:?}");
     assert_eq!(output.status.code(), Some(2));
 }
@@ -74,10 +58,8 @@ fn non_utf8_argument_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_from_a_pipe_is_refused() {
     let server = Server::start().await.unwrap();
-    let mut command = cli(&server.connect_string());
-    command.args(["import", "/dev/stdin"]);
-    let output =
-        run_with_input(command, b"{\"export\":1,\"root\":\"/a\"}\n{\"path\":\"/a\"}\n{\"end\":true,\"znodes\":1}\n");
+    let export = b"{\"export\":1,\"root\":\"/a\"}\n{\"path\":\"/a\"}\n{\"end\":true,\"znodes\":1}\n";
+    let output = run_with_input(cli(&server.connect_string()).args(["import", "/dev/stdin"]), export);
     assert!(stderr(&output).starts_with("error: cannot read /dev/stdin: not a regular file"), "{output:?}");
     assert_eq!(output.status.code(), Some(2));
 }
@@ -85,21 +67,19 @@ async fn an_import_from_a_pipe_is_refused() {
 /// Regression test: `history` printed the password of an `addauth` command.
 #[tokio::test(flavor = "multi_thread")]
 async fn history_hides_credentials() {
-    let server = Server::start().await.unwrap();
     let input = b"addauth digest bob:secret\n'AddAuth' digest ann:secret\nredo 0\nhistory\nhistory --json\n";
-    let output = run_with_input(cli(&server.connect_string()), input);
+    let output = CliFixture::start().await.run_script(input);
     assert!(output.status.success(), "{output:?}");
-    let text = String::from_utf8(output.stdout).unwrap();
+    let text = stdout(&output);
     assert!(text.contains("0 - addauth ***\n1 - addauth ***\n2 - redo 0\n") && !text.contains("secret"), "{text}");
 }
 
 /// Regression test: the history kept every command, so the memory of a long-running script grew without limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn history_keeps_only_the_latest_commands() {
-    let server = Server::start().await.unwrap();
     let input = format!("cd /zookeeper\n{}redo 1\nredo 0\nls .\nhistory\n", "pwd\n".repeat(999));
-    let output = run_with_input(cli(&server.connect_string()), input.as_bytes());
-    let (message, text) = (stderr(&output), String::from_utf8(output.stdout).unwrap());
+    let output = CliFixture::start().await.run_script(input);
+    let (message, text) = (stderr(&output), stdout(&output));
     assert!(message.contains("there is no command 0"), "{message}");
     assert_eq!(text.matches("/zookeeper\n").count(), 1000, "`redo 1` must still work");
     assert!(!text.contains("quota"), "relative paths must fail, because the dropped command may be a `cd`");
@@ -109,9 +89,8 @@ async fn history_keeps_only_the_latest_commands() {
 /// `setAcl -R` must list a znode's children before it replaces the ACL, which may deny reads.
 #[tokio::test(flavor = "multi_thread")]
 async fn recursive_set_acl_can_remove_read_permission() {
-    let server = Server::start().await.unwrap();
     let input = b"create /a\ncreate /a/b\ncreate /a/b/c\nsetAcl -R /a world:anyone:a\ngetAcl /a/b/c\n";
-    let output = run_with_input(cli(&server.connect_string()), input);
+    let output = CliFixture::start().await.run_script(input);
     assert!(output.status.success() && output.stdout.ends_with(b": a\n"), "{output:?}");
 }
 
@@ -119,11 +98,11 @@ async fn recursive_set_acl_can_remove_read_permission() {
 /// or was run by `redo`. A following `deleteall .` deleted that znode.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_form_of_failed_cd_disables_relative_paths() {
-    let server = Server::start().await.unwrap();
-    let client = Client::connect(server.connect_string()).await.unwrap();
+    let shell = CliFixture::start().await;
+    let client = shell.client().await;
     for cd in [&b"CD /missing"[..], b"cd '/missing", b"cd /\xff", b"redo 0"] {
         let input = [&b"cd /missing\ncreate /keep\ncd /keep\n"[..], cd, &b"\ndeleteall .\n"[..]].concat();
-        let output = run_with_input(cli(&server.connect_string()), &input);
+        let output = shell.run_script(input);
         assert!(client.exists("/keep").await.unwrap().is_some(), "{}: {output:?}", cd.escape_ascii());
     }
 }
@@ -131,8 +110,7 @@ async fn every_form_of_failed_cd_disables_relative_paths() {
 /// Regression test: after a failed `cd` in a script, `pwd` printed an empty path.
 #[tokio::test(flavor = "multi_thread")]
 async fn pwd_fails_after_a_failed_cd() {
-    let server = Server::start().await.unwrap();
-    let output = run_with_input(cli(&server.connect_string()), b"cd /missing\npwd\npwd --json\ncd /\npwd\n");
+    let output = CliFixture::start().await.run_script(b"cd /missing\npwd\npwd --json\ncd /\npwd\n");
     assert_eq!(output.stdout, b"/\n", "{output:?}");
     assert!(stderr(&output).contains("pwd: the last `cd` failed"), "{output:?}");
 }
@@ -141,8 +119,7 @@ async fn pwd_fails_after_a_failed_cd() {
 /// `deleteall .` deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn scripts_cannot_cd_to_a_path_with_a_trailing_slash() {
-    let server = Server::start().await.unwrap();
-    let output = run_with_input(cli(&server.connect_string()), b"create /jobs\ncd /jobs/\ndeleteall .\ncd /\nls\n");
+    let output = CliFixture::start().await.run_script(b"create /jobs\ncd /jobs/\ndeleteall .\ncd /\nls\n");
     assert_eq!(output.stdout, b"Created /jobs\n[jobs, zookeeper]\n", "{output:?}");
     assert_eq!(output.status.code(), Some(2));
 }
@@ -151,10 +128,10 @@ async fn scripts_cannot_cd_to_a_path_with_a_trailing_slash() {
 /// deleted `/tmp`.
 #[tokio::test(flavor = "multi_thread")]
 async fn scripts_cannot_cd_without_a_path() {
-    let server = Server::start().await.unwrap();
+    let shell = CliFixture::start().await;
     for cd in ["cd ", "cd ''", "cd --", "cd\nredo 1"] {
         let script = format!("create /tmp\n{cd}\ndeleteall tmp\nls /\ndelete /tmp\n");
-        let output = run_with_input(cli(&server.connect_string()), script.as_bytes());
+        let output = shell.run_script(script);
         assert_eq!(output.stdout, b"Created /tmp\n[tmp, zookeeper]\n", "{cd}: {output:?}");
     }
 }
@@ -162,11 +139,11 @@ async fn scripts_cannot_cd_without_a_path() {
 /// Regression test: after a failed `connect`, the rest of a script wrote to the previous ensemble.
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_connect_closes_the_session_of_a_script() {
-    let server = Server::start().await.unwrap();
-    let client = Client::connect(server.connect_string()).await.unwrap();
+    let shell = CliFixture::start().await;
+    let client = shell.client().await;
     for connect in [&b"connect host:x"[..], b"CONNECT host:x", b"connect 'host", b"connect \xff", b"redo 0"] {
         let input = [&b"connect host:x\nconnect\nsync /\n"[..], connect, &b"\ncreate /wrong\n"[..]].concat();
-        let output = run_with_input(cli(&server.connect_string()), &input);
+        let output = shell.run_script(input);
         assert!(client.exists("/wrong").await.unwrap().is_none(), "{}: {output:?}", connect.escape_ascii());
         assert_eq!(output.stdout, b"Sync is OK\n", "a later `connect` must open a session: {output:?}");
     }
@@ -176,10 +153,9 @@ async fn failed_connect_closes_the_session_of_a_script() {
 /// znode, and the data of the top znode (`ZKUtil.visitSubTreeDFS`).
 #[tokio::test(flavor = "multi_thread")]
 async fn recursive_ls_watches_the_whole_subtree() {
-    let server = Server::start().await.unwrap();
     let input = b"create /a\ncreate /a/b\ncreate /a/b/c\nls -R -w /a\nremovewatches /a/b/c -c\nremovewatches /a -d\n";
-    let output = run_with_input(cli(&server.connect_string()), input);
-    let printed = String::from_utf8_lossy(&output.stdout);
+    let output = CliFixture::start().await.run_script(input);
+    let printed = stdout(&output);
     assert!(printed.contains("type:ChildWatchRemoved path:/a/b/c\n"), "{output:?}");
     assert!(printed.contains("type:DataWatchRemoved path:/a\n"), "{output:?}");
 }
@@ -187,8 +163,7 @@ async fn recursive_ls_watches_the_whole_subtree() {
 /// Regression test: `connect` undid `printwatches off`, so watch events appeared in the output of a script.
 #[tokio::test(flavor = "multi_thread")]
 async fn connect_keeps_the_printwatches_setting() {
-    let server = Server::start().await.unwrap();
-    let output = run_with_input(cli(&server.connect_string()), b"printwatches off\nconnect\nprintwatches\n");
+    let output = CliFixture::start().await.run_script(b"printwatches off\nconnect\nprintwatches\n");
     assert_eq!(output.stdout, b"printwatches is off\n", "{output:?}");
 }
 
@@ -201,7 +176,7 @@ fn interactive_shell_starts_on_a_dumb_terminal() {
     let mut command = Command::new("script");
     command.args(["-qec", &format!("\"$PROGRAM\" cli --server {CLOSED_ADDRESS}"), "/dev/null"]);
     command.envs([("PROGRAM", env!("CARGO_BIN_EXE_menagerie")), ("TERM", "dumb"), ("MENAGERIE_HISTORY", "")]);
-    let output = run_with_input(command, b"quit\n");
+    let output = run_with_input(&mut command, b"quit\n");
     assert!(output.status.success(), "{output:?}");
 }
 
@@ -209,9 +184,8 @@ fn interactive_shell_starts_on_a_dumb_terminal() {
 /// connections but the first found no TLS settings.
 #[test]
 fn bench_refuses_a_client_configuration_from_a_pipe() {
-    let mut command = menagerie();
-    command.args(["bench", "--znodes", "1", "--connect", CLOSED_ADDRESS, "--client-configuration", "/dev/stdin"]);
-    let output = run_with_input(command, b"jute.maxbuffer=4096\n");
+    let args = ["bench", "--znodes", "1", "--connect", CLOSED_ADDRESS, "--client-configuration", "/dev/stdin"];
+    let output = run_with_input(menagerie().args(args), b"jute.maxbuffer=4096\n");
     assert!(stderr(&output).contains("needs a regular file"), "{output:?}");
 }
 
@@ -222,9 +196,8 @@ fn wait_does_not_read_a_pipe_twice() {
     for (name, option, input, expected) in
         [("health", "--client-configuration", "", "needs a regular file"), ("status", "--jaas", jaas, "is it running?")]
     {
-        let mut command = menagerie();
-        command.args([name, "--wait", "1", "--server", CLOSED_ADDRESS, option, "/dev/stdin"]);
-        let output = run_with_input(command, input.as_bytes());
+        let args = [name, "--wait", "1", "--server", CLOSED_ADDRESS, option, "/dev/stdin"];
+        let output = run_with_input(menagerie().args(args), input.as_bytes());
         assert!(stderr(&output).contains(expected), "{output:?}");
     }
 }

@@ -3,6 +3,7 @@
 mod accept_loss;
 mod backup;
 mod bench;
+mod cli_fixture;
 mod closed_pipe;
 mod delete_all;
 mod export;
@@ -15,6 +16,7 @@ mod migrate;
 mod offline_files;
 mod outage;
 mod program;
+mod proxy;
 mod recipe_views;
 #[path = "../../tests/scripted.rs"]
 mod scripted;
@@ -22,4 +24,6 @@ mod server_log;
 mod service;
 mod signals;
 mod standalone;
+#[path = "../src/offline/txn_fixture.rs"]
+mod txn_fixture;
 mod watch_events;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use menagerie::shell::{Shell, ShellOutputMode};
 use menagerie_core::embedded::Ensemble;
 
-use crate::program::shell_options;
+use crate::program::{output_of, shell_options};
 
 /// Runs `command` on a follower that has applied the `seen` commands, but not the `missed` commands. Returns the error
 /// message of `command`, if any, followed by the output or the error message of `check`.
@@ -31,12 +31,6 @@ async fn run_lagging(seen: &[&str], missed: &[&str], command: &str, check: &str)
         ensemble.heal();
     });
     format!("{output}{}", output_of(&mut slow, check).await)
-}
-
-async fn output_of(shell: &mut Shell, line: &str) -> String {
-    let mut out = Vec::new();
-    let result = shell.run_line(line, &mut out).await;
-    result.map_or_else(|error| error.to_string(), |_| String::from_utf8(out).unwrap())
 }
 
 /// Regression test: `mv` deleted a recreated znode, and copied the data of its predecessor.

@@ -15,12 +15,13 @@ use menagerie_core::storage::snapshot::{self, SnapshotCompression, SnapshotWrite
 use menagerie_core::storage::{
     self, DAMAGED_FILE, Disk, LogIterator, RealDisk, StorageStartOptions, TxnLog, TxnLogOptions, WATERMARKS_FILE,
 };
-use menagerie_core::wire::jute::Encode;
-use menagerie_core::wire::txn::{CreateTxn, DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
-use menagerie_core::wire::{Acl, Zxid};
+use menagerie_core::wire::Zxid;
+use menagerie_core::wire::txn::{DIGEST_VERSION, Txn, TxnDigest};
+use tempfile::TempDir;
 
 use crate::offline_files;
-use crate::program::{menagerie, run_ok, stderr};
+use crate::program::{assert_fails, menagerie, menagerie_with, run_ok, run_with_code, stderr, stdout};
+use crate::txn_fixture::{apply, create_txn, record, write_log, write_snapshot};
 
 /// Regression test: with `dataDir` and `dataLogDir` on different disks, moving a snapshot to the backup always failed.
 #[test]
@@ -34,9 +35,8 @@ fn truncate_moves_snapshots_from_another_file_system() {
     };
     let logs = home.path().join("whole");
     move_snapshots(&logs, snapshots.path());
-    wait_for_inherited_files(home.path());
     wait_for_inherited_files(snapshots.path());
-    run_ok(menagerie().args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(snapshots.path()).arg(&logs));
+    run_ok(truncate(home.path(), "--to 0x30 --snapshots").arg(snapshots.path()).arg(&logs));
     assert!(!snapshots.path().join("snapshot.4b").exists() && !logs.join("log.4d").exists());
     let saved = fs::read(home.path().join("whole.after-0x30/snapshot.4b")).unwrap();
     assert_eq!(saved, fs::read(offline_files::vectors().join("snapshot.4b")).unwrap());
@@ -48,9 +48,7 @@ fn truncate_moves_snapshots_from_another_file_system() {
 fn truncate_accepts_two_paths_to_one_directory() {
     let home = offline_files::prepare();
     let logs = home.path().join("whole");
-    wait_for_inherited_files(home.path());
-    let args = ["log", "truncate", "--to", "0x30", "--snapshots", "whole"];
-    run_ok(menagerie().current_dir(home.path()).args(args).arg(&logs));
+    run_ok(truncate(home.path(), "--to 0x30 --snapshots whole").current_dir(home.path()).arg(&logs));
     assert!(!logs.join("snapshot.4b").exists() && !logs.join("log.4d").exists());
 }
 
@@ -67,10 +65,7 @@ fn failed_backup_keeps_the_watermarks_and_the_damage_marker() {
     // A dangling link counts as missing, but not even root can create a directory with its name.
     let backup = home.path().join("dangling");
     symlink("missing", &backup).unwrap();
-    wait_for_inherited_files(home.path());
-    let mut command = menagerie();
-    command.args(["log", "truncate", "--to", "0x30", "--backup"]).arg(&backup).arg(&logs);
-    let output = command.output().unwrap();
+    let output = truncate(home.path(), "--to 0x30 --backup").arg(&backup).arg(&logs).output().unwrap();
     assert!(!output.status.success() && stderr(&output).contains("cannot create"), "{output:?}");
     for marker in &markers {
         assert!(marker.exists(), "{}", marker.display());
@@ -83,10 +78,7 @@ fn truncate_refuses_if_stat_of_the_backup_directory_fails() {
     let home = offline_files::prepare();
     let backup = home.path().join("whole.after-0x30");
     symlink(&backup, &backup).unwrap();
-    wait_for_inherited_files(home.path());
-    let args = ["log", "truncate", "--to", "0x30", "--dry-run"];
-    let output = menagerie().args(args).arg(home.path().join("whole")).output().unwrap();
-    assert!(output.status.code() == Some(3) && stderr(&output).contains("whole.after-0x30"), "{output:?}");
+    assert_fails(truncate(home.path(), "--to 0x30 --dry-run").arg(home.path().join("whole")), 3, "whole.after-0x30");
 }
 
 /// Regression test: `--snapshots` could name the data directory of another server, which then lost its newer snapshots
@@ -97,12 +89,8 @@ fn truncate_refuses_a_snapshot_directory_that_contains_logs() {
     let (logs, _) = separate_directories(home.path());
     let other = home.path().join("torn");
     fs::write(other.join(WATERMARKS_FILE), "").unwrap();
-    wait_for_inherited_files(home.path());
-    let mut command = menagerie();
-    command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(&other).arg(&logs);
-    let output = command.output().unwrap();
-    assert_eq!(output.status.code(), Some(3), "{output:?}");
-    assert!(stderr(&output).contains("transaction logs belong in dataLogDir"), "{output:?}");
+    let reason = "transaction logs belong in dataLogDir";
+    assert_fails(truncate(home.path(), "--to 0x30 --snapshots").arg(&other).arg(&logs), 3, reason);
     for path in [other.join(WATERMARKS_FILE), other.join("snapshot.4b"), logs.join("log.4d")] {
         assert!(path.exists(), "{}", path.display());
     }
@@ -117,19 +105,10 @@ fn truncate_refuses_the_snapshots_of_another_history() {
     fs::create_dir(&other).unwrap();
     let mut tree = DataTree::new();
     for zxid in [0x20, 0x40] {
-        let path = format!("/other-{zxid}");
-        let txn =
-            Txn::Create(false, CreateTxn { path, data: None, acl: Acl::open(), ephemeral: false, parent_cversion: -1 });
-        let header = TxnHeader { zxid: Zxid(zxid), kind: txn.kind().code(), ..TxnHeader::default() };
-        tree.apply(&header, &txn, &mut Vec::new());
-        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
-        snapshot::write(&RealDisk, &other, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+        apply(&mut tree, Zxid(zxid), &Txn::Create(false, create_txn(&format!("/other-{zxid}"))));
+        write_snapshot(&RealDisk, &other, &tree);
     }
-    wait_for_inherited_files(home.path());
-    let mut command = menagerie();
-    command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(&other).arg(&logs);
-    let output = command.output().unwrap();
-    assert!(output.status.code() == Some(3) && stderr(&output).contains("the same server"), "{output:?}");
+    assert_fails(truncate(home.path(), "--to 0x30 --snapshots").arg(&other).arg(&logs), 3, "the same server");
     assert!(other.join("snapshot.40").exists() && logs.join("log.4d").exists());
 }
 
@@ -141,53 +120,34 @@ fn truncate_accepts_a_snapshot_after_a_multi_on_the_root() {
     let (logs, snapshots) = (home.path().join("logs"), home.path().join("snapshots"));
     fs::create_dir(&logs).unwrap();
     fs::create_dir(&snapshots).unwrap();
-    let write_snapshot = |tree: &DataTree| {
-        let (cursor, options) = (SnapshotCursor::new(tree), SnapshotWriteOptions::default());
-        snapshot::write(&RealDisk, &snapshots, cursor, &BTreeMap::new(), &options, |visit| visit(tree)).unwrap();
-    };
     let mut tree = DataTree::new();
-    write_snapshot(&tree);
+    write_snapshot(&RealDisk, &snapshots, &tree);
     let options = TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() };
     let mut log = TxnLog::open(Arc::new(RealDisk), logs.clone(), options);
-    let create = CreateTxn { path: "/a".to_owned(), acl: Acl::open(), parent_cversion: -1, ..CreateTxn::default() };
     let set_root = Txn::SetData { path: "/".to_owned(), data: None, version: 1 };
     let multi = Txn::Multi(vec![set_root, Txn::Delete { path: "/a".to_owned() }]);
     let wrong = TxnDigest { version: DIGEST_VERSION, tree_digest: 7 };
-    for (zxid, txn, digest) in [(Zxid(1), Txn::Create(false, create), None), (Zxid(2), multi, Some(wrong))] {
-        let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
-        tree.apply(&header, &txn, &mut Vec::new());
-        log.append(zxid, &TxnRecord { header, txn, digest }.to_bytes()).unwrap();
+    for (zxid, txn, digest) in [(Zxid(1), Txn::Create(false, create_txn("/a")), None), (Zxid(2), multi, Some(wrong))] {
+        apply(&mut tree, zxid, &txn);
+        log.append(zxid, &record(zxid, txn, digest)).unwrap();
     }
     log.sync().unwrap();
     drop(log);
-    write_snapshot(&tree);
-    wait_for_inherited_files(home.path());
-    run_ok(menagerie().args(["log", "truncate", "--to", "0x1", "--dry-run", "--snapshots"]).arg(&snapshots).arg(&logs));
+    write_snapshot(&RealDisk, &snapshots, &tree);
+    run_ok(truncate(home.path(), "--to 0x1 --dry-run --snapshots").arg(&snapshots).arg(&logs));
 }
 
 /// Regression test: if ZooKeeper had logged transactions again after a log roll, only the newer file was truncated.
 #[test]
 fn truncate_removes_transactions_that_are_in_two_logs() {
     let home = tempfile::tempdir().unwrap();
-    let (dir, tree) = (home.path(), DataTree::new());
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
-    snapshot::write(&RealDisk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+    let dir = home.path();
+    write_snapshot(&RealDisk, dir, &DataTree::new());
     for zxids in [1..=6, 4..=7] {
-        let options = TxnLogOptions { pre_alloc_bytes: 0, ..TxnLogOptions::default() };
-        let mut log = TxnLog::open(Arc::clone(&disk), dir, options);
-        for zxid in zxids.map(Zxid) {
-            let txn = Txn::Delete { path: "/a".to_owned() };
-            let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
-            log.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
-        }
-        log.sync().unwrap();
+        write_log(Arc::new(RealDisk), dir, zxids.map(|zxid| (zxid, Txn::Delete { path: "/a".to_owned() })));
     }
-    wait_for_inherited_files(home.path());
-    run_ok(menagerie().args(["log", "truncate", "--to", "0x5", "--no-backup"]).arg(dir));
-    let mut log = LogIterator::from_zxid(&disk, dir, Zxid::ZERO, 1 << 20).unwrap();
-    let left: Vec<_> = std::iter::from_fn(|| log.next_entry().unwrap()).map(|entry| entry.zxid.0).collect();
-    assert_eq!(left, [1, 2, 3, 4, 5]);
+    run_ok(truncate(home.path(), "--to 0x5 --no-backup").arg(dir));
+    assert_eq!(logged_zxids(dir), [1, 2, 3, 4, 5]);
 }
 
 /// Regression test: if `--to` was the zxid of a snapshot, the log was cut at an earlier, intact record that exceeded
@@ -196,27 +156,16 @@ fn truncate_removes_transactions_that_are_in_two_logs() {
 fn truncate_keeps_an_oversized_record_that_a_snapshot_covers() {
     let home = tempfile::tempdir().unwrap();
     let (dir, mut tree) = (home.path(), DataTree::new());
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let options = TxnLogOptions { pre_alloc_bytes: 0, ..TxnLogOptions::default() };
-    let mut log = TxnLog::open(Arc::clone(&disk), dir, options);
-    for (version, length) in [(1_i32, 1), (2, 2000), (3, 1), (4, 1)] {
-        let zxid = Zxid(i64::from(version));
-        let txn = Txn::SetData { path: "/".to_owned(), data: Some(vec![1_u8; length].into()), version };
-        let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
-        if version <= 3 {
-            tree.apply(&header, &txn, &mut Vec::new());
-        }
-        log.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+    let txns = [(1_i32, 1), (2, 2000), (3, 1), (4, 1)].map(|(version, length)| {
+        (i64::from(version), Txn::SetData { path: "/".to_owned(), data: Some(vec![1_u8; length].into()), version })
+    });
+    for (zxid, txn) in &txns[..3] {
+        apply(&mut tree, Zxid(*zxid), txn);
     }
-    log.sync().unwrap();
-    drop(log);
-    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
-    snapshot::write(&RealDisk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
-    wait_for_inherited_files(dir);
-    run_ok(menagerie().args(["log", "truncate", "--to", "0x3", "--no-backup", "--max-buffer", "1000"]).arg(dir));
-    let mut log = LogIterator::from_zxid(&disk, dir, Zxid::ZERO, 1 << 20).unwrap();
-    let left: Vec<_> = std::iter::from_fn(|| log.next_entry().unwrap()).map(|entry| entry.zxid.0).collect();
-    assert_eq!(left, [1, 2, 3]);
+    write_log(Arc::new(RealDisk), dir, txns);
+    write_snapshot(&RealDisk, dir, &tree);
+    run_ok(truncate(home.path(), "--to 0x3 --no-backup --max-buffer 1000").arg(dir));
+    assert_eq!(logged_zxids(dir), [1, 2, 3]);
 }
 
 /// Regression test: if the last log of an epoch was missing, `snapshot verify --replay` printed `ok`, and
@@ -224,15 +173,12 @@ fn truncate_keeps_an_oversized_record_that_a_snapshot_covers() {
 #[test]
 fn missing_end_of_an_epoch_is_a_gap() {
     let home = tempfile::tempdir().unwrap();
-    let (dir, tree) = (home.path(), DataTree::new());
+    let dir = home.path();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let mut store = storage::start(&disk, dir, dir, &StorageStartOptions::default()).unwrap().store;
-    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
-    snapshot::write(&RealDisk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+    write_snapshot(&RealDisk, dir, &DataTree::new());
     for zxid in [Zxid::new(1, 1), Zxid::new(1, 2), Zxid::new(2, 1), Zxid::new(2, 2)] {
-        let txn = Txn::Error { err: -4 };
-        let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
-        store.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+        store.append(zxid, &record(zxid, Txn::Error { err: -4 }, None)).unwrap();
         store.roll().unwrap();
     }
     drop(store);
@@ -243,8 +189,7 @@ fn missing_end_of_an_epoch_is_a_gap() {
         ("log truncate --dry-run --to 0x200000001", 3),
         ("log truncate --dry-run --to 0x100000001", 0),
     ] {
-        let output = menagerie().args(args.split(' ')).arg(dir).output().unwrap();
-        assert_eq!(output.status.code(), Some(code), "{args}: {output:?}");
+        run_with_code(menagerie_with(args).arg(dir), code);
     }
 }
 
@@ -253,13 +198,8 @@ fn missing_end_of_an_epoch_is_a_gap() {
 #[test]
 fn truncate_refuses_while_a_snapshot_is_pending() {
     for pending in ["install.4b", "restore/snapshot.4b"] {
-        let home = offline_files::prepare();
-        let dir = home.path().join("whole");
-        fs::create_dir(dir.join("restore")).unwrap();
-        fs::copy(dir.join("snapshot.4b"), dir.join(pending)).unwrap();
-        wait_for_inherited_files(home.path());
-        let output = menagerie().args(["log", "truncate", "--to", "0x30"]).arg(&dir).output().unwrap();
-        assert!(output.status.code() == Some(3) && stderr(&output).contains(pending), "{output:?}");
+        let (home, dir) = with_pending_snapshot(pending);
+        assert_fails(truncate(home.path(), "--to 0x30").arg(&dir), 3, pending);
         assert!(dir.join("log.4d").exists());
     }
 }
@@ -268,15 +208,10 @@ fn truncate_refuses_while_a_snapshot_is_pending() {
 #[test]
 fn verify_refuses_a_directory_with_a_pending_snapshot() {
     for pending in ["install.4b", "restore/snapshot.4b"] {
-        let home = offline_files::prepare();
-        let dir = home.path().join("whole");
-        fs::create_dir(dir.join("restore")).unwrap();
-        fs::copy(dir.join("snapshot.4b"), dir.join(pending)).unwrap();
+        let (_home, dir) = with_pending_snapshot(pending);
         for (tool, file) in [("log", "log.1"), ("snapshot", "snapshot.4b")] {
-            let verify = |path: &Path| menagerie().args([tool, "verify"]).arg(path).output().unwrap();
-            let output = verify(&dir);
-            assert!(output.status.code() == Some(3) && stderr(&output).contains(pending), "{output:?}");
-            assert!(verify(&dir.join(file)).status.success());
+            assert_fails(menagerie().args([tool, "verify"]).arg(&dir), 3, pending);
+            run_ok(menagerie().args([tool, "verify"]).arg(dir.join(file)));
         }
     }
 }
@@ -286,9 +221,7 @@ fn verify_refuses_a_directory_with_a_pending_snapshot() {
 fn truncate_without_snapshots_suggests_the_option() {
     let home = offline_files::prepare();
     let (logs, _) = separate_directories(home.path());
-    wait_for_inherited_files(home.path());
-    let output = menagerie().args(["log", "truncate", "--to", "0x30", "--dry-run"]).arg(&logs).output().unwrap();
-    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    let output = run_with_code(truncate(home.path(), "--to 0x30 --dry-run").arg(&logs), 3);
     assert!(stderr(&output).contains("contains no snapshot") && stderr(&output).contains("--snapshots"), "{output:?}");
 }
 
@@ -298,12 +231,10 @@ fn truncate_without_snapshots_suggests_the_option() {
 fn truncate_without_logs_suggests_the_log_directory() {
     let home = offline_files::prepare();
     let (_, snapshots) = separate_directories(home.path());
-    wait_for_inherited_files(home.path());
-    let args = ["log", "truncate", "--to", "0x0", "--dry-run"];
-    let output = menagerie().args(args).arg(&snapshots).output().unwrap();
-    assert!(output.status.code() == Some(3) && stderr(&output).contains("pass the dataLogDir"), "{output:?}");
+    let args = "--to 0x0 --dry-run";
+    assert_fails(truncate(home.path(), args).arg(&snapshots), 3, "pass the dataLogDir");
     // If the logs are lost, naming the directory twice still goes back to a snapshot.
-    run_ok(menagerie().args(args).arg(&snapshots).arg("--snapshots").arg(&snapshots));
+    run_ok(truncate(home.path(), args).arg(&snapshots).arg("--snapshots").arg(&snapshots));
 }
 
 /// Regression test: `--replay` did not mention wrong digests if a later one matched, for example because a corrupted
@@ -312,35 +243,29 @@ fn truncate_without_logs_suggests_the_log_directory() {
 fn replay_reports_a_mismatch_that_a_later_transaction_hides() {
     let home = tempfile::tempdir().unwrap();
     let mut tree = DataTree::new();
-    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
-    snapshot::write(&RealDisk, home.path(), cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+    write_snapshot(&RealDisk, home.path(), &tree);
     let options = TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() };
     let mut log = TxnLog::open(Arc::new(RealDisk), home.path().to_owned(), options);
     for (zxid, error) in [(1, 0), (2, 1), (3, 0)] {
-        let create =
-            CreateTxn { path: format!("/{zxid}"), acl: Acl::open(), parent_cversion: -1, ..CreateTxn::default() };
-        let txn = Txn::Create(false, create);
-        let header = TxnHeader { zxid: Zxid(zxid), kind: txn.kind().code(), ..TxnHeader::default() };
-        tree.apply(&header, &txn, &mut Vec::new());
+        let txn = Txn::Create(false, create_txn(&format!("/{zxid}")));
+        apply(&mut tree, Zxid(zxid), &txn);
         let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: tree.digest() as i64 ^ error });
-        log.append(Zxid(zxid), &TxnRecord { header, txn, digest }.to_bytes()).unwrap();
+        log.append(Zxid(zxid), &record(Zxid(zxid), txn, digest)).unwrap();
     }
     log.sync().unwrap();
     for (format, expected) in
         [(None, "1 earlier digest differed, from 0x2"), (Some("--json"), "\"firstResolved\":\"0x2\"")]
     {
-        let output =
-            menagerie().args(["snapshot", "verify", "--replay"]).args(format).arg(home.path()).output().unwrap();
-        assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
+        let output = menagerie_with("snapshot verify --replay").args(format).arg(home.path()).output().unwrap();
+        assert!(stdout(&output).contains(expected), "{output:?}");
     }
 }
 
 /// Regression test: `snapshot verify` described an intact log as a snapshot that was not written to its end.
 #[test]
 fn verify_says_that_a_log_is_not_a_snapshot() {
-    let output =
-        menagerie().args(["snapshot", "verify"]).arg(offline_files::vectors().join("log.4d")).output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stdout).contains("it is not a snapshot"), "{output:?}");
+    let output = menagerie_with("snapshot verify").arg(offline_files::vectors().join("log.4d")).output().unwrap();
+    assert!(stdout(&output).contains("it is not a snapshot"), "{output:?}");
 }
 
 /// Regression test: the watermark files were deleted, but appeared neither in the plan nor in the backup.
@@ -352,10 +277,7 @@ fn truncate_moves_the_watermark_files_to_the_backup() {
     for name in names {
         fs::write(snapshots.join(name), name).unwrap();
     }
-    wait_for_inherited_files(home.path());
-    let output =
-        run_ok(menagerie().args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(&snapshots).arg(&logs));
-    let plan = String::from_utf8(output.stdout).unwrap();
+    let plan = stdout(&run_ok(truncate(home.path(), "--to 0x30 --snapshots").arg(&snapshots).arg(&logs)));
     for name in names {
         assert!(plan.contains(name) && !snapshots.join(name).exists(), "{name}: {plan}");
         assert_eq!(fs::read_to_string(home.path().join("whole.after-0x30").join(name)).unwrap(), name);
@@ -372,7 +294,7 @@ fn compressed_snapshot_may_have_any_name() {
     let written = snapshot::write(&RealDisk, home.path(), cursor, &BTreeMap::new(), &options, |visit| visit(&tree));
     let backup = home.path().join("zk.backup.gz");
     fs::rename(written.unwrap().path, &backup).unwrap();
-    run_ok(menagerie().args(["snapshot", "verify"]).arg(&backup));
+    run_ok(menagerie_with("snapshot verify").arg(&backup));
 }
 
 /// Regression test: `snapshot verify` did not check the digest of a backup. It suggested `--replay`, which refuses a
@@ -382,8 +304,8 @@ fn digest_of_a_backup_is_checked_without_replay() {
     let home = tempfile::tempdir().unwrap();
     let backup = home.path().join("zk.backup");
     fs::copy(offline_files::vectors().join("snapshot.26"), &backup).unwrap();
-    let output = run_ok(menagerie().args(["snapshot", "verify"]).arg(&backup));
-    assert!(String::from_utf8_lossy(&output.stdout).contains("1 digest compared, 0 differ"), "{output:?}");
+    let output = run_ok(menagerie_with("snapshot verify").arg(&backup));
+    assert!(stdout(&output).contains("1 digest compared, 0 differ"), "{output:?}");
 }
 
 /// Regression test: given a `dataDir` whose logs are elsewhere, `--replay` replayed nothing and printed only `ok`.
@@ -391,7 +313,7 @@ fn digest_of_a_backup_is_checked_without_replay() {
 fn replay_without_logs_suggests_the_option() {
     let home = offline_files::prepare();
     let (_, snapshots) = separate_directories(home.path());
-    let output = menagerie().args(["snapshot", "verify", "--replay"]).arg(&snapshots).output().unwrap();
+    let output = menagerie_with("snapshot verify --replay").arg(&snapshots).output().unwrap();
     assert!(stderr(&output).contains("--logs"), "{output:?}");
 }
 
@@ -406,9 +328,7 @@ fn fix_checksums_reads_a_log_that_the_owner_of_the_output_cannot_read() {
         return;
     }
     fs::set_permissions(data.path(), fs::Permissions::from_mode(0o700)).unwrap();
-    run_ok(
-        menagerie().args(["log", "fix-checksums", "--output"]).arg(home.path()).arg(data.path().join("torn/log.4d")),
-    );
+    run_ok(menagerie_with("log fix-checksums --output").arg(home.path()).arg(data.path().join("torn/log.4d")));
     assert_eq!(home.path().join("log.4d").metadata().unwrap().uid(), 65534);
 }
 
@@ -427,20 +347,15 @@ fn switch_to_the_owner_keeps_the_groups_of_that_user() {
     }
     chown(home.path(), None, Some(65534)).unwrap();
     fs::set_permissions(home.path(), fs::Permissions::from_mode(0o750)).unwrap();
-    let mut command = menagerie();
-    command.args(["log", "fix-checksums", "--output"]).arg(&fixed).arg(data.path().join("whole/log.4d"));
-    run_ok(&mut command);
+    run_ok(menagerie_with("log fix-checksums --output").arg(&fixed).arg(data.path().join("whole/log.4d")));
 }
 
 /// Regression test: `fix-checksums` silently left out a last record that it could not read.
 #[test]
 fn fix_checksums_reports_an_unreadable_last_record() {
     let home = offline_files::prepare();
-    let mut command = menagerie();
-    command.current_dir(home.path()).args(["log", "fix-checksums", "torn/log.4d", "--output", "fixed"]);
-    let output = command.output().unwrap();
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && text.contains("not copied: the record at byte 104"), "{output:?}");
+    let output = run_ok(menagerie_with("log fix-checksums torn/log.4d --output fixed").current_dir(home.path()));
+    assert!(stdout(&output).contains("not copied: the record at byte 104"), "{output:?}");
 }
 
 /// Regression test: an interrupted `fix-checksums` left the start of the copy under its final name. That file passed
@@ -449,15 +364,9 @@ fn fix_checksums_reports_an_unreadable_last_record() {
 fn interrupted_fix_checksums_leaves_no_log() {
     let home = tempfile::tempdir().unwrap();
     let (original, fixed) = (home.path().join("log.1"), home.path().join("fixed"));
-    let options = TxnLogOptions { pre_alloc_bytes: 0, force_sync: false, ..TxnLogOptions::default() };
-    let mut log = TxnLog::open(Arc::new(RealDisk), home.path(), options);
     // The first four records exceed the 4 MiB after which the tool writes to the copy.
-    for zxid in (1..=5).map(Zxid) {
-        let txn = Txn::Delete { path: format!("/{}", "a".repeat(1_500_000)) };
-        let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
-        log.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
-    }
-    log.sync().unwrap();
+    let large = Txn::Delete { path: format!("/{}", "a".repeat(1_500_000)) };
+    write_log(Arc::new(RealDisk), home.path(), (1..=5).map(|zxid| (zxid, large.clone())));
     let mut bytes = fs::read(&original).unwrap();
     let last_checksum_byte = offline_files::record_offsets(&bytes)[4] + 7;
     bytes[last_checksum_byte] ^= 1;
@@ -482,6 +391,28 @@ fn interrupted_fix_checksums_leaves_no_log() {
     let output = tool.wait_with_output().unwrap();
     assert!(!output.status.success() && stderr(&output).contains("already contains log.1"), "{}", stderr(&output));
     assert_eq!(fs::read(fixed.join("log.1")).unwrap(), b"another copy");
+}
+
+/// Returns the command `log truncate` with `args`, once no process has a file below `home` open.
+fn truncate(home: &Path, args: &str) -> Command {
+    wait_for_inherited_files(home);
+    menagerie_with(&format!("log truncate {args}"))
+}
+
+/// Returns the zxids in the logs of `dir`.
+fn logged_zxids(dir: &Path) -> Vec<i64> {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let mut log = LogIterator::from_zxid(&disk, dir, Zxid::ZERO, 1 << 20).unwrap();
+    std::iter::from_fn(|| log.next_entry().unwrap()).map(|entry| entry.zxid.0).collect()
+}
+
+/// Returns the fixture and its directory `whole`, with a copy of a snapshot under the name `pending`.
+fn with_pending_snapshot(pending: &str) -> (TempDir, PathBuf) {
+    let home = offline_files::prepare();
+    let dir = home.path().join("whole");
+    fs::create_dir(dir.join("restore")).unwrap();
+    fs::copy(dir.join("snapshot.4b"), dir.join(pending)).unwrap();
+    (home, dir)
 }
 
 /// Waits until no process has a file below `dir` open, because `log truncate` refuses a directory that is in use.
@@ -519,10 +450,9 @@ fn move_snapshots(from: &Path, to: &Path) {
 #[test]
 fn skip_damage_continues_after_a_damaged_file_header() {
     let home = offline_files::prepare();
-    let output = menagerie().args(["log", "dump", "--skip-damage"]).arg(home.path().join("strange")).output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stdout).contains(" zxid 0x4e "), "{output:?}");
-    assert!(stderr(&output).contains("log.1 is damaged at byte 0"), "{output:?}");
-    assert_eq!(output.status.code(), Some(1));
+    let dir = home.path().join("strange");
+    let output = assert_fails(menagerie_with("log dump --skip-damage").arg(dir), 1, "log.1 is damaged at byte 0");
+    assert!(stdout(&output).contains(" zxid 0x4e "), "{output:?}");
 }
 
 /// Regression test: once a file had gone past `--to`, `log dump` skipped all other files of that directory, including
@@ -534,7 +464,7 @@ fn dump_to_a_zxid_reads_files_in_any_order() {
     fs::copy(dir.join("log.1"), dir.join("other-member.log")).unwrap();
     for (files, expected) in [(["log.28", "log.1"], 1), (["log.1", "other-member.log"], 2)] {
         let output = run_ok(menagerie().current_dir(&dir).args(["log", "dump", "--to", "0x2"]).args(files));
-        assert_eq!(String::from_utf8_lossy(&output.stdout).matches(" zxid 0x2 ").count(), expected, "{files:?}");
+        assert_eq!(stdout(&output).matches(" zxid 0x2 ").count(), expected, "{files:?}");
     }
 }
 
@@ -545,11 +475,8 @@ fn oversized_record_gets_the_max_buffer_hint() {
     for (command, file) in
         [("snapshot verify", "snapshot.26"), ("log verify", "log.4d"), ("log dump --skip-damage", "log.4d")]
     {
-        let mut tool = menagerie();
-        tool.args(command.split(' ')).args(["--max-buffer", "1"]).arg(offline_files::vectors().join(file));
-        let output = tool.output().unwrap();
-        let has_hint = stderr(&output).contains("pass twice that as --max-buffer");
-        assert!(has_hint && output.status.code() == Some(1), "{command}: {output:?}");
+        let (file, hint) = (offline_files::vectors().join(file), "pass twice that as --max-buffer");
+        assert_fails(menagerie_with(command).args(["--max-buffer", "1"]).arg(file), 1, hint);
     }
 }
 
@@ -560,8 +487,7 @@ fn truncate_refuses_an_empty_log_directory_beside_the_snapshots() {
     let home = offline_files::prepare();
     let ((_, snapshots), empty) = (separate_directories(home.path()), home.path().join("unmounted"));
     fs::create_dir(&empty).unwrap();
-    let mut command = menagerie();
-    command.args(["log", "truncate", "--no-backup", "--to", "0x26", "--snapshots"]).arg(&snapshots).arg(empty);
-    let output = command.output().unwrap();
+    let output =
+        truncate(home.path(), "--no-backup --to 0x26 --snapshots").arg(&snapshots).arg(empty).output().unwrap();
     assert!(stderr(&output).contains("contains no log") && snapshots.join("snapshot.4b").exists(), "{output:?}");
 }

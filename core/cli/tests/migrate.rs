@@ -2,7 +2,6 @@
 //! only answers four-letter words.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{Read, Write};
@@ -12,18 +11,27 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+use menagerie_core::state::tree::DataTree;
 use menagerie_core::storage::RealDisk;
-use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
-use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
+use menagerie_core::wire::txn::{CreateTxn, Txn};
 use menagerie_core::wire::{Acl, Perms, Zxid};
 use rustix::process::Signal;
+use tempfile::TempDir;
 
-use crate::program::{menagerie, read_until, send_signal, stderr_lines};
+use crate::program::{
+    menagerie, menagerie_with, read_until, run_with_code, send_signal, stderr, stderr_lines, stdout, write_config,
+};
+use crate::txn_fixture::{apply, create_txn, write_snapshot};
 
 /// Changes a stub member's response. The arguments are the member's id and the response of a healthy Menagerie member.
 /// Only the response to `hash` is empty.
 type StubResponseEditFn = fn(usize, String) -> String;
+
+/// Leaves the responses of a healthy Menagerie member unchanged.
+const HEALTHY: StubResponseEditFn = |_, text| text;
+
+/// Makes a stub member answer as ZooKeeper.
+const AS_ZOOKEEPER: StubResponseEditFn = |_, text| text.replace("3.9.5-menagerie-0.1.0", "3.8.0-5a02a05");
 
 /// Answers one four-letter word as a healthy member would, with the changes of `edit`.
 fn answer_four_letter_word(mut stream: TcpStream, id: usize, list: &str, edit: StubResponseEditFn) {
@@ -45,35 +53,63 @@ fn answer_four_letter_word(mut stream: TcpStream, id: usize, list: &str, edit: S
     drop(stream.write_all(edit(id, text).as_bytes()));
 }
 
-/// Writes a snapshot, because a member cannot start from a data directory without one.
-fn write_snapshot(directory: &Path, tree: &DataTree) {
-    let (cursor, options) = (SnapshotCursor::new(tree), SnapshotWriteOptions::default());
-    snapshot::write(&RealDisk, directory, cursor, &BTreeMap::new(), &options, |visit| visit(tree)).unwrap();
+/// Three stub members, and the files of `server.1`.
+struct StubEnsemble {
+    home: TempDir,
+    /// The `zoo.cfg` of `server.1`.
+    file: PathBuf,
 }
 
-/// Starts three stub members, and creates the files of `server.1` in `home`. Returns the path of its `zoo.cfg`, which
-/// includes `settings`. Creating the file `stopped.<id>` in `home` makes that member close its port.
-fn stub_ensemble(home: &Path, settings: &str, edit: StubResponseEditFn) -> PathBuf {
-    let members: Vec<_> = (1..=3).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap())).collect();
-    let list = members.iter().fold(String::new(), |mut list, (id, listener)| {
-        let client = listener.local_addr().unwrap();
-        writeln!(list, "server.{id}=127.0.0.1:{id}:1{id}:participant;{client}").unwrap();
-        list
-    });
-    for (id, listener) in members {
-        let (list, stopped) = (list.clone(), home.join(format!("stopped.{id}")));
-        std::thread::spawn(move || {
-            for stream in listener.incoming().take_while(|_| !stopped.exists()) {
-                answer_four_letter_word(stream.unwrap(), id, &list, edit);
-            }
+impl StubEnsemble {
+    /// Starts the members, and adds `settings` to `zoo.cfg`. Creating the file `stopped.<id>` in `home` makes that
+    /// member close its port.
+    fn start(settings: &str, edit: StubResponseEditFn) -> Self {
+        let home = tempfile::tempdir().unwrap();
+        let members: Vec<_> = (1..=3).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap())).collect();
+        let list = members.iter().fold(String::new(), |mut list, (id, listener)| {
+            let client = listener.local_addr().unwrap();
+            writeln!(list, "server.{id}=127.0.0.1:{id}:1{id}:participant;{client}").unwrap();
+            list
         });
+        for (id, listener) in members {
+            let (list, stopped) = (list.clone(), home.path().join(format!("stopped.{id}")));
+            std::thread::spawn(move || {
+                for stream in listener.incoming().take_while(|_| !stopped.exists()) {
+                    answer_four_letter_word(stream.unwrap(), id, &list, edit);
+                }
+            });
+        }
+        let (file, data) = (home.path().join("zoo.cfg"), home.path().join("data"));
+        fs::create_dir_all(data.join("version-2")).unwrap();
+        // A member cannot start from a data directory without a snapshot.
+        write_snapshot(&RealDisk, &data.join("version-2"), &DataTree::new());
+        fs::write(data.join("myid"), "1").unwrap();
+        fs::write(&file, format!("dataDir={}\ninitLimit=10\nsyncLimit=5\n{list}{settings}\n", data.display())).unwrap();
+        Self { home, file }
     }
-    let (file, data) = (home.join("zoo.cfg"), home.join("data"));
-    fs::create_dir_all(data.join("version-2")).unwrap();
-    write_snapshot(&data.join("version-2"), &DataTree::new());
-    fs::write(data.join("myid"), "1").unwrap();
-    fs::write(&file, format!("dataDir={}\ninitLimit=10\nsyncLimit=5\n{list}{settings}\n", data.display())).unwrap();
-    file
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.home.path().join(name)
+    }
+
+    /// Runs `menagerie migrate`, and asserts that it exits with `code` and prints `expected`. Returns all its output.
+    #[track_caller]
+    fn assert_reports(&self, options: &[&str], code: i32, expected: &str) -> String {
+        let (actual, output) = run_migrate(&self.file, options);
+        let config = || fs::read_to_string(&self.file).unwrap();
+        assert!(actual == Some(code) && output.contains(expected), "{actual:?}, `{expected}`:\n{}\n{output}", config());
+        output
+    }
+
+    /// Runs `menagerie migrate`, asserts that it succeeds, and returns its standard output and standard error.
+    #[track_caller]
+    fn assert_passes(&self, options: &[&str]) -> String {
+        self.assert_reports(options, 0, "")
+    }
+}
+
+fn set_mode(path: &Path, mode: u32) {
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
 }
 
 /// Returns a `menagerie migrate` command whose queries outlast a stall of the machine. The stubs always respond.
@@ -89,16 +125,20 @@ fn run_migrate(file: &Path, options: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
+/// Returns the output of `menagerie migrate --json`, with the default query timeout.
+fn json_report(file: &Path, options: &[&str]) -> String {
+    stdout(&menagerie_with("migrate --json").arg(file).args(options).output().unwrap())
+}
+
 /// Regression test: on a signal during a step, `migrate` exited silently and left the member stopped.
 #[test]
 fn signal_during_a_step_prints_rollback_instructions() {
     for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130)] {
-        let home = tempfile::tempdir().unwrap();
-        let file = stub_ensemble(home.path(), "", |_, text| text);
-        let mut migrate = migrate_command(&file);
+        let ensemble = StubEnsemble::start("", HEALTHY);
+        let mut migrate = migrate_command(&ensemble.file);
         migrate.args(["--apply", "--back", "--without-digests", "--start-apache", "start it"]);
         // The stop command blocks until the test's temporary directory is deleted.
-        let stop = format!("echo stopping >&2; while test -e {}; do sleep 0.1; done", file.display());
+        let stop = format!("echo stopping >&2; while test -e {}; do sleep 0.1; done", ensemble.file.display());
         let mut migrate =
             migrate.args(["--stop-menagerie", &stop]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
         let mut stderr = stderr_lines(&mut migrate);
@@ -115,10 +155,8 @@ fn signal_during_a_step_prints_rollback_instructions() {
 /// a member. In a step, that left the member stopped without rollback instructions.
 #[test]
 fn apply_accepts_the_largest_timeout() {
-    let home = tempfile::tempdir().unwrap();
-    let file = stub_ensemble(home.path(), "", |_, text| text);
-    let (code, output) = run_migrate(&file, &["--apply", "--without-digests", "--timeout", &u64::MAX.to_string()]);
-    assert_eq!(code, Some(0), "{output}");
+    let ensemble = StubEnsemble::start("", HEALTHY);
+    ensemble.assert_passes(&["--apply", "--without-digests", "--timeout", &u64::MAX.to_string()]);
 }
 
 /// Regression test: if the file was unreadable or described a standalone server, the plan had no step, so `--apply`
@@ -126,11 +164,9 @@ fn apply_accepts_the_largest_timeout() {
 #[test]
 fn apply_fails_if_the_file_describes_no_member() {
     let home = tempfile::tempdir().unwrap();
-    fs::write(home.path().join("standalone.cfg"), format!("dataDir={}\nclientPort=1\n", home.path().display()))
-        .unwrap();
-    for name in ["missing.cfg", "standalone.cfg"] {
-        let output = menagerie().arg("migrate").arg(home.path().join(name)).arg("--apply").output().unwrap();
-        assert_eq!(output.status.code(), Some(1), "{output:?}");
+    write_config(home.path(), "clientPort=1\n");
+    for name in ["missing.cfg", "zoo.cfg"] {
+        let output = run_with_code(menagerie().arg("migrate").arg(home.path().join(name)).arg("--apply"), 1);
         assert!(output.stdout.is_empty(), "{output:?}");
     }
 }
@@ -139,13 +175,12 @@ fn apply_fails_if_the_file_describes_no_member() {
 /// neither checked nor migrated.
 #[test]
 fn two_files_with_one_server_id_are_a_blocker() {
-    let home = tempfile::tempdir().unwrap();
-    let (file, copy) = (stub_ensemble(home.path(), "", |_, text| text), home.path().join("copy.cfg"));
-    fs::copy(&file, &copy).unwrap();
-    let (code, output) = run_migrate(&file, &[copy.to_str().unwrap()]);
-    assert!(code == Some(1) && output.contains("copy.cfg have the same server id"), "{output}");
-    let (code, output) = run_migrate(&file, &[file.to_str().unwrap()]);
-    assert_eq!(code, Some(0), "a file may be named twice: {output}");
+    let ensemble = StubEnsemble::start("", HEALTHY);
+    let copy = ensemble.path("copy.cfg");
+    fs::copy(&ensemble.file, &copy).unwrap();
+    ensemble.assert_reports(&[copy.to_str().unwrap()], 1, "copy.cfg have the same server id");
+    // A file may be named twice.
+    ensemble.assert_passes(&[ensemble.file.to_str().unwrap()]);
 }
 
 /// Regression test: the checks did not open the TLS stores, so a store that Menagerie cannot read was found only after
@@ -166,10 +201,7 @@ fn unusable_tls_store_is_reported_before_the_migration() {
             store.display()
         );
         fs::write(&file, settings).unwrap();
-        let reports_store = |options: &[&str]| {
-            let output = menagerie().args(["migrate", "--json"]).arg(&file).args(options).output().unwrap();
-            String::from_utf8_lossy(&output.stdout).contains("broken.p12")
-        };
+        let reports_store = |options: &[&str]| json_report(&file, options).contains("broken.p12");
         assert!(reports_store(&[]), "{switch}");
         assert!(!reports_store(&["--back"]), "{switch}: ZooKeeper may be able to read the store");
     }
@@ -190,15 +222,14 @@ fn tls_store_is_opened_as_the_owner_of_the_data() {
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate = rcgen::CertificateParams::new(["zk1".to_owned()]).unwrap().self_signed(&key).unwrap();
     fs::write(&store, certificate.pem() + &key.serialize_pem()).unwrap();
-    fs::set_permissions(&store, fs::Permissions::from_mode(0o600)).unwrap();
+    set_mode(&store, 0o600);
     let tls = format!("secureClientPort=8\nssl.clientAuth=none\nssl.keyStore.location={}", store.display());
     fs::write(&file, format!("dataDir={}\nclientPort=7\n{tls}\n", data.display())).unwrap();
     for path in [home.path(), file.as_path()] {
-        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+        set_mode(path, 0o755);
     }
-    let output = menagerie().args(["migrate", "--json"]).arg(&file).output().unwrap();
-    let report = String::from_utf8_lossy(&output.stdout);
-    assert!(report.contains("keys.pem: Permission denied") && report.contains("user 65534"), "{output:?}");
+    let report = json_report(&file, &[]);
+    assert!(report.contains("keys.pem: Permission denied") && report.contains("user 65534"), "{report}");
 }
 
 /// Regression test: root read the configuration and the data files with its own permissions, so a file that the
@@ -206,7 +237,6 @@ fn tls_store_is_opened_as_the_owner_of_the_data() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "only Linux can switch the user of one thread")]
 fn configuration_and_data_are_opened_as_the_owner_of_the_data() {
-    let set_mode = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
     let home = tempfile::tempdir().unwrap();
     let [file, jaas, data, log] =
         ["zoo.cfg", "jaas.conf", "version-2", "version-2/log.1"].map(|name| home.path().join(name));
@@ -223,14 +253,11 @@ fn configuration_and_data_are_opened_as_the_owner_of_the_data() {
     for path in [home.path(), file.as_path(), jaas.as_path(), log.as_path()] {
         set_mode(path, 0o755);
     }
-    let run = || {
-        let output = menagerie().args(["migrate", "--json"]).arg(&file).output().unwrap();
-        String::from_utf8(output.stdout).unwrap()
-    };
-    assert!(!run().contains("user 65534"));
+
+    assert!(!json_report(&file, &[]).contains("user 65534"));
     for path in [&file, &jaas, &log] {
         set_mode(path, 0o600);
-        let report = run();
+        let report = json_report(&file, &[]);
         assert!(report.contains("user 65534"), "{}: {report}", path.display());
         set_mode(path, 0o644);
     }
@@ -245,17 +272,13 @@ fn repeated_apply_verifies_the_replaced_member() {
             if id == 1 { text.replace("follower", "standalone").replace("0x100000007", "0x0") } else { text }
         }),
         ("had different trees", |id, text| if text.is_empty() { format!("100000000: {id}\n") } else { text }),
-        ("its tree could not be compared", |_, text| text),
+        ("its tree could not be compared", HEALTHY),
     ];
     for (expected, edit) in table {
-        let home = tempfile::tempdir().unwrap();
-        let (code, output) = run_migrate(&stub_ensemble(home.path(), "", edit), &["--apply", "--timeout", "1"]);
-        assert!(code == Some(1) && output.contains(expected), "{expected}: {output}");
+        StubEnsemble::start("", edit).assert_reports(&["--apply", "--timeout", "1"], 1, expected);
     }
-    let home = tempfile::tempdir().unwrap();
-    let file = stub_ensemble(home.path(), "", |_, text| text);
-    let (code, output) = run_migrate(&file, &["--apply", "--without-digests"]);
-    assert!(code == Some(0) && output.contains("healthy"), "{output}");
+    let ensemble = StubEnsemble::start("", HEALTHY);
+    ensemble.assert_reports(&["--apply", "--without-digests"], 0, "healthy");
 }
 
 /// Regression test: write access was not checked. With `reconfigEnabled=true`, ZooKeeper serves although it cannot
@@ -263,19 +286,17 @@ fn repeated_apply_verifies_the_replaced_member() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "only Linux can switch the user of one thread")]
 fn unwritable_directories_are_blockers() {
-    let set_mode = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
-    let home = tempfile::tempdir().unwrap();
-    let file = stub_ensemble(home.path(), "reconfigEnabled=true", |_, text| text);
-    let data = home.path().join("data/version-2");
+    let ensemble = StubEnsemble::start("reconfigEnabled=true", HEALTHY);
+    let data = ensemble.path("data/version-2");
     if rustix::process::geteuid().is_root() && chown(&data, Some(65534), Some(65534)).is_err() {
         eprintln!("skipped: cannot give a directory to another user");
         return;
     }
-    for path in [home.path(), &file, &data, &home.path().join("data"), &home.path().join("data/myid")] {
+    for path in [ensemble.home.path(), &ensemble.file, &data, &ensemble.path("data"), &ensemble.path("data/myid")] {
         set_mode(path, 0o555);
     }
-    let (forward, back) = (run_migrate(&file, &[]).1, run_migrate(&file, &["--back"]).1);
-    for path in [home.path(), &data, &home.path().join("data")] {
+    let (forward, back) = (run_migrate(&ensemble.file, &[]).1, run_migrate(&ensemble.file, &["--back"]).1);
+    for path in [ensemble.home.path(), &data, &ensemble.path("data")] {
         set_mode(path, 0o755);
     }
     assert!(forward.contains("version-2 cannot be written") && forward.contains("reconfigEnabled"), "{forward}");
@@ -287,17 +308,15 @@ fn unwritable_directories_are_blockers() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "only Linux can switch the user of one thread")]
 fn directory_of_a_linked_zoo_cfg_must_be_writable() {
-    let set_mode = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
-    let home = tempfile::tempdir().unwrap();
-    let file = stub_ensemble(home.path(), "reconfigEnabled=true", |_, text| text);
-    let (data, conf) = (home.path().join("data"), home.path().join("conf"));
+    let ensemble = StubEnsemble::start("reconfigEnabled=true", HEALTHY);
+    let (data, conf) = (ensemble.path("data"), ensemble.path("conf"));
     if rustix::process::geteuid().is_root() && chown(data.join("version-2"), Some(65534), Some(65534)).is_err() {
         eprintln!("skipped: cannot give a directory to another user");
         return;
     }
     fs::create_dir(&conf).unwrap();
-    std::os::unix::fs::symlink(&file, conf.join("zoo.cfg")).unwrap();
-    for path in [home.path(), &file, &data, &data.join("myid")] {
+    std::os::unix::fs::symlink(&ensemble.file, conf.join("zoo.cfg")).unwrap();
+    for path in [ensemble.home.path(), &ensemble.file, &data, &data.join("myid")] {
         set_mode(path, 0o777);
     }
     set_mode(&conf, 0o555);
@@ -319,10 +338,8 @@ fn rollback_reports_settings_that_zookeeper_does_not_read() {
         ("jvm.pause.monitor=yes", 1, "jvm.pause.monitor=yes: "),
         ("jvm.pause.monitor=TRUE\njvm.pause.warn-threshold.ms=3000000000", 0, "No blockers"),
     ] {
-        let home = tempfile::tempdir().unwrap();
-        let file = stub_ensemble(home.path(), &format!("4lw.commands.whitelist=*\n{setting}"), |_, text| text);
-        let (code, output) = run_migrate(&file, &["--back"]);
-        assert!(code == Some(expected_code) && output.contains(expected), "{setting}: {output}");
+        let ensemble = StubEnsemble::start(&format!("4lw.commands.whitelist=*\n{setting}"), HEALTHY);
+        ensemble.assert_reports(&["--back"], expected_code, expected);
     }
 }
 
@@ -335,26 +352,18 @@ fn rollback_reports_a_byte_order_mark() {
         ("data/myid", "\u{feff}", 1, "myid starts with a byte order mark"),
         ("zoo.cfg", "\u{feff}# comment\n", 0, "No blockers"),
     ] {
-        let home = tempfile::tempdir().unwrap();
-        let file = stub_ensemble(home.path(), "4lw.commands.whitelist=*", |_, text| text);
-        let marked = home.path().join(name);
+        let ensemble = StubEnsemble::start("4lw.commands.whitelist=*", HEALTHY);
+        let marked = ensemble.path(name);
         fs::write(&marked, [prefix, fs::read_to_string(&marked).unwrap().as_str()].concat()).unwrap();
-        let (code, output) = run_migrate(&file, &["--back"]);
-        assert!(code == Some(expected_code) && output.contains(expected), "{name} {prefix:?}: {output}");
+        ensemble.assert_reports(&["--back"], expected_code, expected);
     }
 }
-
-/// Makes a stub member answer as ZooKeeper.
-const AS_ZOOKEEPER: StubResponseEditFn = |_, text| text.replace("3.9.5-menagerie-0.1.0", "3.8.0-5a02a05");
 
 /// Regression test: settings that ZooKeeper had as JVM flags were lost without a warning, although the data showed that
 /// they were in use.
 #[test]
 fn settings_that_the_data_needs_are_reported() {
-    let create = |path: &str, data: &[u8]| {
-        let data = Some(data.to_vec().into());
-        CreateTxn { path: path.to_owned(), data, acl: Acl::open(), ephemeral: false, parent_cversion: -1 }
-    };
+    let create = |path, data: &[u8]| CreateTxn { data: Some(data.to_vec().into()), ..create_txn(path) };
     let history = [
         Txn::CreateTtl(create("/ttl", b""), 60_000),
         Txn::Create(false, create("/large", &[0; 1500])),
@@ -363,16 +372,14 @@ fn settings_that_the_data_needs_are_reported() {
     ];
     let mut tree = DataTree::new();
     for (zxid, txn) in (1..).map(Zxid).zip(history) {
-        let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
-        tree.apply(&header, &txn, &mut Vec::new());
+        apply(&mut tree, zxid, &txn);
     }
     for (settings, is_reported) in
         [("jute.maxbuffer=1024", true), ("extendedTypesEnabled=true\nenforceQuota=true", false)]
     {
-        let home = tempfile::tempdir().unwrap();
-        let file = stub_ensemble(home.path(), settings, AS_ZOOKEEPER);
-        write_snapshot(&home.path().join("data/version-2"), &tree);
-        let (_, output) = run_migrate(&file, &[]);
+        let ensemble = StubEnsemble::start(settings, AS_ZOOKEEPER);
+        write_snapshot(&RealDisk, &ensemble.path("data/version-2"), &tree);
+        let (_, output) = run_migrate(&ensemble.file, &[]);
         for expected in ["/ttl is a TTL znode", "/large has a hard quota", "/large holds 1500 bytes"] {
             assert_eq!(output.contains(expected), is_reported, "{expected}: {output}");
         }
@@ -382,39 +389,30 @@ fn settings_that_the_data_needs_are_reported() {
 /// Regression test: the check found no blockers if `hash` was allowed only by a JVM flag, but `--apply` then refused.
 #[test]
 fn check_and_apply_agree_about_the_whitelist() {
-    let home = tempfile::tempdir().unwrap();
-    let file = stub_ensemble(home.path(), "", AS_ZOOKEEPER);
-    let (code, output) = run_migrate(&file, &[]);
-    assert!(code == Some(1) && output.contains("its zoo.cfg does not allow `hash`"), "{output}");
-    let (code, output) = run_migrate(&file, &["--without-digests"]);
-    assert_eq!(code, Some(0), "{output}");
+    let ensemble = StubEnsemble::start("", AS_ZOOKEEPER);
+    ensemble.assert_reports(&[], 1, "its zoo.cfg does not allow `hash`");
+    ensemble.assert_passes(&["--without-digests"]);
 }
 
 /// A repeated `--apply` can fail because another member is down. A rollback of the local member would then stop the
 /// ensemble.
 #[test]
 fn rollback_instructions_warn_if_the_quorum_needs_the_member() {
-    let home = tempfile::tempdir().unwrap();
-    let file = stub_ensemble(home.path(), "", |id, text| if id == 2 { String::new() } else { text });
-    let (code, output) = run_migrate(&file, &["--apply", "--timeout", "1"]);
-    assert!(code == Some(1) && output.contains("would lose the quorum"), "{output}");
+    let ensemble = StubEnsemble::start("", |id, text| if id == 2 { String::new() } else { text });
+    ensemble.assert_reports(&["--apply", "--timeout", "1"], 1, "would lose the quorum");
 }
 
 /// Regression test: `sasl` ACLs passed the check if `zoo.cfg` had the provider but no JAAS file, which ZooKeeper takes
 /// only as a JVM flag. No client could then log in to a replaced member.
 #[test]
 fn sasl_acls_need_the_jaas_file() {
-    let acl = vec![Acl::new(Perms::ALL, "sasl", "ann")];
-    let create = CreateTxn { path: "/ledger".to_owned(), data: None, acl, ephemeral: false, parent_cversion: -1 };
-    let txn = Txn::Create(false, create);
+    let create = CreateTxn { acl: vec![Acl::new(Perms::ALL, "sasl", "ann")], ..create_txn("/ledger") };
     let mut tree = DataTree::new();
-    tree.apply(&TxnHeader { zxid: Zxid(1), kind: txn.kind().code(), ..TxnHeader::default() }, &txn, &mut Vec::new());
-    let home = tempfile::tempdir().unwrap();
+    apply(&mut tree, Zxid(1), &Txn::Create(false, create));
     let provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
-    let file = stub_ensemble(home.path(), provider, AS_ZOOKEEPER);
-    write_snapshot(&home.path().join("data/version-2"), &tree);
-    let (code, output) = run_migrate(&file, &["--without-digests"]);
-    assert!(code == Some(1) && output.contains("clients would lose access to /ledger"), "{output}");
+    let ensemble = StubEnsemble::start(provider, AS_ZOOKEEPER);
+    write_snapshot(&RealDisk, &ensemble.path("data/version-2"), &tree);
+    ensemble.assert_reports(&["--without-digests"], 1, "clients would lose access to /ledger");
 }
 
 /// Regression test: the checks did not verify a member's own certificate, so one that Menagerie rejects was found only
@@ -435,9 +433,8 @@ fn unacceptable_member_certificate_is_reported() {
         (&right, &wrong, "", [false, true]),
     ] {
         let stores = format!("ssl.quorum.keyStore.location={own}\nssl.quorum.trustStore.location={trusted}");
-        let member = tempfile::tempdir().unwrap();
-        let file = stub_ensemble(member.path(), &format!("sslQuorum=true\n{stores}\n{setting}"), AS_ZOOKEEPER);
-        let (_, output) = run_migrate(&file, &["--json"]);
+        let ensemble = StubEnsemble::start(&format!("sslQuorum=true\n{stores}\n{setting}"), AS_ZOOKEEPER);
+        let (_, output) = run_migrate(&ensemble.file, &["--json"]);
         let reported = ["is not for 127.0.0.1", "not signed by a trusted CA"].map(|text| output.contains(text));
         assert_eq!(reported, expected, "{output}");
     }
@@ -461,10 +458,9 @@ fn rollback_reports_tls_settings_that_zookeeper_cannot_use() {
         ("ssl.trustStore.location=/ca.crt\nssl.trustStore.type=PEM".to_owned(), "ssl.trustStore.type", false),
         ("ssl.trustStore.location=/ca.pem".to_owned(), "ssl.trustStore.type", false),
     ] {
-        let home = tempfile::tempdir().unwrap();
-        let file = stub_ensemble(home.path(), &settings, |_, text| text);
-        let (code, output) = run_migrate(&file, &["--back", "--without-digests", "--json"]);
-        assert!(code == Some(0) && output.contains(expected) == is_reported, "{settings}: {output}");
+        let ensemble = StubEnsemble::start(&settings, HEALTHY);
+        let output = ensemble.assert_passes(&["--back", "--without-digests", "--json"]);
+        assert_eq!(output.contains(expected), is_reported, "{settings}: {output}");
     }
 }
 
@@ -475,9 +471,8 @@ fn member_may_list_its_own_host_as_a_wildcard() {
     fn with_wildcard(id: usize, text: &str) -> String {
         text.replace(&format!("server.{id}=127.0.0.1:"), &format!("server.{id}=0.0.0.0:"))
     }
-    let home = tempfile::tempdir().unwrap();
-    let file = stub_ensemble(home.path(), "", |id, text| with_wildcard(id, &text));
-    let named = fs::read_to_string(&file).unwrap();
+    let ensemble = StubEnsemble::start("", |id, text| with_wildcard(id, &text));
+    let named = fs::read_to_string(&ensemble.file).unwrap();
     let own = with_wildcard(1, &named);
     for (text, expected_code, expected) in [
         (own.replace("0.0.0.0:1:", "0.0.0.0:9:"), 1, "differs from the running ensemble's"),
@@ -485,36 +480,30 @@ fn member_may_list_its_own_host_as_a_wildcard() {
         (format!("{own}reconfigEnabled=true\n"), 1, "quorumListenOnAllIPs=true"),
         (own, 0, ""),
     ] {
-        fs::write(&file, &text).unwrap();
-        let (code, output) = run_migrate(&file, &[]);
-        assert!(code == Some(expected_code) && output.contains(expected), "{text}\n{output}");
+        fs::write(&ensemble.file, &text).unwrap();
+        ensemble.assert_reports(&[], expected_code, expected);
     }
 }
 
 /// Regression test: if `--connect` named a member twice, the member was reported as missing from the member list.
 #[test]
 fn member_that_is_named_twice_is_not_reported_as_unlisted() {
-    let home = tempfile::tempdir().unwrap();
-    let file = stub_ensemble(home.path(), "", |_, text| text);
-    let text = fs::read_to_string(&file).unwrap();
+    let ensemble = StubEnsemble::start("", HEALTHY);
+    let text = fs::read_to_string(&ensemble.file).unwrap();
     let clients: Vec<_> = text.lines().filter_map(|line| Some(line.split_once(';')?.1)).collect();
     let all = clients.join(",");
-    let (code, output) = run_migrate(&file, &["--connect", &format!("{all},{}", clients[0])]);
-    assert_eq!(code, Some(0), "{output}");
+    ensemble.assert_passes(&["--connect", &format!("{all},{}", clients[0])]);
     let alias = clients[0].replace("127.0.0.1", "localhost");
-    let (code, output) = run_migrate(&file, &["--connect", &format!("{all},{alias}")]);
-    assert!(code == Some(1) && output.contains("both identify as server.1"), "{output}");
+    ensemble.assert_reports(&["--connect", &format!("{all},{alias}")], 1, "both identify as server.1");
 }
 
 #[test]
 fn superseded_address_is_not_a_blocker() {
-    let home = tempfile::tempdir().unwrap();
-    let file = stub_ensemble(home.path(), "", |_, text| text);
-    let text = fs::read_to_string(&file).unwrap();
+    let ensemble = StubEnsemble::start("", HEALTHY);
+    let text = fs::read_to_string(&ensemble.file).unwrap();
     let line = text.lines().find(|line| line.starts_with("server.2=")).unwrap();
-    fs::write(&file, text.replace(line, "server.2=127.0.0.1:2:12:participant;127.0.0.1:1")).unwrap();
-    let (code, output) = run_migrate(&file, &[]);
-    assert_eq!(code, Some(0), "{output}");
+    fs::write(&ensemble.file, text.replace(line, "server.2=127.0.0.1:2:12:participant;127.0.0.1:1")).unwrap();
+    ensemble.assert_passes(&[]);
 }
 
 /// Regression test: `--apply` checked the quorum, loaded the member's data, which can take minutes, and then stopped
@@ -522,39 +511,38 @@ fn superseded_address_is_not_a_blocker() {
 #[test]
 fn quorum_is_checked_again_after_the_data_files() {
     static IS_DOWN: AtomicBool = AtomicBool::new(false);
-    let home = tempfile::tempdir().unwrap();
     // server.2 fails after it has answered `hash`, which is the last query of a survey.
-    let file = stub_ensemble(home.path(), "", |id, text| {
+    let ensemble = StubEnsemble::start("", |id, text| {
         if id == 2 && IS_DOWN.fetch_or(text.is_empty(), Ordering::Relaxed) { String::new() } else { text }
     });
-    let (code, output) = run_migrate(&file, &["--apply", "--back", "--without-digests", "--stop-menagerie", "false"]);
-    assert!(code == Some(1) && output.contains("stopping server.1 would lose the quorum"), "{output}");
+    ensemble.assert_reports(
+        &["--apply", "--back", "--without-digests", "--stop-menagerie", "false"],
+        1,
+        "stopping server.1 would lose the quorum",
+    );
 }
 
 /// Regression test: without `--apply`, `--back` did not read the data files, so it reported no blocker for a member
 /// that could not restart.
 #[test]
 fn rollback_check_reads_the_data_files() {
-    let home = tempfile::tempdir().unwrap();
-    let file = stub_ensemble(home.path(), "", |_, text| text);
-    assert_eq!(run_migrate(&file, &["--back", "--without-digests"]).0, Some(0));
-    fs::remove_file(home.path().join("data/version-2/snapshot.0")).unwrap();
-    let (code, output) = run_migrate(&file, &["--back", "--without-digests"]);
-    assert!(code == Some(1) && output.contains("there is no snapshot"), "{output}");
+    let ensemble = StubEnsemble::start("", HEALTHY);
+    ensemble.assert_passes(&["--back", "--without-digests"]);
+    fs::remove_file(ensemble.path("data/version-2/snapshot.0")).unwrap();
+    ensemble.assert_reports(&["--back", "--without-digests"], 1, "there is no snapshot");
 }
 
 /// Regression test: if a stop or start command did not return, `--apply` waited forever without a message.
 #[test]
 fn command_that_outlasts_the_timeout_is_reported() {
-    let home = tempfile::tempdir().unwrap();
-    let (file, report) = (stub_ensemble(home.path(), "", |_, text| text), home.path().join("report"));
+    let ensemble = StubEnsemble::start("", HEALTHY);
     // The command exits with 7 once it has been reported.
     let stop = "for i in $(seq 600); do grep -q '^  waiting' report && exit 7; sleep 0.1; done; false";
-    let mut migrate = migrate_command(&file);
-    migrate.current_dir(home.path()).stdout(fs::File::create(report).unwrap());
+    let mut migrate = migrate_command(&ensemble.file);
+    migrate.current_dir(ensemble.home.path()).stdout(fs::File::create(ensemble.path("report")).unwrap());
     migrate.args(["--apply", "--back", "--without-digests", "--timeout", "1", "--stop-menagerie", stop]);
     let output = migrate.output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stderr).contains("exit status: 7"), "{output:?}");
+    assert!(stderr(&output).contains("exit status: 7"), "{output:?}");
 }
 
 /// Regression test: if another member failed while `--apply` waited for the replaced one, the rollback instructions did
@@ -562,13 +550,11 @@ fn command_that_outlasts_the_timeout_is_reported() {
 #[test]
 fn rollback_warning_uses_the_latest_survey() {
     static IS_DOWN: AtomicBool = AtomicBool::new(false);
-    let home = tempfile::tempdir().unwrap();
     // server.2 fails after the first survey.
-    let file = stub_ensemble(home.path(), "", |id, text| {
+    let ensemble = StubEnsemble::start("", |id, text| {
         if id == 2 && IS_DOWN.fetch_or(text.is_empty(), Ordering::Relaxed) { String::new() } else { text }
     });
-    let (code, output) = run_migrate(&file, &["--apply", "--timeout", "1"]);
-    assert!(code == Some(1) && output.contains("Stopping this member now would lose the quorum"), "{output}");
+    ensemble.assert_reports(&["--apply", "--timeout", "1"], 1, "Stopping this member now would lose the quorum");
 }
 
 /// Regression test: `--back` did not warn that ZooKeeper would stop purging, open the HTTP port to the network, and
@@ -586,21 +572,19 @@ fn rollback_reports_behaviour_that_would_be_lost() {
         ("dataSizeLimitInKb=0", "would not limit", false),
         ("audit.enable=true\naudit.file=/audit.log", "logback.xml", true),
     ] {
-        let home = tempfile::tempdir().unwrap();
-        let file = stub_ensemble(home.path(), settings, |_, text| text);
-        fs::write(home.path().join("data/autopurge"), "").unwrap();
-        let (code, output) = run_migrate(&file, &["--back", "--without-digests"]);
-        assert!(code == Some(0) && output.contains(expected) == is_reported, "{settings}: {output}");
+        let ensemble = StubEnsemble::start(settings, HEALTHY);
+        fs::write(ensemble.path("data/autopurge"), "").unwrap();
+        let output = ensemble.assert_passes(&["--back", "--without-digests"]);
+        assert_eq!(output.contains(expected), is_reported, "{settings}: {output}");
     }
 }
 
 /// Regression test: on an idle ensemble, `--apply` printed nothing until its wait for a common digest had timed out.
 #[test]
 fn wait_for_a_common_digest_is_reported_once() {
-    let home = tempfile::tempdir().unwrap();
-    let file = stub_ensemble(home.path(), "", |id, text| if text.is_empty() { format!("{id}00: 7\n") } else { text });
-    let (code, output) = run_migrate(&file, &["--apply", "--timeout", "1"]);
-    assert!(code == Some(1) && output.matches("  waiting   for a common digest").count() == 1, "{output}");
+    let ensemble = StubEnsemble::start("", |id, text| if text.is_empty() { format!("{id}00: 7\n") } else { text });
+    let output = ensemble.assert_reports(&["--apply", "--timeout", "1"], 1, "  waiting   for a common digest");
+    assert_eq!(output.matches("  waiting   for a common digest").count(), 1, "{output}");
 }
 
 /// Regression test: if the stop command left a log without a header, `--back --apply` failed with no hint at the cause.
@@ -609,11 +593,11 @@ fn rollback_reports_a_log_without_a_header() {
     for (stop, expected) in
         [("touch stopped.1 data/version-2/log.1", "log.1 has no header"), ("touch stopped.1", "`false` failed")]
     {
-        let home = tempfile::tempdir().unwrap();
-        let mut migrate = migrate_command(&stub_ensemble(home.path(), "", |_, text| text));
-        migrate.current_dir(home.path()).args(["--apply", "--back", "--without-digests"]);
+        let ensemble = StubEnsemble::start("", HEALTHY);
+        let mut migrate = migrate_command(&ensemble.file);
+        migrate.current_dir(ensemble.home.path()).args(["--apply", "--back", "--without-digests"]);
         let output = migrate.args(["--stop-menagerie", stop, "--start-apache", "false"]).output().unwrap();
-        assert!(String::from_utf8_lossy(&output.stderr).contains(expected), "{output:?}");
+        assert!(stderr(&output).contains(expected), "{output:?}");
     }
 }
 
@@ -632,10 +616,8 @@ fn empty_start_and_stop_commands_are_rejected() {
 /// Regression test: a member that could not log writes counted towards the quorum, so `--apply` could stop all writes.
 #[test]
 fn member_with_a_full_disk_is_a_blocker() {
-    let home = tempfile::tempdir().unwrap();
-    let file = stub_ensemble(home.path(), "", |id, text| {
+    let ensemble = StubEnsemble::start("", |id, text| {
         if id == 2 && text.contains("Mode:") { text + menagerie_core::server::DISK_FULL_NOTICE } else { text }
     });
-    let (code, output) = run_migrate(&file, &["--back", "--without-digests"]);
-    assert!(code == Some(1) && output.contains("disk is almost full"), "{output}");
+    ensemble.assert_reports(&["--back", "--without-digests"], 1, "disk is almost full");
 }

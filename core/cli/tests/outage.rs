@@ -11,8 +11,8 @@ use menagerie_core::embedded::{Server, port};
 use menagerie_core::wire::OpCode;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::delete_all::proxy;
-use crate::program::{cli, menagerie, read_until, stderr, stderr_lines};
+use crate::program::{assert_fails, cli, read_until, stderr, stderr_lines};
+use crate::proxy;
 use crate::scripted::{ScriptedServer, data};
 
 /// Starts an empty server on `port`. Its sessions survive a stall, whichever timeout the shell requests.
@@ -111,10 +111,7 @@ async fn missing_chroot_is_named_in_the_error() {
     let server = Server::start().await.unwrap();
     let hosts = format!("{}/app", server.connect_string());
     for words in [&["get", "/a"][..], &["ls", "/"], &["stat", "/"], &["create", "/a"], &["set", "/a", "x"]] {
-        let output = cli(&hosts).args(words).output().unwrap();
-        let message = stderr(&output);
-        assert_eq!(output.status.code(), Some(1), "{words:?}: {message}");
-        assert!(message.contains("the chroot /app does not exist"), "{words:?}: {message}");
+        assert_fails(cli(&hosts).args(words), 1, "the chroot /app does not exist");
     }
 }
 
@@ -132,14 +129,14 @@ async fn diff_exits_when_the_second_ensemble_is_down() {
         connection.grant(5000).await;
         connection
     });
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let mut command = tokio::process::Command::from(menagerie());
-    command.args(["cli", "--server", &listener.local_addr().unwrap().to_string(), "diff", "-to", &hosts, "/"]);
+    let (listener, address) = proxy::listen().await;
+    let mut command = tokio::process::Command::from(cli(&address));
+    command.args(["diff", "-to", &hosts, "/"]);
     command.kill_on_drop(true);
     // `diff` reads the first subtree's root before it sends a request to the second ensemble.
     let stop_second = async move { session.await.unwrap().disconnect().await };
     let forward = async {
-        proxy(listener, first.connect_string(), OpCode::GetAcl, "/", stop_second).await;
+        proxy::run_before(listener, first.connect_string(), (OpCode::GetAcl, "/"), stop_second).await;
         std::future::pending::<std::process::Output>().await
     };
     let output = tokio::select! {

@@ -8,7 +8,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{Acl, CreateMode, Perms};
 
-use crate::program::shell_options;
+use crate::program::{output_of, shell_options};
 
 const GUID: &str = "01234567-89ab-cdef-0123-456789abcdef";
 
@@ -35,11 +35,7 @@ impl ShellFixture {
     }
 
     async fn run(&mut self, line: &str) -> String {
-        let mut out = Vec::new();
-        match self.shell.run_line(line, &mut out).await {
-            Ok(_) => String::from_utf8(out).unwrap(),
-            Err(failure) => failure.to_string(),
-        }
+        output_of(&mut self.shell, line).await
     }
 
     /// Repeats `line` until it shows a client address. The shell omits the addresses if a stall makes `cons` time out.

@@ -4,26 +4,31 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::os::fd::OwnedFd;
-use std::os::unix::net::{UnixDatagram, UnixStream};
-use std::process::{Child, Output, Stdio};
+use std::os::unix::net::UnixDatagram;
+use std::path::PathBuf;
+use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::Client;
 use menagerie_core::embedded::{Ensemble, Server, port};
 use rustix::process::Signal;
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
-use crate::program::{cli, menagerie, read_until, run_ok, send_signal, stderr, stderr_lines};
+use crate::program::{
+    ServerProcess, assert_fails, cli, full_socket, menagerie, menagerie_with, read_until, run_ok, send_signal, stderr,
+    stderr_lines, stdout, write_config,
+};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 const LISTENING: &str = "listening for clients";
 /// A standalone server logs this instead of `LISTENING`.
 const SERVING: &str = "serving clients";
+/// The lines of members 2 and 3, at ports without a listener.
+const UNREACHABLE_PEERS: &str = "server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n";
 
 /// A server process that has sent `READY=1`.
 struct SdNotifyServerProcess {
-    process: Child,
+    process: ServerProcess,
     manager: UnixDatagram,
     home: TempDir,
 }
@@ -35,16 +40,21 @@ impl SdNotifyServerProcess {
 
     fn start_as(id: u8, settings: &str, stderr: impl Into<Stdio>) -> Self {
         let home = tempfile::tempdir().unwrap();
-        fs::write(home.path().join("zoo.cfg"), format!("dataDir={}\n{settings}", home.path().display())).unwrap();
+        write_config(home.path(), settings);
         fs::write(home.path().join("myid"), id.to_string()).unwrap();
         let socket = home.path().join("notify");
         let manager = UnixDatagram::bind(&socket).unwrap();
         manager.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut command = menagerie();
         command.args(["server", "--from-env"]).env("ZOO_CONF_DIR", home.path()).env("NOTIFY_SOCKET", socket);
-        let service = SdNotifyServerProcess { process: command.stderr(stderr).spawn().unwrap(), manager, home };
+        let service = Self { process: ServerProcess(command.stderr(stderr).spawn().unwrap()), manager, home };
         assert_eq!(service.notification(), "READY=1");
         service
+    }
+
+    /// Returns the path of the file `name` in `dataDir`.
+    fn path(&self, name: &str) -> PathBuf {
+        self.home.path().join(name)
     }
 
     fn notification(&self) -> String {
@@ -54,29 +64,21 @@ impl SdNotifyServerProcess {
     }
 
     fn assert_command(&self, command: &str, code: i32, expected: &str) {
-        let file = self.home.path().join("zoo.cfg");
-        let output = menagerie().args([command, "--timeout", "60000"]).arg(file).output().unwrap();
+        let output = menagerie().args([command, "--timeout", "60000"]).arg(self.path("zoo.cfg")).output().unwrap();
         let text = String::from_utf8_lossy(if code == 0 { &output.stdout } else { &output.stderr });
         assert!(output.status.code() == Some(code) && text.contains(expected), "{output:?}");
     }
 
     /// Waits until `health` gives `reason` for its failure.
     fn wait_until_unhealthy(&self, reason: &str) {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let output = menagerie().arg("health").arg(self.home.path().join("zoo.cfg")).output().unwrap();
-            if stderr(&output).contains(reason) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{output:?}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        let health = || stderr(&menagerie().arg("health").arg(self.path("zoo.cfg")).output().unwrap());
+        wait_for_text(health, reason, 1);
     }
 
     /// Waits until the file `name` exists in `dataDir`.
     fn wait_for_file(&self, name: &str) {
         let deadline = Instant::now() + TIMEOUT;
-        while !self.home.path().join(name).exists() {
+        while !self.path(name).exists() {
             assert!(Instant::now() < deadline, "{name} was not written");
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -85,13 +87,12 @@ impl SdNotifyServerProcess {
     /// Starts the server again with other settings. Returns its log up to the start of listening, or up to its exit.
     fn restart(&mut self, settings: &str) -> String {
         // The process may have exited already.
-        let _ = self.process.kill();
-        self.process.wait().unwrap();
-        let file = self.home.path().join("zoo.cfg");
-        fs::write(&file, format!("dataDir={}\n{settings}", self.home.path().display())).unwrap();
-        self.process = menagerie().arg("server").arg(file).stderr(Stdio::piped()).spawn().unwrap();
+        let _ = self.process.0.kill();
+        self.process.exit_code();
+        let (process, lines) = ServerProcess::start(&[&write_config(self.home.path(), settings)]);
+        self.process = process;
         let mut log = String::new();
-        for line in stderr_lines(&mut self.process) {
+        for line in lines {
             log.push_str(&line);
             if line.contains(LISTENING) || line.contains(SERVING) {
                 break;
@@ -100,19 +101,35 @@ impl SdNotifyServerProcess {
         log
     }
 
+    /// Starts the server again with other settings, and asserts that it refuses them and logs `reason`.
+    #[track_caller]
+    fn assert_restart_is_refused(&mut self, settings: &str, reason: &str) {
+        let log = self.restart(settings);
+        assert!(!log.contains(LISTENING) && log.contains(reason), "{log}");
+        assert_eq!(self.process.exit_code(), Some(2));
+    }
+
     fn stop(&mut self) {
-        send_signal(&self.process, Signal::TERM);
+        send_signal(&self.process.0, Signal::TERM);
         assert_eq!(self.notification(), "STOPPING=1");
-        assert!(self.process.wait().unwrap().success());
+        assert_eq!(self.process.exit_code(), Some(0));
     }
 }
 
-impl Drop for SdNotifyServerProcess {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+/// Waits until the server at the client port `port` is healthy, and then runs a shell command on it.
+fn run_when_healthy(port: u16, command: &str) {
+    run_ok(&mut menagerie_with(&format!("health --server 127.0.0.1:{port} --wait 60")));
+    run_ok(&mut menagerie_with(&format!("cli --server 127.0.0.1:{port} {command}")));
+}
+
+/// Returns the settings of an ensemble whose only member has the client port `clients`.
+fn single_member(clients: u16) -> String {
+    format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients))
+}
+
+/// Returns the settings of member 1 of 3. The other two members are unreachable.
+fn member_without_peers() -> String {
+    format!("initLimit=10\nsyncLimit=5\n{}{UNREACHABLE_PEERS}", member_line(1, port::free().unwrap()))
 }
 
 fn client_port(port: u16) -> String {
@@ -130,7 +147,7 @@ fn a_server_is_healthy_from_ready_until_it_stops() {
     let mut service = SdNotifyServerProcess::start(&client_port(port::free().unwrap()));
     service.assert_command("status", 0, "  standalone  Menagerie ");
     service.assert_command("health", 0, "healthy, standalone");
-    assert!(service.home.path().join("autopurge").exists());
+    assert!(service.path("autopurge").exists());
     service.stop();
     service.assert_command("status", 1, "is it running?");
 }
@@ -139,12 +156,9 @@ fn a_server_is_healthy_from_ready_until_it_stops() {
 /// and did not react to SIGTERM.
 #[test]
 fn server_serves_and_stops_while_stderr_is_blocked() {
-    let (mut stderr, _unread) = UnixStream::pair().unwrap();
-    stderr.set_nonblocking(true).unwrap();
-    while stderr.write_all(b"\n").is_ok() {}
-    stderr.set_nonblocking(false).unwrap();
+    let (stderr, _unread) = full_socket();
     let settings = client_port(port::free().unwrap()) + "audit.enable=true";
-    let mut service = SdNotifyServerProcess::start_as(1, &settings, OwnedFd::from(stderr));
+    let mut service = SdNotifyServerProcess::start_as(1, &settings, stderr);
     service.assert_command("health", 0, "healthy, standalone");
     service.stop();
 }
@@ -152,11 +166,7 @@ fn server_serves_and_stops_while_stderr_is_blocked() {
 /// Readiness must not require a quorum, or `systemctl start` on the first member would wait for the second.
 #[test]
 fn a_member_without_a_quorum_is_ready_and_not_healthy() {
-    let [quorum, election, clients] = [(); 3].map(|()| port::free().unwrap());
-    let service = SdNotifyServerProcess::start(&format!(
-        "initLimit=10\nsyncLimit=5\nserver.1=127.0.0.1:{quorum}:{election};127.0.0.1:{clients}\n\
-         server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"
-    ));
+    let service = SdNotifyServerProcess::start(&member_without_peers());
     service.assert_command("health", 1, "without a leader");
 }
 
@@ -165,23 +175,14 @@ fn a_member_without_a_quorum_is_ready_and_not_healthy() {
 #[test]
 fn member_does_not_start_with_voters_that_ignore_its_reconfig() {
     let clients = port::free().unwrap();
-    let same = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
-    let other = format!("{same}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n");
+    let same = single_member(clients);
+    let other = format!("{same}{UNREACHABLE_PEERS}");
     let dynamic = format!("{same}reconfigEnabled=true\nskipACL=yes\n");
     let mut service = SdNotifyServerProcess::start(&dynamic);
-    let server = format!("127.0.0.1:{clients}");
-    let observer = "server.2=127.0.0.1:1:2:observer";
-    for args in [
-        ["health", "--server", &server, "--wait", "60"].as_slice(),
-        ["cli", "--server", &server, "reconfig", "-add", observer].as_slice(),
-    ] {
-        run_ok(menagerie().args(args));
-    }
+    run_when_healthy(clients, "reconfig -add server.2=127.0.0.1:1:2:observer");
     // Start twice, to check that a refused start does not change the data so that the next one succeeds.
     for _ in 0..2 {
-        let log = service.restart(&other);
-        assert!(!log.contains(LISTENING) && log.contains("reconfigEnabled=true"), "{log}");
-        assert_eq!(service.process.wait().unwrap().code(), Some(2));
+        service.assert_restart_is_refused(&other, "reconfigEnabled=true");
     }
     // Start once without `reconfigEnabled`, with the voters of the last reconfig in `zoo.cfg`. That makes the
     // membership static, so the next start accepts a `zoo.cfg` with other voters.
@@ -192,10 +193,10 @@ fn member_does_not_start_with_voters_that_ignore_its_reconfig() {
     // The member last ran with voters 2 and 3, which were added only in `zoo.cfg`. Neither `dynamic` nor the member
     // list in the data has them as voters, so the member refuses to start alone.
     assert!(service.restart(&dynamic).contains("zoo.cfg lists no other voter"));
-    fs::remove_file(service.home.path().join("version-2/ensembleMember")).unwrap();
+    fs::remove_file(service.path("version-2/ensembleMember")).unwrap();
     assert!(service.restart(&dynamic).contains(LISTENING));
     assert!(!service.restart(&other).contains(LISTENING));
-    fs::remove_file(service.home.path().join("version-2/dynamicMembership")).unwrap();
+    fs::remove_file(service.path("version-2/dynamicMembership")).unwrap();
     assert!(service.restart(&other).contains(LISTENING));
 }
 
@@ -206,23 +207,15 @@ fn outdated_list_in_the_data_does_not_replace_new_voters() {
     let clients = port::free().unwrap();
     let keys = "initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nreconfigEnabled=true\nskipACL=yes\n";
     let own = member_line(1, clients);
-    let three = format!("{own}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n");
+    let three = format!("{own}{UNREACHABLE_PEERS}");
     let mut service = SdNotifyServerProcess::start(&format!("{keys}{own}"));
-    let server = format!("127.0.0.1:{clients}");
-    for args in [
-        ["health", "--server", &server, "--wait", "60"].as_slice(),
-        ["cli", "--server", &server, "reconfig", "-add", "server.4=127.0.0.1:5:6:observer"].as_slice(),
-    ] {
-        run_ok(menagerie().args(args));
-    }
+    run_when_healthy(clients, "reconfig -add server.4=127.0.0.1:5:6:observer");
     assert!(service.restart(&client_port(clients)).contains(SERVING));
     // Start twice, to check that a refused start does not change the data so that the next one succeeds.
     for _ in 0..2 {
-        let log = service.restart(&format!("{keys}{three}"));
-        assert!(!log.contains(LISTENING) && log.contains("would replace the voters in zoo.cfg"), "{log}");
-        assert_eq!(service.process.wait().unwrap().code(), Some(2));
+        service.assert_restart_is_refused(&format!("{keys}{three}"), "would replace the voters in zoo.cfg");
     }
-    let file = service.home.path().join("zoo.cfg.dynamic.ffffffffff");
+    let file = service.path("zoo.cfg.dynamic.ffffffffff");
     fs::write(&file, &three).unwrap();
     let log = service.restart(&format!("{keys}dynamicConfigFile={}\n", file.display()));
     assert!(log.contains(LISTENING) && !log.contains("newer member list"), "{log}");
@@ -237,9 +230,8 @@ fn outdated_list_in_the_data_does_not_replace_new_voters() {
 #[test]
 fn member_does_not_start_without_the_other_voters() {
     let clients = port::free().unwrap();
-    let alone = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
-    let (three, standalone) =
-        (format!("{alone}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"), client_port(clients));
+    let alone = single_member(clients);
+    let (three, standalone) = (format!("{alone}{UNREACHABLE_PEERS}"), client_port(clients));
     let dynamic = format!("{alone}reconfigEnabled=true\n");
     // An ensemble of one has no other history, so it may become standalone.
     let mut service = SdNotifyServerProcess::start(&alone);
@@ -248,11 +240,9 @@ fn member_does_not_start_without_the_other_voters() {
     for file in ["version-2/ensembleMember", "myid"] {
         assert!(service.restart(&three).contains(LISTENING));
         for settings in [&standalone, &alone, &dynamic] {
-            let log = service.restart(settings);
-            assert!(log.contains("zoo.cfg lists no other voter"), "{log}");
-            assert_eq!(service.process.wait().unwrap().code(), Some(2));
+            service.assert_restart_is_refused(settings, "zoo.cfg lists no other voter");
         }
-        fs::remove_file(service.home.path().join(file)).unwrap();
+        fs::remove_file(service.path(file)).unwrap();
         assert!(service.restart(&standalone).contains(SERVING));
     }
 }
@@ -262,35 +252,30 @@ fn member_does_not_start_without_the_other_voters() {
 #[test]
 fn deleted_myid_and_marker_files_are_recreated() {
     let clients = port::free().unwrap();
-    let alone = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
-    let three = format!("{alone}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n");
+    let alone = single_member(clients);
+    let three = format!("{alone}{UNREACHABLE_PEERS}");
     let mut service = SdNotifyServerProcess::start(&format!("{alone}reconfigEnabled=true\n"));
-    let server = format!("127.0.0.1:{clients}");
-    for args in [["health", "--server", &server, "--wait", "60"], ["cli", "--server", &server, "create", "/a"]] {
-        run_ok(menagerie().args(args));
-    }
+    run_when_healthy(clients, "create /a");
     service.wait_for_file("version-2/committedZxid");
-    fs::remove_file(service.home.path().join("version-2/dynamicMembership")).unwrap();
+    fs::remove_file(service.path("version-2/dynamicMembership")).unwrap();
     service.wait_for_file("version-2/dynamicMembership");
 
     // Create the marker for a tree that no quorum has confirmed yet. The member restarts without a quorum, so it must
     // keep this marker, and no new commit can rewrite `committedZxid`.
-    fs::write(service.home.path().join("version-2/unconfirmedCopy"), "").unwrap();
+    fs::write(service.path("version-2/unconfirmedCopy"), "").unwrap();
     assert!(service.restart(&three).contains(LISTENING));
     for name in ["myid", "version-2/committedZxid", "version-2/unconfirmedCopy", "version-2/ensembleMember"] {
-        fs::remove_file(service.home.path().join(name)).unwrap();
+        fs::remove_file(service.path(name)).unwrap();
         service.wait_for_file(name);
     }
-    assert!(!service.home.path().join("version-2/dynamicMembership").exists());
+    assert!(!service.path("version-2/dynamicMembership").exists());
     assert!(service.restart(&three).contains(LISTENING));
 }
 
 /// `myid` holds no transactions, so a failure to recreate it must not prevent the final snapshot.
 #[test]
 fn stop_saves_the_data_although_myid_cannot_be_recreated() {
-    let line = member_line(1, port::free().unwrap());
-    let mut service =
-        SdNotifyServerProcess::start(&format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{line}"));
+    let mut service = SdNotifyServerProcess::start(&single_member(port::free().unwrap()));
     let home = service.home.path().to_owned();
     run_ok(menagerie().args(["health", "--wait", "60"]).arg(home.join("zoo.cfg")));
     // A directory takes the name of the temporary file.
@@ -314,7 +299,7 @@ fn status_names_a_missing_reconfig_enabled() {
         SdNotifyServerProcess::start_as(id, &settings, Stdio::null())
     });
     let mut service = SdNotifyServerProcess::start(&format!("initLimit=10\nsyncLimit=5\n{}", lines.concat()));
-    let mut log = stderr_lines(&mut service.process);
+    let mut log = stderr_lines(&mut service.process.0);
     read_until(&mut log, "refusing a leader that has changed the membership");
     service.wait_until_unhealthy("reconfigEnabled=true");
     service.assert_command("status", 1, "reconfigEnabled=true");
@@ -329,9 +314,9 @@ fn health_queries_a_server_that_its_member_list_omits() {
     // Write the files that a removed member leaves behind.
     let home = service.home.path();
     let list = home.join("zoo.cfg.dynamic.100000005");
-    fs::write(&list, "server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n").unwrap();
+    fs::write(&list, UNREACHABLE_PEERS).unwrap();
     let settings = format!("{clients}initLimit=10\nsyncLimit=5\ndynamicConfigFile={}\n", list.display());
-    fs::write(home.join("zoo.cfg"), format!("dataDir={}\n{settings}", home.display())).unwrap();
+    write_config(home, &settings);
     service.assert_command("health", 0, "healthy");
 }
 
@@ -340,10 +325,10 @@ fn health_queries_a_server_that_its_member_list_omits() {
 fn read_only_member_fails_status_but_can_be_exported() {
     // Only a member that has served before enters read-only mode, so begin with an ensemble of one.
     let clients = port::free().unwrap();
-    let alone = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
+    let alone = single_member(clients);
     let mut service = SdNotifyServerProcess::start(&alone);
-    run_ok(menagerie().args(["health", "--wait", "60"]).arg(service.home.path().join("zoo.cfg")));
-    service.restart(&format!("{alone}readonlymode.enabled=true\nserver.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"));
+    run_ok(menagerie().args(["health", "--wait", "60"]).arg(service.path("zoo.cfg")));
+    service.restart(&format!("{alone}readonlymode.enabled=true\n{UNREACHABLE_PEERS}"));
     service.wait_until_unhealthy("read-only mode");
     service.assert_command("status", 1, "read-only mode");
     run_ok(cli(&format!("127.0.0.1:{clients}")).args(["--readonly", "export", "/"]));
@@ -355,7 +340,7 @@ async fn server_with_a_full_disk_is_unhealthy_and_can_be_stopped() {
     let mut service = SdNotifyServerProcess::start(&format!("{}minFreeDiskInKb={}", client_port(port), i64::MAX));
     // Creating a session is a write, so it blocks on the full disk.
     let client = Client::builder().hosts(format!("127.0.0.1:{port}")).connect_lazily().unwrap();
-    let mut log = stderr_lines(&mut service.process);
+    let mut log = stderr_lines(&mut service.process.0);
     read_until(&mut log, "the disk is almost full");
     service.assert_command("health", 1, "almost full");
     assert!(!client.state().is_connected());
@@ -378,11 +363,10 @@ fn status_queries_a_member_that_only_a_discovered_member_lists() {
     run_ok(menagerie().args(["health", "--wait", "60", "--server", &second]));
     // Member 1 is stopped, and its file does not list member 3.
     let home = tempfile::tempdir().unwrap();
-    let file = home.path().join("zoo.cfg");
-    fs::write(&file, format!("dataDir={}\n{}", home.path().display(), settings(&lines[..2]))).unwrap();
+    let file = write_config(home.path(), &settings(&lines[..2]));
     fs::write(home.path().join("myid"), "1").unwrap();
     let output = menagerie().args(["status", "--timeout", "60000"]).arg(&file).output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stdout).contains(&format!("127.0.0.1:{}", ports[2])), "{output:?}");
+    assert!(stdout(&output).contains(&format!("127.0.0.1:{}", ports[2])), "{output:?}");
 }
 
 /// Regression test: a timeout of 0 was accepted, and made every server look unreachable.
@@ -398,8 +382,7 @@ fn options_reject_a_meaningless_zero() {
         "bench --znodes 0",
         "log dump --max-buffer 0",
     ] {
-        let output = menagerie().args(args.split(' ')).env("MENAGERIE_CONNECT", "127.0.0.1:1").output().unwrap();
-        assert!(output.status.code() == Some(2) && stderr(&output).contains("at least 1"), "{args}: {output:?}");
+        assert_fails(menagerie_with(args).env("MENAGERIE_CONNECT", "127.0.0.1:1"), 2, "at least 1");
     }
 }
 
@@ -469,7 +452,7 @@ fn health_check_works_with_a_server_auth_only_certificate() {
 /// replacement.
 #[test]
 fn broken_key_store_is_reported_without_a_connection() {
-    let (own, log) = (self_signed(Vec::new()), tempfile::NamedTempFile::new().unwrap());
+    let (own, log) = (self_signed(Vec::new()), NamedTempFile::new().unwrap());
     let ([secure, http], store) = ([(); 2].map(|()| port::free().unwrap()), own.path().display());
     let settings = format!(
         "{}secureClientPortAddress=127.0.0.1\nsecureClientPort={secure}\nssl.keyStore.location={store}\n\
@@ -499,7 +482,7 @@ fn health_explains_that_it_needs_the_servers_key_store() {
 #[test]
 fn tls_reload_message_names_the_files() {
     let [own, trusted, replacement] = [(); 3].map(|()| self_signed(Vec::new()));
-    let log = tempfile::NamedTempFile::new().unwrap();
+    let log = NamedTempFile::new().unwrap();
     let _service = SdNotifyServerProcess::start_as(1, &tls_member(&own, &trusted), log.reopen().unwrap());
     fs::rename(&replacement, &own).unwrap();
     wait_for_lines(&log, &format!("new connections use them files={:?}", [own.path(), trusted.path()]), 1);
@@ -509,7 +492,7 @@ fn tls_reload_message_names_the_files() {
 #[test]
 fn member_warns_if_its_own_certificate_is_not_trusted() {
     let [own, trusted, replacement] = [(); 3].map(|()| self_signed(Vec::new()));
-    let log = tempfile::NamedTempFile::new().unwrap();
+    let log = NamedTempFile::new().unwrap();
     let _service = SdNotifyServerProcess::start_as(1, &tls_member(&own, &trusted), log.reopen().unwrap());
     wait_for_lines(&log, "trust store rejects its own certificate", 1);
     fs::rename(&replacement, &own).unwrap();
@@ -517,21 +500,21 @@ fn member_warns_if_its_own_certificate_is_not_trusted() {
 }
 
 /// Returns the settings of a member that uses TLS. The other two members are unreachable.
-fn tls_member(own: &tempfile::NamedTempFile, trusted: &tempfile::NamedTempFile) -> String {
-    let [quorum, election, clients] = [(); 3].map(|()| port::free().unwrap());
-    let (own, trusted) = (own.path().display(), trusted.path().display());
-    format!(
-        "initLimit=10\nsyncLimit=5\nserver.1=127.0.0.1:{quorum}:{election};127.0.0.1:{clients}\n\
-         server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\nsslQuorum=true\nssl.quorum.keyStore.location={own}\n\
-         ssl.quorum.trustStore.location={trusted}\n"
-    )
+fn tls_member(own: &NamedTempFile, trusted: &NamedTempFile) -> String {
+    let (member, own, trusted) = (member_without_peers(), own.path().display(), trusted.path().display());
+    format!("{member}sslQuorum=true\nssl.quorum.keyStore.location={own}\nssl.quorum.trustStore.location={trusted}\n")
 }
 
 /// Waits until `log` contains `needle` at least `count` times.
-fn wait_for_lines(log: &tempfile::NamedTempFile, needle: &str, count: usize) {
+fn wait_for_lines(log: &NamedTempFile, needle: &str, count: usize) {
+    wait_for_text(|| fs::read_to_string(log).unwrap(), needle, count);
+}
+
+/// Calls `read` until its result contains `needle` at least `count` times.
+fn wait_for_text(read: impl Fn() -> String, needle: &str, count: usize) {
     let began = Instant::now();
     loop {
-        let text = fs::read_to_string(log).unwrap();
+        let text = read();
         if text.matches(needle).count() >= count {
             return;
         }
@@ -551,13 +534,13 @@ fn health_uses_the_secure_port_and_explains_a_failed_handshake() {
          ssl.trustStore.location={own_path}\nssl.clientAuth=none",
         client_port(port::free().unwrap())
     ));
-    let health = |trusted: &tempfile::NamedTempFile| {
-        let (file, trusted) = (service.home.path().join("client.properties"), trusted.path().display());
+    let health = |trusted: &NamedTempFile| {
+        let (file, trusted) = (service.path("client.properties"), trusted.path().display());
         let tls = "zookeeper.client.secure=true\nzookeeper.ssl.hostnameVerification=false";
         fs::write(&file, format!("{tls}\nzookeeper.ssl.trustStore.location={trusted}")).unwrap();
         let mut command = menagerie();
         command.args(["health", "--timeout", "60000", "--client-configuration"]).arg(file);
-        command.arg(service.home.path().join("zoo.cfg")).output().unwrap()
+        command.arg(service.path("zoo.cfg")).output().unwrap()
     };
     let output = health(&own);
     assert!(output.stdout.starts_with(format!("127.0.0.1:{secure}: healthy").as_bytes()), "{output:?}");
@@ -573,33 +556,23 @@ async fn health_reads_the_flags_file_of_the_image() {
     let (jaas, flags) = (home.path().join("jaas.conf"), home.path().join("flags"));
     fs::write(&jaas, "Server { x.DigestLoginModule required user_a=\"b\"; };").unwrap();
     fs::write(&flags, format!("-Djava.security.auth.login.config={}\n", jaas.display())).unwrap();
-    let settings = format!(
-        "dataDir={}\n{}sessionRequireClientSASLAuth=true\n\
-         authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
-        home.path().display(),
-        client_port(server.address().port())
-    );
-    fs::write(home.path().join("zoo.cfg"), settings).unwrap();
-    run_ok(
-        menagerie().args(["health", "--timeout", "60000"]).env("ZOO_CONF_DIR", home.path()).env("JVMFLAGS_FILE", flags),
-    );
+    let provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+    let port = client_port(server.address().port());
+    write_config(home.path(), &format!("{port}sessionRequireClientSASLAuth=true\n{provider}"));
+    run_ok(menagerie_with("health --timeout 60000").env("ZOO_CONF_DIR", home.path()).env("JVMFLAGS_FILE", flags));
     server.stop().await;
 }
 
 /// Returns a PEM file with a self-signed certificate and its key.
-fn self_signed(purposes: Vec<rcgen::ExtendedKeyUsagePurpose>) -> tempfile::NamedTempFile {
+fn self_signed(purposes: Vec<rcgen::ExtendedKeyUsagePurpose>) -> NamedTempFile {
     let mut params = rcgen::CertificateParams::new(["zk1".to_owned()]).unwrap();
     params.extended_key_usages = purposes;
-    let (key, store) = (rcgen::KeyPair::generate().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let (key, store) = (rcgen::KeyPair::generate().unwrap(), NamedTempFile::new().unwrap());
     fs::write(&store, params.self_signed(&key).unwrap().pem() + &key.serialize_pem()).unwrap();
     store
 }
 
-fn with_only_a_secure_port(
-    own: &tempfile::NamedTempFile,
-    trusted: &tempfile::NamedTempFile,
-    auth: &str,
-) -> SdNotifyServerProcess {
+fn with_only_a_secure_port(own: &NamedTempFile, trusted: &NamedTempFile, auth: &str) -> SdNotifyServerProcess {
     let (port, own, trusted) = (port::free().unwrap(), own.path().display(), trusted.path().display());
     SdNotifyServerProcess::start(&format!(
         "secureClientPortAddress=127.0.0.1\nsecureClientPort={port}\nssl.keyStore.location={own}\n\
@@ -623,9 +596,7 @@ fn possibly_transient_startup_failures_exit_with_code_1() {
         ("audit.enable=true\naudit.file=zoo.cfg".to_owned(), 2, "audit log unavailable"),
         ("tickTime=fast".to_owned(), 2, "is not allowed"),
     ] {
-        let config = format!("dataDir={}\nclientPort={plain}\n{settings}\n", home.path().display());
-        fs::write(home.path().join("zoo.cfg"), config).unwrap();
-        let output = menagerie().current_dir(home.path()).args(["server", "zoo.cfg"]).output().unwrap();
-        assert!(output.status.code() == Some(code) && stderr(&output).contains(expected), "{settings}: {output:?}");
+        write_config(home.path(), &format!("clientPort={plain}\n{settings}\n"));
+        assert_fails(menagerie().current_dir(home.path()).args(["server", "zoo.cfg"]), code, expected);
     }
 }

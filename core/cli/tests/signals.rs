@@ -3,8 +3,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
-use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -12,7 +11,9 @@ use std::time::{Duration, Instant};
 use menagerie_core::embedded::port;
 use rustix::process::Signal;
 
-use crate::program::{menagerie, read_until, run_ok, send_signal, stderr_lines};
+use crate::program::{
+    ServerProcess, full_socket, menagerie, menagerie_with, read_until, run_ok, send_signal, write_config,
+};
 
 /// Regression test: the server ignored SIGTERM during startup. As PID 1 in a container, it ran until it was killed.
 #[test]
@@ -22,20 +23,15 @@ fn sigterm_aborts_startup() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let election = taken.local_addr().unwrap().port();
     let quorum = port::free().unwrap();
-    let file = home.path().join("zoo.cfg");
-    let settings = format!(
-        "dataDir={}\ninitLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n\
-         electionPortBindRetry=0\nserver.1=127.0.0.1:{quorum}:{election};127.0.0.1:0\n",
-        home.path().display()
-    );
-    std::fs::write(&file, settings).unwrap();
+    let own = format!("server.1=127.0.0.1:{quorum}:{election};127.0.0.1:0");
+    let settings = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nelectionPortBindRetry=0\n{own}\n");
+    let file = write_config(home.path(), &settings);
     std::fs::write(home.path().join("myid"), "1").unwrap();
-    let mut server = menagerie().arg("server").arg(&file).stderr(Stdio::piped()).spawn().unwrap();
-    let mut log = stderr_lines(&mut server);
+    let (mut server, mut log) = ServerProcess::start(&[&file]);
     read_until(&mut log, "cannot bind the election or quorum port");
-    send_signal(&server, Signal::TERM);
+    send_signal(&server.0, Signal::TERM);
     let rest: Vec<_> = log.collect();
-    assert_eq!(server.wait().unwrap().code(), Some(0), "{rest:?}");
+    assert_eq!(server.exit_code(), Some(0), "{rest:?}");
     assert!(rest.iter().any(|line| line.contains("stopped during startup")), "{rest:?}");
 }
 
@@ -45,16 +41,14 @@ fn sigterm_aborts_startup() {
 fn two_simultaneous_signals_cause_one_graceful_shutdown() {
     for _ in 0..5 {
         let home = tempfile::tempdir().unwrap();
-        let mut server = menagerie().args(["server", "0"]).arg(home.path()).stderr(Stdio::piped()).spawn().unwrap();
-        let mut log = stderr_lines(&mut server);
-        read_until(&mut log, "serving clients");
+        let (mut server, log) = ServerProcess::start_serving(&[Path::new("0"), home.path()]);
         let began = Instant::now();
         // Pause the server, so that it cannot exit between the signals. Pending signals of one kind would be merged.
         for signal in [Signal::STOP, Signal::TERM, Signal::INT, Signal::CONT] {
-            send_signal(&server, signal);
+            send_signal(&server.0, signal);
         }
         let rest: Vec<_> = log.collect();
-        if server.wait().unwrap().success() {
+        if server.exit_code() == Some(0) {
             return;
         }
         // If a stall separated the signals by the server's debounce interval, a forced exit is correct.
@@ -67,24 +61,22 @@ fn two_simultaneous_signals_cause_one_graceful_shutdown() {
 #[test]
 fn later_second_signal_ends_a_blocked_shutdown() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = menagerie().args(["server", "0"]).arg(home.path()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut log = stderr_lines(&mut server);
-    read_until(&mut log, "serving clients");
+    let (mut server, mut log) = ServerProcess::start_serving(&[Path::new("0"), home.path()]);
     // A graceful shutdown replaces a missing snapshot. Opening its temporary file blocks if that file is a FIFO.
     let data = home.path().join("version-2");
     run_ok(Command::new("mkfifo").arg(data.join("tmp.snapshot.0")));
     std::fs::remove_file(data.join("snapshot.0")).unwrap();
-    send_signal(&server, Signal::TERM);
+    send_signal(&server.0, Signal::TERM);
     read_until(&mut log, "shutting down");
     // Repeat the signal, because the server ignores it during the debounce interval.
     let has_exited = (0..600).any(|_| {
-        send_signal(&server, Signal::TERM);
+        send_signal(&server.0, Signal::TERM);
         sleep(Duration::from_millis(100));
-        server.try_wait().unwrap().is_some()
+        server.0.try_wait().unwrap().is_some()
     });
-    server.kill().unwrap();
+    server.0.kill().unwrap();
     let rest: Vec<_> = log.collect();
-    assert_eq!((has_exited, server.wait().unwrap().code()), (true, Some(1)), "{rest:?}");
+    assert_eq!((has_exited, server.exit_code()), (true, Some(1)), "{rest:?}");
     assert!(rest.iter().any(|line| line.contains("second signal received")), "{rest:?}");
 }
 
@@ -92,16 +84,14 @@ fn later_second_signal_ends_a_blocked_shutdown() {
 #[test]
 fn sighup_is_logged_and_ignored() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = menagerie().args(["server", "0"]).arg(home.path()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut log = stderr_lines(&mut server);
-    read_until(&mut log, "serving clients");
+    let (mut server, mut log) = ServerProcess::start_serving(&[Path::new("0"), home.path()]);
     for _ in 0..2 {
-        send_signal(&server, Signal::HUP);
+        send_signal(&server.0, Signal::HUP);
         read_until(&mut log, "ignoring SIGHUP");
     }
-    send_signal(&server, Signal::TERM);
+    send_signal(&server.0, Signal::TERM);
     let rest: Vec<_> = log.collect();
-    assert_eq!(server.wait().unwrap().code(), Some(0), "{rest:?}");
+    assert_eq!(server.exit_code(), Some(0), "{rest:?}");
 }
 
 /// Regression test: if a signal ended `top --json` before it had printed its document, the exit code was 0.
@@ -110,8 +100,7 @@ fn interrupted_top_fails_unless_it_runs_until_interrupted() {
     for (args, code) in [("--json", 1), ("--json --follow", 0)] {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = silent.local_addr().unwrap().to_string();
-        let mut command = menagerie();
-        command.args(["top", "--timeout", "600000", "--server", &server]).args(args.split(' '));
+        let mut command = menagerie_with(&format!("top --timeout 600000 --server {server} {args}"));
         let top = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         // `top` sends `srvr` only after it has installed its signal handlers.
         let (mut connections, mut word) = (Vec::new(), [0; 4]);
@@ -130,12 +119,9 @@ fn interrupted_top_fails_unless_it_runs_until_interrupted() {
 /// Regression test: a blocked write also blocked the task that handles signals.
 #[test]
 fn top_stops_while_its_output_is_blocked() {
-    let (mut out, _unread) = UnixStream::pair().unwrap();
-    out.set_nonblocking(true).unwrap();
-    while out.write_all(b"\n").is_ok() {}
-    out.set_nonblocking(false).unwrap();
+    let (out, _unread) = full_socket();
     let args = ["top", "--json", "--follow", "--server", "127.0.0.1:1"];
-    let mut top = menagerie().args(args).stdout(OwnedFd::from(out)).spawn().unwrap();
+    let mut top = menagerie().args(args).stdout(out).spawn().unwrap();
     // Allow time for the first write. If the signal arrives earlier, the process exits too.
     sleep(Duration::from_secs(1));
     send_signal(&top, Signal::TERM);
@@ -153,9 +139,8 @@ fn top_stops_while_its_output_is_blocked() {
 fn sighup_leaves_no_temporary_backup_file() {
     let (home, silent) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     let url = format!("http://{}", silent.local_addr().unwrap());
-    let mut command = menagerie();
-    command.args(["backup", "--server", &url]).arg(home.path().join("b"));
-    let mut backup = command.stderr(Stdio::null()).spawn().unwrap();
+    let mut backup =
+        menagerie_with("backup --server").arg(url).arg(home.path().join("b")).stderr(Stdio::null()).spawn().unwrap();
     let connection = silent.accept().unwrap();
     send_signal(&backup, Signal::HUP);
     drop(connection);
