@@ -346,6 +346,14 @@ impl Client {
         self.inner.chain.set_hosts(hosts).map_err(Error::new)
     }
 
+    /// Makes the session reconnect, unless its current connection is one of its first `connections` connections.
+    ///
+    /// The handshake reveals whether the session still exists. Only for `menagerie_recipes::testing`.
+    #[doc(hidden)]
+    pub fn reconnect_if_newer(&self, connections: u64) {
+        let _session_ended = self.shared().commands.send(SessionCommand::ReconnectIfNewer { connections });
+    }
+
     /// Returns a weak handle, which does not keep the client open. It is bound to a session if this handle is.
     pub fn downgrade(&self) -> WeakClient {
         let bound = self.bound.as_ref().map(Arc::downgrade);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{self, Client, SessionCredentials, Version};
+use menagerie_core::client::{self, Client, SessionCredentials, Version, WeakClient};
 use menagerie_core::embedded::{Ensemble, Server};
 use menagerie_core::server::ServerId;
 use menagerie_core::wire::{Acl, CreateMode, Perms};
@@ -175,13 +175,26 @@ impl TestService {
     /// a server. `session` is either a client or the credentials of any session (see [`Client::session`]).
     ///
     /// This method takes over the session and closes it, which first disconnects a connected client. To simulate a
-    /// machine that stays isolated until its session expires, partition its [`FaultProxy`] first. On ZooKeeper, a
-    /// client that is not partitioned may occasionally notice the expiry only after its read timeout.
+    /// machine that stays isolated until its session expires, partition its [`FaultProxy`] first. Pass the client if
+    /// you have it: with only the credentials, a client of ZooKeeper may notice the expiry only after its read timeout.
     ///
     /// # Errors
     /// Fails if the session does not exist or cannot be closed.
     pub async fn expire(&self, session: impl Into<SessionToExpire>) -> Result {
-        let session = session.into().0.ok_or("there is no session to expire")?;
+        let SessionToExpire { credentials, owner } = session.into();
+        let owner = owner.as_ref().and_then(WeakClient::upgrade);
+        let connections = owner.as_ref().map_or(0, |owner| owner.status().connections);
+        self.close_session(credentials.ok_or("there is no session to expire")?).await?;
+        if let Some(owner) = owner {
+            // Only a handshake reliably reports the expiry on ZooKeeper. An older connection is either closed already,
+            // or partitioned on purpose.
+            owner.reconnect_if_newer(connections);
+        }
+        Ok(())
+    }
+
+    /// Resumes `session` with a new client, and closes it.
+    async fn close_session(&self, session: SessionCredentials) -> Result {
         let mut has_tried = false;
         loop {
             let takeover = builder(&self.hosts).resume(session).single_session();
@@ -284,22 +297,27 @@ impl TestService {
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct SessionToExpire(Option<SessionCredentials>);
+pub struct SessionToExpire {
+    credentials: Option<SessionCredentials>,
+    /// A handle that is bound to the session, if the session's client is known.
+    owner: Option<WeakClient>,
+}
 
 impl From<&Client> for SessionToExpire {
     fn from(client: &Client) -> Self {
-        SessionToExpire(client.session())
+        let client = client.bind_session();
+        SessionToExpire { credentials: client.session(), owner: Some(client.downgrade()) }
     }
 }
 
 impl From<SessionCredentials> for SessionToExpire {
     fn from(session: SessionCredentials) -> Self {
-        SessionToExpire(Some(session))
+        Some(session).into()
     }
 }
 
 impl From<Option<SessionCredentials>> for SessionToExpire {
-    fn from(session: Option<SessionCredentials>) -> Self {
-        SessionToExpire(session)
+    fn from(credentials: Option<SessionCredentials>) -> Self {
+        SessionToExpire { credentials, owner: None }
     }
 }

@@ -346,6 +346,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
                 self.remove_from_server(removal);
             }
             SessionCommand::SetHosts(hosts) => self.set_hosts(now, hosts),
+            SessionCommand::ReconnectIfNewer { connections } => self.reconnect_if_newer(now, connections),
             SessionCommand::Close(responder) => self.close(now, responder),
             SessionCommand::Detach(responder) => self.detach(responder),
         }

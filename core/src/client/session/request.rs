@@ -50,6 +50,8 @@ pub(crate) enum SessionCommand<T, W> {
     Unwatch(WatchId),
     /// Replace the list of hosts.
     SetHosts(Vec<HostPort>),
+    /// Reconnect if the current connection is newer than the session's first `connections` connections.
+    ReconnectIfNewer { connections: u64 },
     /// Close the session, then complete the responder, if any.
     Close(Option<T>),
     /// Shut down the client without closing the session, then complete the responder, if any.

@@ -100,6 +100,19 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         }
     }
 
+    /// Replaces the current connection immediately, unless it is one of the session's first `connections` connections.
+    pub(super) fn reconnect_if_newer(&mut self, now: TimeSinceSessionStart, connections: u64) {
+        let is_newer = match self.connection_state {
+            ClientSideConnectionPhase::Handshake { .. } | ClientSideConnectionPhase::Login { .. } => true,
+            ClientSideConnectionPhase::Up { .. } => self.connections > connections,
+            _ => false,
+        };
+        if is_newer && self.closing.is_none() {
+            self.attempts = 0;
+            self.drop_connection(now, "reconnecting to revalidate the session");
+        }
+    }
+
     /// Stops sending requests and disconnects once all replies have arrived, or after a third of the session timeout.
     fn begin_switch(&mut self, now: TimeSinceSessionStart) {
         if self.closing.is_none() {

@@ -170,6 +170,24 @@ fn client_stays_when_other_servers_are_removed() {
     assert_eq!(harness.log(), ["Suspended".to_owned(), format!("connect {port}")]);
 }
 
+/// Regression test: on ZooKeeper, a client could notice `TestService::expire` only after its read timeout.
+#[test]
+fn only_a_newer_connection_is_replaced_on_request() {
+    let mut harness = ClientSessionHarness::connected(1);
+    let request = |harness: &mut ClientSessionHarness| {
+        harness.log();
+        harness.command(SessionCommand::ReconnectIfNewer { connections: 1 });
+        harness.log()
+    };
+    assert_eq!(request(&mut harness), Vec::<String>::new(), "a partitioned client must not notice anything");
+    harness.fail_connection();
+    assert_eq!(request(&mut harness), Vec::<String>::new(), "no server has seen this attempt yet");
+    harness.open();
+    assert_eq!(request(&mut harness), ["disconnect", "connect 1"], "during the handshake");
+    harness.accept();
+    assert_eq!(request(&mut harness), ["disconnect", "Suspended", "connect 1"]);
+}
+
 #[test]
 fn attempt_to_a_removed_host_is_cancelled() {
     let mut harness = ClientSessionHarness::new(1);
