@@ -1,11 +1,11 @@
 //! Tests for the ambient client after its session expires or it is closed.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use crate::support::{
-    AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, TestResult, TestService, expire_and_wait, soon, start_with_client,
+    AMBIENT_CLIENT_LOCK, TestResult, TestService, assert_matches, client_builder, create_znode, expire_and_wait, soon,
+    start_with_client,
 };
 use futures_util::{FutureExt, poll};
-use menagerie_core::client::{CONNECT_VARIABLE, Client};
+use menagerie_core::client::CONNECT_VARIABLE;
 use menagerie_recipes::{Error, GuardLossPolicy, Lock, ambient, init};
 
 /// Set in the process that [`run_in_new_process`] starts.
@@ -16,14 +16,8 @@ const CHILD_VARIABLE: &str = "MENAGERIE_TEST_CHILD";
 #[tokio::test]
 async fn expired_ambient_client_is_replaced_with_the_same_settings() -> TestResult {
     let service = TestService::start().await?;
-    let path = service.path("app");
-    service.create_znode(&path).await?;
-    let client = Client::builder()
-        .hosts(service.hosts())
-        .session_timeout(LONG_SESSION_TIMEOUT)
-        .connect()
-        .await?
-        .chroot(&path)?;
+    let path = create_znode(&service, "app").await?;
+    let client = client_builder(service.hosts()).connect().await?.chroot(&path)?;
     let _ambient_guard = AMBIENT_CLIENT_LOCK.lock().await;
     init(client.clone());
     let guard = Lock::acquire("/lock").loss_policy(GuardLossPolicy::Expired).await?;
@@ -48,8 +42,7 @@ async fn closed_ambient_client_is_not_replaced() -> TestResult {
     let _ambient_guard = AMBIENT_CLIENT_LOCK.lock().await;
     init(client.clone());
     client.close().await?;
-    let refused = Lock::acquire(service.path("lock")).await;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.is_closed()), "{refused:?}");
+    assert_matches!(Lock::acquire(service.path("lock")).await, Err(Error::Client(error)) if error.is_closed());
     Ok(())
 }
 

@@ -1,13 +1,14 @@
 //! Tests for the guarantees of `Barrier` and `DoubleBarrier`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon, spawn,
-    start_with_client, start_with_proxy, wait_for_children, wait_for_fault, wait_for_partition, wait_for_requests,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error, assert_matches,
+    cancel_at_each_poll, create_znode, during_partition, eventually, lost_messages, poll_times, soon, spawn,
+    start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_children,
+    wait_for_fault, wait_for_requests, with_fault,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
@@ -20,11 +21,16 @@ fn enter(client: &Client, path: &str, n: usize) -> JoinHandle<Result<DoubleBarri
     spawn(DoubleBarrier::enter(path, n).on(client).into_future())
 }
 
+/// Enters a double barrier for two with both `clients` at once, and returns their guards.
+async fn enter_both(clients: [&Client; 2], path: &str) -> TestResult<(DoubleBarrierGuard, DoubleBarrierGuard)> {
+    let [first, second] = clients.map(|client| enter(client, path, 2));
+    Ok((soon("the participant enters", first).await???, soon("the participant enters", second).await???))
+}
+
 #[tokio::test]
 async fn waiter_is_released_only_when_the_barrier_is_removed() -> TestResult {
-    let service = TestService::start().await?;
+    let (service, client, other) = start_with_two_clients().await?;
     let path = service.path("barrier");
-    let (client, other) = (service.client().await?, service.client().await?);
     let barrier = Barrier::at(&path).on(&other);
     soon("the wait returns because there is no barrier", barrier.wait().into_future()).await??;
     for held in [true, false] {
@@ -34,10 +40,8 @@ async fn waiter_is_released_only_when_the_barrier_is_removed() -> TestResult {
         eventually("the waiter has set its watch", || service.watches(), |count| *count > usize::from(held)).await?;
         // A data change on the barrier znode wakes the waiter but must not release it.
         client.set_data(&path, "still closed", Version::Any).await?;
-        assert!(matches!(
-            poll_times(barrier.wait().into_future(), 20, Duration::from_millis(100)).await,
-            PollTimesOutcome::Idle
-        ));
+        let polled = poll_times(barrier.wait().into_future(), 20, Duration::from_millis(100)).await;
+        assert_matches!(polled, PollTimesOutcome::Idle);
         assert!(!waiting.is_finished());
         match guard {
             Some(guard) => {
@@ -56,15 +60,13 @@ async fn waiter_is_released_only_when_the_barrier_is_removed() -> TestResult {
     let next = soon("the next holder raises its barrier", next).await???;
     drop(next);
     soon("the waiter is released", waiting).await???;
-    service.assert_no_watches().await?;
-    Ok(())
+    service.assert_no_watches().await
 }
 
 #[tokio::test]
 async fn scenario_07_held_barrier_ends_with_its_session_and_raised_barrier_persists() -> TestResult {
-    let service = TestService::start().await?;
+    let (service, client, other) = start_with_two_clients().await?;
     let (held, raised) = (service.path("held"), service.path("raised"));
-    let (client, other) = (service.client().await?, service.client().await?);
     let guard = Barrier::hold(&held).on(&client).await?;
     Barrier::at(&raised).on(&client).raise().await?;
     let waiting = spawn(Barrier::wait(&held).on(&other).into_future());
@@ -72,21 +74,20 @@ async fn scenario_07_held_barrier_ends_with_its_session_and_raised_barrier_persi
     soon("the waiter is released", waiting).await???;
     // The holder's server may deliver the delete event before the client learns that its session expired.
     let loss = soon("the holder sees the loss", guard.lost()).await?;
-    assert!(matches!(loss, GuardLossReason::SessionExpired | GuardLossReason::NodeDeleted), "{loss:?}");
+    assert_matches!(loss, GuardLossReason::SessionExpired | GuardLossReason::NodeDeleted);
     other.sync("/").await?;
     assert!(other.exists(&raised).await?.is_some());
     // A waiter that is bound to a session fails when that session expires.
     let waiting = spawn(Barrier::wait(&raised).on(&other.bind_session()).into_future());
     eventually("the waiter has set its watch", || service.watches(), |count| *count >= 1).await?;
     service.expire(&other).await?;
-    assert!(matches!(soon("the waiter fails", waiting).await??, Err(Error::SessionExpired)));
+    assert_matches!(soon("the waiter fails", waiting).await??, Err(Error::SessionExpired));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_21_waiter_survives_a_reconnect() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("barrier");
     let barrier = Barrier::at(&path).on(&other);
     for _ in 0..3 {
@@ -112,14 +113,11 @@ async fn barrier_operations_survive_lost_replies() -> TestResult {
         let guard = soon("hold succeeds despite a lost reply", barrier.hold().into_future()).await??;
         // The holder's own watch request is sent after `hold` returns, so the fault may not have fired yet.
         wait_for_fault(&proxy).await?;
-        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
-        soon("lift succeeds despite a lost reply", guard.lift()).await??;
-        assert!(!proxy.is_armed(), "the fault did not fire");
+        with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Delete), || guard.lift()).await??;
         assert!(client.exists(&path).await?.is_none());
     }
-    proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
-    soon("raise succeeds despite a lost reply", barrier.raise()).await??;
-    assert!(!proxy.is_armed() && client.exists(&path).await?.is_some());
+    with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Create2), || barrier.raise()).await??;
+    assert!(client.exists(&path).await?.is_some());
     Ok(())
 }
 
@@ -130,22 +128,20 @@ async fn retried_lift_does_not_remove_a_newer_barrier() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("barrier");
     let (barrier, other) = (Barrier::at(&path).on(&client), service.client().await?);
-    for fault in [ProxyFault::BeforeReply(OpCode::Delete), ProxyFault::BeforeRequest(OpCode::Delete)] {
+    for fault in lost_messages(OpCode::Delete) {
         for is_raised_again in [false, true] {
             barrier.raise().await?;
             proxy.inject_partition(fault);
-            let lifting = spawn({
-                let barrier = barrier.clone();
-                async move { barrier.lift().await }
-            });
-            wait_for_partition(&proxy, &client).await?;
-            if is_raised_again {
-                let own = Barrier::at(&path).on(&other);
-                own.lift().await?;
-                own.raise().await?;
-            }
-            proxy.heal();
-            assert!(soon("lift succeeds despite a lost reply", lifting).await???, "{fault:?}");
+            let raise_again = async || {
+                if is_raised_again {
+                    let own = Barrier::at(&path).on(&other);
+                    own.lift().await?;
+                    own.raise().await?;
+                }
+                Ok(())
+            };
+            let (lifted, ()) = during_partition(&proxy, &client, barrier.lift(), raise_again).await?;
+            assert!(lifted?, "{fault:?}");
             other.sync(&path).await?;
             assert_eq!(other.exists(&path).await?.is_some(), is_raised_again, "{fault:?}");
         }
@@ -182,14 +178,12 @@ async fn double_barrier_waits_for_all_participants_on_enter_and_leave() -> TestR
         soon("the participant finishes all rounds", member).await???;
     }
     assert!(service.children(&path).await?.is_empty(), "znodes were left behind");
-    service.assert_no_watches().await?;
-    Ok(())
+    service.assert_no_watches().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_16_slow_participant_enters_after_the_others_have_left() -> TestResult {
-    let (service, slow, proxy) = start_with_proxy().await?;
-    let fast = service.client().await?;
+    let (service, slow, proxy, fast) = start_with_proxy_and_other().await?;
     let path = service.path("double");
     let waiting = enter(&slow, &path, 2);
     wait_for_children(&service, &path, 1).await?;
@@ -211,9 +205,8 @@ async fn scenario_16_slow_participant_enters_after_the_others_have_left() -> Tes
 
 #[tokio::test]
 async fn scenario_16_stale_ready_znode_does_not_open_the_barrier() -> TestResult {
-    let service = TestService::start().await?;
+    let (service, client, dying) = start_with_two_clients().await?;
     let path = service.path("double");
-    let (client, dying) = (service.client().await?, service.client().await?);
     // Leave a stale `ready` znode, first as a crashed Curator participant does and then as a crashed Menagerie
     // participant does.
     for by_curator in [true, false] {
@@ -226,18 +219,13 @@ async fn scenario_16_stale_ready_znode_does_not_open_the_barrier() -> TestResult
             assert_eq!(wait_for_children(&service, &path, 1).await?, ["ready"]);
         }
         let first = enter(&client, &path, 2);
-        eventually(
-            "the stale `ready` znode is removed",
-            || service.children(&path),
-            |names| names.len() == 1 && names[0] != "ready",
-        )
-        .await?;
+        let is_removed = |names: &Vec<String>| names.len() == 1 && names[0] != "ready";
+        eventually("the stale `ready` znode is removed", || service.children(&path), is_removed).await?;
         assert!(!first.is_finished(), "a single participant passed a barrier for two");
         let second = enter(&client, &path, 2);
         let first = soon("the first participant enters", first).await???;
         let second = soon("the second participant enters", second).await???;
-        let (one, other) = tokio::join!(first.leave(), second.leave());
-        one.and(other)?;
+        tokio::try_join!(first.leave(), second.leave())?;
         assert!(service.children(&path).await?.is_empty());
     }
     Ok(())
@@ -260,19 +248,14 @@ async fn scenario_16_abandoned_entries_are_not_counted() -> TestResult {
     wait_for_children(&service, &path, 1).await?;
     service.expire(&dying).await?;
     let failed = soon("the expired participant fails", dead).await??;
-    assert!(
-        matches!(failed, Err(Error::SessionExpired | Error::Lost { loss: GuardLossReason::NodeDeleted, .. })),
-        "{failed:?}"
-    );
+    assert_matches!(failed, Err(Error::SessionExpired | Error::Lost { loss: GuardLossReason::NodeDeleted, .. }));
     let first = enter(&client, &path, 2);
     let names = wait_for_children(&service, &path, 1).await?;
     assert!(names[0] != "ready" && !first.is_finished(), "abandoned entries must not be counted");
     let second = enter(&client, &path, 2);
-    let (first, second) =
-        (soon("the participant enters", first).await???, soon("the participant enters", second).await???);
-    drop((first, second));
+    drop((soon("the participant enters", first).await???, soon("the participant enters", second).await???));
     wait_for_children(&service, &path, 0).await?;
-    assert!(matches!(barrier.enter(0).await, Err(Error::Invalid(_))));
+    assert_matches!(barrier.enter(0).await, Err(Error::Invalid(_)));
     Ok(())
 }
 
@@ -282,20 +265,16 @@ async fn scenario_16_abandoned_entries_are_not_counted() -> TestResult {
 #[tokio::test]
 async fn participant_does_not_count_its_own_abandoned_entry() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let path = service.path("double");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "double").await?;
     let abandoned = enter(&client, &path, 2);
     wait_for_children(&service, &path, 1).await?;
     service.set_permissions(&path, "crwa").await?;
     abandoned.abort();
     assert!(abandoned.await.is_err_and(|error| error.is_cancelled()));
-    let alone = soon("the second attempt returns", enter(&client, &path, 2)).await??;
-    assert!(matches!(&alone, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{alone:?}");
+    assert_client_error(soon("the second attempt returns", enter(&client, &path, 2)).await??, ErrorCode::NoAuth);
 
     service.set_permissions(&path, "cdrwa").await?;
-    let (first, second) = (enter(&client, &path, 2), enter(&client, &path, 2));
-    let (first, second) =
-        (soon("the participant enters", first).await???, soon("the participant enters", second).await???);
+    let (first, second) = enter_both([&client, &client], &path).await?;
     soon("both participants leave", async { tokio::try_join!(first.leave(), second.leave()) }).await??;
     wait_for_children(&service, &path, 0).await?;
     Ok(())
@@ -305,14 +284,10 @@ async fn participant_does_not_count_its_own_abandoned_entry() -> TestResult {
 /// not reaped unless the barrier was used again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_participant_always_removes_the_ready_znode() -> TestResult {
-    let service = TestService::start().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let (path, others) = (service.path("double"), service.path("others"));
-    let (client, proxy) = service.client_with_proxy().await?;
-    let other = service.client().await?;
     for op in [OpCode::Delete, OpCode::GetChildren2, OpCode::Multi] {
-        let (first, second) = (enter(&client, &path, 2), enter(&other, &path, 2));
-        let (first, second) =
-            (soon("the participant enters", first).await???, soon("the participant enters", second).await???);
+        let (first, second) = enter_both([&client, &other], &path).await?;
         drop(second);
         wait_for_children(&service, &path, 2).await?;
         proxy.inject(ProxyFault::BeforeReply(op));
@@ -322,9 +297,7 @@ async fn last_participant_always_removes_the_ready_znode() -> TestResult {
     }
     // Cancel both `leave` calls concurrently, after a varying number of polls.
     for round in 0..10 {
-        let (first, second) = (enter(&client, &others, 2), enter(&other, &others, 2));
-        let (first, second) =
-            (soon("the participant enters", first).await???, soon("the participant enters", second).await???);
+        let (first, second) = enter_both([&client, &other], &others).await?;
         let left = tokio::join!(
             poll_times(first.leave(), round, Duration::from_secs(3)),
             poll_times(second.leave(), round / 2, Duration::from_secs(3)),
@@ -341,8 +314,7 @@ async fn last_participant_always_removes_the_ready_znode() -> TestResult {
     assert!(!waiting.is_finished(), "a single participant passed a barrier for two");
     let second = soon("the second participant enters", enter(&client, &path, 2)).await???;
     let first = soon("the first participant enters", waiting).await???;
-    let (one, other) = tokio::join!(first.leave(), second.leave());
-    one.and(other)?;
+    tokio::try_join!(first.leave(), second.leave())?;
     // Drop the last client handle together with the last guard.
     let last = service.client().await?;
     drop((soon("the participant enters", enter(&last, &path, 1)).await???, last));
@@ -352,8 +324,7 @@ async fn last_participant_always_removes_the_ready_znode() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_16_enter_and_leave_survive_a_reconnect() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("double");
     let first = enter(&client, &path, 2);
     eventually("the waiter has set its watch", || service.watches(), |count| *count >= 3).await?;
@@ -375,20 +346,17 @@ async fn scenario_16_enter_and_leave_survive_a_reconnect() -> TestResult {
 
 #[tokio::test]
 async fn expired_participant_counts_as_having_left() -> TestResult {
-    let service = TestService::start().await?;
+    let (service, client, dying) = start_with_two_clients().await?;
     let path = service.path("double");
-    let (client, dying) = (service.client().await?, service.client().await?);
-    let (first, second) = (enter(&client, &path, 2), enter(&dying, &path, 2));
-    let (first, second) =
-        (soon("the participant enters", first).await???, soon("the participant enters", second).await???);
+    let (first, second) = enter_both([&client, &dying], &path).await?;
     let leaving = spawn(first.leave());
     assert!(second.is_valid());
     service.expire(&dying).await?;
     // The participant's server may deliver the delete event before the client learns that its session expired.
     let loss = soon("the expired participant sees the loss", second.lost()).await?;
-    assert!(matches!(loss, GuardLossReason::SessionExpired | GuardLossReason::NodeDeleted), "{loss:?}");
+    assert_matches!(loss, GuardLossReason::SessionExpired | GuardLossReason::NodeDeleted);
     soon("the surviving participant leaves", leaving).await???;
-    assert!(matches!(second.leave().await, Err(Error::SessionExpired)));
+    assert_matches!(second.leave().await, Err(Error::SessionExpired));
     assert!(service.children(&path).await?.is_empty());
     Ok(())
 }
@@ -400,9 +368,7 @@ async fn lost_reply_does_not_duplicate_a_participant_or_reopen_the_barrier() -> 
     let barrier = DoubleBarrier::at(&path).on(&client);
     barrier.enter(1).await?.leave().await?;
     for op in [OpCode::Create2, OpCode::Multi, OpCode::GetChildren2, OpCode::Exists] {
-        proxy.inject(ProxyFault::BeforeReply(op));
-        let inside = soon("enter succeeds despite a lost reply", barrier.enter(1).into_future()).await??;
-        assert!(!proxy.is_armed(), "the reply to {op:?} was not dropped");
+        let inside = with_fault(&proxy, ProxyFault::BeforeReply(op), || barrier.enter(1)).await??;
         assert_eq!(service.children(&path).await?.len(), 2);
         proxy.inject_all([ProxyFault::BeforeReply(OpCode::Delete), ProxyFault::BeforeReply(OpCode::Multi)]);
         soon("leave succeeds despite a lost reply", inside.leave()).await??;
@@ -417,21 +383,15 @@ async fn scenario_02_enter_is_cancel_safe_even_with_lost_replies() -> TestResult
     const MAX_POLLS: usize = 60;
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("double");
-    for fault in [None, Some(ProxyFault::BeforeReply(OpCode::Create2)), Some(ProxyFault::BeforeReply(OpCode::Multi))] {
-        let mut completed = false;
-        for polls in 1..MAX_POLLS {
-            proxy.inject_all(fault);
-            let entering = DoubleBarrier::enter(&path, 1).on(&client).into_future();
-            completed |= matches!(poll_times(entering, polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(Ok(_)));
-            eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
-            service.assert_no_watches().await?;
-            if completed {
-                break;
-            }
-        }
-        assert!(completed, "entering did not complete within {MAX_POLLS} polls");
-    }
-    Ok(())
+    let attempt = async |polls, _| {
+        let entering = DoubleBarrier::enter(&path, 1).on(&client).into_future();
+        let is_complete = matches!(poll_times(entering, polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(Ok(_)));
+        eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
+        service.assert_no_watches().await?;
+        Ok(is_complete)
+    };
+    let faults = [None, Some(ProxyFault::BeforeReply(OpCode::Create2)), Some(ProxyFault::BeforeReply(OpCode::Multi))];
+    cancel_at_each_poll(&proxy, faults, MAX_POLLS, attempt).await
 }
 
 /// Regression test: members waited at a barrier whose opening multi would exceed the request size limit.
@@ -439,8 +399,7 @@ async fn scenario_02_enter_is_cancel_safe_even_with_lost_replies() -> TestResult
 async fn double_barrier_that_cannot_open_is_rejected() -> TestResult {
     let (service, client) = start_with_client().await?;
     let barrier = DoubleBarrier::at(service.path(&"x".repeat(160))).on(&client);
-    let entered = soon("the entry fails", barrier.enter(5_000).into_future()).await?;
-    assert!(matches!(entered, Err(Error::Invalid(_))));
+    assert_matches!(soon("the entry fails", barrier.enter(5_000).into_future()).await?, Err(Error::Invalid(_)));
     Ok(barrier.enter(1).await?.leave().await?)
 }
 

@@ -6,27 +6,20 @@ use std::thread;
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT, block_past_session_timeout, eventually,
-    expire_and_wait, soon,
+    TestResult, TestService, WAIT_TIMEOUT, assert_matches, block_past_session_timeout, client_builder, eventually,
+    expire_and_wait, soon, start_with_runtime,
 };
 use menagerie_core::client::Client;
 use menagerie_recipes::blocking::BlockingRuntime;
 use menagerie_recipes::{Counter, Election, Error, GuardLossReason, Lock, Queue};
 
-/// Starts a service and returns it with the Tokio runtime that runs it.
-fn start() -> TestResult<(tokio::runtime::Runtime, TestService)> {
-    let server_runtime = tokio::runtime::Runtime::new()?;
-    let service = server_runtime.block_on(TestService::start())?;
-    Ok((server_runtime, service))
-}
-
 fn connect(service: &TestService) -> Result<BlockingRuntime, Error> {
-    BlockingRuntime::connect_with(Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT))
+    BlockingRuntime::connect_with(client_builder(service.hosts()))
 }
 
 #[test]
 fn dropped_guards_are_released_while_the_thread_blocks() -> TestResult {
-    let (server_runtime, service) = start()?;
+    let (server_runtime, service) = start_with_runtime()?;
     let (first, second) = (connect(&service)?, connect(&service)?);
     let (path, leader) = (service.path("lock"), service.path("leader"));
     let guard = first.wait(Lock::acquire(&path))?;
@@ -46,7 +39,7 @@ fn dropped_guards_are_released_while_the_thread_blocks() -> TestResult {
 
 #[test]
 fn heartbeats_and_lease_timers_run_while_the_thread_blocks() -> TestResult {
-    let (server_runtime, service) = start()?;
+    let (server_runtime, service) = start_with_runtime()?;
     let runtime = connect(&service)?;
     let guard = runtime.wait(Lock::acquire(service.path("lock")))?;
     let lease = runtime.wait(Lock::acquire(service.path("lease")).lease(Duration::from_millis(100)))?;
@@ -59,7 +52,7 @@ fn heartbeats_and_lease_timers_run_while_the_thread_blocks() -> TestResult {
 
 #[test]
 fn threads_share_a_runtime() -> TestResult {
-    let (_server_runtime, service) = start()?;
+    let (_server_runtime, service) = start_with_runtime()?;
     let runtime = connect(&service)?;
     let (path, lock) = (service.path("count"), service.path("lock"));
     thread::scope(|scope| -> TestResult {
@@ -82,11 +75,11 @@ fn threads_share_a_runtime() -> TestResult {
 
 #[test]
 fn wait_accepts_client_and_queue_futures() -> TestResult {
-    let (_server_runtime, service) = start()?;
+    let (_server_runtime, service) = start_with_runtime()?;
     let runtime = connect(&service)?;
     let client = runtime.client();
     let missing = runtime.wait(client.get_data(&service.path("nothing")));
-    assert!(matches!(&missing, Err(Error::Client(error)) if error.is_no_node()), "{missing:?}");
+    assert_matches!(missing, Err(Error::Client(error)) if error.is_no_node());
     let queue = Queue::<u32>::at(service.path("queue")).on(&client);
     runtime.wait(queue.put(&7))?;
     let delivery = runtime.wait(queue.take())?;
@@ -97,7 +90,7 @@ fn wait_accepts_client_and_queue_futures() -> TestResult {
 
 #[test]
 fn use_in_an_async_context_fails_without_panicking() -> TestResult {
-    let (server_runtime, service) = start()?;
+    let (server_runtime, service) = start_with_runtime()?;
     let runtime = connect(&service)?;
     let assert_rejected = |outcome: Result<(), Error>| match outcome {
         Err(Error::Invalid(message)) => assert!(message.contains("await the recipe instead"), "{message}"),
@@ -122,7 +115,7 @@ fn use_in_an_async_context_fails_without_panicking() -> TestResult {
 
 #[test]
 fn drop_finishes_pending_releases_before_closing_the_session() -> TestResult {
-    let (server_runtime, service) = start()?;
+    let (server_runtime, service) = start_with_runtime()?;
     let runtime = connect(&service)?;
     let lock = service.path("lock");
     let member = runtime.wait(Lock::acquire(&lock))?;
@@ -131,20 +124,17 @@ fn drop_finishes_pending_releases_before_closing_the_session() -> TestResult {
     drop((member, durable, runtime));
     server_runtime.block_on(async {
         assert_eq!(service.children(&lock).await?, [""; 0]);
-        assert_eq!(
-            service.children(&service.path("durable")).await?,
-            [""; 0],
-            "closing the session alone would not remove a durable lock"
-        );
+        let left = service.children(&service.path("durable")).await?;
+        assert_eq!(left, [""; 0], "closing the session alone would not remove a durable lock");
         let resumed = Client::builder().hosts(service.hosts()).resume(session).connect().await;
-        assert!(matches!(&resumed, Err(error) if error.is_session_expired()), "{resumed:?}");
+        assert_matches!(resumed, Err(error) if error.is_session_expired());
         TestResult::Ok(())
     })
 }
 
 #[test]
 fn drop_completes_when_the_server_is_down() -> TestResult {
-    let (server_runtime, service) = start()?;
+    let (server_runtime, service) = start_with_runtime()?;
     let runtime = connect(&service)?;
     let guard = runtime.wait(Lock::acquire(service.path("lock")))?;
     let lost = guard.lost();
@@ -161,7 +151,7 @@ fn drop_completes_when_the_server_is_down() -> TestResult {
 
 #[test]
 fn wait_uses_a_new_session_after_expiry() -> TestResult {
-    let (server_runtime, service) = start()?;
+    let (server_runtime, service) = start_with_runtime()?;
     let runtime = connect(&service)?;
     let (client, path) = (runtime.client().bind_session(), service.path("lock"));
     let guard = runtime.wait(Lock::acquire(&path))?;
@@ -178,8 +168,8 @@ fn runtime_in_a_thread_local_closes_its_session_when_the_thread_exits() -> TestR
     thread_local! {
         static RUNTIME: Cell<Option<BlockingRuntime>> = const { Cell::new(None) };
     }
-    let (_server_runtime, service) = start()?;
-    let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
+    let (_server_runtime, service) = start_with_runtime()?;
+    let builder = client_builder(service.hosts());
     let worker = thread::spawn(move || {
         // `RUNTIME` is used before tokio's context, so it is destroyed later.
         RUNTIME.with(|slot| {

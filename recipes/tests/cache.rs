@@ -1,9 +1,11 @@
 //! Tests for the guarantees of `Cache`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::collections::BTreeMap;
 
-use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, start_with_client, wait_for_fault};
+use crate::support::{
+    ProxyFault, TestResult, TestService, assert_matches, create_znode, eventually, soon, start_with_client,
+    start_with_watch_limit, subtree_paths, wait_for_fault,
+};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{AddWatchMode, CreateMode, OpCode};
 use menagerie_recipes::cache::{Cache, CacheBuilder, CacheEvent, CacheEventStream, CacheSnapshot};
@@ -11,20 +13,31 @@ use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::{Error, with_client};
 
 /// A copy of the cached tree that is rebuilt from events alone.
-#[derive(Debug, Default)]
 struct CacheEventReplayer {
+    events: CacheEventStream<String>,
     known: BTreeMap<String, String>,
     /// A short description of each event received.
     log: Vec<String>,
 }
 
 impl CacheEventReplayer {
+    /// Subscribes to the events of `cache`.
+    fn new(cache: &Cache<String>) -> Self {
+        CacheEventReplayer { events: cache.events(), known: BTreeMap::new(), log: Vec::new() }
+    }
+
+    /// Subscribes to `cache`, and applies the events of its initial contents.
+    async fn synced(cache: &Cache<String>) -> TestResult<Self> {
+        let mut mirror = CacheEventReplayer::new(cache);
+        mirror.apply_until("Resynced").await?;
+        Ok(mirror)
+    }
+
     /// Applies events until one has the description `wanted`.
-    async fn apply_until(&mut self, events: &mut CacheEventStream<String>, wanted: &str) -> TestResult {
+    async fn apply_until(&mut self, wanted: &str) -> TestResult {
         loop {
-            let event = soon(&format!("event {wanted} arrives after {:?}", self.log), events.next())
-                .await?
-                .ok_or("no more events")?;
+            let expected = format!("event {wanted} arrives after {:?}", self.log);
+            let event = soon(&expected, self.events.next()).await?.ok_or("no more events")?;
             let description = match event {
                 Ok(event) => self.apply(event)?,
                 Err(error) => error.to_string(),
@@ -81,16 +94,9 @@ async fn read_subtree(service: &TestService, root: &str) -> TestResult<BTreeMap<
     let client = service.client().await?;
     client.sync(root).await?;
     let mut found = BTreeMap::new();
-    let mut walk = client.walk(root);
-    while let Some(visited) = walk.next().await {
-        match visited {
-            Ok(visited) => {
-                let (data, _) = client.get_data(&visited.path).await?;
-                found.insert(visited.path, String::from_utf8(data.to_vec())?);
-            }
-            Err(error) if error.is_no_node() => {}
-            Err(error) => return Err(error.into()),
-        }
+    for path in subtree_paths(&client, root).await? {
+        let (data, _) = client.get_data(&path).await?;
+        found.insert(path, String::from_utf8(data.to_vec())?);
     }
     client.close().await?;
     Ok(found)
@@ -101,21 +107,20 @@ async fn create(client: &Client, path: &str, data: &str) -> TestResult {
     Ok(())
 }
 
-/// Creates a root znode with the descendants `a`, `b` and `a/c`, and returns its path.
-async fn create_tree(service: &TestService, client: &Client) -> TestResult<String> {
-    let root = service.path("tree");
-    service.create_znode(&root).await?;
+/// Starts a service that has a root znode with the descendants `a`, `b` and `a/c`. Also returns a client and the root.
+async fn start_with_tree() -> TestResult<(TestService, Client, String)> {
+    let (service, client) = start_with_client().await?;
+    let root = create_znode(&service, "tree").await?;
     client.set_data(&root, "r", Version::Any).await?;
     for (path, data) in [("a", "1"), ("b", "2"), ("a/c", "3")] {
-        create(client, &format!("{root}/{path}"), data).await?;
+        create(&client, &format!("{root}/{path}"), data).await?;
     }
-    Ok(root)
+    Ok((service, client, root))
 }
 
 #[tokio::test]
 async fn depth_and_filter_limit_the_cached_znodes() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let root = create_tree(&service, &client).await?;
+    let (_service, client, root) = start_with_tree().await?;
     let seen = async |builder: CacheBuilder<String>| {
         let cache = builder.await?;
         soon("the cache is ready", cache.ready()).await??;
@@ -131,8 +136,7 @@ async fn depth_and_filter_limit_the_cached_znodes() -> TestResult {
 
 #[tokio::test]
 async fn snapshot_is_immutable_while_the_cache_updates() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let root = create_tree(&service, &client).await?;
+    let (service, client, root) = start_with_tree().await?;
     let cache = text_cache(&client, &root).filter(|path| !path.contains("hidden")).depth(2).await?;
     assert!(cache.snapshot().is_empty() && !cache.is_current());
     soon("the cache is ready", cache.ready()).await??;
@@ -159,10 +163,9 @@ async fn snapshot_is_immutable_while_the_cache_updates() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replaying_events_reproduces_the_snapshot() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let root = create_tree(&service, &client).await?;
+    let (service, client, root) = start_with_tree().await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut early, mut mirror) = (cache.events(), CacheEventReplayer::default());
+    let mut mirror = CacheEventReplayer::new(&cache);
     soon("the cache is ready", cache.ready()).await??;
     // Write faster than the cache can read. Later changes overwrite some of the earlier ones.
     let writer = service.client().await?;
@@ -177,11 +180,10 @@ async fn replaying_events_reproduces_the_snapshot() -> TestResult {
         }
     }
     create(&writer, &format!("{root}/z-end"), "!").await?;
-    mirror.apply_until(&mut early, "+z-end=!").await?;
+    mirror.apply_until("+z-end=!").await?;
     assert_eq!(mirror.known, read_subtree(&service, &root).await?);
     // A late subscriber first receives the current contents as events.
-    let (mut late, mut late_mirror) = (cache.events(), CacheEventReplayer::default());
-    late_mirror.apply_until(&mut late, "Resynced").await?;
+    let late_mirror = CacheEventReplayer::synced(&cache).await?;
     assert_eq!(late_mirror.known, contents(&cache.snapshot()));
     Ok(())
 }
@@ -193,28 +195,25 @@ async fn cache_waits_for_a_missing_root() -> TestResult {
     let cache = text_cache(&client, &root).await?;
     soon("the cache is ready although its root is missing", cache.ready()).await??;
     assert!(cache.snapshot().is_empty());
-    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
-    mirror.apply_until(&mut events, "Resynced").await?;
+    let mut mirror = CacheEventReplayer::synced(&cache).await?;
     service.create_znode(&root).await?;
     create(&client, &format!("{root}/x"), "1").await?;
-    mirror.apply_until(&mut events, "+x=1").await?;
+    mirror.apply_until("+x=1").await?;
     assert_eq!(mirror.take_log(), ["Resynced", "+later=", "+x=1"]);
     Ok(())
 }
 
 #[tokio::test]
 async fn undecodable_payload_yields_an_error_and_hides_only_that_znode() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let root = create_tree(&service, &client).await?;
+    let (_service, client, root) = start_with_tree().await?;
     let bad = format!("{root}/a");
     let cache = text_cache(&client, &root).depth(1).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
-    mirror.apply_until(&mut events, "Resynced").await?;
+    let mut mirror = CacheEventReplayer::synced(&cache).await?;
     mirror.take_log();
 
     client.set_data(&bad, &b"\xff"[..], Version::Any).await?;
     let message = format!("{bad}: payload: invalid utf-8 sequence of 1 bytes from index 0");
-    mirror.apply_until(&mut events, &message).await?;
+    mirror.apply_until(&message).await?;
     assert_eq!(mirror.take_log(), ["-a".to_owned(), message]);
     let snapshot = cache.snapshot();
     assert!(snapshot.get(&bad).is_none() && snapshot.len() == 2);
@@ -222,19 +221,17 @@ async fn undecodable_payload_yields_an_error_and_hides_only_that_znode() -> Test
     assert_eq!(snapshot.unreadable().count(), 1);
 
     client.set_data(&bad, "good again", Version::Any).await?;
-    mirror.apply_until(&mut events, "+a=good again").await?;
+    mirror.apply_until("+a=good again").await?;
     assert_eq!(cache.snapshot().unreadable().count(), 0);
     Ok(())
 }
 
 #[tokio::test]
 async fn unreadable_znode_yields_an_error() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let root = create_tree(&service, &client).await?;
+    let (service, client, root) = start_with_tree().await?;
     service.set_permissions(&format!("{root}/a"), "cdwa").await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
-    mirror.apply_until(&mut events, "Resynced").await?;
+    let mut mirror = CacheEventReplayer::synced(&cache).await?;
     assert_eq!(mirror.take_log(), ["+tree=r", &format!("GetData {root}/a: NOAUTH"), "+b=2", "Resynced"]);
     Ok(())
 }
@@ -243,55 +240,50 @@ async fn unreadable_znode_yields_an_error() -> TestResult {
 /// and data, so only its `czxid` differs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_20_znode_recreated_during_a_partition_is_detected() -> TestResult {
-    let (service, other) = start_with_client().await?;
-    let root = create_tree(&service, &other).await?;
+    let (service, other, root) = start_with_tree().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
-    mirror.apply_until(&mut events, "Resynced").await?;
+    let mut mirror = CacheEventReplayer::synced(&cache).await?;
     let old = cache.get(&format!("{root}/b")).ok_or("no b")?;
     mirror.take_log();
 
     proxy.partition().await;
-    mirror.apply_until(&mut events, "Suspended").await?;
+    mirror.apply_until("Suspended").await?;
     assert!(!cache.is_current());
     other.delete(&old.path, Version::Any).await?;
     create(&other, &old.path, "2").await?;
     let (_, stat) = other.get_data(&old.path).await?;
     assert_eq!((stat.version, old.stat.version), (0, 0));
     proxy.heal();
-    mirror.apply_until(&mut events, "Resynced").await?;
+    mirror.apply_until("Resynced").await?;
     assert_eq!(mirror.take_log(), ["Suspended", "-b", "+b=2", "Resynced"]);
     let new = cache.get(&old.path).ok_or("no b")?;
     assert_eq!((new.stat.czxid, new.value.as_str()), (stat.czxid, "2"));
     assert!(cache.is_current());
     // Regression test: a late subscriber first received `Suspended` for a disconnection that had already ended.
-    let mut late = CacheEventReplayer::default();
-    late.apply_until(&mut cache.events(), "Resynced").await?;
+    let mut late = CacheEventReplayer::synced(&cache).await?;
     assert!(late.take_log().iter().all(|description| description != "Suspended"));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_21_cache_resyncs_after_each_reconnect() -> TestResult {
-    let (service, other) = start_with_client().await?;
-    let root = create_tree(&service, &other).await?;
+    let (service, other, root) = start_with_tree().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let session = client.session_id();
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
-    mirror.apply_until(&mut events, "Resynced").await?;
+    let mut mirror = CacheEventReplayer::synced(&cache).await?;
     for round in 0..5 {
         proxy.partition().await;
-        mirror.apply_until(&mut events, "Suspended").await?;
+        mirror.apply_until("Suspended").await?;
         // The watch misses this create, and the server does not replay it after the reconnect.
         let (during, after) = (format!("{root}/during-{round}"), format!("{root}/after-{round}"));
         create(&other, &during, "").await?;
         proxy.heal();
-        mirror.apply_until(&mut events, "Resynced").await?;
+        mirror.apply_until("Resynced").await?;
         assert!(mirror.known.contains_key(&during));
         create(&other, &after, "").await?;
-        mirror.apply_until(&mut events, &format!("+after-{round}=")).await?;
+        mirror.apply_until(&format!("+after-{round}=")).await?;
     }
     assert_eq!(client.session_id(), session);
     assert_eq!(mirror.known, read_subtree(&service, &root).await?);
@@ -302,8 +294,7 @@ async fn scenario_21_cache_resyncs_after_each_reconnect() -> TestResult {
 /// disconnection as current.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_read_before_a_disconnect_is_not_reported_as_current() -> TestResult {
-    let (service, other) = start_with_client().await?;
-    let root = create_tree(&service, &other).await?;
+    let (service, other, root) = start_with_tree().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     for round in 0..10 {
         proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetChildren));
@@ -320,8 +311,7 @@ async fn data_read_before_a_disconnect_is_not_reported_as_current() -> TestResul
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn initial_load_survives_connection_loss() -> TestResult {
-    let (service, other) = start_with_client().await?;
-    let root = create_tree(&service, &other).await?;
+    let (service, other, root) = start_with_tree().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     for op in [OpCode::AddWatch, OpCode::GetData, OpCode::GetChildren] {
         for fault in [ProxyFault::BeforeRequest(op), ProxyFault::BeforeReply(op)] {
@@ -329,10 +319,10 @@ async fn initial_load_survives_connection_loss() -> TestResult {
             let cache = text_cache(&client, &root).await?;
             soon("the cache is ready", cache.ready()).await??;
             assert!(!proxy.is_armed(), "{fault:?} did not fire");
-            let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
+            let mut mirror = CacheEventReplayer::new(&cache);
             let new = format!("{root}/{}", uuid::Uuid::new_v4());
             create(&other, &new, "").await?;
-            mirror.apply_until(&mut events, &format!("+{}=", name(&new))).await?;
+            mirror.apply_until(&format!("+{}=", name(&new))).await?;
             let known = async || Ok(contents(&cache.snapshot()));
             let read_subtree = read_subtree(&service, &root).await?;
             eventually("the cache matches the server", known, |known| *known == read_subtree).await?;
@@ -344,81 +334,74 @@ async fn initial_load_survives_connection_loss() -> TestResult {
 #[tokio::test]
 async fn scenario_15_cache_follows_a_reaped_and_recreated_root() -> TestResult {
     let (service, client) = start_with_client().await?;
-    service.create_znode(&service.path("x")).await?;
+    create_znode(&service, "x").await?;
     let root = service.path("container");
     client.create(&root, "", CreateMode::Container).await?;
     create(&client, &format!("{root}/a"), "1").await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
-    mirror.apply_until(&mut events, "Resynced").await?;
+    let mut mirror = CacheEventReplayer::synced(&cache).await?;
     mirror.take_log();
     client.delete(&format!("{root}/a"), Version::Any).await?;
-    mirror.apply_until(&mut events, "-a").await?;
+    mirror.apply_until("-a").await?;
     client.delete(&root, Version::Any).await?;
-    mirror.apply_until(&mut events, "-container").await?;
+    mirror.apply_until("-container").await?;
     client.create(&root, "again", CreateMode::Container).await?;
     create(&client, &format!("{root}/a"), "2").await?;
-    mirror.apply_until(&mut events, "+a=2").await?;
+    mirror.apply_until("+a=2").await?;
     assert_eq!(mirror.take_log(), ["-a", "-container", "+container=again", "+a=2"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cache_resyncs_in_a_new_session() -> TestResult {
-    let (service, other) = start_with_client().await?;
-    let root = create_tree(&service, &other).await?;
+    let (service, other, root) = start_with_tree().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let cache = with_client(client.clone(), CacheBuilder::new(&root, TextCodec).into_future()).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
-    mirror.apply_until(&mut events, "Resynced").await?;
+    let mut mirror = CacheEventReplayer::synced(&cache).await?;
     mirror.take_log();
     proxy.partition().await;
-    mirror.apply_until(&mut events, "Suspended").await?;
+    mirror.apply_until("Suspended").await?;
     let expired = client.bind_session();
     service.expire(&expired).await?;
     create(&other, &format!("{root}/d"), "4").await?;
     proxy.heal();
-    mirror.apply_until(&mut events, "Resynced").await?;
+    mirror.apply_until("Resynced").await?;
     assert_eq!(mirror.take_log(), ["Suspended", "+d=4", "Resynced"]);
     assert!(expired.has_ended());
     create(&other, &format!("{root}/e"), "5").await?;
-    mirror.apply_until(&mut events, "+e=5").await?;
+    mirror.apply_until("+e=5").await?;
     Ok(())
 }
 
 #[tokio::test]
 async fn cache_stops_when_its_client_is_closed() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let root = create_tree(&service, &client).await?;
+    let (_service, client, root) = start_with_tree().await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
-    mirror.apply_until(&mut events, "Resynced").await?;
+    let mut mirror = CacheEventReplayer::synced(&cache).await?;
     client.close().await?;
     let mut ended = false;
-    while let Some(event) = soon("the stream ends", events.next()).await? {
+    while let Some(event) = soon("the stream ends", mirror.events.next()).await? {
         ended = matches!(&event, Err(Error::Client(error)) if error.is_closed());
     }
     assert!(ended && !cache.is_current());
     assert_eq!(contents(&cache.snapshot()), mirror.known, "the last contents must stay readable");
     let late = text_cache(&client, &root).await?;
-    let never = soon("`ready` returns", late.ready()).await?;
-    assert!(matches!(&never, Err(Error::Client(error)) if error.is_closed()), "{never:?}");
+    assert_matches!(soon("`ready` returns", late.ready()).await?, Err(Error::Client(error)) if error.is_closed());
     Ok(())
 }
 
 #[tokio::test]
 async fn dropped_cache_releases_its_watch_and_session() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let root = create_tree(&service, &client).await?;
+    let (service, client, root) = start_with_tree().await?;
     let cache = text_cache(&client, &root).await?;
     soon("the cache is ready", cache.ready()).await??;
     assert_eq!(service.watches().await?, 1);
-    let mut events = cache.events();
+    let mut mirror = CacheEventReplayer::new(&cache);
     drop(cache);
     // An event stream alone keeps the cache running.
     create(&client, &format!("{root}/late"), "").await?;
-    CacheEventReplayer::default().apply_until(&mut events, "+late=").await?;
-    drop(events);
+    mirror.apply_until("+late=").await?;
+    drop(mirror);
     service.assert_no_watches().await?;
     let one_node = text_cache(&client, &root).depth(0).await?;
     soon("the cache is ready", one_node.ready()).await??;
@@ -431,8 +414,7 @@ async fn dropped_cache_releases_its_watch_and_session() -> TestResult {
 #[tokio::test]
 async fn payloads_are_json_by_default() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let root = service.path("numbers");
-    service.create_znode(&root).await?;
+    let root = create_znode(&service, "numbers").await?;
     create(&client, &format!("{root}/x"), "[1,2]").await?;
     let cache = Cache::<Vec<u8>>::at(&root).on(&client).await?;
     soon("the cache is ready", cache.ready()).await??;
@@ -453,7 +435,7 @@ async fn payloads_are_json_by_default() -> TestResult {
     create(&client, &root, "no list").await?;
     create(&client, &format!("{root}/y"), "[3]").await?;
     assert!(matches!(next(&mut events).await?, CacheEvent::Added(node) if node.value == [3]));
-    assert!(matches!(Cache::<u8>::at("no-slash").on(&client).await, Err(Error::Path { .. })));
+    assert_matches!(Cache::<u8>::at("no-slash").on(&client).await, Err(Error::Path { .. }));
     Ok(())
 }
 
@@ -462,16 +444,13 @@ async fn payloads_are_json_by_default() -> TestResult {
 #[tokio::test]
 async fn receipts_of_other_recipes_are_not_cached() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let root = service.path("config");
-    service.create_znode(&root).await?;
+    let root = create_znode(&service, "config").await?;
     // The cache finds the first receipt in a listing, and the second one through its watch.
     create(&client, &format!("{root}/_r_67e55044-10b1-426f-9247-bb680e5fe0c8"), "").await?;
-    let mut events = text_cache(&client, &root).without_root().await?.events();
-    let mut replayer = CacheEventReplayer::default();
-    replayer.apply_until(&mut events, "Resynced").await?;
+    let mut replayer = CacheEventReplayer::synced(&text_cache(&client, &root).without_root().await?).await?;
     create(&client, &format!("{root}/_r_67e55044-10b1-426f-9247-bb680e5fe0c9"), "").await?;
     create(&client, &format!("{root}/_r_other"), "1").await?;
-    replayer.apply_until(&mut events, "+_r_other=1").await?;
+    replayer.apply_until("+_r_other=1").await?;
     assert_eq!(replayer.take_log(), ["Resynced", "+_r_other=1"]);
     Ok(())
 }
@@ -481,12 +460,10 @@ async fn receipts_of_other_recipes_are_not_cached() -> TestResult {
 #[tokio::test]
 async fn panicking_filter_is_reported() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let root = service.path("config");
-    service.create_znode(&root).await?;
+    let root = create_znode(&service, "config").await?;
     create(&client, &format!("{root}/a"), "").await?;
     let cache = text_cache(&client, &root).filter(|path| panic!("cannot filter {path}")).await?;
-    let ready = soon("the load ends", cache.ready()).await?;
-    assert!(matches!(ready, Err(Error::Invalid(_))), "{ready:?}");
+    assert_matches!(soon("the load ends", cache.ready()).await?, Err(Error::Invalid(_)));
     assert!(matches!(cache.events().next().await, Some(Err(Error::Invalid(_)))));
     Ok(())
 }
@@ -494,8 +471,7 @@ async fn panicking_filter_is_reported() -> TestResult {
 /// Regression test: if the codec panicked on one payload, the whole cache stopped updating.
 #[tokio::test]
 async fn codec_panic_makes_only_its_znode_unreadable() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let root = create_tree(&service, &client).await?;
+    let (_service, client, root) = start_with_tree().await?;
     let bad = format!("{root}/b");
     client.set_data(&bad, "bad", Version::Any).await?;
     let cache = CacheBuilder::<String>::new(root, crate::queue::PanickingCodec).on(&client).await?;
@@ -503,28 +479,26 @@ async fn codec_panic_makes_only_its_znode_unreadable() -> TestResult {
     let snapshot = cache.snapshot();
     assert_eq!(snapshot.unreadable().map(|(path, _)| path).collect::<Vec<_>>(), [bad.as_str()]);
     client.set_data(&bad, "good", Version::Any).await?;
-    CacheEventReplayer::default().apply_until(&mut cache.events(), "+b=good").await
+    CacheEventReplayer::new(&cache).apply_until("+b=good").await
 }
 
 /// Regression test: the cache removed the grandchildren of an excluded root when that root became readable.
 #[tokio::test]
 async fn excluded_root_that_becomes_readable_keeps_its_descendants() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let root = service.path("tree");
-    service.create_znode(&root).await?;
+    let root = create_znode(&service, "tree").await?;
     service.set_permissions(&root, "cdwa").await?;
     client.sync(&root).await?;
     let cache = text_cache(&client, &root).without_root().await?;
-    let (mut events, mut replayer) = (cache.events(), CacheEventReplayer::default());
-    replayer.apply_until(&mut events, "Resynced").await?;
+    let mut replayer = CacheEventReplayer::synced(&cache).await?;
     create(&client, &format!("{root}/a"), "1").await?;
     create(&client, &format!("{root}/a/b"), "2").await?;
-    replayer.apply_until(&mut events, "+b=2").await?;
+    replayer.apply_until("+b=2").await?;
     replayer.take_log();
     service.set_permissions(&root, "cdrwa").await?;
     client.set_data(&root, "x", Version::Any).await?;
     create(&client, &format!("{root}/z"), "").await?;
-    replayer.apply_until(&mut events, "+z=").await?;
+    replayer.apply_until("+z=").await?;
     assert_eq!(replayer.take_log(), ["+z="]);
     Ok(())
 }
@@ -532,7 +506,7 @@ async fn excluded_root_that_becomes_readable_keeps_its_descendants() -> TestResu
 /// Regression test: a cache stopped for good if the watch limit was reached when it moved to a new session.
 #[tokio::test]
 async fn cache_recovers_from_the_watch_limit_in_a_new_session() -> TestResult {
-    let (_directory, server, other) = crate::support::start_with_watch_limit(4).await?;
+    let (_directory, server, other) = start_with_watch_limit(4).await?;
     let service = TestService::external(server.address().to_string());
     let (client, proxy) = service.client_with_proxy().await?;
     let root = format!("/{}", "x".repeat(2500));

@@ -3,7 +3,6 @@
 //!
 //! Each sweep polls the future `n` times and drops it, for `n` = 1, 2, 3, … until the future completes or stops making
 //! progress.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::any::Any;
 use std::future::ready;
@@ -12,8 +11,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
-    expire_and_wait, poll_times, soon, spawn, start_with_client,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, children, create_znode, create_znodes,
+    eventually, expire_and_wait, poll_times, soon, spawn, start_with_client,
 };
 use futures_util::poll;
 use menagerie_core::client::Client;
@@ -93,7 +92,7 @@ async fn scenario_04_waiting_acquire_is_cancel_safe() -> TestResult {
 async fn waiting_write_lock_is_cancel_safe() -> TestResult {
     let write = |client: &Client, path: &str| -> AcquireFuture {
         let write = RwLock::write(path).on(client);
-        Box::pin(async move { Ok(Some(Box::new(write.await?) as BoxedRecipeGuard)) })
+        Box::pin(async move { Ok(Some(boxed(write.await?))) })
     };
     sweep(write, ExpectedAcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
@@ -102,7 +101,7 @@ async fn waiting_write_lock_is_cancel_safe() -> TestResult {
 async fn downgrade_is_cancel_safe() -> TestResult {
     let downgrade = |client: &Client, path: &str| -> AcquireFuture {
         let write = RwLock::write(path).on(client);
-        Box::pin(async move { Ok(Some(Box::new(write.await?.downgrade().await?) as BoxedRecipeGuard)) })
+        Box::pin(async move { Ok(Some(boxed(write.await?.downgrade().await?))) })
     };
     sweep(downgrade, ExpectedAcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
 }
@@ -111,9 +110,7 @@ async fn downgrade_is_cancel_safe() -> TestResult {
 async fn try_upgrade_is_cancel_safe() -> TestResult {
     let upgrade = |client: &Client, path: &str| -> AcquireFuture {
         let read = RwLock::read(path).on(client);
-        Box::pin(
-            async move { Ok(read.await?.try_upgrade().await?.ok().map(|guard| Box::new(guard) as BoxedRecipeGuard)) },
-        )
+        Box::pin(async move { Ok(read.await?.try_upgrade().await?.ok().map(boxed)) })
     };
     sweep(upgrade, ExpectedAcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
 }
@@ -122,7 +119,7 @@ async fn try_upgrade_is_cancel_safe() -> TestResult {
 async fn try_acquire_of_a_held_lock_is_cancel_safe() -> TestResult {
     let try_acquire = |client: &Client, path: &str| -> AcquireFuture {
         let lock = Lock::at(path).on(client);
-        Box::pin(async move { Ok(lock.try_acquire().await?.map(|guard| Box::new(guard) as BoxedRecipeGuard)) })
+        Box::pin(async move { Ok(lock.try_acquire().await?.map(boxed)) })
     };
     sweep(try_acquire, ExpectedAcquireOutcome::Refused, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
@@ -148,20 +145,25 @@ async fn waiting_semaphore_acquire_is_cancel_safe() -> TestResult {
     sweep(acquire_permits, ExpectedAcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
+/// Erases the type of a guard.
+fn boxed(guard: impl Any + Send) -> BoxedRecipeGuard {
+    Box::new(guard)
+}
+
 fn acquire_lock(client: &Client, path: &str) -> AcquireFuture {
     let acquire = Lock::acquire(path).on(client);
-    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as BoxedRecipeGuard)) })
+    Box::pin(async move { Ok(Some(boxed(acquire.await?))) })
 }
 
 fn acquire_permits(client: &Client, path: &str) -> AcquireFuture {
     let acquire = Semaphore::at(path, SemaphoreLimit::Fixed(2)).on(client).acquire_many(2);
-    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as BoxedRecipeGuard)) })
+    Box::pin(async move { Ok(Some(boxed(acquire.await?))) })
 }
 
 fn acquire_exclusive(client: &Client, path: &str) -> AcquireFuture {
     // Put the znode under `path`, where `contender_znodes` also finds the contenders of a `Lock`.
     let acquire = ExclusiveLock::at(format!("{path}/exclusive")).on(client).acquire();
-    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as BoxedRecipeGuard)) })
+    Box::pin(async move { Ok(Some(boxed(acquire.await?))) })
 }
 
 /// Runs one cancellation sweep per connection failure. The sweeps mostly wait, so they run concurrently, each against
@@ -216,8 +218,7 @@ async fn drop_after(
         // failed with `NoNode`.
         service.create_znode(path).await?;
     }
-    let proxy = FaultProxy::start(service.hosts()).await?;
-    let client = proxy.client().await?;
+    let (client, proxy) = service.client_with_proxy().await?;
     let nodes = contender_znodes(holder, path).await?;
     // The holder watches each of its znodes, but sets the watches in the background.
     let (watch_count, holder_watches) = (|| service.watches(), nodes.len());
@@ -273,25 +274,14 @@ async fn contender_znodes(client: &Client, path: &str) -> TestResult<Vec<String>
     Ok(found)
 }
 
-/// Returns the children of a znode, or an empty list if it does not exist. Unlike `TestService::children`, this opens
-/// no session, which keeps the sweeps fast.
-async fn children(client: &Client, path: &str) -> TestResult<Vec<String>> {
-    match client.get_children(path).await {
-        Err(error) if error.is_no_node() => Ok(Vec::new()),
-        names => Ok(names?),
-    }
-}
-
 /// Regression test: if the session expired while an acquisition was not polled, the new guard did not report the loss
 /// until its monitor task ran. `run` and `with` therefore started their work without the lock.
 #[tokio::test]
 async fn acquisition_resumed_after_expiry_returns_a_lost_guard() -> TestResult {
     let service = TestService::start().await?;
-    let path = service.path("lock");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "lock").await?;
     // On this thread, the client's tasks run only while the test waits.
-    let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-    let client = builder.dedicated_thread(false).connect().await?;
+    let client = service.client().await?;
     let mut paused = Lock::acquire(&path).on(&client).into_future();
     for request in ["create", "getChildren"] {
         assert!(poll!(&mut paused).is_pending(), "{request}");
@@ -309,12 +299,9 @@ async fn acquisition_resumed_after_expiry_returns_a_lost_guard() -> TestResult {
 #[tokio::test]
 async fn closure_is_not_called_if_its_guard_is_already_lost() -> TestResult {
     let service = TestService::start().await?;
-    let (lock, election) = (service.path("lock"), service.path("election"));
-    service.create_znode(&lock).await?;
-    service.create_znode(&election).await?;
+    let [lock, election] = create_znodes(&service, ["lock", "election"]).await?;
     // On this thread, the client's tasks run only while the test waits.
-    let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-    let client = builder.dedicated_thread(false).connect().await?.bind_session();
+    let client = service.client().await?.bind_session();
     let (mut has_held, mut has_led) = (false, false);
     let mut holder = Box::pin(Lock::acquire(&lock).on(&client).with(|_: &LockGuard| {
         has_held = true;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, soon, start_with_client, start_with_follower_proxy, start_with_proxy,
-    total_requests, wait_for_fault, wait_for_requests,
+    FaultProxy, ProxyFault, TestResult, assert_matches, create_znode, soon, start_with_client,
+    start_with_follower_proxy, start_with_proxy, total_requests, wait_for_fault, wait_for_requests,
 };
 use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -110,8 +110,7 @@ async fn waiting_takes_do_not_race_for_an_item() -> TestResult {
 #[tokio::test]
 async fn conflicting_transactions_retry_one_at_a_time() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let path = &service.path("sum");
-    service.create_znode(path).await?;
+    let path = &create_znode(&service, "sum").await?;
     client.set_data(path, "0", -1).await?;
     let runner = OptimisticTxnRunner::new().on(&client).witnesses(service.path("witnesses")).attempts(4);
     let increment = |_| {
@@ -133,7 +132,7 @@ async fn combined_updates_have_separate_results_and_apply_once() -> TestResult {
     proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
     let (first, overflow, mismatch, last) =
         tokio::join!(counter.add(1), counter.add(i64::MAX), counter.compare_and_set(0, 5), counter.add(1));
-    assert!(matches!(overflow, Err(Error::Invalid(_))), "{overflow:?}");
+    assert_matches!(overflow, Err(Error::Invalid(_)));
     assert_eq!((first?.post + last?.post, mismatch?), (23, None));
     assert_eq!(counter.get().await?, 12);
     assert!(!proxy.is_armed(), "the fault did not fire");
@@ -149,7 +148,7 @@ async fn mismatched_compare_and_set_is_not_indeterminate() -> TestResult {
     counter.set(10).await?;
     proxy.inject(ProxyFault::BeforeReply(OpCode::SetData));
     let (added, mismatch) = tokio::join!(counter.add(1), counter.compare_and_set(0, 5));
-    assert!(matches!(added, Err(Error::Indeterminate { .. })), "{added:?}");
+    assert_matches!(added, Err(Error::Indeterminate { .. }));
     assert_eq!(mismatch?, None);
     Ok(())
 }
@@ -162,7 +161,7 @@ async fn update_behind_a_lost_create_is_not_indeterminate() -> TestResult {
     let counter = Counter::at(service.path("count")).on(&client).without_receipts();
     proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
     let (created, added) = tokio::join!(counter.set(0), counter.add(5));
-    assert!(matches!(created, Err(Error::Indeterminate { .. })), "{created:?}");
+    assert_matches!(created, Err(Error::Indeterminate { .. }));
     assert_eq!(added?, CounterUpdate { pre: 0, post: 5 });
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! Tests for the guarantees of `Counter` and `IdAllocator`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
-    spawn, start_with_client, start_with_proxy, wait_for_fault, wait_for_partition,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_matches, create_znode,
+    during_partition, eventually, lost_messages, poll_times, soon, spawn, start_with_client, start_with_proxy,
+    start_with_proxy_and_other, with_fault,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -60,13 +60,12 @@ async fn encoding_matches_curator_and_overflow_is_rejected() -> TestResult {
     let small = Counter::at(&int).on(&client).layout(CounterByteLayout::Int);
     small.set(i64::from(i32::MAX)).await?;
     assert_eq!(client.get_data(&int).await?.0, &[0x7f, 0xff, 0xff, 0xff][..]);
-    assert!(matches!(small.add(1).await, Err(Error::Invalid(_))));
+    assert_matches!(small.add(1).await, Err(Error::Invalid(_)));
     assert_eq!(small.get().await?, i64::from(i32::MAX));
-    let wrong = Counter::at(&int).on(&client).get().await;
-    assert!(matches!(wrong, Err(Error::Malformed { .. })), "{wrong:?}");
+    assert_matches!(Counter::at(&int).on(&client).get().await, Err(Error::Malformed { .. }));
     let full = Counter::at(&long).on(&client);
     full.set(i64::MAX).await?;
-    assert!(matches!(full.add(1).await, Err(Error::Invalid(_))));
+    assert_matches!(full.add(1).await, Err(Error::Invalid(_)));
     Ok(())
 }
 
@@ -99,24 +98,18 @@ async fn concurrent_additions_are_not_lost() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_19_addition_applies_once_despite_a_lost_reply_and_other_writers() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("count");
     let (counter, rival) = (Counter::at(&path).on(&client), Counter::at(&path).on(&other));
     counter.add(0).await?;
-    for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
+    for fault in lost_messages(OpCode::Multi) {
         let start = counter.get().await?;
         // While the first client is disconnected, a second client adds the same amount. It writes either the same value
         // or the next one.
         proxy.inject_partition(fault);
-        let adding = spawn({
-            let counter = counter.clone();
-            async move { counter.add(1).await }
-        });
-        wait_for_fault(&proxy).await?;
-        let applied_before = rival.add(1).await?.pre - start;
-        proxy.heal();
-        let applied = soon("the addition completes despite a lost reply", adding).await???;
+        let rival_adds = async || Ok(rival.add(1).await?.pre - start);
+        let (applied, applied_before) = during_partition(&proxy, &client, counter.add(1), rival_adds).await?;
+        let applied = applied?;
         assert_eq!(applied.post - applied.pre, 1);
         assert_eq!(applied.pre - start, 1 - applied_before, "wrong previous value, {fault:?}");
         other.sync(&path).await?;
@@ -128,36 +121,25 @@ async fn scenario_19_addition_applies_once_despite_a_lost_reply_and_other_writer
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_19_add_without_receipts_is_indeterminate_if_another_client_writes_the_same_value() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("count");
     let (counter, rival) = (Counter::at(&path).on(&client).without_receipts(), Counter::at(&path).on(&other));
     counter.set(1).await?;
     // With no other writer, the client can prove that the lost request was not applied, and retries it.
-    proxy.inject(ProxyFault::BeforeRequest(OpCode::SetData));
-    assert_eq!(soon("the addition returns", counter.add(1)).await??, CounterUpdate { pre: 1, post: 2 });
-    assert!(!proxy.is_armed());
+    let added = with_fault(&proxy, ProxyFault::BeforeRequest(OpCode::SetData), || counter.add(1)).await??;
+    assert_eq!(added, CounterUpdate { pre: 1, post: 2 });
     // Another client writes the same value at the version that the lost request would have produced, so the outcome is
     // unknown.
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
-    let adding = spawn({
-        let counter = counter.clone();
-        async move { counter.add(1).await }
-    });
-    wait_for_fault(&proxy).await?;
-    assert_eq!(rival.add(1).await?, CounterUpdate { pre: 2, post: 3 });
-    proxy.heal();
-    let unknown = soon("the addition returns", adding).await??;
-    assert!(matches!(unknown, Err(Error::Indeterminate { .. })), "{unknown:?}");
+    let (unknown, theirs) = during_partition(&proxy, &client, counter.add(1), async || Ok(rival.add(1).await?)).await?;
+    assert_eq!(theirs, CounterUpdate { pre: 2, post: 3 });
+    assert_matches!(unknown, Err(Error::Indeterminate { .. }));
     client.sync(&path).await?;
     assert_eq!(counter.get().await?, 3);
     // A different value at that version proves that the lost request was not applied.
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
-    let adding = spawn(async move { counter.add(1).await });
-    wait_for_fault(&proxy).await?;
-    rival.add(10).await?;
-    proxy.heal();
-    assert_eq!(soon("the addition returns", adding).await???, CounterUpdate { pre: 13, post: 14 });
+    let (added, _) = during_partition(&proxy, &client, counter.add(1), async || Ok(rival.add(10).await?)).await?;
+    assert_eq!(added?, CounterUpdate { pre: 13, post: 14 });
     Ok(())
 }
 
@@ -167,15 +149,9 @@ async fn session_expiry_before_the_reply_is_indeterminate() -> TestResult {
     let counter = Counter::at(service.path("count")).on(&client);
     counter.add(1).await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
-    let adding = spawn({
-        let counter = counter.clone();
-        async move { counter.add(1).await }
-    });
-    wait_for_partition(&proxy, &client).await?;
-    service.expire(&client).await?;
-    proxy.heal();
-    let unknown = soon("the addition returns", adding).await??;
-    assert!(matches!(&unknown, Err(error @ Error::Indeterminate { .. }) if error.is_session_over()), "{unknown:?}");
+    let expire = async || service.expire(&client).await;
+    let (unknown, ()) = during_partition(&proxy, &client, counter.add(1), expire).await?;
+    assert_matches!(unknown, Err(error @ Error::Indeterminate { .. }) if error.is_session_over());
     assert_eq!(soon("an addition after the expiry returns", counter.add(1)).await??.post, 3);
     Ok(())
 }
@@ -186,15 +162,8 @@ async fn addition_that_never_arrived_is_repeated_in_the_new_session() -> TestRes
     let counter = Counter::at(service.path("count")).on(&client);
     counter.add(1).await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
-    let expire = async {
-        wait_for_fault(&proxy).await?;
-        service.expire(&client).await?;
-        proxy.heal();
-        TestResult::Ok(())
-    };
-    let (added, expired) = tokio::join!(soon("the addition returns", counter.add(1)), expire);
-    expired?;
-    assert_eq!(added??.post, 2);
+    let (added, ()) = during_partition(&proxy, &client, counter.add(1), async || service.expire(&client).await).await?;
+    assert_eq!(added?.post, 2);
     Ok(())
 }
 
@@ -263,7 +232,7 @@ async fn ids_are_unique_across_processes_and_cost_a_write_per_chunk() -> TestRes
     let writes = service.client().await?.get_data(&path).await?.1.version;
     assert!(writes <= 15, "{writes} writes for 15 chunks");
     let none = IdAllocator::of(Counter::at(&path).on(&service.client().await?), 0).next().await;
-    assert!(matches!(none, Err(Error::Invalid(_))), "{none:?}");
+    assert_matches!(none, Err(Error::Invalid(_)));
     Ok(())
 }
 
@@ -275,10 +244,8 @@ async fn chunk_with_an_indeterminate_reservation_is_skipped() -> TestResult {
     for _ in 1..10 {
         ids.next().await?;
     }
-    proxy.inject(ProxyFault::BeforeReply(OpCode::SetData));
     // The client cannot prove that it reserved the chunk 10..=19, so it skips that chunk.
-    assert_eq!(soon("the next id is returned", ids.next()).await??, 20);
-    assert!(!proxy.is_armed());
+    assert_eq!(with_fault(&proxy, ProxyFault::BeforeReply(OpCode::SetData), || ids.next()).await??, 20);
     Ok(())
 }
 
@@ -287,8 +254,7 @@ async fn chunk_with_an_indeterminate_reservation_is_skipped() -> TestResult {
 #[tokio::test]
 async fn empty_znode_created_by_kazoo_counts_as_zero() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let path = service.path("count");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "count").await?;
     client.sync(&path).await?;
     let counter = Counter::at(&path).on(&client).layout(CounterByteLayout::Int);
     assert_eq!(counter.get().await?, 0);

@@ -1,6 +1,5 @@
 //! Tests for the znodes that recipes create. Most parent directories are containers that are reaped when empty, and all
 //! znodes get the client's ACL.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::any::Any;
 use std::time::Duration;
@@ -16,11 +15,14 @@ use menagerie_recipes::queue::{Queue, QueueLayout};
 use menagerie_recipes::rw_lock::RwLockNaming;
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
 use menagerie_recipes::{
-    Barrier, Counter, DoubleBarrier, Election, Error, Group, Lock, LockNaming, MissingParentPolicy, RwLock, Sequence,
+    Barrier, Counter, DoubleBarrier, Election, Group, Lock, LockNaming, MissingParentPolicy, RwLock, Sequence,
     SharedValue, Topic,
 };
 
-use crate::support::{LONG_SESSION_TIMEOUT, TestResult, TestService, eventually, expire_and_wait, soon};
+use crate::support::{
+    LONG_SESSION_TIMEOUT, TestResult, TestService, assert_client_error, client_builder, create_znode, eventually,
+    expire_and_wait, soon, subtree_paths,
+};
 
 /// Type-erased guards that are kept only to be dropped later.
 type RetainedTestGuards = Vec<Box<dyn Any>>;
@@ -30,6 +32,7 @@ async fn use_all_recipes(client: &Client) -> TestResult<RetainedTestGuards> {
     let queue = Queue::<String>::at("/app/queue").on(client).layout(QueueLayout::Native);
     queue.put(&"item".to_owned()).await?;
     DoubleBarrier::enter("/app/double", 1).on(client).await?.leave().await?;
+    let registry = ServiceRegistry::at("/app/services").on(client);
     Ok(vec![
         Box::new(Lock::acquire("/app/lock").on(client).await?),
         Box::new(ExclusiveLock::at("/app/exclusive/lock").on(client).acquire().await?),
@@ -39,12 +42,7 @@ async fn use_all_recipes(client: &Client) -> TestResult<RetainedTestGuards> {
         Box::new(Group::join("/app/group", "host-1").on(client).await?),
         Box::new(PersistentNode::start("/app/nodes/one", PersistentNodeKind::Ephemeral, "").on(client).await?),
         Box::new(Barrier::hold("/app/barriers/one").on(client).await?),
-        Box::new(
-            ServiceRegistry::at("/app/services")
-                .on(client)
-                .register(ServiceInstance::<()>::new("web").address("10.0.0.1"))
-                .await?,
-        ),
+        Box::new(registry.register(ServiceInstance::<()>::new("web").address("10.0.0.1")).await?),
         Box::new(queue.take().await?),
     ])
 }
@@ -57,25 +55,11 @@ async fn start_reaping_server() -> TestResult<(Server, Client)> {
     Ok((server, client))
 }
 
-/// Returns the paths of `/app` and all its descendants.
-async fn app_znodes(client: &Client) -> TestResult<Vec<String>> {
-    let mut found = Vec::new();
-    let mut walk = client.walk("/app");
-    while let Some(visited) = walk.next().await {
-        match visited {
-            Ok(visited) => found.push(visited.path),
-            Err(error) if error.is_no_node() => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(found)
-}
-
 #[tokio::test]
 async fn recipe_directories_are_reaped_when_empty() -> TestResult {
     let (_server, client) = start_reaping_server().await?;
     let guards = use_all_recipes(&client).await?;
-    let found = app_znodes(&client).await?;
+    let found = subtree_paths(&client, "/app").await?;
     for name in ["", "/lock", "/exclusive", "/rw", "/pool", "/pool/leases", "/deep", "/deep/er", "/deep/er/leader"] {
         assert!(found.contains(&format!("/app{name}")), "{name} is missing from {found:?}");
     }
@@ -84,7 +68,7 @@ async fn recipe_directories_are_reaped_when_empty() -> TestResult {
     drop(guards);
     let queue = Queue::<String>::at("/app/queue").on(&client).layout(QueueLayout::Native);
     soon("the item is redelivered", queue.take()).await??.ack().await?;
-    let left = async || app_znodes(&client).await;
+    let left = async || subtree_paths(&client, "/app").await;
     // A `Stat` does not show whether a znode is a container, so check that the server reaps it. Persistent znodes are
     // not reaped.
     let items = ["/app", "/app/queue", "/app/queue/items"];
@@ -137,7 +121,7 @@ async fn item_directories_and_directories_shared_with_other_libraries_persist() 
 /// Returns the path and ACL of `/app` and all its descendants.
 async fn app_acls(client: &Client) -> TestResult<Vec<(String, Vec<Acl>)>> {
     let mut found = Vec::new();
-    for path in app_znodes(client).await? {
+    for path in subtree_paths(client, "/app").await? {
         match client.get_acl(&path).await {
             Ok((acl, _)) => found.push((path, acl)),
             // Recipes delete their temporary znodes in the background, which can happen after the listing.
@@ -151,13 +135,8 @@ async fn app_acls(client: &Client) -> TestResult<Vec<(String, Vec<Acl>)>> {
 #[tokio::test]
 async fn recipe_znodes_get_the_clients_acl() -> TestResult {
     let service = TestService::start().await?;
-    let path = service.path("tenant");
-    service.create_znode(&path).await?;
-    let builder = Client::builder()
-        .hosts(service.hosts())
-        .session_timeout(LONG_SESSION_TIMEOUT)
-        .dedicated_thread(false)
-        .auth("digest", "app:secret");
+    let path = create_znode(&service, "tenant").await?;
+    let builder = client_builder(service.hosts()).dedicated_thread(false).auth("digest", "app:secret");
     let client = builder.acl(Acl::creator_all()).connect().await?.chroot(&path)?;
     let mut guards = use_all_recipes(&client).await?;
     let counter = Counter::at("/app/counter").on(&client);
@@ -188,9 +167,7 @@ async fn recipe_znodes_get_the_clients_acl() -> TestResult {
     assert_eq!(client.get_acl("/app/open").await?.0, Acl::open());
 
     let unauthenticated = service.client().await?.chroot(&path)?;
-    let refused = Lock::acquire("/app/later").on(&unauthenticated).await;
-    let code = refused.err().and_then(|error| if let Error::Client(error) = error { error.code() } else { None });
-    assert_eq!(code, Some(ErrorCode::NoAuth));
+    assert_client_error(Lock::acquire("/app/later").on(&unauthenticated).await, ErrorCode::NoAuth);
     Ok(())
 }
 
@@ -199,8 +176,7 @@ async fn recipe_znodes_get_the_clients_acl() -> TestResult {
 #[tokio::test]
 async fn recipes_work_at_the_root_of_a_chroot() -> TestResult {
     let service = TestService::start().await?;
-    let tenants = service.path("tenants");
-    service.create_znode(&tenants).await?;
+    let tenants = create_znode(&service, "tenants").await?;
     let tenants = service.client().await?.chroot(&tenants)?;
     let recipes = ["lock", "rw", "semaphore", "election", "group", "sequence", "topic", "native", "kazoo", "curator"];
     for recipe in recipes {

@@ -2,18 +2,22 @@
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use crate::persistent_node::{wait_until_absent, wait_until_present};
 use crate::support::{
-    ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon, start_with_client, start_with_proxy,
+    ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error, assert_matches, eventually, lost_messages,
+    soon, start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_requests,
+    with_fault,
 };
 use futures_util::FutureExt;
-use menagerie_core::client::Version;
+use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::cache::{CacheEvent, CacheEventStream};
 use menagerie_recipes::discovery::{
-    DownInstancePolicy, RandomPicker, ServiceInstance, ServiceRegistry, ServiceResolver, ServiceType, StickyPicker,
-    WeightedPicker,
+    DownInstancePolicy, RandomPicker, ServiceInstance, ServiceRegistrationGuard, ServiceRegistry, ServiceResolver,
+    ServiceType, StickyPicker, WeightedPicker,
 };
 use menagerie_recipes::{Error, NodeConflictPolicy, PersistentNodeStatus, with_client};
 
@@ -21,13 +25,21 @@ fn web(id: &str) -> ServiceInstance<u32> {
     ServiceInstance::new("web").id(id).address("10.0.0.7").port(80)
 }
 
+/// Registers `instance` under `base`.
+async fn register(
+    client: &Client,
+    base: &str,
+    instance: ServiceInstance<u32>,
+) -> TestResult<ServiceRegistrationGuard<u32>> {
+    Ok(soon("the instance is registered", ServiceRegistry::at(base).on(client).register(instance)).await??)
+}
+
 /// Regression test: an update of a registration was lost if it was queued behind another update and its future was
 /// dropped.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn started_update_completes_after_its_future_is_dropped() -> TestResult {
-    let service = TestService::start().await?;
-    let (other, (client, proxy)) = (service.client().await?, service.client_with_proxy().await?);
-    let registration = ServiceRegistry::at(service.path("services")).on(&client).register(web("a")).await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let registration = register(&client, &service.path("services"), web("a")).await?;
     proxy.partition().await;
     let mut first = Box::pin(registration.update(|web| web.port = Some(81)));
     assert!((&mut first).now_or_never().is_none());
@@ -44,9 +56,8 @@ async fn started_update_completes_after_its_future_is_dropped() -> TestResult {
 #[tokio::test]
 async fn instance_can_be_read_during_an_update() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let registration = ServiceRegistry::at(service.path("services")).on(&client).register(web("a")).await?;
-    let registration = std::sync::Arc::new(registration);
-    let reader = std::sync::Arc::clone(&registration);
+    let registration = Arc::new(register(&client, &service.path("services"), web("a")).await?);
+    let reader = Arc::clone(&registration);
     let change = |web: &mut ServiceInstance<u32>| {
         web.port = Some(81);
         // Read on another thread, so that a held lock fails the test instead of hanging it.
@@ -60,7 +71,7 @@ async fn instance_can_be_read_during_an_update() -> TestResult {
 }
 
 /// Waits for the next event and returns a short description of it.
-async fn next_event(events: &mut CacheEventStream<std::sync::Arc<ServiceInstance<u32>>>) -> TestResult<String> {
+async fn next_event(events: &mut CacheEventStream<Arc<ServiceInstance<u32>>>) -> TestResult<String> {
     let event = soon("an event arrives", events.next()).await?.ok_or("no more events")?;
     Ok(match event {
         Ok(CacheEvent::Added(node)) => format!("+{}", node.value.id),
@@ -74,14 +85,13 @@ async fn next_event(events: &mut CacheEventStream<std::sync::Arc<ServiceInstance
 }
 
 async fn events_until(
-    events: &mut CacheEventStream<std::sync::Arc<ServiceInstance<u32>>>,
+    events: &mut CacheEventStream<Arc<ServiceInstance<u32>>>,
     wanted: &str,
 ) -> TestResult<Vec<String>> {
     let mut received = Vec::new();
     while received.last().is_none_or(|last| last != wanted) {
-        received.push(
-            next_event(events).await.map_err(|error| format!("{error}, received {received:?}, wanted {wanted}"))?,
-        );
+        let event = next_event(events).await;
+        received.push(event.map_err(|error| format!("{error}, received {received:?}, wanted {wanted}"))?);
     }
     Ok(received)
 }
@@ -94,7 +104,7 @@ fn ids(resolver: &ServiceResolver<u32>) -> Vec<String> {
 async fn instance_uses_curators_format_and_is_updated_in_place() -> TestResult {
     let (service, client) = start_with_client().await?;
     let base = service.path("services");
-    let registration = ServiceRegistry::at(&base).on(&client).register(web("1").payload(7)).await?;
+    let registration = register(&client, &base, web("1").payload(7)).await?;
     assert_eq!(registration.path(), format!("{base}/web/1"));
     let (bytes, before) = client.get_data(registration.path()).await?;
     assert_eq!(before.ephemeral_owner, client.session_id());
@@ -122,7 +132,7 @@ async fn instance_uses_curators_format_and_is_updated_in_place() -> TestResult {
     let renamed = registration.update(|instance| instance.id = "2".into()).await;
     let other_type = registration.update(|instance| instance.service_type = ServiceType::Permanent).await;
     for refused in [renamed, other_type] {
-        assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+        assert_matches!(refused, Err(Error::Invalid(_)));
     }
     registration.unregister().await?;
     assert_eq!(next_event(&mut events).await?, "-1");
@@ -133,10 +143,9 @@ async fn instance_uses_curators_format_and_is_updated_in_place() -> TestResult {
 /// An instance's znode belongs to the session, so reconnecting within that session must leave it unchanged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_22_reconnects_do_not_remove_or_duplicate_an_instance() -> TestResult {
-    let (service, other) = start_with_client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let base = service.path("services");
-    let (client, proxy) = service.client_with_proxy().await?;
-    let registration = ServiceRegistry::at(&base).on(&client).register(web("1")).await?;
+    let registration = register(&client, &base, web("1")).await?;
     let (_, before) = other.get_data(registration.path()).await?;
     let flaky_resolver = ServiceResolver::<u32>::at(&base, "web").on(&client).await?;
     let stable_resolver = ServiceResolver::<u32>::at(&base, "web").on(&other).await?;
@@ -167,20 +176,13 @@ async fn scenario_21_registration_survives_lost_replies() -> TestResult {
     let registry = ServiceRegistry::at(&base).on(&client);
     // Create the parent znodes first, so that the fault hits the create of the instance itself.
     let first = registry.register(web("first")).await?;
-    for (round, fault) in
-        [ProxyFault::BeforeReply(OpCode::Create2), ProxyFault::BeforeRequest(OpCode::Create2)].into_iter().enumerate()
-    {
+    for (round, fault) in lost_messages(OpCode::Create2).into_iter().enumerate() {
         let id = round.to_string();
-        proxy.inject(fault);
-        let registration = soon("the instance is registered", registry.register(web(&id))).await??;
-        assert!(!proxy.is_armed());
-        proxy.inject(ProxyFault::BeforeReply(OpCode::SetData));
-        soon("the instance is updated", registration.update(|instance| instance.payload = Some(5))).await??;
-        assert!(!proxy.is_armed());
+        let registration = with_fault(&proxy, fault, || registry.register(web(&id))).await??;
+        let update = || registration.update(|instance| instance.payload = Some(5));
+        with_fault(&proxy, ProxyFault::BeforeReply(OpCode::SetData), update).await??;
         assert_eq!(service.children(&format!("{base}/web")).await?, [id.as_str(), "first"]);
-        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
-        soon("the instance is unregistered", registration.unregister()).await??;
-        assert!(!proxy.is_armed(), "the fault did not fire");
+        with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Delete), || registration.unregister()).await??;
         assert_eq!(service.children(&format!("{base}/web")).await?, ["first"]);
     }
     drop(first);
@@ -191,10 +193,9 @@ async fn scenario_21_registration_survives_lost_replies() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn instance_is_registered_again_after_session_expiry() -> TestResult {
-    let (service, other) = start_with_client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let base = service.path("services");
-    let (client, proxy) = service.client_with_proxy().await?;
-    let registration = ServiceRegistry::at(&base).on(&client).register(web("1").payload(1)).await?;
+    let registration = register(&client, &base, web("1").payload(1)).await?;
     let resolver = ServiceResolver::<u32>::at(&base, "web").on(&other).await?;
     let mut events = resolver.events();
     events_until(&mut events, "Resynced").await?;
@@ -212,17 +213,13 @@ async fn instance_is_registered_again_after_session_expiry() -> TestResult {
 
 #[tokio::test]
 async fn conflicting_id_is_replaced_or_waited_for() -> TestResult {
-    let service = TestService::start().await?;
-    let (old, new) = (service.client().await?, service.client().await?);
+    let (service, old, new) = start_with_two_clients().await?;
     let base = service.path("services");
-    let former = ServiceRegistry::at(&base).on(&old).register(web("1").payload(1)).await?;
-    let current =
-        soon("the instance is replaced", ServiceRegistry::at(&base).on(&new).register(web("1").payload(2))).await??;
+    let former = register(&old, &base, web("1").payload(1)).await?;
+    let current = register(&new, &base, web("1").payload(2)).await?;
     assert_eq!(new.get_data(current.path()).await?.1.ephemeral_owner, new.session_id());
     // The replaced registration becomes `Absent` and does not try to take the id back.
-    let mut status = former.status();
-    soon("the old registration is absent", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent)))
-        .await??;
+    wait_until_absent(&mut former.status()).await?;
     drop(former);
     let waiting_registry = ServiceRegistry::at(&base).on(&old).on_conflict(NodeConflictPolicy::Wait);
     let waiting = waiting_registry.register(web("1").payload(3));
@@ -237,21 +234,18 @@ async fn conflicting_id_is_replaced_or_waited_for() -> TestResult {
 /// step of its shutdown, for as long as the new process ran.
 #[tokio::test]
 async fn replaced_instance_can_be_disabled() -> TestResult {
-    let service = TestService::start().await?;
-    let (old, new) = (service.client().await?, service.client().await?);
+    let (service, old, new) = start_with_two_clients().await?;
     let base = service.path("services");
-    let former = ServiceRegistry::at(&base).on(&old).register(web("1")).await?;
-    let current = ServiceRegistry::at(&base).on(&new).register(web("1")).await?;
+    let former = register(&old, &base, web("1")).await?;
+    let current = register(&new, &base, web("1")).await?;
     let mut status = former.status();
-    soon("the old registration is absent", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent)))
-        .await??;
+    wait_until_absent(&mut status).await?;
     soon("the old instance is disabled", former.set_enabled(false)).await??;
     assert!(ServiceResolver::<u32>::at(&base, "web").on(&new).await?.pick().is_some(), "the new one stays enabled");
 
     // The old instance gets the ID back, but stays disabled.
     current.unregister().await?;
-    soon("the old instance is back", status.wait_for(|status| matches!(status, PersistentNodeStatus::Present { .. })))
-        .await??;
+    wait_until_present(&mut status).await?;
     let stored = serde_json::from_slice::<serde_json::Value>(&old.get_data(former.path()).await?.0)?;
     assert_eq!(stored["enabled"], false);
     Ok(())
@@ -264,7 +258,7 @@ async fn replaced_registration_does_not_recreate_its_znode() -> TestResult {
     let service = TestService::start().await?;
     let base = service.path("services");
     let (mut old, mut old_proxy) = service.client_with_proxy().await?;
-    let mut former = ServiceRegistry::at(&base).on(&old).register(web("1").payload(0)).await?;
+    let mut former = register(&old, &base, web("1").payload(0)).await?;
     for round in 1..=10 {
         let (new, proxy) = service.client_with_proxy().await?;
         if round % 2 == 0 {
@@ -272,22 +266,12 @@ async fn replaced_registration_does_not_recreate_its_znode() -> TestResult {
         }
         let creates = old_proxy.request_count(OpCode::Create2);
         let version = old.get_data(former.path()).await?.1.version;
-        let current =
-            soon("the instance is replaced", ServiceRegistry::at(&base).on(&new).register(web("1").payload(round)))
-                .await??;
-        let mut status = former.status();
-        soon(
-            "the old registration is absent",
-            status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent)),
-        )
-        .await??;
+        let current = register(&new, &base, web("1").payload(round)).await?;
+        wait_until_absent(&mut former.status()).await?;
         drop(former);
         old.sync("/").await?;
-        assert_eq!(
-            old_proxy.request_count(OpCode::Create2),
-            creates,
-            "the old registration recreated its znode in round {round}"
-        );
+        let recreations = old_proxy.request_count(OpCode::Create2) - creates;
+        assert_eq!(recreations, 0, "the old registration recreated its znode in round {round}");
         let stat = new.get_data(current.path()).await?.1;
         assert_eq!(stat.ephemeral_owner, new.session_id());
         // The version must differ. Otherwise a conditional delete that the old registration has in flight would remove
@@ -301,28 +285,19 @@ async fn replaced_registration_does_not_recreate_its_znode() -> TestResult {
 /// Regression test: unregistering a replaced permanent instance deleted its replacement, which has the same path.
 #[tokio::test]
 async fn unregistering_a_replaced_permanent_instance_keeps_its_replacement() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let base = service.path("services");
-    for wait_until_absent in [true, false] {
+    for waits_until_absent in [true, false] {
         let permanent = web("1").service_type(ServiceType::Permanent);
-        let former = ServiceRegistry::at(&base).on(&client).register(permanent).await?;
-        let current = ServiceRegistry::at(&base).on(&other).register(web("1")).await?;
-        if wait_until_absent {
-            let mut status = former.status();
-            soon(
-                "the old registration is absent",
-                status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent)),
-            )
-            .await??;
+        let former = register(&client, &base, permanent).await?;
+        let current = register(&other, &base, web("1")).await?;
+        if waits_until_absent {
+            wait_until_absent(&mut former.status()).await?;
         }
         soon("the instance is unregistered", former.unregister()).await??;
         let stat = other.get_data(current.path()).await?.1;
-        assert_eq!(
-            (stat.ephemeral_owner, stat.version),
-            (other.session_id(), 1),
-            "the znode was deleted and recreated"
-        );
+        assert_eq!(stat.ephemeral_owner, other.session_id());
+        assert_eq!(stat.version, 1, "the znode was deleted and recreated");
         current.unregister().await?;
     }
     Ok(())
@@ -332,8 +307,7 @@ async fn unregistering_a_replaced_permanent_instance_keeps_its_replacement() -> 
 async fn permanent_instances_outlive_their_session() -> TestResult {
     let (service, client) = start_with_client().await?;
     let base = service.path("services");
-    let registration =
-        ServiceRegistry::at(&base).on(&client).register(web("1").service_type(ServiceType::Permanent)).await?;
+    let registration = register(&client, &base, web("1").service_type(ServiceType::Permanent)).await?;
     client.close().await?;
     assert_eq!(service.children(&format!("{base}/web")).await?, ["1"]);
     drop(registration);
@@ -427,11 +401,10 @@ async fn resolver_without_a_payload_type_ignores_payloads() -> TestResult {
 async fn resolver_fails_to_open_if_the_service_is_unreadable() -> TestResult {
     let (service, client) = start_with_client().await?;
     let base = service.path("services");
-    let _registration = ServiceRegistry::at(&base).on(&client).register(web("a")).await?;
+    let _registration = register(&client, &base, web("a")).await?;
     service.set_permissions(&format!("{base}/web"), "cdwa").await?;
     client.sync(&base).await?;
-    let refused = ServiceResolver::<u32>::at(&base, "web").on(&client).await;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert_client_error(ServiceResolver::<u32>::at(&base, "web").on(&client).await, ErrorCode::NoAuth);
     Ok(())
 }
 
@@ -439,10 +412,9 @@ async fn resolver_fails_to_open_if_the_service_is_unreadable() -> TestResult {
 #[tokio::test]
 async fn oversized_update_leaves_the_registration_unchanged() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let registration = ServiceRegistry::at(service.path("services")).on(&client).register(web("a")).await?;
+    let registration = register(&client, &service.path("services"), web("a")).await?;
     let update = registration.update(|web| web.address = Some("x".repeat(2 << 20)));
-    let refused = soon("the update returns", update).await?;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments)));
+    assert_client_error(soon("the update returns", update).await?, ErrorCode::BadArguments);
     soon("the next update returns", registration.set_enabled(false)).await??;
     let stored = serde_json::from_slice::<serde_json::Value>(&client.get_data(registration.path()).await?.0)?;
     assert_eq!(stored["address"], "10.0.0.7");
@@ -454,10 +426,8 @@ async fn oversized_update_leaves_the_registration_unchanged() -> TestResult {
 #[tokio::test]
 async fn empty_base_path_is_rejected() -> TestResult {
     let (_service, client) = start_with_client().await?;
-    let error = ServiceRegistry::at("").on(&client).register(web("a")).await.err();
-    assert!(matches!(error, Some(Error::Path { .. })), "{error:?}");
-    let error = ServiceResolver::<u32>::at("", "web").on(&client).await.err();
-    assert!(matches!(error, Some(Error::Path { .. })), "{error:?}");
+    assert_matches!(ServiceRegistry::at("").on(&client).register(web("a")).await.err(), Some(Error::Path { .. }));
+    assert_matches!(ServiceResolver::<u32>::at("", "web").on(&client).await.err(), Some(Error::Path { .. }));
     Ok(())
 }
 
@@ -466,14 +436,10 @@ async fn empty_base_path_is_rejected() -> TestResult {
 async fn receipts_of_other_recipes_are_not_instances() -> TestResult {
     let (service, client) = start_with_client().await?;
     let base = service.path("services");
-    let _registration = ServiceRegistry::at(&base).on(&client).register(web("a")).await?;
+    let _registration = register(&client, &base, web("a")).await?;
     client.create(&format!("{base}/web/_r_67e55044-10b1-426f-9247-bb680e5fe0c8"), "", CreateMode::Ephemeral).await?;
     let resolver = ServiceResolver::<u32>::at(&base, "web").on(&client).await?;
-    let mut events = resolver.events();
-    while !matches!(
-        soon("an event arrives", events.next()).await?.ok_or("the stream has ended")??,
-        CacheEvent::Resynced
-    ) {}
+    assert_eq!(events_until(&mut resolver.events(), "Resynced").await?, ["+a", "Resynced"]);
     Ok(())
 }
 
@@ -483,14 +449,14 @@ async fn receipts_of_other_recipes_are_not_instances() -> TestResult {
 async fn resolver_keeps_its_instances_while_a_reload_is_refused() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let (other, base, root) = (service.client().await?, service.path("services"), service.path("services/web"));
-    let _registration = ServiceRegistry::at(&base).on(&other).register(web("a")).await?;
+    let _registration = register(&other, &base, web("a")).await?;
     client.sync(&root).await?;
     let resolver = ServiceResolver::<u32>::at(&base, "web").on(&client).await?;
     service.set_permissions(&root, "cdwa").await?;
     client.sync(&root).await?;
     let reads = proxy.request_count(OpCode::GetData);
     proxy.cut();
-    crate::support::wait_for_requests(&proxy, OpCode::GetData, reads + 2).await?;
+    wait_for_requests(&proxy, OpCode::GetData, reads + 2).await?;
     assert!(resolver.pick().is_some() && !resolver.is_current());
     service.set_permissions(&root, "cdrwa").await?;
     eventually("the resolver has reloaded", async || Ok(resolver.is_current()), |is_current| *is_current).await?;

@@ -5,7 +5,7 @@ use menagerie_recipes::discovery::{ServiceDiscover, ServiceInstance, ServiceRegi
 use menagerie_recipes::{Client, CreateMode};
 use tower::discover::Change;
 
-use crate::support::{TestResult, expire_while_partitioned, soon, start_with_client, start_with_proxy};
+use crate::support::{TestResult, expire_while_partitioned, soon, start_with_client, start_with_proxy_and_other};
 
 /// The port of the instances that the resolver's filter rejects.
 const FILTERED_PORT: u16 = 1;
@@ -66,8 +66,8 @@ async fn unusable_instances_are_left_out_without_an_error() -> TestResult {
 
 #[tokio::test]
 async fn services_survive_the_callers_session_expiry() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let (base, other) = (service.path("services"), service.client().await?);
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let base = service.path("services");
     let registry = ServiceRegistry::at(&base).on(&other);
     let _first = registry.register(web("a", 80)).await?;
     client.sync("/").await?;

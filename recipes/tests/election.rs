@@ -1,5 +1,4 @@
 //! Tests for the guarantees of `Election`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
@@ -7,23 +6,24 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
-    expire_while_partitioned, lead_until_lost, lock_ignoring_poison, poll_times, soon, spawn, start_with_client,
-    start_with_proxy, wait_for_children,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss, assert_matches,
+    cancel_at_each_poll, client_builder, create_znode, eventually, expire_while_partitioned, lead_until_lost,
+    lock_ignoring_poison, poll_times, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other,
+    start_with_two_clients, wait_for_children, wait_for_disconnect, with_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::election::{CandidateRole, ElectionNamingScheme, LeaderWatcher, LeadershipContext};
+use menagerie_recipes::election::{
+    CandidateRole, ElectionHandle, ElectionNamingScheme, LeaderInfo, LeaderWatcher, LeadershipContext,
+};
 use menagerie_recipes::{Election, Error, FencingToken, GuardLossPolicy, GuardLossReason, GuardedWorkError, Lock};
 use tokio::sync::{mpsc, watch};
 
 /// Waits until the observed leader has the id `wanted`, or until there is no leader if `wanted` is `None`.
 async fn wait_for_leader(leaders: &LeaderWatcher, wanted: Option<&str>) -> TestResult {
     let mut seen = leaders.watch();
-    let predicate = |leader: &Option<_>| {
-        leader.as_ref().map(|leader: &menagerie_recipes::election::LeaderInfo| leader.id.as_str()) == wanted
-    };
+    let predicate = |leader: &Option<LeaderInfo>| leader.as_ref().map(|leader| leader.id.as_str()) == wanted;
     drop(soon(&format!("the leader is {wanted:?}"), seen.wait_for(predicate)).await??);
     Ok(())
 }
@@ -36,15 +36,25 @@ async fn wait_for_role(
     Ok(*soon(description, role.wait_for(predicate)).await??)
 }
 
-fn is_leader(role: &CandidateRole) -> bool {
-    matches!(role, CandidateRole::Leader { .. })
+/// Waits until the candidate leads, and returns its epoch.
+async fn wait_until_leading(role: &mut watch::Receiver<CandidateRole>, description: &str) -> TestResult<FencingToken> {
+    match wait_for_role(role, description, |role| matches!(role, CandidateRole::Leader { .. })).await? {
+        CandidateRole::Leader { epoch } => Ok(epoch),
+        other => Err(format!("{other:?}").into()),
+    }
+}
+
+/// Starts a service and connects a client. Also returns the path of an election and its handle.
+pub(crate) async fn start_with_election() -> TestResult<(TestService, Client, String, ElectionHandle)> {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("leader");
+    let election = Election::at(&path).on(&client);
+    Ok((service, client, path, election))
 }
 
 #[tokio::test]
 async fn candidates_lead_in_fifo_order_with_increasing_epochs() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("leader");
-    let election = Election::at(&path).on(&client);
+    let (service, client, path, election) = start_with_election().await?;
     let leaders = election.observe().await?;
     assert!(leaders.now().is_none(), "an election without a znode must have no leader");
     let first = election.campaign("a").await?;
@@ -54,10 +64,8 @@ async fn candidates_lead_in_fifo_order_with_increasing_epochs() -> TestResult {
     let third = spawn(election.campaign("c").into_future());
     wait_for_children(&service, &path, 3).await?;
     let names = service.children(&path).await?;
-    assert!(
-        names.iter().all(|name| name.starts_with("_c_") && name.contains("-latch-")),
-        "not Curator's format: {names:?}"
-    );
+    let is_latch_name = |name: &String| name.starts_with("_c_") && name.contains("-latch-");
+    assert!(names.iter().all(is_latch_name), "not Curator's format: {names:?}");
     assert_eq!(client.get_data(first.path()).await?.0, "a", "the id must be UTF-8, as in Curator's LeaderLatch");
 
     let mut epochs = vec![first.epoch()];
@@ -76,16 +84,12 @@ async fn candidates_lead_in_fifo_order_with_increasing_epochs() -> TestResult {
 
 #[tokio::test]
 async fn only_the_current_leader_can_proclaim() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("leader");
-    let election = Election::at(&path).on(&client);
+    let (service, _client, path, election) = start_with_election().await?;
     let leaders = election.observe().await?;
     let proclaimed = async |wanted: Option<&str>| {
         let proclaimed = async || Ok(leaders.now().and_then(|leader| leader.proclamation));
-        eventually("the observer sees the proclaimed value", proclaimed, |proclaimed| {
-            proclaimed.as_deref() == wanted.map(str::as_bytes)
-        })
-        .await
+        let wanted = wanted.map(str::as_bytes);
+        eventually("the observer sees the proclaimed value", proclaimed, |value| value.as_deref() == wanted).await
     };
     let first = election.campaign("a").await?;
     first.proclaim("one").await?;
@@ -96,9 +100,9 @@ async fn only_the_current_leader_can_proclaim() -> TestResult {
     let second = spawn(election.campaign("b").into_future());
     wait_for_children(&service, &path, 2).await?;
     first.resign().await?;
-    assert!(matches!(lead.proclaim("too late").await, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })));
+    assert_loss(lead.proclaim("too late").await, GuardLossReason::NodeDeleted);
     let late = lead.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
+    assert_loss(late, GuardLossReason::NodeDeleted);
     let second = soon("b leads", second).await???;
     wait_for_leader(&leaders, Some("b")).await?;
     proclaimed(None).await?;
@@ -142,10 +146,8 @@ async fn finished_work_yields_leadership_and_requeues() -> TestResult {
     for _ in 0..2 * TERMS {
         terms.push(soon("the next term ends", served.recv()).await?.ok_or("no more terms")?);
     }
-    assert!(
-        terms.windows(2).all(|pair| pair[0].0 != pair[1].0 && pair[0].1 < pair[1].1),
-        "terms must alternate: {terms:?}"
-    );
+    let do_alternate = terms.windows(2).all(|pair| pair[0].0 != pair[1].0 && pair[0].1 < pair[1].1);
+    assert!(do_alternate, "terms must alternate: {terms:?}");
     for run in runs {
         let _id = soon("the run ends", run).await???;
     }
@@ -155,8 +157,7 @@ async fn finished_work_yields_leadership_and_requeues() -> TestResult {
 
 #[tokio::test]
 async fn role_channel_tracks_the_candidate() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let election = Election::at(service.path("leader")).on(&client);
+    let (_service, _client, _, election) = start_with_election().await?;
     let first = election.campaign("a").await?;
     let run = election.run("b", lead_until_lost);
     let mut role = run.role();
@@ -165,10 +166,7 @@ async fn role_channel_tracks_the_candidate() -> TestResult {
     wait_for_role(&mut role, "b follows", |role| *role == CandidateRole::Follower { position: 1 }).await?;
     let epoch = first.epoch();
     first.resign().await?;
-    match wait_for_role(&mut role, "b leads", is_leader).await? {
-        CandidateRole::Leader { epoch: next } => assert!(next > epoch),
-        other => return Err(format!("{other:?}").into()),
-    }
+    assert!(wait_until_leading(&mut role, "b leads").await? > epoch);
     run.abort();
     soon("the role channel closes", async { while role.changed().await.is_ok() {} }).await?;
     Ok(())
@@ -216,17 +214,15 @@ async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -
     // Disconnect first. Otherwise the server might deliver the delete event before the client learns of the expiry.
     expire_while_partitioned(&service, &client, &proxy).await?;
     let loss = soon("the guard is lost", leadership.lost()).await?;
-    assert!(matches!(loss, GuardLossReason::SessionExpired | GuardLossReason::Suspended), "{loss:?}");
-    let regained = soon("`regain` returns", leadership.regain()).await?;
-    assert!(matches!(&regained, Err(error) if error.is_session_over()), "{regained:?}");
+    assert_matches!(loss, GuardLossReason::SessionExpired | GuardLossReason::Suspended);
+    assert_matches!(soon("`regain` returns", leadership.regain()).await?, Err(error) if error.is_session_over());
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_08_session_expiry_fails_a_campaign_and_requeues_a_run() -> TestResult {
-    let service = TestService::start().await?;
+    let (service, holder, client) = start_with_two_clients().await?;
     let path = service.path("leader");
-    let (holder, client) = (service.client().await?, service.client().await?);
     let leadership = Election::campaign(&path, "leader").on(&holder).await?;
     let election = Election::at(&path).on(&client);
     let waiting = spawn(election.campaign("a").on(&client.bind_session()).into_future());
@@ -236,20 +232,18 @@ async fn scenario_08_session_expiry_fails_a_campaign_and_requeues_a_run() -> Tes
     wait_for_children(&service, &path, 3).await?;
     wait_for_role(&mut role, "b follows", |role| matches!(role, CandidateRole::Follower { .. })).await?;
     service.expire(&client).await?;
-    let ended = soon("the expired candidate fails", waiting).await??;
-    assert!(matches!(ended, Err(Error::SessionExpired)), "{ended:?}");
+    assert_matches!(soon("the expired candidate fails", waiting).await??, Err(Error::SessionExpired));
     wait_for_children(&service, &path, 2).await?;
     leadership.resign().await?;
-    wait_for_role(&mut role, "b leads", is_leader).await?;
+    wait_until_leading(&mut role, "b leads").await?;
     run.abort();
     Ok(())
 }
 
 #[tokio::test]
 async fn scenario_09_new_session_does_not_adopt_the_old_sessions_znode() -> TestResult {
-    let service = TestService::start().await?;
+    let (service, old, new) = start_with_two_clients().await?;
     let path = service.path("leader");
-    let (old, new) = (service.client().await?, service.client().await?);
     let before = Election::campaign(&path, "host-7").on(&old).await?;
     // Campaign with the same id in a new session, as after a restart. Even with `resume`, the candidate must not adopt
     // the old session's znode.
@@ -266,8 +260,7 @@ async fn scenario_09_new_session_does_not_adopt_the_old_sessions_znode() -> Test
 #[tokio::test]
 async fn resume_does_not_adopt_a_znode_that_is_being_deleted() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let path = service.path("leader");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "leader").await?;
     let first = Election::campaign(&path, "host-7").on(&client).await?;
     let epoch = first.epoch();
     service.set_permissions(&path, "crwa").await?;
@@ -284,22 +277,18 @@ async fn resume_does_not_adopt_a_znode_that_is_being_deleted() -> TestResult {
 
 #[tokio::test]
 async fn scenario_10_leader_loses_leadership_when_its_znode_is_deleted() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("leader");
-    let election = Election::at(&path).on(&client);
+    let (service, client, path, election) = start_with_election().await?;
     let mut leadership = election.campaign("a").await?;
     client.delete(leadership.path(), Version::Any).await?;
     assert_eq!(soon("the leader sees the loss", leadership.lost()).await?, GuardLossReason::NodeDeleted);
-    assert!(matches!(leadership.regain().await, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })));
+    assert_loss(leadership.regain().await, GuardLossReason::NodeDeleted);
     drop(leadership);
     let run = election.run("b", lead_until_lost);
     let mut role = run.role();
     let run = spawn(run.into_future());
     let mut epochs = Vec::new();
     for _ in 0..3 {
-        let CandidateRole::Leader { epoch } = wait_for_role(&mut role, "b leads", is_leader).await? else {
-            return Ok(());
-        };
+        let epoch = wait_until_leading(&mut role, "b leads").await?;
         epochs.push(epoch);
         let names = service.children(&path).await?;
         client.delete(&format!("{path}/{}", names[0]), Version::Any).await?;
@@ -313,9 +302,7 @@ async fn scenario_10_leader_loses_leadership_when_its_znode_is_deleted() -> Test
 
 #[tokio::test]
 async fn scenario_15_election_survives_directory_deletion() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("leader");
-    let election = Election::at(&path).on(&client);
+    let (_service, client, path, election) = start_with_election().await?;
     let leaders = election.observe().await?;
     for _ in 0..3 {
         let leadership = election.campaign("a").await?;
@@ -330,9 +317,7 @@ async fn scenario_15_election_survives_directory_deletion() -> TestResult {
 
 #[tokio::test]
 async fn scenario_15_candidate_requeues_when_the_directory_is_deleted() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("leader");
-    let election = Election::at(&path).on(&client);
+    let (service, client, path, election) = start_with_election().await?;
     let first = election.campaign("first").await?;
     let waiting = spawn(election.campaign("second").into_future());
     let candidates = wait_for_children(&service, &path, 2).await?;
@@ -348,8 +333,7 @@ async fn scenario_15_candidate_requeues_when_the_directory_is_deleted() -> TestR
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_21_candidates_and_observers_survive_a_reconnect() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("leader");
     let leaders = Election::at(&path).on(&client).observe().await?;
     let first = Election::campaign(&path, "first").on(&other).await?;
@@ -390,9 +374,7 @@ async fn scenario_23_brief_disconnects_keep_one_leader_and_the_same_znode() -> T
         let first = Election::run(&path, "shaky", work(true)).on(&flaky).loss_policy(policy);
         let mut role = first.role();
         let first = spawn(first.into_future());
-        let CandidateRole::Leader { epoch } = wait_for_role(&mut role, "the candidate leads", is_leader).await? else {
-            return Ok(());
-        };
+        let epoch = wait_until_leading(&mut role, "the candidate leads").await?;
         let second = Election::run(&path, "steady", work(false)).on(&steady).loss_policy(policy);
         let mut follower = second.role();
         let second = spawn(second.into_future());
@@ -404,14 +386,13 @@ async fn scenario_23_brief_disconnects_keep_one_leader_and_the_same_znode() -> T
             // The role changes before the work starts. A disconnect in between would skip this term's work.
             eventually("the term starts", started, |started| *started >= terms_after(disconnects)).await?;
             proxy.partition().await;
-            let mut states = flaky.states();
-            soon("the leader is disconnected", states.wait_for(|state| !state.is_connected())).await?;
+            wait_for_disconnect(&flaky).await?;
             if policy == GuardLossPolicy::Suspended {
                 wait_for_role(&mut role, "the leader is suspended", |role| *role == CandidateRole::Suspended).await?;
             }
             proxy.heal();
             soon("the leader reconnects", flaky.sync("/")).await?.or_else(|_| Ok::<_, Error>(()))?;
-            wait_for_role(&mut role, "the leader resumes", is_leader).await?;
+            wait_until_leading(&mut role, "the leader resumes").await?;
             assert_eq!(*role.borrow(), CandidateRole::Leader { epoch }, "the epoch must not change");
         }
         assert_eq!(service.children(&path).await?, names, "no znode may be recreated");
@@ -421,7 +402,7 @@ async fn scenario_23_brief_disconnects_keep_one_leader_and_the_same_znode() -> T
         let started = eventually("the last term starts", started, |started| *started >= terms).await?;
         assert_eq!(started, terms, "{policy:?}");
         service.expire(&flaky).await?;
-        wait_for_role(&mut follower, "the other candidate leads", is_leader).await?;
+        wait_until_leading(&mut follower, "the other candidate leads").await?;
         first.abort();
         second.abort();
     }
@@ -438,8 +419,7 @@ fn within_one_poll<F: Future>(future: F) -> F::Output {
 /// `Leader`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn work_that_continues_after_a_loss_suspends_the_leader() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+    let (service, client, proxy) = start_with_proxy().await?;
     let (epochs_tx, mut epochs_rx) = mpsc::unbounded_channel();
     let mut terms = 0;
     let run = Election::run(service.path("leader"), "a", move |lead| {
@@ -466,15 +446,14 @@ async fn work_that_continues_after_a_loss_suspends_the_leader() -> TestResult {
 /// the loss, the guard's `run` method reported success.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn guarded_work_that_returns_after_a_loss_reports_the_loss() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+    let (service, client, proxy) = start_with_proxy().await?;
     let leadership = Election::campaign(service.path("leader"), "a").on(&client).await?;
     let disconnect = async {
         proxy.partition().await;
         soon("the leader sees the loss", leadership.lost()).await
     };
     let outcome = leadership.run(async { within_one_poll(disconnect) }).await;
-    assert!(matches!(outcome, Err(GuardedWorkError::Lost { loss: GuardLossReason::Suspended, .. })), "{outcome:?}");
+    assert_matches!(outcome, Err(GuardedWorkError::Lost { loss: GuardLossReason::Suspended, .. }));
     Ok(())
 }
 
@@ -485,17 +464,11 @@ async fn election_operations_survive_lost_replies() -> TestResult {
     let election = Election::at(&path).on(&client);
     election.campaign("first").await?.resign().await?;
     for op in [OpCode::Create2, OpCode::GetChildren] {
-        proxy.inject(ProxyFault::BeforeReply(op));
-        let campaign = election.campaign("a").loss_policy(GuardLossPolicy::Expired);
-        let leadership = soon("campaign succeeds despite a lost reply", campaign.into_future()).await??;
-        assert!(!proxy.is_armed(), "the reply to {op:?} was not dropped");
+        let campaign = || election.campaign("a").loss_policy(GuardLossPolicy::Expired);
+        let leadership = with_fault(&proxy, ProxyFault::BeforeReply(op), campaign).await??;
         assert_eq!(service.children(&path).await?.len(), 1);
-        proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
-        soon("proclaim succeeds despite a lost reply", leadership.proclaim("said")).await??;
-        assert!(!proxy.is_armed());
-        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
-        soon("resign succeeds despite a lost reply", leadership.resign()).await??;
-        assert!(!proxy.is_armed(), "the fault did not fire");
+        with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Multi), || leadership.proclaim("said")).await??;
+        with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Delete), || leadership.resign()).await??;
         assert!(service.children(&path).await?.is_empty());
     }
     Ok(())
@@ -514,8 +487,7 @@ async fn restarted_leader_keeps_leadership_by_resuming_its_session() -> TestResu
     // Simulate a process that exits without resigning or closing its session.
     let session = client.detach().await?;
     let proxy = FaultProxy::start(service.hosts()).await?;
-    let client =
-        Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION_TIMEOUT).resume(session).connect().await?;
+    let client = client_builder(proxy.hosts()).resume(session).connect().await?;
     let resumed =
         soon("the leader resumes", Election::campaign(&path, "host-7").on(&client).resume().into_future()).await??;
     assert!(proxy.request_count(OpCode::Sync) > 0, "the znode lookup was not preceded by a sync");
@@ -530,18 +502,15 @@ async fn restarted_leader_keeps_leadership_by_resuming_its_session() -> TestResu
 
 #[tokio::test]
 async fn selector_shares_a_queue_with_a_lock_and_rejects_a_latch() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("leader");
-    let election = Election::at(&path).on(&client);
+    let (service, client, path, election) = start_with_election().await?;
     let guard = Lock::acquire(&path).on(&client).payload("a").await?;
     let leaders = election.observe_as(ElectionNamingScheme::Selector).await?;
     wait_for_leader(&leaders, Some("a")).await?;
     let waiting = spawn(election.campaign("b").profile(ElectionNamingScheme::Selector).into_future());
     wait_for_children(&service, &path, 2).await?;
     assert!(!waiting.is_finished());
-    let latch = election.campaign("c").await;
-    assert!(matches!(latch, Err(Error::ForeignNames { .. })), "{latch:?}");
-    assert!(matches!(election.observe().await, Err(Error::ForeignNames { .. })));
+    assert_matches!(election.campaign("c").await, Err(Error::ForeignNames { .. }));
+    assert_matches!(election.observe().await, Err(Error::ForeignNames { .. }));
     guard.release().await?;
     let _leadership = soon("the candidate leads", waiting).await???;
     Ok(())
@@ -550,8 +519,7 @@ async fn selector_shares_a_queue_with_a_lock_and_rejects_a_latch() -> TestResult
 #[tokio::test]
 async fn observers_wake_only_on_leader_changes() -> TestResult {
     const CANDIDATES: usize = 5;
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("leader");
     let mut leaders = Election::at(&path).on(&client).observe().await?;
     let leadership = Election::campaign(&path, "a").on(&other).await?;
@@ -584,31 +552,22 @@ async fn scenario_02_campaign_is_cancel_safe_even_with_lost_replies() -> TestRes
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("leader");
     let election = Election::at(&path).on(&client);
-    for fault in
-        [None, Some(ProxyFault::BeforeRequest(OpCode::Create2)), Some(ProxyFault::BeforeReply(OpCode::Create2))]
-    {
-        let mut completed = false;
-        for polls in 1..MAX_POLLS {
-            proxy.inject_all(fault);
-            let polled = poll_times(election.campaign("a").into_future(), polls, WAIT_TIMEOUT).await;
-            completed |= matches!(polled, PollTimesOutcome::Ready(Ok(_)));
-            drop(polled);
-            eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
-            proxy.inject_all(fault);
-            let run =
-                poll_times(election.run("a", lead_until_lost).into_future(), polls, Duration::from_millis(200)).await;
-            assert!(!matches!(run, PollTimesOutcome::Ready(_)));
-            eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
-            if completed {
-                break;
-            }
-        }
-        assert!(completed, "the campaign did not complete within {MAX_POLLS} polls");
-    }
-    let leaders = election.observe().await?;
-    drop(leaders);
-    service.assert_no_watches().await?;
-    Ok(())
+    let attempt = async |polls, fault| {
+        let polled = poll_times(election.campaign("a").into_future(), polls, WAIT_TIMEOUT).await;
+        let is_complete = matches!(polled, PollTimesOutcome::Ready(Ok(_)));
+        drop(polled);
+        eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
+        proxy.inject_all(fault);
+        let run = poll_times(election.run("a", lead_until_lost).into_future(), polls, Duration::from_millis(200)).await;
+        assert!(!matches!(run, PollTimesOutcome::Ready(_)));
+        eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
+        Ok(is_complete)
+    };
+    let faults =
+        [None, Some(ProxyFault::BeforeRequest(OpCode::Create2)), Some(ProxyFault::BeforeReply(OpCode::Create2))];
+    cancel_at_each_poll(&proxy, faults, MAX_POLLS, attempt).await?;
+    drop(election.observe().await?);
+    service.assert_no_watches().await
 }
 
 /// The work closure of `Election::run` can borrow local variables when the run is awaited in the same scope.
@@ -632,12 +591,11 @@ async fn leader_work_can_borrow_local_variables() -> TestResult {
 /// check then showed two leaders.
 #[tokio::test]
 async fn role_shows_the_end_of_a_cancelled_run() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let election = Election::at(service.path("leader")).on(&client);
+    let (_service, _client, _, election) = start_with_election().await?;
     let run = election.run("a", lead_until_lost);
     let mut role = run.role();
     let run = spawn(run.into_future());
-    wait_for_role(&mut role, "a leads", is_leader).await?;
+    wait_until_leading(&mut role, "a leads").await?;
     run.abort();
     assert!(run.await.is_err_and(|error| error.is_cancelled()));
     assert_eq!(*role.borrow(), CandidateRole::Absent);

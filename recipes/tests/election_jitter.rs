@@ -2,11 +2,10 @@
 //! proportion to their weights.
 //!
 //! The tests advance the clock manually, so they do not depend on the speed of the machine.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::time::Duration;
 
-use crate::support::{PausedClockGuard, TestResult, TestService, soon};
+use crate::support::{PausedClockGuard, TestResult, TestService, create_znode, soon};
 use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 use menagerie_recipes::Election;
@@ -21,7 +20,7 @@ const UNIT: Duration = Duration::from_secs(1);
 async fn count_first_candidate_wins(jitters: [ElectionJoinJitter; 2], longest: Duration) -> TestResult<usize> {
     let service = TestService::server().await?;
     let client = service.client().await?;
-    service.create_znode(&service.path("elections")).await?;
+    create_znode(&service, "elections").await?;
     let mut campaigns = JoinSet::new();
     let clock = PausedClockGuard::stop()?;
     for number in 0..ELECTIONS {

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
-    soon, start_with_proxy,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, client_builder, create_znode, eventually,
+    poll_times, soon, start_with_proxy, start_with_runtime,
 };
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
@@ -34,7 +34,8 @@ async fn start_and_drop(recipe: &str, client: &Client, directory: &str) -> TestR
     Ok(())
 }
 
-/// Regression test: `close()` overtook every cleanup that needs more than one request.
+/// Regression test: `close()` overtook the delete of a dropped durable lock, which was then held forever, and every
+/// cleanup that needs more than one request.
 #[tokio::test]
 async fn close_finishes_the_cleanup_of_dropped_handles() -> TestResult {
     let service = TestService::start().await?;
@@ -53,8 +54,7 @@ async fn close_finishes_the_cleanup_of_dropped_handles() -> TestResult {
 #[tokio::test]
 async fn close_finishes_the_cleanup_of_a_dropped_durable_acquisition() -> TestResult {
     let service = TestService::start().await?;
-    let path = service.path("lock");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "lock").await?;
     for polls in 1.. {
         let client = service.client().await?;
         let mut acquire = Box::pin(Lock::acquire(&path).on(&client).durable("host-7").into_future());
@@ -98,14 +98,13 @@ async fn close_is_bounded_if_a_cleanup_cannot_finish() -> TestResult {
 /// Regression test: a handle that was dropped at the end of `main` left its persistent znode behind.
 #[test]
 fn runtime_shutdown_finishes_the_cleanup_of_dropped_handles() -> TestResult {
-    let runtime = Runtime::new()?;
-    let service = runtime.block_on(TestService::start())?;
+    let (runtime, service) = start_with_runtime()?;
     let mut left = Vec::new();
     for recipe in RECIPES {
         let directory = service.path(&format!("all/{recipe}"));
         Builder::new_current_thread().enable_all().build()?.block_on(async {
-            let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-            start_and_drop(recipe, &builder.dedicated_thread(true).connect().await?, &directory).await
+            let client = client_builder(service.hosts()).dedicated_thread(true).connect().await?;
+            start_and_drop(recipe, &client, &directory).await
         })?;
         left.extend(runtime.block_on(service.children(&directory))?.into_iter().map(|name| (recipe, name)));
     }
@@ -116,13 +115,12 @@ fn runtime_shutdown_finishes_the_cleanup_of_dropped_handles() -> TestResult {
 /// Regression test: a runtime that also ran the session ended without sending the delete of a dropped durable lock.
 #[test]
 fn durable_lock_is_released_when_a_shared_runtime_ends() -> TestResult {
-    let runtime = Runtime::new()?;
-    let service = runtime.block_on(TestService::start())?;
+    let (runtime, service) = start_with_runtime()?;
     let path = service.path("lock");
     for main in [Builder::new_current_thread().enable_all().build()?, Runtime::new()?] {
         main.block_on(async {
-            let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-            start_and_drop("durable-lock", &builder.dedicated_thread(false).connect().await?, &path).await
+            let client = client_builder(service.hosts()).dedicated_thread(false).connect().await?;
+            start_and_drop("durable-lock", &client, &path).await
         })?;
         drop(main);
         runtime.block_on(eventually("the lock is free", || service.children(&path), Vec::is_empty))?;

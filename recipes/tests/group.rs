@@ -1,19 +1,21 @@
 //! Tests for the guarantees of `Group`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::time::Duration;
 
+use crate::persistent_node::{wait_for_new_session, wait_until_absent, wait_until_present};
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, expire_while_partitioned,
-    poll_once, poll_times, soon, spawn, start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
+    PollTimesOutcome, ProxyFault, TestResult, WAIT_TIMEOUT, assert_matches, cancel_at_each_poll, create_znode,
+    eventually, expire_while_partitioned, poll_once, poll_times, soon, spawn, start_with_client, start_with_proxy,
+    start_with_proxy_and_other, start_with_two_clients, wait_for_disconnect, wait_for_fault, wait_for_partition,
+    wait_for_requests, with_fault,
 };
 use futures_util::StreamExt;
 use futures_util::future::select_all;
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::codec::JsonCodec;
-use menagerie_recipes::group::{GroupMemberGuard, GroupWatcher};
-use menagerie_recipes::{Error, Group, NodeConflictPolicy, PersistentNodeStatus};
+use menagerie_recipes::group::GroupWatcher;
+use menagerie_recipes::{Error, Group, NodeConflictPolicy};
 
 /// Returns the id and payload of each member.
 fn payloads(members: &GroupWatcher) -> Vec<(String, String)> {
@@ -27,23 +29,10 @@ async fn wait_for_members(members: &GroupWatcher, wanted: &[(&str, &str)]) -> Te
     Ok(())
 }
 
-/// Waits until the member is present in a session other than `old`, and returns the new session id.
-async fn wait_for_new_session(member: &GroupMemberGuard, old: i64) -> TestResult<i64> {
-    let mut status = member.status();
-    let is_new =
-        |status: &PersistentNodeStatus| matches!(status, PersistentNodeStatus::Present { session } if *session != old);
-    let status = soon("the member rejoins", status.wait_for(is_new)).await??.clone();
-    match status {
-        PersistentNodeStatus::Present { session } => Ok(session),
-        other => Err(format!("{other:?}").into()),
-    }
-}
-
 #[tokio::test]
 async fn observers_see_members_and_their_payloads() -> TestResult {
-    let service = TestService::start().await?;
+    let (service, client, other) = start_with_two_clients().await?;
     let path = service.path("group");
-    let (client, other) = (service.client().await?, service.client().await?);
     let members = Group::at(&path).on(&other).members().await?;
     assert!(members.now().is_empty(), "a group without a znode must have no members");
 
@@ -97,9 +86,9 @@ async fn scenario_07_members_rejoin_after_session_expiry() -> TestResult {
     let old = client.session_id();
     // Without a partition, the client on ZooKeeper may notice the expiry only after its read timeout.
     expire_while_partitioned(&service, &client, &proxy).await?;
-    let new = wait_for_new_session(&members[0], old).await?;
+    let new = wait_for_new_session(members[0].status(), old).await?;
     for member in &members {
-        assert_eq!(wait_for_new_session(member, old).await?, new, "all members must share one new session");
+        assert_eq!(wait_for_new_session(member.status(), old).await?, new, "all members must share one new session");
     }
     assert_eq!(service.children(&path).await?.len(), MEMBERS);
     let is_complete =
@@ -115,9 +104,8 @@ async fn scenario_07_members_rejoin_after_session_expiry() -> TestResult {
 
 #[tokio::test]
 async fn scenario_09_new_session_waits_for_the_old_sessions_znode() -> TestResult {
-    let service = TestService::start().await?;
+    let (service, old, new) = start_with_two_clients().await?;
     let path = service.path("group");
-    let (old, new) = (service.client().await?, service.client().await?);
     let before = Group::join(&path, "host-7").on(&old).payload("before").await?;
     let joining = Group::join(&path, "host-7").on(&new).payload("after");
     let mut joining = Box::pin(joining.into_future());
@@ -140,23 +128,19 @@ async fn scenario_09_new_session_waits_for_the_old_sessions_znode() -> TestResul
 
 #[tokio::test]
 async fn replaced_member_does_not_take_its_name_back_until_it_is_free() -> TestResult {
-    let service = TestService::start().await?;
+    let (service, first, second) = start_with_two_clients().await?;
     let path = service.path("group");
-    let (first, second) = (service.client().await?, service.client().await?);
     let replaced =
         Group::join(&path, "host-7").on(&first).payload("first").on_conflict(NodeConflictPolicy::Replace).await?;
     let replacing =
         Group::join(&path, "host-7").on(&second).payload("second").on_conflict(NodeConflictPolicy::Replace).await?;
     let mut status = replaced.status();
-    soon("the first member is absent", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent)))
-        .await??;
+    wait_until_absent(&mut status).await?;
     first.sync(&path).await?;
     let (data, stat) = first.get_data(replaced.path()).await?;
     assert_eq!((&data[..], stat.ephemeral_owner), (&b"second"[..], second.session_id()));
     replacing.leave().await?;
-    soon("the first member rejoins", status.wait_for(|status| matches!(status, PersistentNodeStatus::Present { .. })))
-        .await??;
-    Ok(())
+    wait_until_present(&mut status).await
 }
 
 #[tokio::test]
@@ -201,12 +185,11 @@ async fn lost_reply_does_not_make_two_members_of_one_session_share_a_name() -> T
 #[tokio::test]
 async fn concurrent_joins_do_not_share_a_znode_after_a_lost_reply() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let path = service.path("group");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "group").await?;
     let group = Group::at(&path).on(&client);
     // Start both joins while disconnected, so that neither create is answered before the other is queued.
     proxy.partition().await;
-    soon("the client is disconnected", client.states().wait_for(|state| !state.is_connected())).await?;
+    wait_for_disconnect(&client).await?;
     let mut joins = select_all([group.join("a").into_future(), group.join("a").into_future()]);
     drop(poll_times(&mut joins, 20, Duration::from_millis(200)).await);
     proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
@@ -231,9 +214,8 @@ async fn cancelled_join_does_not_delete_an_earlier_member() -> TestResult {
     let reads = proxy.request_count(OpCode::GetData);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));
     let cancelled = poll_once(group.join("a").into_future()).await;
-    wait_for_fault(&proxy).await?;
     // The proxy closes the connection only when the reply arrives. Until then, later requests would be lost too.
-    soon("the client is disconnected", client.states().wait_for(|state| !state.is_connected())).await?;
+    wait_for_partition(&proxy, &client).await?;
     drop(cancelled);
     proxy.heal();
     wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
@@ -250,8 +232,7 @@ async fn cancelled_join_does_not_delete_an_earlier_member() -> TestResult {
 #[tokio::test]
 async fn cancelled_join_does_not_delete_a_later_member() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let path = service.path("group");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "group").await?;
     client.sync(&path).await?;
     let group = Group::at(&path).on(&client);
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Create2));
@@ -261,7 +242,7 @@ async fn cancelled_join_does_not_delete_a_later_member() -> TestResult {
     drop(cancelled);
     // Drop the reply to the first read of the cancelled join's cleanup. If the second join did not wait for that
     // cleanup, the retried read would find the second join's znode.
-    soon("the client is disconnected", client.states().wait_for(|state| !state.is_connected())).await?;
+    wait_for_disconnect(&client).await?;
     proxy.inject(ProxyFault::BeforeReply(OpCode::GetData));
     proxy.heal();
     let second = soon("the second member joins", second).await??;
@@ -281,18 +262,15 @@ async fn scenario_10_member_recreates_its_deleted_znode() -> TestResult {
     let member = group.join("a").payload("here").await?;
     let members = group.members().await?;
     let before = members.now()[0].token;
-    let data = async || match client.get_data(member.path()).await {
-        Err(error) if error.is_no_node() => Ok(None),
-        found => Ok(Some(found?.0)),
-    };
+    let data = || crate::persistent_node::data(&client, member.path());
     for _ in 0..3 {
         client.delete(member.path(), Version::Any).await?;
-        eventually("the znode is recreated", data, |data| data.as_deref() == Some(b"here")).await?;
+        eventually("the znode is recreated", data, |data| data.as_deref() == Some("here")).await?;
     }
     let token = async || Ok(members.now().first().map(|peer| peer.token));
     eventually("the member has a new token", token, |token| token.is_some_and(|token| token > before)).await?;
     client.set_data(member.path(), "foreign payload", Version::Any).await?;
-    eventually("the payload is restored", data, |data| data.as_deref() == Some(b"here")).await?;
+    eventually("the payload is restored", data, |data| data.as_deref() == Some("here")).await?;
     Ok(())
 }
 
@@ -321,18 +299,12 @@ async fn scenario_18_group_operations_survive_lost_replies() -> TestResult {
     // Create the parent first, so that the faults hit the create of the member itself.
     group.join("first").await?.leave().await?;
     for op in [OpCode::Create2, OpCode::GetData] {
-        proxy.inject(ProxyFault::BeforeReply(op));
-        let member = soon("join succeeds despite a lost reply", group.join("a").payload("one").into_future()).await??;
-        assert!(!proxy.is_armed(), "the reply to {op:?} was not dropped");
+        let member = with_fault(&proxy, ProxyFault::BeforeReply(op), || group.join("a").payload("one")).await??;
         let czxid = client.get_data(member.path()).await?.1.czxid;
-        proxy.inject(ProxyFault::BeforeReply(OpCode::SetData));
-        soon("set succeeds despite a lost reply", member.set("two")).await??;
-        assert!(!proxy.is_armed());
+        with_fault(&proxy, ProxyFault::BeforeReply(OpCode::SetData), || member.set("two")).await??;
         let (data, stat) = client.get_data(member.path()).await?;
         assert_eq!((&data[..], stat.czxid), (&b"two"[..], czxid), "the znode must not be recreated");
-        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
-        soon("leave succeeds despite a lost reply", member.leave()).await??;
-        assert!(!proxy.is_armed());
+        with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Delete), || member.leave()).await??;
         assert!(service.children(&path).await?.is_empty());
     }
     Ok(())
@@ -340,9 +312,8 @@ async fn scenario_18_group_operations_survive_lost_replies() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_21_observer_survives_a_reconnect() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("group");
-    let other = service.client().await?;
     let members = Group::at(&path).on(&client).members().await?;
     let own = Group::join(&path, "own").on(&client).await?;
     other.sync(&path).await?;
@@ -368,24 +339,17 @@ async fn scenario_02_join_is_cancel_safe_even_with_lost_replies() -> TestResult 
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("group");
     let group = Group::at(&path).on(&client);
-    for fault in
-        [None, Some(ProxyFault::BeforeRequest(OpCode::Create2)), Some(ProxyFault::BeforeReply(OpCode::Create2))]
-    {
-        let mut completed = false;
-        for polls in 1..MAX_POLLS {
-            proxy.inject_all(fault);
-            let polled = poll_times(group.join("a").into_future(), polls, WAIT_TIMEOUT).await;
-            completed |= matches!(polled, PollTimesOutcome::Ready(Ok(_)));
-            drop(polled);
-            eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
-            service.assert_no_watches().await?;
-            if completed {
-                break;
-            }
-        }
-        assert!(completed, "joining did not complete within {MAX_POLLS} polls");
-    }
-    Ok(())
+    let attempt = async |polls, _| {
+        let polled = poll_times(group.join("a").into_future(), polls, WAIT_TIMEOUT).await;
+        let is_complete = matches!(polled, PollTimesOutcome::Ready(Ok(_)));
+        drop(polled);
+        eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
+        service.assert_no_watches().await?;
+        Ok(is_complete)
+    };
+    let faults =
+        [None, Some(ProxyFault::BeforeRequest(OpCode::Create2)), Some(ProxyFault::BeforeReply(OpCode::Create2))];
+    cancel_at_each_poll(&proxy, faults, MAX_POLLS, attempt).await
 }
 
 #[tokio::test]
@@ -401,8 +365,7 @@ async fn dropping_all_handles_removes_all_watches() -> TestResult {
     eventually("the receiver sees the members leave", async || Ok(receiver.borrow().len()), |count| *count == 0)
         .await?;
     drop(receiver);
-    service.assert_no_watches().await?;
-    Ok(())
+    service.assert_no_watches().await
 }
 
 #[tokio::test]
@@ -412,9 +375,9 @@ async fn invalid_join_fails_immediately() -> TestResult {
         let joined = Group::join("/g", name).on(&client).await;
         assert!(matches!(joined, Err(Error::Invalid(_))), "{name:?}: {joined:?}");
     }
-    assert!(matches!(Group::join("no path", "a").on(&client).await, Err(Error::Path { .. })));
+    assert_matches!(Group::join("no path", "a").on(&client).await, Err(Error::Path { .. }));
     client.close().await?;
-    assert!(matches!(Group::join("/g", "a").on(&client).await, Err(Error::Client(error)) if error.is_closed()));
+    assert_matches!(Group::join("/g", "a").on(&client).await, Err(Error::Client(error)) if error.is_closed());
     Ok(())
 }
 
@@ -447,8 +410,7 @@ async fn non_ephemeral_child_is_not_a_member() -> TestResult {
 #[tokio::test]
 async fn receipts_of_other_recipes_are_not_members() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let path = service.path("group");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "group").await?;
     client.sync(&path).await?;
     client.create(&format!("{path}/_r_67e55044-10b1-426f-9247-bb680e5fe0c8"), "", CreateMode::Ephemeral).await?;
     assert_eq!(payloads(&Group::at(&path).on(&client).members().await?), []);

@@ -1,15 +1,16 @@
 //! Tests for behaviour that several kinds of guard share: revocation requests, listing contenders, and error
 //! conversions.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::time::Duration;
 
+use crate::election::start_with_election;
 use crate::support::{
-    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, eventually, lead_until_lost, soon, spawn,
-    start_with_client, start_with_proxy, wait_for_children, wait_for_fault,
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, assert_loss, assert_matches, catch_up_after_a_delay, client_builder,
+    during_partition, eventually, lead_until_lost, soon, spawn, start_ensemble, start_with_client, start_with_proxy,
+    start_with_proxy_and_other, start_with_two_clients, wait_for_children,
 };
 use futures_util::StreamExt;
-use menagerie_core::client::{Client, Version};
+use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::election::{CandidateRole, ElectionNamingScheme};
 use menagerie_recipes::lock::ExclusiveLock;
@@ -24,8 +25,7 @@ const SHORT_GRACE: Duration = Duration::from_millis(50);
 
 #[tokio::test]
 async fn rw_lock_revocation_request_reaches_all_holders_and_no_waiters() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let path = service.path("table");
     let (lock, revoker) = (RwLock::at(&path).on(&client), RwLock::at(&path).on(&other));
     assert!(revoker.request_revoke("no holder").await?.is_empty());
@@ -77,21 +77,15 @@ async fn revoke_after_applies_across_upgrade_and_downgrade() -> TestResult {
     let writer = soon("the upgrade returns", reader.try_upgrade()).await??.map_err(|_| "the upgrade was refused")?;
     assert_eq!(lock.request_revoke("").await?.len(), 1);
     assert_eq!(soon("the writer is revoked", writer.lost()).await?, GuardLossReason::Revoked);
-    let released = soon("the release returns", writer.release()).await?;
-    assert!(matches!(released, Err(Error::Lost { loss: GuardLossReason::Revoked, .. })), "{released:?}");
-    service.assert_no_watches().await?;
-    Ok(())
+    assert_loss(soon("the release returns", writer.release()).await?, GuardLossReason::Revoked);
+    service.assert_no_watches().await
 }
 
 #[tokio::test]
 async fn semaphore_holder_can_be_revoked_through_any_of_its_permits() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let path = service.path("pool");
-    let (pool, revoker) = (
-        Semaphore::at(&path, SemaphoreLimit::Fixed(4)).on(&client),
-        Semaphore::at(&path, SemaphoreLimit::Fixed(4)).on(&other),
-    );
+    let [pool, revoker] = [&client, &other].map(|client| Semaphore::at(&path, SemaphoreLimit::Fixed(4)).on(client));
     let one = pool.acquire().payload("host-1").await?;
     let three = pool.acquire_many(3).payload("host-2").revoke_after(SHORT_GRACE).await?;
     let next = spawn(pool.acquire_many(3).into_future());
@@ -110,8 +104,7 @@ async fn semaphore_holder_can_be_revoked_through_any_of_its_permits() -> TestRes
     let requested = revoker.holders().await?.remove(0);
     assert_eq!((&requested.payload[..], requested.path.as_str()), (&b"host-1"[..], one.path()));
     assert_eq!(requested.revocation.map(|request| request.reason).as_deref(), Some("maintenance"));
-    let released = three.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: GuardLossReason::Revoked, .. })), "{released:?}");
+    assert_loss(three.release().await, GuardLossReason::Revoked);
     next.release().await?;
     one.release().await?;
     Ok(())
@@ -119,9 +112,7 @@ async fn semaphore_holder_can_be_revoked_through_any_of_its_permits() -> TestRes
 
 #[tokio::test]
 async fn revocation_request_preserves_the_leader_id() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("leader");
-    let election = Election::at(&path).on(&client);
+    let (service, client, path, election) = start_with_election().await?;
     assert!(election.request_revoke("no holder").await?.is_none());
     let leadership = election.campaign("host-1").await?;
     let leaders = election.observe().await?;
@@ -142,12 +133,7 @@ async fn revocation_request_preserves_the_leader_id() -> TestResult {
     }
     // A process that resumes the session after a restart also still finds its znode by id.
     let session = client.detach().await?;
-    let client = Client::builder()
-        .hosts(service.hosts())
-        .session_timeout(LONG_SESSION_TIMEOUT)
-        .resume(session)
-        .connect()
-        .await?;
+    let client = client_builder(service.hosts()).resume(session).connect().await?;
     let resumed =
         soon("the leader resumes", Election::campaign(&path, "host-1").on(&client).resume().into_future()).await??;
     assert_eq!((resumed.path(), resumed.epoch()), (leadership.path(), leadership.epoch()));
@@ -156,15 +142,13 @@ async fn revocation_request_preserves_the_leader_id() -> TestResult {
     drop(leadership);
     resumed.resign().await?;
     assert_eq!(lost.await, GuardLossReason::Released);
-    assert!(matches!(lead.revocation().await, Err(Error::Lost { loss: GuardLossReason::Released, .. })));
+    assert_loss(lead.revocation().await, GuardLossReason::Released);
     Ok(())
 }
 
 #[tokio::test]
 async fn revoked_leader_requeues_behind_waiting_candidates() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("leader");
-    let election = Election::at(&path).on(&client);
+    let (service, _client, path, election) = start_with_election().await?;
     let run = election.run("a", lead_until_lost).revoke_after(SHORT_GRACE);
     let mut role = run.role();
     let run = spawn(run.into_future());
@@ -203,8 +187,7 @@ async fn regaining_the_leadership_does_not_restart_the_grace_period() -> TestRes
             drop(leadership.revocation().await);
         }
     };
-    let error = soon("the leader is revoked", flapping).await?;
-    assert!(matches!(error, Error::Lost { .. }), "{error:?}");
+    assert_matches!(soon("the leader is revoked", flapping).await?, Error::Lost { .. });
     Ok(())
 }
 
@@ -223,10 +206,7 @@ async fn rw_lock_with_kazoo_names_can_be_revoked() -> TestResult {
 /// Regression test: `request_revoke` listed the contenders on a lagging member, and reported that there was no holder.
 #[tokio::test]
 async fn request_revoke_finds_holders_that_acquired_through_another_member() -> TestResult {
-    let service = TestService::ensemble(3).await?;
-    let ensemble = service.members().ok_or("no ensemble")?;
-    let leader = ensemble.leader().await;
-    let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
+    let (service, leader, follower) = start_ensemble().await?;
     let fast = service.client_at(leader).await?;
     let [lock_path, table_path, election_path] = ["lock", "table", "leader"].map(|name| service.path(name));
     // Use one session for each request, so that the `sync` of one request cannot delay the listing of another.
@@ -241,11 +221,7 @@ async fn request_revoke_finds_holders_that_acquired_through_another_member() -> 
         soon("the lock's request returns", lock.request_revoke("")),
         soon("the read-write lock's request returns", table.request_revoke("")),
         soon("the election's request returns", election.request_revoke("")),
-        async {
-            // Give the lagging member time to answer a listing. The correct result does not depend on this delay.
-            tokio::time::sleep(Duration::from_millis(200)).await;
-            service.catch_up();
-        },
+        catch_up_after_a_delay(&service),
     );
     assert_eq!(asked_holder??.ok_or("no holder")?.path, guard.path());
     assert_eq!(asked_writers??.first().ok_or("no writer")?.contender.path, writer.path());
@@ -268,7 +244,7 @@ async fn converting_a_lock_does_not_restart_the_grace_period() -> TestResult {
         }
     };
     let outcome: Result<(), Error> = soon("the holder is revoked", converting).await?;
-    assert!(matches!(outcome, Err(Error::Lost { .. })), "{outcome:?}");
+    assert_matches!(outcome, Err(Error::Lost { .. }));
     Ok(())
 }
 
@@ -289,8 +265,7 @@ async fn revoke_after_still_applies_after_leadership_is_regained() -> TestResult
     Election::at(&path).on(&other).request_revoke("").await?.ok_or("no leader")?;
     assert_eq!(soon("the leader is revoked", leadership.lost()).await?, GuardLossReason::Revoked);
     eventually("the znode is gone", || service.children(&path), Vec::is_empty).await?;
-    let regained = soon("`regain` returns", leadership.regain()).await?;
-    assert!(matches!(regained, Err(Error::Lost { loss: GuardLossReason::Revoked, .. })), "{regained:?}");
+    assert_loss(soon("`regain` returns", leadership.regain()).await?, GuardLossReason::Revoked);
     Ok(())
 }
 
@@ -318,29 +293,22 @@ async fn next(contenders: &mut ContenderStream) -> TestResult<Vec<String>> {
 /// out of the list, so the stream reported a free lock.
 #[tokio::test]
 async fn contender_stream_includes_a_holder_that_is_replaced_during_the_read() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let (other, path) = (service.client().await?, service.path("lock"));
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let path = service.path("lock");
     let acquire = Lock::acquire(&path).on(&other).durable("host-7").payload("holder");
     let _replaced = acquire.clone().await?;
     client.sync(&path).await?;
     let mut contenders = Lock::at(&path).on(&client).watch_contenders().await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
-    let reclaim = async {
-        wait_for_fault(&proxy).await?;
-        let guard = acquire.reclaim().await?.ok_or("nothing to reclaim")?;
-        proxy.heal();
-        TestResult::Ok(guard)
-    };
-    let (payloads, guard) = tokio::join!(next(&mut contenders), reclaim);
-    let _guard = guard?;
+    let reclaim = async || Ok(acquire.reclaim().await?.ok_or("nothing to reclaim")?);
+    let (payloads, _guard) = during_partition(&proxy, &client, next(&mut contenders), reclaim).await?;
     assert_eq!(payloads?, ["holder"]);
     Ok(())
 }
 
 #[tokio::test]
 async fn candidates_are_listed_and_watched_in_queue_order() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     for (name, profile) in [("latch", ElectionNamingScheme::Latch), ("selector", ElectionNamingScheme::Selector)] {
         let path = service.path(name);
         let election = Election::at(&path).on(&client);
@@ -372,8 +340,7 @@ async fn candidates_are_listed_and_watched_in_queue_order() -> TestResult {
 
 #[tokio::test]
 async fn semaphore_holder_and_waiter_streams_report_changes() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(2));
     let (mut holders, mut waiters) =
         with_client(other, async { TestResult::Ok((pool.watch_holders().await?, pool.watch_waiters().await?)) })
@@ -408,8 +375,7 @@ async fn semaphore_holder_and_waiter_streams_report_changes() -> TestResult {
 /// ended.
 #[tokio::test]
 async fn single_znode_guard_is_released_after_its_data_is_overwritten() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let path = service.path("maintenance");
     for is_dropped in [false, true] {
         let barrier = Barrier::hold(&path).on(&client).await?;
@@ -428,10 +394,8 @@ async fn single_znode_guard_is_released_after_its_data_is_overwritten() -> TestR
         } else {
             soon("the lock is released", guard.release()).await??;
         }
-        drop(
-            soon("another client acquires the lock", ExclusiveLock::at(&path).on(&other).acquire().into_future())
-                .await??,
-        );
+        let acquire = ExclusiveLock::at(&path).on(&other).acquire();
+        drop(soon("another client acquires the lock", acquire.into_future()).await??);
     }
     Ok(())
 }
@@ -454,8 +418,7 @@ async fn question_mark_converts_client_and_loss_errors() -> TestResult {
     }
     let (service, client) = start_with_client().await?;
     let refused = soon("the work fails", work(&client, &service.path("lock"))).await?;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.is_node_exists()), "{refused:?}");
-    let lost = soon("the lock is lost", wait(&client, &service.path("other"))).await?;
-    assert!(matches!(lost, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{lost:?}");
+    assert_matches!(refused, Err(Error::Client(error)) if error.is_node_exists());
+    assert_loss(soon("the lock is lost", wait(&client, &service.path("other"))).await?, GuardLossReason::NodeDeleted);
     Ok(())
 }

@@ -2,16 +2,13 @@
 //!
 //! The watch and event counters are server-wide, so each test starts its own embedded server and ignores
 //! `MENAGERIE_TEST_SERVICE` and `MENAGERIE_TEST_CONNECT`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::collections::BTreeMap;
 
-use crate::support::{FaultProxy, TestResult, TestService, eventually, soon, spawn};
+use crate::support::{FaultProxy, TestResult, TestService, eventually, four_letter_word, soon, spawn};
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::lock::{ExclusiveLock, Lock};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
@@ -30,10 +27,7 @@ struct MntrWatchCounters {
 
 impl MntrWatchCounters {
     async fn fetch(service: &TestService) -> TestResult<Self> {
-        let mut socket = TcpStream::connect(service.hosts()).await?;
-        socket.write_all(b"mntr").await?;
-        let mut text = String::new();
-        socket.read_to_string(&mut text).await?;
+        let text = four_letter_word(service.hosts(), "mntr").await?;
         let values: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('\t')).collect();
         let value = |name: &str| -> TestResult<usize> {
             let value = values.get(name).ok_or_else(|| format!("mntr does not report {name}"))?;
@@ -100,8 +94,7 @@ async fn lock_handover_wakes_one_waiter_and_costs_two_requests() -> TestResult {
     assert_eq!(requests(OpCode::GetData), reads);
     assert_eq!(requests(OpCode::RemoveWatches), 0, "all watches must have fired");
     service.assert_no_watches().await?;
-    service.assert_no_orphans(&path).await?;
-    Ok(())
+    service.assert_no_orphans(&path).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,11 +1,11 @@
 //! Tests for the guarantees of `Latch`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, poll_times, soon, spawn, start_with_client,
-    start_with_follower, start_with_proxy, start_with_watch_limit, wait_for_requests,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, assert_client_error, assert_matches, create_znode,
+    eventually, poll_times, soon, spawn, start_with_client, start_with_follower, start_with_proxy,
+    start_with_watch_limit, wait_for_requests, waits_for_catch_up, with_fault,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
@@ -49,9 +49,7 @@ async fn scenario_18_count_down_applies_once_despite_a_lost_reply() -> TestResul
     let latch = Latch::at(service.path("latch"), 5).on(&client);
     assert_eq!(latch.count_down().await?, 4);
     for (fault, left) in [(ProxyFault::BeforeReply(OpCode::Multi), 3), (ProxyFault::BeforeRequest(OpCode::Multi), 2)] {
-        proxy.inject(fault);
-        assert_eq!(soon("`count_down` returns", latch.count_down()).await??, left, "{fault:?}");
-        assert!(!proxy.is_armed());
+        assert_eq!(with_fault(&proxy, fault, || latch.count_down()).await??, left, "{fault:?}");
         assert_eq!(latch.remaining().await?, left);
     }
     Ok(())
@@ -69,12 +67,9 @@ async fn scenario_21_waiter_survives_a_reconnect_and_leaves_no_watch() -> TestRe
     soon("the waiter is released", waiting).await???;
 
     let next = Latch::at(service.path("next"), 1).on(&other);
-    assert!(matches!(
-        poll_times(next.wait().into_future(), 1000, Duration::from_millis(200)).await,
-        PollTimesOutcome::Idle
-    ));
-    service.assert_no_watches().await?;
-    Ok(())
+    let polled = poll_times(next.wait().into_future(), 1000, Duration::from_millis(200)).await;
+    assert_matches!(polled, PollTimesOutcome::Idle);
+    service.assert_no_watches().await
 }
 
 /// Regression test: a waiter on a lagging server read the zero of a latch that had been deleted for reuse, and passed.
@@ -87,8 +82,7 @@ async fn waiter_on_a_lagging_server_does_not_pass_a_reset_latch() -> TestResult 
     slow.sync("/").await?;
     service.lag(follower).await?;
     counting.reset().await?;
-    let waited = waiting.wait().timeout(Duration::from_millis(500)).await;
-    assert!(matches!(waited, Err(Error::Timeout { .. })), "{waited:?}");
+    assert_matches!(waiting.wait().timeout(Duration::from_millis(500)).await, Err(Error::Timeout { .. }));
     service.catch_up();
     assert_eq!(counting.count_down().await?, 0);
     soon("the waiter is released", waiting.wait().into_future()).await??;
@@ -98,12 +92,11 @@ async fn waiter_on_a_lagging_server_does_not_pass_a_reset_latch() -> TestResult 
 #[tokio::test]
 async fn malformed_count_is_rejected() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let path = service.path("latch");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "latch").await?;
     client.set_data(&path, "many", Version::Any).await?;
     let latch = Latch::at(&path, 1).on(&client);
-    assert!(matches!(latch.count_down().await, Err(Error::Malformed { .. })));
-    assert!(matches!(latch.wait().await, Err(Error::Malformed { .. })));
+    assert_matches!(latch.count_down().await, Err(Error::Malformed { .. }));
+    assert_matches!(latch.wait().await, Err(Error::Malformed { .. }));
     client.delete(&path, Version::Any).await?;
     assert_eq!(latch.remaining().await?, 1, "a deleted latch must reset its count");
     Ok(())
@@ -140,10 +133,7 @@ async fn decrement_on_a_lagging_server_uses_the_count_after_a_reset() -> TestRes
     old.reset().await?;
     assert_eq!(new.count_down().await?, 4);
     let lagging = new.on(&slow);
-    let mut decrement = Box::pin(lagging.count_down());
-    assert!(tokio::time::timeout(Duration::from_millis(500), &mut decrement).await.is_err());
-    service.catch_up();
-    assert_eq!(soon("`count_down` returns", decrement).await??, 3);
+    assert_eq!(waits_for_catch_up(&service, lagging.count_down()).await??, 3);
     Ok(())
 }
 
@@ -152,8 +142,7 @@ async fn decrement_on_a_lagging_server_uses_the_count_after_a_reset() -> TestRes
 async fn open_latch_needs_no_watch() -> TestResult {
     let (_directory, _server, client) = start_with_watch_limit(0).await?;
     let latch = Latch::at("/latch", 1).on(&client);
-    let refused = latch.wait().await;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments)));
+    assert_client_error(latch.wait().await, ErrorCode::BadArguments);
     latch.count_down().await?;
     Ok(latch.wait().await?)
 }
@@ -164,8 +153,7 @@ async fn reset_fails_on_a_persistent_receipt() -> TestResult {
     let (service, client) = start_with_client().await?;
     let latch = Latch::at(service.path("latch"), 2).on(&client);
     latch.count_down().await?;
-    service.create_znode(&service.path("latch/_r_00000000-0000-4000-8000-000000000001")).await?;
-    let reset = soon("`reset` returns", latch.reset()).await?;
-    assert!(matches!(&reset, Err(Error::Client(error)) if error.is_not_empty()), "{reset:?}");
+    create_znode(&service, "latch/_r_00000000-0000-4000-8000-000000000001").await?;
+    assert_matches!(soon("`reset` returns", latch.reset()).await?, Err(Error::Client(error)) if error.is_not_empty());
     Ok(())
 }

@@ -6,21 +6,29 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon, spawn, start_with_client,
-    start_with_proxy, wait_for_children, wait_for_fault,
+    FaultProxy, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error, assert_loss, assert_matches,
+    create_znode, eventually, soon, spawn, start_with_client, start_with_proxy, start_with_runtime,
+    start_with_two_clients, wait_for_children, wait_for_fault, with_fault,
 };
 use menagerie_core::client::{Client, MultiOpOutcome, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
-use menagerie_recipes::lock::{Lock, LockGuard};
+use menagerie_recipes::lock::{Lock, LockGuard, LockHandle};
 use menagerie_recipes::{
     Error, GuardLossPolicy, GuardLossReason, GuardedWorkError, LockNaming, MissingParentPolicy, with_client,
 };
 
+/// Starts a service and connects a client. Also returns the path of a lock and its handle.
+pub(crate) async fn start_with_lock() -> TestResult<(TestService, Client, String, LockHandle)> {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("lock");
+    let lock = Lock::at(&path).on(&client);
+    Ok((service, client, path, lock))
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn contenders_hold_the_lock_one_at_a_time_in_fifo_order() -> TestResult {
     const CONTENDERS: usize = 8;
-    let (service, client) = start_with_client().await?;
-    let lock = Lock::at(service.path("lock")).on(&client);
+    let (_service, _client, _, lock) = start_with_lock().await?;
     let first = lock.acquire().await?;
     let inside = Arc::new(AtomicUsize::new(0));
     let (order, mut served) = tokio::sync::mpsc::unbounded_channel();
@@ -70,19 +78,14 @@ async fn release_wakes_only_the_next_waiter() -> TestResult {
         guard.release().await?;
         guard = soon("the next waiter acquires the lock", waiter).await???;
     }
-    assert_eq!(
-        proxy.request_count(OpCode::GetChildren) - listings_before,
-        WAITERS,
-        "each waiter must be woken only once"
-    );
+    let listings = proxy.request_count(OpCode::GetChildren) - listings_before;
+    assert_eq!(listings, WAITERS, "each waiter must be woken only once");
     Ok(())
 }
 
 #[tokio::test]
 async fn try_acquire_does_not_wait_or_leave_a_znode() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("lock");
-    let lock = Lock::at(&path).on(&client);
+    let (service, _client, path, lock) = start_with_lock().await?;
     let guard = lock.try_acquire().await?.ok_or("failed to acquire a free lock")?;
     assert!(lock.try_acquire().await?.is_none());
     assert_eq!(service.children(&path).await?.len(), 1);
@@ -93,9 +96,7 @@ async fn try_acquire_does_not_wait_or_leave_a_znode() -> TestResult {
 
 #[tokio::test]
 async fn scenario_06_spurious_wakeups_do_not_extend_the_timeout() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("lock");
-    let lock = Lock::at(&path).on(&client);
+    let (service, client, path, lock) = start_with_lock().await?;
     let guard = lock.acquire().await?;
     let timeout = Duration::from_millis(700);
     let waiter = spawn(lock.acquire().timeout(timeout).into_future());
@@ -124,8 +125,7 @@ async fn scenario_06_spurious_wakeups_do_not_extend_the_timeout() -> TestResult 
 
 #[test]
 fn scenario_05_a_guard_can_be_dropped_outside_any_runtime() -> TestResult {
-    let runtime = tokio::runtime::Runtime::new()?;
-    let service = runtime.block_on(TestService::start())?;
+    let (runtime, service) = start_with_runtime()?;
     let path = service.path("lock");
     let (client, guard) = runtime.block_on(async {
         let client = service.client().await?;
@@ -143,8 +143,7 @@ fn scenario_05_a_guard_can_be_dropped_outside_any_runtime() -> TestResult {
 /// client. Regression test: the tasks that monitor the guard and delete its znode ended with that runtime.
 #[test]
 fn a_guard_outlives_the_runtime_it_was_acquired_in() -> TestResult {
-    let runtime = tokio::runtime::Runtime::new()?;
-    let service = runtime.block_on(TestService::start())?;
+    let (runtime, service) = start_with_runtime()?;
     let client = runtime.block_on(service.client())?;
     let (taken, given) = (service.path("taken"), service.path("given"));
     let short_lived = tokio::runtime::Runtime::new()?;
@@ -165,9 +164,7 @@ fn a_guard_outlives_the_runtime_it_was_acquired_in() -> TestResult {
 
 #[tokio::test]
 async fn cancelled_release_still_completes() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("lock");
-    let lock = Lock::at(&path).on(&client);
+    let (service, _client, path, lock) = start_with_lock().await?;
     for polled in [false, true] {
         let mut release = Box::pin(lock.acquire().await?.release());
         if polled {
@@ -194,9 +191,7 @@ async fn scenario_18_acquire_and_release_apply_once_despite_lost_replies() -> Te
         wait_for_fault(&proxy).await?;
         assert_eq!(service.children(&path).await?.len(), 1);
 
-        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
-        soon("release succeeds despite a lost reply", guard.release()).await??;
-        assert!(!proxy.is_armed());
+        with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Delete), || guard.release()).await??;
         assert!(service.children(&path).await?.is_empty());
     }
     Ok(())
@@ -271,12 +266,10 @@ async fn scenario_07_partitioned_holder_is_invalid_before_another_client_acquire
     let guard = Arc::into_inner(guard).ok_or("the guard is still shared")?;
     let released = soon("the release returns", guard.release()).await?;
     // The error depends on whether the client reconnects before it notices that the session timeout has elapsed.
-    let is_over =
-        matches!(released, Err(Error::SessionExpired | Error::Lost { loss: GuardLossReason::DeadlinePassed, .. }));
-    assert!(is_over, "{released:?}");
+    assert_matches!(released, Err(Error::SessionExpired | Error::Lost { loss: GuardLossReason::DeadlinePassed, .. }));
     // An expired session cannot acquire a lock.
     let again = soon("`try_acquire` returns", Lock::at(&path).on(&cut_off).try_acquire()).await?;
-    assert!(matches!(again, Err(Error::SessionExpired)), "{again:?}");
+    assert_matches!(again, Err(Error::SessionExpired));
     next.release().await?;
     Ok(())
 }
@@ -292,8 +285,7 @@ async fn scenario_08_waiter_fails_when_its_session_expires() -> TestResult {
     service.expire(&client).await?;
     assert_eq!(service.children(&path).await?.len(), 1);
     proxy.heal();
-    let outcome = soon("the waiter stops", waiter).await??;
-    assert!(matches!(outcome, Err(Error::SessionExpired)), "{outcome:?}");
+    assert_matches!(soon("the waiter stops", waiter).await??, Err(Error::SessionExpired));
     Ok(())
 }
 
@@ -315,8 +307,7 @@ async fn scenario_09_new_session_waits_for_the_old_sessions_znode() -> TestResul
 
 #[tokio::test]
 async fn scenario_10_holder_is_notified_when_its_znode_is_deleted() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let other = service.client().await?;
+    let (service, client, other) = start_with_two_clients().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
     let guard = lock.acquire().await?;
@@ -325,21 +316,16 @@ async fn scenario_10_holder_is_notified_when_its_znode_is_deleted() -> TestResul
     let work = guard.run(async { std::future::pending::<Result<(), Error>>().await });
     let removal = async {
         other.delete(ticket.path(), Version::Any).await?;
-        let waited = soon("the ticket is lost", ticket.wait()).await?;
-        assert!(matches!(waited, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{waited:?}");
+        assert_loss(soon("the ticket is lost", ticket.wait()).await?, GuardLossReason::NodeDeleted);
         other.delete(guard.path(), Version::Any).await?;
         TestResult::Ok(())
     };
     let (outcome, removed) = soon("the work is dropped", async { tokio::join!(work, removal) }).await?;
     removed?;
-    assert_eq!(
-        outcome.err().map(|error| matches!(error, GuardedWorkError::Lost { loss: GuardLossReason::NodeDeleted, .. })),
-        Some(true)
-    );
+    assert_matches!(outcome, Err(GuardedWorkError::Lost { loss: GuardLossReason::NodeDeleted, .. }));
     let refused = guard.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(refused, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{refused:?}");
-    let released = guard.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{released:?}");
+    assert_loss(refused, GuardLossReason::NodeDeleted);
+    assert_loss(guard.release().await, GuardLossReason::NodeDeleted);
     drop(soon("the next waiter acquires the lock", waiter).await???);
     Ok(())
 }
@@ -348,9 +334,7 @@ async fn scenario_10_holder_is_notified_when_its_znode_is_deleted() -> TestResul
 /// znode to be deleted. The guard's monitor task also kept watching the znode after the release.
 #[tokio::test]
 async fn denied_delete_returns_an_error_and_leaves_no_watch() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("lock");
-    let lock = Lock::at(&path).on(&client);
+    let (service, client, path, lock) = start_with_lock().await?;
     let guard = lock.acquire().await?;
     let ticket = lock.enqueue().await?;
     let dropped = Lock::acquire(service.path("other")).on(&client).await?;
@@ -362,8 +346,7 @@ async fn denied_delete_returns_an_error_and_leaves_no_watch() -> TestResult {
     let left = soon("`leave` returns", ticket.leave()).await?;
     let released = soon("`release` returns", guard.release()).await?;
     for outcome in [tried, left, released] {
-        let refused = matches!(&outcome, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth));
-        assert!(refused, "{outcome:?}");
+        assert_client_error(outcome, ErrorCode::NoAuth);
     }
     service.assert_no_watches().await?;
     // Znodes that cannot be deleted remain until the session ends.
@@ -394,20 +377,17 @@ async fn fenced_writes_apply_only_while_held() -> TestResult {
     assert!(matches!(&done[..], [MultiOpOutcome::Created { path, stat: None }] if *path == state), "{done:?}");
     // A failure of the caller's own operation is not a loss, and its index does not count the fencing check.
     let missing = guard.fenced().check(&state, 0).delete(&service.path("none"), Version::Any).commit().await;
-    let own = matches!(&missing, Err(Error::Client(error)) if error.multi_failure() == Some((1, ErrorCode::NoNode)));
-    assert!(own, "{missing:?}");
+    assert_matches!(missing, Err(Error::Client(error)) if error.multi_failure() == Some((1, ErrorCode::NoNode)));
     let fenced = guard.fenced().set_data(&state, "2", Version::Any);
     guard.release().await?;
-    let late = fenced.commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
+    assert_loss(fenced.commit().await, GuardLossReason::NodeDeleted);
     assert_eq!(client.get_data(&state).await?.0, "1");
     Ok(())
 }
 
 #[tokio::test]
 async fn contenders_are_listed_in_order_with_their_payloads() -> TestResult {
-    let service = TestService::start().await?;
-    let (first, second) = (service.client().await?, service.client().await?);
+    let (service, first, second) = start_with_two_clients().await?;
     let path = service.path("lock");
     assert!(Lock::at(&path).on(&first).contenders().await?.is_empty());
     let guard = Lock::acquire(&path).on(&first).payload("host-1").await?;
@@ -422,9 +402,7 @@ async fn contenders_are_listed_in_order_with_their_payloads() -> TestResult {
 
 #[tokio::test]
 async fn znode_names_match_curator_and_mixed_naming_is_rejected() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("lock");
-    let lock = Lock::at(&path).on(&client);
+    let (service, client, path, lock) = start_with_lock().await?;
     let guard = lock.acquire().await?;
     let names = service.children(&path).await?;
     assert!(names[0].starts_with("_c_") && names[0].ends_with("-lock-0000000000"), "{names:?}");
@@ -432,7 +410,7 @@ async fn znode_names_match_curator_and_mixed_naming_is_rejected() -> TestResult 
     client.create(&format!("{path}/config"), "", CreateMode::Persistent).await?;
     assert_eq!(lock.contenders().await?.len(), 1);
     let refused = lock.acquire().naming(LockNaming::Kazoo).await;
-    assert!(matches!(&refused, Err(Error::ForeignNames { names: foreign, .. }) if *foreign == names), "{refused:?}");
+    assert_matches!(refused, Err(Error::ForeignNames { names: foreign, .. }) if foreign == names);
     wait_for_children(&service, &path, 2).await?;
     drop(guard);
     Ok(())
@@ -444,8 +422,7 @@ async fn znode_names_match_curator_and_mixed_naming_is_rejected() -> TestResult 
 #[tokio::test]
 async fn receipt_is_not_a_foreign_contender() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let path = service.path("value");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "value").await?;
     client.create(&format!("{path}/_r_01234567-89ab-4def-8123-ab0123456789"), "", CreateMode::Ephemeral).await?;
     Lock::acquire(&path).on(&client).await?.release().await?;
     Ok(())
@@ -458,7 +435,7 @@ async fn custom_naming_with_a_slash_is_rejected() -> TestResult {
     let (service, client) = start_with_client().await?;
     let naming = LockNaming::Custom { before: "app/".into(), marker: "-lock-".into() };
     let refused = Lock::acquire(service.path("lock")).on(&client).naming(naming).timeout(WAIT_TIMEOUT).await;
-    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    assert_matches!(refused, Err(Error::Invalid(_)));
     Ok(())
 }
 
@@ -467,11 +444,10 @@ async fn missing_parents_are_created_or_required() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("deep/down/lock");
     let refused = Lock::acquire(&path).on(&client).parents(MissingParentPolicy::Require).await;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
+    assert_matches!(refused, Err(Error::Client(error)) if error.is_no_node());
     drop(Lock::acquire(&path).on(&client).await?);
     drop(Lock::acquire(service.path("plain/lock")).on(&client).parents(MissingParentPolicy::Persistent).await?);
-    let invalid = Lock::acquire("no-slash").on(&client).await;
-    assert!(matches!(invalid, Err(Error::Path { .. })), "{invalid:?}");
+    assert_matches!(Lock::acquire("no-slash").on(&client).await, Err(Error::Path { .. }));
     Ok(())
 }
 

@@ -1,13 +1,11 @@
 //! Tests for `Lock` under faults: lagging servers, retried releases, deleted directories and self-deadlock.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
-use crate::log_capture::LogCapture;
-use crate::subscriber::set_subscriber;
+use crate::lock::start_with_lock;
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, eventually, soon, spawn, start_with_client,
+    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, capture_logs, client_builder, eventually, soon, spawn,
     start_with_proxy, wait_for_children,
 };
-use menagerie_core::client::{Client, Version};
+use menagerie_core::client::Version;
 use menagerie_core::embedded::Ensemble;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::{GuardLossPolicy, GuardLossReason, Lock};
@@ -24,18 +22,13 @@ async fn scenario_03_failover_to_a_lagging_follower_creates_no_duplicate_znode()
     let address = |id| ensemble.address(id).map(|address| address.to_string()).ok_or("no such member");
     let (to_ahead, to_behind) =
         (FaultProxy::start(&address(ahead)?).await?, FaultProxy::start(&address(behind)?).await?);
-    let observer = Client::builder().hosts(address(leader)?).session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
+    let observer = client_builder(address(leader)?).connect().await?;
     observer.create("/lock", "", CreateMode::Persistent).await?;
     for is_dropped in [true, false] {
         to_ahead.heal();
         to_behind.partition().await;
         let hosts = format!("{},{}", to_ahead.hosts(), to_behind.hosts());
-        let client = Client::builder()
-            .dedicated_thread(false)
-            .hosts(hosts)
-            .session_timeout(LONG_SESSION_TIMEOUT)
-            .connect()
-            .await?;
+        let client = client_builder(hosts).dedicated_thread(false).connect().await?;
         // Sync first, so that this follower has the directory and the fault hits the create of the contender itself.
         soon("the follower is up to date", client.sync("/lock")).await??;
         to_ahead.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));
@@ -93,9 +86,7 @@ async fn scenario_11_retried_release_does_not_affect_a_new_acquisition() -> Test
 
 #[tokio::test]
 async fn scenario_15_waiter_recreates_a_deleted_directory() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("lock");
-    let lock = Lock::at(&path).on(&client);
+    let (service, client, path, lock) = start_with_lock().await?;
     let guard = lock.acquire().await?;
     let waiter = spawn(lock.acquire().into_future());
     eventually("the waiter is queued", async || Ok(lock.contenders().await?), |queue| queue.len() == 2).await?;
@@ -115,11 +106,8 @@ async fn scenario_15_waiter_recreates_a_deleted_directory() -> TestResult {
 /// legitimately wait for each other and log nothing.
 #[tokio::test]
 async fn self_deadlock_logs_one_warning() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
-    let (service, client) = start_with_client().await?;
-    let path = service.path("lock");
-    let lock = Lock::at(&path).on(&client);
+    let (lines, _guard) = capture_logs();
+    let (service, _client, path, lock) = start_with_lock().await?;
     let guard = lock.acquire().await?;
     let warnings =
         || lines.take().into_iter().filter(|line| line.contains("waits for a lock that it holds")).collect::<Vec<_>>();

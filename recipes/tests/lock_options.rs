@@ -1,12 +1,13 @@
 //! Tests for the optional features of `Lock`: revocation, leases, multiple locks, durable locks and contender streams.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::time::Duration;
 
+use crate::lock::start_with_lock;
 use crate::support::{
     AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    eventually, expire_while_partitioned, poll_times, soon, spawn, start_with_client, start_with_proxy,
-    wait_for_children, wait_for_fault,
+    assert_loss, assert_matches, during_partition, eventually, expire_while_partitioned, poll_times, soon, spawn,
+    start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_children,
+    with_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
@@ -19,8 +20,7 @@ use menagerie_recipes::{
 
 #[tokio::test]
 async fn holder_receives_a_revocation_request() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&other);
     assert!(lock.request_revoke("no holder").await?.is_none());
@@ -46,8 +46,7 @@ async fn holder_receives_a_revocation_request() -> TestResult {
 /// released the lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revocation_request_with_a_lost_reply_reaches_only_one_holder() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let lock = Lock::at(service.path("lock")).on(&other);
     let guard = lock.acquire().await?;
     let next = lock.enqueue().await?;
@@ -75,23 +74,20 @@ async fn waiting_for_a_revocation_request_reports_a_loss() -> TestResult {
     let (revocation, removed) =
         soon("`revocation` returns", async { tokio::join!(guard.revocation(), removal) }).await?;
     removed?;
-    assert!(matches!(revocation, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })));
+    assert_loss(revocation, GuardLossReason::NodeDeleted);
     Ok(())
 }
 
 #[tokio::test]
 async fn revoke_after_notifies_the_holder_and_releases_the_lock() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("lock");
-    let lock = Lock::at(&path).on(&client);
+    let (service, _client, _, lock) = start_with_lock().await?;
     let guard = lock.acquire().revoke_after(Duration::from_millis(50)).await?;
     let next = spawn(lock.enqueue().await?.wait());
     lock.request_revoke("").await?.ok_or("no holder")?;
     assert_eq!(soon("the holder is revoked", guard.lost()).await?, GuardLossReason::Revoked);
     let next = soon("the next waiter acquires the lock", next).await???;
     assert!(!guard.is_valid() && next.token() > guard.token());
-    let released = guard.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: GuardLossReason::Revoked, .. })), "{released:?}");
+    assert_loss(guard.release().await, GuardLossReason::Revoked);
     next.release().await?;
 
     // Releasing within the grace period is a normal release.
@@ -99,22 +95,19 @@ async fn revoke_after_notifies_the_holder_and_releases_the_lock() -> TestResult 
     lock.request_revoke("").await?.ok_or("no holder")?;
     soon("the holder receives the request", guard.revocation()).await??;
     guard.release().await?;
-    service.assert_no_watches().await?;
-    Ok(())
+    service.assert_no_watches().await
 }
 
 /// When the lease ends, a background task in the holder's process releases the lock, even if the guard is kept.
 #[tokio::test]
 async fn lease_expiry_notifies_the_holder_and_releases_the_lock() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let lock = Lock::at(service.path("lock")).on(&client);
+    let (_service, _client, _, lock) = start_with_lock().await?;
     let guard = lock.acquire().lease(Duration::from_millis(50)).await?;
     let next = spawn(lock.enqueue().await?.wait());
     assert_eq!(soon("the lease ends", guard.lost()).await?, GuardLossReason::LeaseEnded);
     let next = soon("the next waiter acquires the lock", next).await???;
     assert!(!guard.is_valid() && next.token() > guard.token());
-    let released = guard.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: GuardLossReason::LeaseEnded, .. })), "{released:?}");
+    assert_loss(guard.release().await, GuardLossReason::LeaseEnded);
     next.release().await?;
 
     // Releasing before the lease ends is a normal release.
@@ -139,22 +132,19 @@ async fn acquire_all_locks_in_sorted_order_and_releases_in_reverse() -> TestResu
         changes.push(client.exists(path).await?.ok_or("the directory is gone")?.pzxid);
     }
     assert!(changes[0] > changes[1] && changes[1] > changes[2], "{changes:?}");
-    let none = Lock::acquire_all(Vec::<String>::new()).on(&client).await;
-    assert!(matches!(none, Err(Error::Invalid(_))), "{none:?}");
+    assert_matches!(Lock::acquire_all(Vec::<String>::new()).on(&client).await, Err(Error::Invalid(_)));
     Ok(())
 }
 
 #[tokio::test]
 async fn acquire_all_is_all_or_nothing() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let [a, b] = ["a", "b"].map(|name| service.path(name));
     let guard = Lock::acquire(&b).on(&other).await?;
     let all = Lock::acquire_all([&a, &b]).on(&client);
     let late = all.clone().timeout(Duration::from_millis(200)).await;
     assert!(late.is_err_and(|error| error.is_timeout()));
-    let foreign = all.clone().naming(LockNaming::Kazoo).await;
-    assert!(matches!(foreign, Err(Error::ForeignNames { .. })), "{foreign:?}");
+    assert_matches!(all.clone().naming(LockNaming::Kazoo).await, Err(Error::ForeignNames { .. }));
     eventually("the locks acquired so far are released", || service.children(&a), Vec::is_empty).await?;
     guard.release().await?;
 
@@ -163,7 +153,7 @@ async fn acquire_all_is_all_or_nothing() -> TestResult {
     assert_eq!(soon("the holder sees the loss", locks.lost()).await?, GuardLossReason::NodeDeleted);
     assert!(!locks.is_valid() && locks[0].is_valid());
     let late = locks.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
+    assert_loss(late, GuardLossReason::NodeDeleted);
     drop(locks);
     eventually("the remaining lock is released", || service.children(&a), Vec::is_empty).await?;
     Ok(())
@@ -175,8 +165,7 @@ async fn acquire_all_is_all_or_nothing() -> TestResult {
 async fn acquire_all_rejects_a_zero_lease() -> TestResult {
     let (service, client) = start_with_client().await?;
     let all = Lock::acquire_all(["a", "b"].map(|name| service.path(name))).on(&client);
-    let refused = all.lease(Duration::ZERO).timeout(WAIT_TIMEOUT).await;
-    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    assert_matches!(all.lease(Duration::ZERO).timeout(WAIT_TIMEOUT).await, Err(Error::Invalid(_)));
     Ok(())
 }
 
@@ -184,8 +173,7 @@ async fn acquire_all_rejects_a_zero_lease() -> TestResult {
 /// another client acquired that lock. `acquire_all` still returned guards for all locks.
 #[tokio::test]
 async fn acquire_all_restarts_when_an_earlier_lock_is_lost() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let [a, b] = ["a", "b"].map(|name| service.path(name));
     let last = Lock::acquire(&b).on(&other).await?;
     let all = spawn(Lock::acquire_all([&a, &b]).on(&client).into_future());
@@ -207,8 +195,7 @@ async fn acquire_all_restarts_when_an_earlier_lock_is_lost() -> TestResult {
 /// possibly to a different service.
 #[tokio::test]
 async fn acquire_all_does_not_restart_after_the_client_is_closed() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let [a, b] = ["a", "b"].map(|name| service.path(name));
     let last = Lock::acquire(&b).on(&other).await?;
     let _ambient_guard = AMBIENT_CLIENT_LOCK.lock().await;
@@ -244,9 +231,8 @@ async fn acquire_all_does_not_deadlock_on_different_path_orders() -> TestResult 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn durable_lock_outlives_its_session_and_can_be_reclaimed() -> TestResult {
-    let (service, first, proxy) = start_with_proxy().await?;
+    let (service, first, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("lock");
-    let other = service.client().await?;
     let lock = Lock::at(&path).on(&other);
     let old = Lock::acquire(&path).on(&first).durable("host-7").payload("run 1").await?;
     let token = old.token();
@@ -256,8 +242,7 @@ async fn durable_lock_outlives_its_session_and_can_be_reclaimed() -> TestResult 
     assert_eq!(soon("the holder sees the loss", old.lost()).await?, GuardLossReason::Suspended);
     service.expire(&first).await?;
     proxy.heal();
-    let ended = soon("the waiter stops", queued.wait()).await?;
-    assert!(matches!(ended, Err(Error::SessionExpired)), "{ended:?}");
+    assert_matches!(soon("the waiter stops", queued.wait()).await?, Err(Error::SessionExpired));
     drop(old);
     // The session has expired and its handles are dropped, but both durable znodes remain.
     assert_eq!(ticket.position().await?, 2);
@@ -274,7 +259,7 @@ async fn durable_lock_outlives_its_session_and_can_be_reclaimed() -> TestResult 
     let guard = lock.acquire().durable("host-7").payload("run 3").reclaim().await?.ok_or("nothing to reclaim")?;
     assert_eq!(soon("the old guard sees the loss", zombie.lost()).await?, GuardLossReason::NodeDeleted);
     let late = zombie.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
+    assert_loss(late, GuardLossReason::NodeDeleted);
     drop(zombie);
     assert!(guard.is_valid() && guard.token() == token);
     // A revocation request must preserve the owner stored in the znode.
@@ -303,13 +288,9 @@ async fn a_durable_lock_survives_lost_replies() -> TestResult {
         (ProxyFault::BeforeReply(OpCode::Create2), ProxyFault::BeforeReply(OpCode::Multi)),
         (ProxyFault::BeforeRequest(OpCode::Create2), ProxyFault::BeforeRequest(OpCode::Multi)),
     ] {
-        proxy.inject(at_create);
         let acquire = lock.acquire().durable("host-7").loss_policy(GuardLossPolicy::Expired);
-        let first = soon("acquire survives a lost reply", acquire.clone().into_future()).await??;
-        assert!(!proxy.is_armed(), "{at_create:?} did not fire");
-        proxy.inject(at_reclaim);
-        let second = soon("reclaim survives a lost reply", acquire.reclaim()).await??.ok_or("nothing to reclaim")?;
-        assert!(!proxy.is_armed(), "{at_reclaim:?} did not fire");
+        let first = with_fault(&proxy, at_create, || acquire.clone()).await??;
+        let second = with_fault(&proxy, at_reclaim, || acquire.reclaim()).await??.ok_or("nothing to reclaim")?;
         assert_eq!(service.children(&path).await?.len(), 1);
         assert_eq!(first.token(), second.token());
         drop(first);
@@ -317,11 +298,9 @@ async fn a_durable_lock_survives_lost_replies() -> TestResult {
         assert!(service.children(&path).await?.is_empty());
     }
     for owner in ["", "two\nlines"] {
-        let refused = lock.acquire().durable(owner).await;
-        assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+        assert_matches!(lock.acquire().durable(owner).await, Err(Error::Invalid(_)));
     }
-    let refused = lock.acquire().reclaim().await;
-    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    assert_matches!(lock.acquire().reclaim().await, Err(Error::Invalid(_)));
     Ok(())
 }
 
@@ -359,11 +338,8 @@ async fn cancelled_reclaim_keeps_the_durable_lock() -> TestResult {
         }
         if let Some(holder) = holder {
             holder.release().await?;
-            soon("the lock is reclaimed", lock.reclaim("host-7"))
-                .await??
-                .ok_or("nothing to reclaim")?
-                .release()
-                .await?;
+            let guard = soon("the lock is reclaimed", lock.reclaim("host-7")).await??;
+            guard.ok_or("nothing to reclaim")?.release().await?;
         }
         assert!(service.children(&path).await?.is_empty());
     }
@@ -381,8 +357,7 @@ async fn durable_waiter_does_not_rejoin_after_its_position_is_reclaimed() -> Tes
     let waiting = spawn(Lock::acquire(&path).on(&old).durable("host-7").into_future());
     wait_for_children(&service, &path, 2).await?;
     let reclaiming = spawn(lock.acquire().durable("host-7").reclaim());
-    let replaced = soon("the old process stops waiting", waiting).await??;
-    assert!(matches!(replaced, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{replaced:?}");
+    assert_loss(soon("the old process stops waiting", waiting).await??, GuardLossReason::NodeDeleted);
     holder.release().await?;
     let guard = soon("the new process acquires the lock", reclaiming).await???.ok_or("nothing to reclaim")?;
     guard.release().await?;
@@ -411,16 +386,14 @@ async fn reclaim_keeps_a_pending_revocation_request() -> TestResult {
 /// Regression test: `reclaim` erased a revocation request that was written after it had read the owner's znode.
 #[tokio::test]
 async fn reclaim_keeps_a_revocation_request_that_arrives_during_the_call() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let (other, path) = (service.client().await?, service.path("lock"));
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let path = service.path("lock");
     let lock = Lock::at(&path).on(&other);
     let _old = lock.acquire().durable("host-7").await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
-    let reclaiming = spawn(Lock::acquire(&path).on(&client).durable("host-7").reclaim());
-    wait_for_fault(&proxy).await?;
-    lock.request_revoke("maintenance").await?.ok_or("no holder")?;
-    proxy.heal();
-    let guard = soon("`reclaim` returns", reclaiming).await???.ok_or("nothing to reclaim")?;
+    let reclaim = Lock::acquire(&path).on(&client).durable("host-7").reclaim();
+    let revoke = async || Ok(lock.request_revoke("maintenance").await?.ok_or("no holder")?);
+    let guard = during_partition(&proxy, &client, reclaim, revoke).await?.0?.ok_or("nothing to reclaim")?;
     let holder = Lock::at(&path).on(&client).contenders().await?.swap_remove(0);
     assert!(holder.path == guard.path() && holder.revocation.is_some(), "{holder:?}");
     Ok(())
@@ -430,18 +403,15 @@ async fn reclaim_keeps_a_revocation_request_that_arrives_during_the_call() -> Te
 /// `request_revoke` took the missing znode for a release and reported success, but the holder had no request.
 #[tokio::test]
 async fn retried_revocation_request_reaches_a_reclaimed_lock() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let (other, path) = (service.client().await?, service.path("lock"));
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let path = service.path("lock");
     let lock = Lock::at(&path).on(&other);
     let _old = lock.acquire().durable("host-7").await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
     let requester = Lock::at(&path).on(&client);
-    let requesting = spawn(async move { requester.request_revoke("maintenance").await });
-    wait_for_fault(&proxy).await?;
-    let guard = lock.reclaim("host-7").await?.ok_or("nothing to reclaim")?;
-    proxy.heal();
-    let asked = soon("the request returns", requesting).await???.ok_or("no holder")?;
-    assert_eq!(asked.path, guard.path());
+    let reclaim = async || Ok(lock.reclaim("host-7").await?.ok_or("nothing to reclaim")?);
+    let (asked, guard) = during_partition(&proxy, &client, requester.request_revoke("maintenance"), reclaim).await?;
+    assert_eq!(asked?.ok_or("no holder")?.path, guard.path());
     assert_eq!(soon("the new guard receives the request", guard.revocation()).await??.reason, "maintenance");
     Ok(())
 }
@@ -489,22 +459,9 @@ async fn abandoned_durable_lock_is_removed_when_the_last_client_is_dropped() -> 
     Ok(())
 }
 
-/// Regression test: the delete of a dropped durable lock was queued behind the session close, so the lock was held
-/// forever.
-#[tokio::test]
-async fn dropped_durable_lock_is_removed_before_the_client_closes() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, path) = (service.client().await?, service.path("lock"));
-    drop(Lock::acquire(&path).on(&client).durable("host-7").await?);
-    client.close().await?;
-    assert_eq!(service.children(&path).await?, [""; 0]);
-    Ok(())
-}
-
 #[tokio::test]
 async fn contender_stream_reports_every_change() -> TestResult {
-    let (service, watcher, proxy) = start_with_proxy().await?;
-    let client = service.client().await?;
+    let (service, watcher, proxy, client) = start_with_proxy_and_other().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
     let mut queues = with_client(watcher.bind_session(), Lock::watch_contenders(&path)).await?;
@@ -529,13 +486,11 @@ async fn contender_stream_reports_every_change() -> TestResult {
     let again = Lock::at(&path).on(&watcher).watch_contenders().await?;
     drop(again);
     expire_while_partitioned(&service, &watcher, &proxy).await?;
-    let end = next().await?.ok_or("the stream ended without an error")?;
-    assert!(matches!(end, Err(Error::SessionExpired)), "{end:?}");
+    assert_matches!(next().await?.ok_or("the stream ended without an error")?, Err(Error::SessionExpired));
     assert!(next().await?.is_none());
     drop(queues);
     guard.release().await?;
-    service.assert_no_watches().await?;
-    Ok(())
+    service.assert_no_watches().await
 }
 
 /// Regression test: a payload with the line `__REVOKE__` was read as a revocation request, and one that started with

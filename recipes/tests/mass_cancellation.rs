@@ -6,7 +6,9 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use crate::support::{FaultProxy, TestResult, TestService, eventually, start_with_follower_proxy, wait_for_requests};
+use crate::support::{
+    FaultProxy, TestResult, TestService, create_znodes, eventually, start_with_follower_proxy, wait_for_requests,
+};
 use futures_util::FutureExt;
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
@@ -45,9 +47,7 @@ struct MassAcquireCancelFixture {
 impl MassAcquireCancelFixture {
     async fn start() -> TestResult<Self> {
         let (service, slow, proxy) = start_with_follower_proxy().await?;
-        for name in ["lock", "rw", "semaphore", "semaphore/locks"] {
-            service.create_znode(&service.path(name)).await?;
-        }
+        create_znodes(&service, ["lock", "rw", "semaphore", "semaphore/locks"]).await?;
         let client = proxy.client().await?;
         client.sync("/").await?;
         service.lag(slow).await?;
@@ -81,10 +81,7 @@ async fn promise_01_mass_cancellation_does_not_block_other_clients() -> TestResu
     // The directories are also empty before the creates are applied, so wait for the deletes first.
     wait_for_requests(&fixture.proxy, OpCode::Delete, ACQUISITIONS).await?;
     assert_eq!(fixture.wait_for_cleanup().await?, 0, "the create replies must suffice for the cleanup");
-    assert_eq!(
-        (fixture.proxy.request_count(OpCode::Create2), fixture.proxy.request_count(OpCode::Delete)),
-        (ACQUISITIONS, ACQUISITIONS)
-    );
+    assert_eq!([OpCode::Create2, OpCode::Delete].map(|op| fixture.proxy.request_count(op)), [ACQUISITIONS; 2]);
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::task_cluster::{MasterWorkerFixture, completed};
+use crate::support::task_cluster::{MasterWorkerFixture, completed, start_cluster};
 use crate::support::{TestResult, skip_time};
 use menagerie_core::wire::CreateMode;
 
@@ -10,9 +10,7 @@ use menagerie_core::wire::CreateMode;
 /// in every multi, so no task was assigned any more.
 #[tokio::test]
 async fn assignment_that_becomes_unreadable_does_not_stop_the_master() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (_master, mut worker, tasks) =
-        (cluster.master("m1").await?, cluster.worker("w1").await?, cluster.tasks().await?);
+    let (cluster, tasks, _master, mut worker) = start_cluster().await?;
     let task = tasks.submit_raw("square", "3").await?;
     worker.started().await?;
     cluster.set_permissions(&format!("assign/w1/{}", task.name()), "cdwa").await?;
@@ -48,9 +46,7 @@ async fn expired_task_that_cannot_be_deleted_does_not_stop_the_master() -> TestR
 /// worker's tasks.
 #[tokio::test]
 async fn death_of_a_worker_with_an_unreadable_registration_is_noticed() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (_master, mut first, tasks) =
-        (cluster.master("m1").await?, cluster.worker("w1").await?, cluster.tasks().await?);
+    let (cluster, tasks, _master, mut first) = start_cluster().await?;
     let _task = tasks.submit_raw("hang", "").await?;
     first.started().await?;
     cluster.set_permissions("workers/w1", "cdwa").await?;
@@ -64,9 +60,7 @@ async fn death_of_a_worker_with_an_unreadable_registration_is_noticed() -> TestR
 /// Regression test: if the attempt failed, the master kept counting the deleted assignment, and never retried the task.
 #[tokio::test]
 async fn task_is_retried_after_its_assignment_became_unreadable() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (_master, mut worker, tasks) =
-        (cluster.master("m1").await?, cluster.worker("w1").await?, cluster.tasks().await?);
+    let (cluster, tasks, _master, mut worker) = start_cluster().await?;
     // The handler fails with a retryable error on input that is not UTF-8.
     let task = tasks.submit_raw("square", vec![0xff_u8]).await?;
     worker.started().await?;

@@ -3,17 +3,16 @@
 
 use std::time::Duration;
 
-use crate::log_capture::LogCapture;
-use crate::subscriber::set_subscriber;
-use crate::support::task_cluster::{MasterWorkerFixture, completed, failure};
+use crate::support::task_cluster::{MasterWorkerFixture, completed, failure, start_cluster, start_with_tasks};
 use crate::support::{
-    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, eventually, soon, wait_for_fault, wait_for_requests,
+    ProxyFault, TestResult, assert_matches, capture_logs, client_builder, eventually, lost_messages, soon,
+    wait_for_fault, wait_for_log_line, wait_for_requests, world_acl,
 };
 use futures_util::TryStreamExt;
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
 use menagerie_recipes::Error;
-use menagerie_recipes::master_worker::{MasterEvent, TaskStatus, WorkerEvent};
+use menagerie_recipes::master_worker::{MasterEvent, TaskContext, TaskStatus, WorkerEvent};
 
 const WAITING: TaskStatus = TaskStatus::Waiting { attempts: 0, last_error: None };
 
@@ -36,11 +35,17 @@ async fn delete_all(cluster: &MasterWorkerFixture, relative_path: &str) -> TestR
     }
 }
 
+/// Asserts that a fenced write of the `old` attempt fails, and that the same write of the `current` one succeeds.
+async fn assert_fenced_off(cluster: &MasterWorkerFixture, old: &TaskContext, current: &TaskContext) -> TestResult {
+    let write = |attempt: &TaskContext| attempt.fenced().create(&cluster.path("report"), "", CreateMode::Persistent);
+    assert_matches!(write(old).commit().await, Err(Error::Lost { .. }));
+    assert_eq!(write(current).commit().await?.len(), 1);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_24_dead_workers_task_is_reassigned_and_its_late_result_is_rejected() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
-    let (_master, mut first) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, tasks, _master, mut first) = start_cluster().await?;
     let handle = tasks.submit_raw("square", "5").await?;
     let first_attempt = first.started().await?;
     let mut second = cluster.worker("w2").await?;
@@ -93,31 +98,24 @@ async fn late_worker_with_a_live_session_cannot_overwrite_a_result() -> TestResu
 /// the same path and version in both attempts, so only the task's version tells them apart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn earlier_attempt_is_fenced_when_the_task_returns_to_the_same_worker() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
-    let submit = cluster.tasks().await?.submit_raw("hang", "").timeout(Duration::from_millis(1));
+    let (cluster, tasks, _master, mut worker) = start_cluster().await?;
+    let submit = tasks.submit_raw("hang", "").timeout(Duration::from_millis(1));
     let handle = submit.backoff(Duration::from_hours(1), Duration::from_hours(1)).await?;
     let first = worker.started().await?;
     eventually("the attempt times out", || cluster.assignments(), Vec::is_empty).await?;
     // An operator removes the backoff and the timeout.
-    let (operator, task) = (cluster.service.client().await?, cluster.path(&format!("tasks/{}", handle.name())));
+    let (operator, task) = (cluster.service.client().await?, cluster.task_path(&handle));
     operator.set_data(&task, "failures=1 hang", Version::Any).await?;
     let second = worker.started().await?;
     assert!(first.is_cancelled() && !second.is_cancelled() && second.token() > first.token());
-    let report = cluster.path("report");
-    let late = first.fenced().create(&report, "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { .. })), "{late:?}");
-    assert_eq!(second.fenced().create(&report, "", CreateMode::Persistent).commit().await?.len(), 1);
-    Ok(())
+    assert_fenced_off(&cluster, &first, &second).await
 }
 
 /// Regression test: a running task was deleted and its key was reused. The new task had the same path and version, so
 /// the result of the old handler became its outcome.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_result_is_rejected_after_the_key_is_reused() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
-    let (master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, tasks, master, mut worker) = start_cluster().await?;
     let old = tasks.submit_raw("square", "5").key("k").await?;
     worker.started().await?;
     // Without a master, the old assignment remains and the worker is not notified.
@@ -138,7 +136,7 @@ async fn task_whose_id_has_no_child_fails() -> TestResult {
     let (operator, tasks) = (cluster.service.client().await?, cluster.tasks().await?);
     let data = "id=00000000-0000-4000-8000-000000000001 square 5";
     let edited = tasks.submit_raw("square", "5").key("k").await?;
-    operator.set_data(&cluster.path(&format!("tasks/{}", edited.name())), data, Version::Any).await?;
+    operator.set_data(&cluster.task_path(&edited), data, Version::Any).await?;
     operator.create(&cluster.path("tasks/task-copy"), data, CreateMode::Persistent).await?;
     assert_eq!(tasks.list().await?.len(), 2);
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
@@ -154,9 +152,7 @@ async fn task_whose_id_has_no_child_fails() -> TestResult {
 /// versions were the same again, so the old handler's fenced writes were accepted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_handler_is_fenced_after_the_key_is_reused() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
-    let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, tasks, _master, mut worker) = start_cluster().await?;
     let submit = || tasks.submit_raw("hang", "").key("k").result_ttl(Duration::from_millis(1));
     let old = submit().await?;
     let first = worker.started().await?;
@@ -164,22 +160,17 @@ async fn old_handler_is_fenced_after_the_key_is_reused() -> TestResult {
     cluster.wait_for_children("tasks", 0).await?;
     let _new = submit().await?;
     let second = worker.started().await?;
-    let report = cluster.path("report");
-    let late = first.fenced().create(&report, "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { .. })), "{late:?}");
-    assert_eq!(second.fenced().create(&report, "", CreateMode::Persistent).commit().await?.len(), 1);
-    Ok(())
+    assert_fenced_off(&cluster, &first, &second).await
 }
 
 /// Regression test: a handle that had already returned its task's outcome cancelled a new task with the same key, and
 /// reported the status of that task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handle_with_an_outcome_ignores_a_new_task_with_its_key() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let old = tasks.submit_raw("echo", "old").key("k").await?;
     assert!(old.cancel().await?);
-    assert!(matches!(old.result().await, Err(Error::TaskCancelled { .. })));
+    assert_matches!(old.result().await, Err(Error::TaskCancelled { .. }));
     delete_all(&cluster, &format!("tasks/{}", old.name())).await?;
     let new = tasks.submit_raw("echo", "new").key("k").await?;
     assert!(old.cancel().await?);
@@ -192,9 +183,7 @@ async fn handle_with_an_outcome_ignores_a_new_task_with_its_key() -> TestResult 
 /// counted the death against the new task, which failed without ever running.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_death_does_not_count_against_a_new_task_with_the_same_key() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
-    let (master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, tasks, master, mut worker) = start_cluster().await?;
     let old = tasks.submit_raw("square", "5").key("k").await?;
     worker.started().await?;
     master.shut_down().await?;
@@ -214,9 +203,8 @@ async fn worker_death_does_not_count_against_a_new_task_with_the_same_key() -> T
 /// task again. The assignment must be atomic, even if its reply is lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_24_master_crash_during_assignment_assigns_the_task_once() -> TestResult {
-    for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
-        let cluster = MasterWorkerFixture::start().await?;
-        let tasks = cluster.tasks().await?;
+    for fault in lost_messages(OpCode::Multi) {
+        let (cluster, tasks) = start_with_tasks().await?;
         let mut first = cluster.master("m1").await?;
         first.elected().await?;
         let _workers = [cluster.worker("w1").await?, cluster.worker("w2").await?];
@@ -225,12 +213,8 @@ async fn scenario_24_master_crash_during_assignment_assigns_the_task_once() -> T
         first.proxy.inject_partition(fault);
         let handle = tasks.submit_raw("square", "6").await?;
         let assignments_made = usize::from(matches!(fault, ProxyFault::BeforeReply(_)));
-        eventually(
-            "m1 is disconnected while assigning",
-            async || Ok((first.proxy.is_armed(), cluster.assignments().await?.len())),
-            |found| *found == (false, assignments_made),
-        )
-        .await?;
+        let state = async || Ok((first.proxy.is_armed(), cluster.assignments().await?.len()));
+        eventually("m1 is disconnected while assigning", state, |found| *found == (false, assignments_made)).await?;
         first.crash(&cluster.service).await?;
         assert_eq!(successor.elected().await?, 2);
         // Tasks are assigned in order, so m2 has dealt with the first task once a later one is done.
@@ -246,8 +230,7 @@ async fn scenario_24_master_crash_during_assignment_assigns_the_task_once() -> T
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_24_master_and_worker_die_together_and_nothing_is_lost() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let mut first_master = cluster.master("m1").await?;
     assert_eq!(first_master.elected().await?, 1);
     let (mut second_master, mut first) = (cluster.master("m2").await?, cluster.worker("w1").await?);
@@ -291,13 +274,11 @@ async fn deposed_master_cannot_assign_tasks() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_replies_do_not_duplicate_tasks_or_results() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (mut master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, _, mut master, mut worker) = start_cluster().await?;
     master.joined(1).await?;
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     let tasks = cluster.tasks_on(&client);
-    let faults = [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)];
-    for (round, fault) in faults.into_iter().enumerate() {
+    for (round, fault) in lost_messages(OpCode::Multi).into_iter().enumerate() {
         // Lose one message in each phase: submit, assign, commit and collect.
         proxy.inject(fault);
         master.proxy.inject(fault);
@@ -324,9 +305,7 @@ async fn lost_replies_do_not_duplicate_tasks_or_results() -> TestResult {
 /// stale, so it treated the task as unassigned and also gave it to a third worker.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_reassignment_reply_assigns_the_task_once() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
-    let (mut master, mut first) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, tasks, mut master, mut first) = start_cluster().await?;
     let handle = tasks.submit_raw("square", "6").await?;
     first.started().await?;
     let _others = [cluster.worker("w2").await?, cluster.worker("w3").await?];
@@ -351,8 +330,7 @@ async fn lost_reassignment_reply_assigns_the_task_once() -> TestResult {
 /// and reran it in a loop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_retries_a_denied_result_without_rerunning_the_task() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let _master = cluster.master("m1").await?;
     let mut worker = cluster.worker_with(|worker| worker.concurrency(2)).await?;
     let handle = tasks.submit_raw("square", "5").await?;
@@ -371,9 +349,8 @@ async fn worker_retries_a_denied_result_without_rerunning_the_task() -> TestResu
 /// Regression test: a failure message too large for a znode was retried forever, so the worker's slot was never freed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_failure_message_is_truncated() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
-    let (_, message) = failure(&cluster.tasks().await?.submit_raw("long", "-2000000").await?).await?;
+    let (_cluster, tasks, _master, _worker) = start_cluster().await?;
+    let (_, message) = failure(&tasks.submit_raw("long", "-2000000").await?).await?;
     assert!(message.starts_with("xxx") && message.ends_with('…'), "{message}");
     Ok(())
 }
@@ -382,8 +359,7 @@ async fn oversized_failure_message_is_truncated() -> TestResult {
 /// The master kept choosing that worker and stopped checking whether the other workers had finished.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unwritable_assignment_znode_does_not_block_other_workers() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let _master = cluster.master("m1").await?;
     let (_closed, open) = (cluster.worker("w1").await?, cluster.worker("w2").await?);
     cluster.wait_for_children("assign", 2).await?;
@@ -408,8 +384,8 @@ async fn unwritable_assignment_znode_does_not_block_other_workers() -> TestResul
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refused_expiries_do_not_hold_back_assignments() -> TestResult {
     const UNDELETABLE: usize = 4;
-    let cluster = MasterWorkerFixture::start().await?;
-    let (tasks, mut worker) = (cluster.tasks().await?, cluster.worker("w1").await?);
+    let (cluster, tasks) = start_with_tasks().await?;
+    let mut worker = cluster.worker("w1").await?;
     cluster.wait_for_children("assign", 1).await?;
     for number in 0..=UNDELETABLE {
         let expired = tasks.submit_raw("echo", "").result_ttl(Duration::ZERO).await?;
@@ -435,9 +411,7 @@ async fn refused_expiries_do_not_hold_back_assignments() -> TestResult {
 /// permanently.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn masters_and_workers_survive_session_expiry() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
-    let (mut master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, tasks, mut master, mut worker) = start_cluster().await?;
     assert_eq!(master.elected().await?, 1);
     let handle = tasks.submit_raw("square", "5").await?;
     let first = worker.started().await?;
@@ -529,9 +503,7 @@ async fn worker_retries_an_unreadable_task_with_backoff() -> TestResult {
 /// it had read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn result_is_returned_even_if_the_task_cannot_be_deleted() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
-    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, tasks, _master, _worker) = start_cluster().await?;
     let handle = tasks.submit_raw("echo", "5").await?;
     cluster.set_permissions("tasks", "crwa").await?;
     assert_eq!(completed(&handle).await?.output, "5");
@@ -546,10 +518,9 @@ async fn result_is_returned_even_if_the_task_cannot_be_deleted() -> TestResult {
 /// Regression test: a worker never retried a denied update of its registration, so the master kept the old slot count.
 #[tokio::test]
 async fn denied_registration_update_is_retried() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
-    let cluster = MasterWorkerFixture::start().await?;
-    let (tasks, _master) = (cluster.tasks().await?, cluster.master("m1").await?);
+    let (lines, _guard) = capture_logs();
+    let (cluster, tasks) = start_with_tasks().await?;
+    let _master = cluster.master("m1").await?;
     let grace_period = Duration::from_hours(1);
     let mut worker = cluster.worker_with(|worker| worker.name("w1").concurrency(2).grace_period(grace_period)).await?;
     let (_hang, square) = (tasks.submit_raw("hang", "").await?, tasks.submit_raw("square", "5").await?);
@@ -557,8 +528,7 @@ async fn denied_registration_update_is_retried() -> TestResult {
     worker.started().await?;
     cluster.set_permissions("workers/w1", "cdra").await?;
     worker.request_shutdown();
-    let is_warning = |line: &String| line.contains("cannot update the worker's registration");
-    eventually("the worker logs a warning", async || Ok(lines.take()), |logged| logged.iter().any(is_warning)).await?;
+    wait_for_log_line(&lines, &["cannot update the worker's registration"]).await?;
     // The denied update must not block task outcomes.
     cluster.allow_completions(1);
     assert_eq!(completed(&square).await?.output, "25");
@@ -572,8 +542,7 @@ async fn denied_registration_update_is_retried() -> TestResult {
 /// Regression test: a finished task remained without a warning if the request to delete it was too large.
 #[tokio::test]
 async fn oversized_delete_of_a_finished_task_is_logged() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
+    let (lines, _guard) = capture_logs();
     let mut cluster = MasterWorkerFixture::start().await?;
     cluster.root.push_str(&"x".repeat(500));
     let name = cluster.tasks().await?.submit_raw("echo", "5").await?.name().to_owned();
@@ -592,8 +561,7 @@ async fn oversized_delete_of_a_finished_task_is_logged() -> TestResult {
 /// request was too large.
 #[tokio::test]
 async fn oversized_delete_of_an_expired_znode_is_logged() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
+    let (lines, _guard) = capture_logs();
     let cluster = MasterWorkerFixture::start().await?;
     let path = cluster.path(&format!("dead/{}", "x".repeat(4000)));
     // The read of this znode fits. The delete does not, because its multi has three more operations.
@@ -601,16 +569,14 @@ async fn oversized_delete_of_an_expired_znode_is_logged() -> TestResult {
     let mut master = cluster.master_with(|master| master.on(&client).dead_letter_ttl(Duration::from_millis(1))).await?;
     master.elected().await?;
     cluster.service.create_znode(&path).await?;
-    let is_warning = |line: &String| line.contains("deletes an expired znode is probably too large");
-    eventually("the master logs a warning", async || Ok(lines.take()), |logged| logged.iter().any(is_warning)).await?;
-    Ok(())
+    wait_for_log_line(&lines, &["deletes an expired znode is probably too large"]).await
 }
 
 /// Regression test: one dead letter that the master was not allowed to delete kept the others from expiring.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn undeletable_dead_letter_does_not_keep_the_others() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (tasks, _worker) = (cluster.tasks().await?, cluster.worker("w1").await?);
+    let (cluster, tasks) = start_with_tasks().await?;
+    let _worker = cluster.worker("w1").await?;
     let master = cluster.master("m1").await?;
     for key in ["a", "b", "c"] {
         failure(&tasks.submit_raw("long", "-1").key(key).await?).await?;
@@ -624,17 +590,15 @@ async fn undeletable_dead_letter_does_not_keep_the_others() -> TestResult {
 
 /// Connects a client that runs on the test's thread, so that the test can capture its log events.
 async fn client_with_request_limit(cluster: &MasterWorkerFixture, bytes: usize) -> TestResult<Client> {
-    let builder = Client::builder().hosts(cluster.service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-    Ok(builder.dedicated_thread(false).max_request_bytes(bytes).connect().await?)
+    Ok(client_builder(cluster.service.hosts()).dedicated_thread(false).max_request_bytes(bytes).connect().await?)
 }
 
 /// Regression test: the result was lost if the future was dropped, as in a `select!` or timeout, after reading the
 /// result and while deleting the task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_collection_does_not_lose_the_result() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
-    let name = cluster.tasks().await?.submit_raw("echo", "5").await?.name().to_owned();
+    let (cluster, tasks, _master, _worker) = start_cluster().await?;
+    let name = tasks.submit_raw("echo", "5").await?.name().to_owned();
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     let handle = cluster.tasks_on(&client).attach_raw(name).await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
@@ -650,8 +614,7 @@ async fn cancelled_collection_does_not_lose_the_result() -> TestResult {
 /// every worker that was waiting for its name.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleted_directories_are_recreated() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let masters = [cluster.master("m1").await?, cluster.master("m2").await?];
     let mut first = cluster.worker("w1").await?;
     first.registered().await?;
@@ -670,8 +633,8 @@ async fn deleted_directories_are_recreated() -> TestResult {
 /// unrelated task with the same name.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letter_is_kept_when_task_names_restart() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (tasks, _worker) = (cluster.tasks().await?, cluster.worker("w1").await?);
+    let (cluster, tasks) = start_with_tasks().await?;
+    let _worker = cluster.worker("w1").await?;
     for input in ["-1", "-2"] {
         let master = cluster.master("m1").await?;
         failure(&tasks.submit_raw("long", input).await?).await?;
@@ -709,7 +672,7 @@ async fn master_skips_unreadable_znodes() -> TestResult {
     let secret = tasks.submit_raw("echo", "1").await?;
     cluster.set_permissions(&format!("tasks/{}", secret.name()), "cdwa").await?;
     // Create a worker whose registration is unreadable but whose inbox is readable.
-    let acl = vec![Acl::new(Perms::parse("cda").ok_or("invalid permissions")?, "world", "anyone")];
+    let acl = world_acl("cda")?;
     operator.create(&cluster.path("workers/w0"), "", CreateOptions::from(CreateMode::Persistent).acl(acl)).await?;
     operator.create(&cluster.path("assign/w0"), "", CreateMode::Persistent).await?;
     let (mut master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
@@ -792,8 +755,7 @@ async fn worker_needs_no_create_permission_for_existing_directories() -> TestRes
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tasks_wait_for_free_slots_and_for_workers_of_their_kind() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let unsupported = tasks.submit_raw("unheard-of", "").await?;
     let handles = [tasks.submit_raw("square", "1").await?, tasks.submit_raw("square", "2").await?];
     let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);

@@ -1,14 +1,15 @@
 //! Tests for the guarantees of `Migration`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
-    soon, spawn, start_with_client, start_with_proxy, total_requests, wait_for_children, wait_for_fault,
+    FaultProxy, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    assert_client_error, assert_matches, client_builder, create_znode, create_znodes, eventually, lost_messages,
+    poll_times, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other, total_requests,
+    wait_for_children, wait_for_fault, world_acl,
 };
 use menagerie_core::client::{Client, Version};
-use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
+use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::{Error, Lock, Migration, with_client};
 
 /// An upper bound on the number of polls that any migration in this file needs.
@@ -32,8 +33,16 @@ fn three_step_migration(service: &TestService, client: &Client) -> Migration {
 /// Starts a service, creates the test's parent znode and connects a client.
 async fn setup() -> TestResult<(TestService, Client)> {
     let (service, client) = start_with_client().await?;
-    service.create_znode(&service.path("place")).await?;
+    create_znode(&service, "place").await?;
     Ok((service, client))
+}
+
+/// Starts a service, and connects one client through a proxy and another one directly. Also creates the record
+/// directory. Otherwise the first fault would hit a transaction that fails with `NoNode` instead of a step.
+async fn setup_with_proxy() -> TestResult<(TestService, Client, FaultProxy, Client)> {
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    create_znodes(&service, ["migrations", "migrations/shop"]).await?;
+    Ok((service, client, proxy, other))
 }
 
 fn migration_error<T: std::fmt::Debug>(outcome: Result<T, Error>) -> String {
@@ -84,10 +93,8 @@ async fn steps_that_differ_from_the_applied_history_are_rejected() -> TestResult
         .step("1-shelf", |step| step.create(&shelf, "books").create(&till, "0"))
         .step("2-till", |step| step.check(&shelf, 0).set_data(&till, "0 EUR", 0))
         .step("3-no-till", |step| step.delete(&till, Version::Any));
-    assert_eq!(
-        migration_error(amended.apply().await),
-        "shop: step 0-first is pending but a later step was already applied"
-    );
+    let refused = migration_error(amended.apply().await);
+    assert_eq!(refused, "shop: step 0-first is pending but a later step was already applied");
     assert!(client.exists(&service.path("new")).await?.is_none());
     // Change the order of steps that were already applied.
     let swapped = Migration::at(service.path("migrations"), "shop")
@@ -152,13 +159,8 @@ async fn concurrent_migrations_apply_each_step_once() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn step_is_applied_once_despite_a_lost_reply() -> TestResult {
-    for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
-        let (service, other) = setup().await?;
-        let (client, proxy) = service.client_with_proxy().await?;
-        // Create the record directory first. Otherwise the first fault would hit a transaction that fails with `NoNode`
-        // instead of a step.
-        service.create_znode(&service.path("migrations")).await?;
-        service.create_znode(&service.path("migrations/shop")).await?;
+    for fault in lost_messages(OpCode::Multi) {
+        let (service, client, proxy, other) = setup_with_proxy().await?;
         proxy.inject_all([fault, fault]);
         assert_eq!(soon("`apply` returns", three_step_migration(&service, &client).apply()).await??.len(), 3);
         assert!(!proxy.is_armed());
@@ -172,11 +174,8 @@ async fn step_is_applied_once_despite_a_lost_reply() -> TestResult {
 /// The migration lock's znode is deleted while a step is in flight. No step may be applied without the lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_step_is_applied_after_the_lock_is_lost() -> TestResult {
-    let (service, other) = setup().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+    let (service, client, proxy, other) = setup_with_proxy().await?;
     let migration = two_step_migration(&service, &client);
-    service.create_znode(&service.path("migrations")).await?;
-    service.create_znode(&service.path("migrations/shop")).await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
     let applying = spawn(async move { migration.apply().await });
     wait_for_fault(&proxy).await?;
@@ -251,7 +250,7 @@ async fn invalid_migration_is_rejected_before_any_request() -> TestResult {
         assert!(matches!(wrong.apply().await, Err(Error::Invalid(_))), "{wrong:?}");
     }
     let nowhere = on("shop").step("1", |step| step.create("nowhere", ""));
-    assert!(matches!(nowhere.apply().await, Err(Error::Path { .. })));
+    assert_matches!(nowhere.apply().await, Err(Error::Path { .. }));
     assert_eq!(total_requests(&proxy), 0);
     assert!(client.exists(&service.path("migrations")).await?.is_none());
     with_client(client.clone(), async {
@@ -265,18 +264,10 @@ async fn invalid_migration_is_rejected_before_any_request() -> TestResult {
 #[tokio::test]
 async fn migration_fails_if_the_lock_check_is_refused() -> TestResult {
     let (service, other) = setup().await?;
-    for name in ["migrations", "migrations/shop", "migrations/shop-lock"] {
-        service.create_znode(&service.path(name)).await?;
-    }
-    let unreadable = vec![Acl::new(Perms::parse("cdwa").ok_or("no permissions")?, "world", "anyone")];
-    let client = Client::builder()
-        .hosts(service.hosts())
-        .acl(unreadable)
-        .session_timeout(LONG_SESSION_TIMEOUT)
-        .connect()
-        .await?;
+    create_znodes(&service, ["migrations", "migrations/shop", "migrations/shop-lock"]).await?;
+    let client = client_builder(service.hosts()).acl(world_acl("cdwa")?).connect().await?;
     let refused = soon("`apply` returns", two_step_migration(&service, &client).apply()).await?;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert_client_error(refused, ErrorCode::NoAuth);
     assert!(other.exists(&service.path("shelf")).await?.is_none());
     Ok(())
 }
@@ -285,11 +276,8 @@ async fn migration_fails_if_the_lock_check_is_refused() -> TestResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn step_is_reported_after_its_reply_and_the_lock_are_lost() -> TestResult {
     for is_finished_by_other in [false, true] {
-        let (service, other) = setup().await?;
-        let (client, proxy) = service.client_with_proxy().await?;
+        let (service, client, proxy, other) = setup_with_proxy().await?;
         let migration = two_step_migration(&service, &client);
-        service.create_znode(&service.path("migrations")).await?;
-        service.create_znode(&service.path("migrations/shop")).await?;
         proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
         let applying = spawn(async move { migration.apply().await });
         wait_for_fault(&proxy).await?;
@@ -315,7 +303,7 @@ async fn step_is_reported_after_its_reply_and_the_lock_are_lost() -> TestResult 
 #[tokio::test]
 async fn timeout_during_the_release_keeps_the_result() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    service.create_znode(&service.path("place")).await?;
+    create_znode(&service, "place").await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Delete));
     // The session must outlast the timeout.
     let timeout = LONG_SESSION_TIMEOUT / 2;

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::subscriber::set_subscriber;
 use crate::support::task_cluster::{MasterWorkerFixture, completed};
-use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy};
+use crate::support::{
+    ProxyFault, TestResult, TestService, create_znode, eventually, lock_ignoring_poison, soon, start_with_client,
+    start_with_proxy, wait_for_fault,
+};
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::lock::ExclusiveLock;
@@ -15,6 +18,7 @@ use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Barrier, DoubleBarrier, Election, GuardLossReason, Lock, RwLock, Semaphore};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
+use tracing::subscriber::DefaultGuard;
 use tracing::{Event, Metadata, Subscriber};
 use tracing_core::span::Current;
 
@@ -44,28 +48,26 @@ struct RecordedSpan {
 }
 
 impl RecordingSubscriber {
+    /// Records this thread's metrics and spans until the guard is dropped.
+    fn install() -> (Self, DefaultGuard) {
+        let recorder = RecordingSubscriber::default();
+        (recorder.clone(), set_subscriber(recorder))
+    }
+
     fn recorded(&self) -> MutexGuard<'_, RecordedTelemetry> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock_ignoring_poison(&self.0)
     }
 
     /// Returns the recorded values of a metric, in emission order.
     fn values(&self, metric: &str) -> Vec<String> {
-        self.recorded()
-            .metrics
-            .iter()
-            .filter(|sample| sample.name == metric)
-            .map(|sample| sample.value.clone())
-            .collect()
+        let metrics = &self.recorded().metrics;
+        metrics.iter().filter(|sample| sample.name == metric).map(|sample| sample.value.clone()).collect()
     }
 
     /// Returns the `recipe` label of each recorded value of a metric, in emission order.
     fn recipes(&self, metric: &str) -> Vec<String> {
-        self.recorded()
-            .metrics
-            .iter()
-            .filter(|sample| sample.name == metric)
-            .filter_map(|sample| sample.recipe.clone())
-            .collect()
+        let metrics = &self.recorded().metrics;
+        metrics.iter().filter(|sample| sample.name == metric).filter_map(|sample| sample.recipe.clone()).collect()
     }
 
     /// Returns the fields of the first span called `name`.
@@ -154,8 +156,7 @@ const ORPHANS: &str = "monotonic_counter.menagerie_recipes.orphans_removed";
 
 #[tokio::test]
 async fn wait_time_hold_time_and_queue_length_are_recorded() -> TestResult {
-    let recorder = RecordingSubscriber::default();
-    let _subscriber = set_subscriber(recorder.clone());
+    let (recorder, _subscriber) = RecordingSubscriber::install();
     let (service, client) = start_with_client().await?;
     let lock = Lock::at(service.path("lock")).on(&client);
     let first = lock.acquire().await?;
@@ -178,8 +179,7 @@ async fn wait_time_hold_time_and_queue_length_are_recorded() -> TestResult {
 
 #[tokio::test]
 async fn metrics_are_labelled_with_the_recipe() -> TestResult {
-    let recorder = RecordingSubscriber::default();
-    let _subscriber = set_subscriber(recorder.clone());
+    let (recorder, _subscriber) = RecordingSubscriber::install();
     let (service, client) = start_with_client().await?;
     let path = |name| service.path(name);
     Lock::acquire(path("lock")).on(&client).await?.release().await?;
@@ -202,8 +202,7 @@ async fn metrics_are_labelled_with_the_recipe() -> TestResult {
 
 #[tokio::test]
 async fn losses_are_counted_once_by_their_kind() -> TestResult {
-    let recorder = RecordingSubscriber::default();
-    let _subscriber = set_subscriber(recorder.clone());
+    let (recorder, _subscriber) = RecordingSubscriber::install();
     let (service, client, proxy) = start_with_proxy().await?;
     let guard = Lock::acquire(service.path("lock")).on(&client).await?;
     proxy.partition().await;
@@ -215,18 +214,15 @@ async fn losses_are_counted_once_by_their_kind() -> TestResult {
 
 #[tokio::test]
 async fn removed_orphan_znode_is_counted() -> TestResult {
-    let recorder = RecordingSubscriber::default();
-    let _subscriber = set_subscriber(recorder.clone());
+    let (recorder, _subscriber) = RecordingSubscriber::install();
     let (service, client, proxy) = start_with_proxy().await?;
-    let path = service.path("lock");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "lock").await?;
     // Drop the acquisition after the server has applied its create but before the reply arrives.
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));
-    let fault_fired = eventually("the create is sent", async || Ok(proxy.is_armed()), |armed| !armed);
     tokio::select! {
-        _ = Lock::acquire(&path).on(&client).into_future() => return Err("acquired without a reply".into()),
-        fault_fired = fault_fired => fault_fired?,
-    };
+            _ = Lock::acquire(&path).on(&client).into_future() => return Err("acquired without a reply".into()),
+    fired = wait_for_fault(&proxy) => fired?,
+    }
     assert!(recorder.values(ORPHANS).is_empty());
     proxy.heal();
     service.assert_no_orphans(&path).await?;
@@ -247,13 +243,8 @@ async fn all_queueing_recipes_record_their_position_in_spans() -> TestResult {
     assert_span_has_queue_position(&service, "semaphore.acquire", &format!("{pool}/locks"), permits.acquire()).await?;
     let leaders =
         [Election::campaign(&leader, "a").on(&client).await?, Election::campaign(&run, "a").on(&client).await?];
-    assert_span_has_queue_position(
-        &service,
-        "election.campaign",
-        &leader,
-        Election::campaign(&leader, "b").on(&client),
-    )
-    .await?;
+    let campaign = Election::campaign(&leader, "b").on(&client);
+    assert_span_has_queue_position(&service, "election.campaign", &leader, campaign).await?;
     let running = Election::run(&run, "b", |_| async { ControlFlow::Break(()) }).on(&client);
     assert_span_has_queue_position(&service, "election.campaign", &run, running).await?;
     drop((writer, permit, first, leaders));
@@ -268,8 +259,7 @@ async fn assert_span_has_queue_position(
     directory: &str,
     acquisition: impl IntoFuture,
 ) -> TestResult {
-    let recorder = RecordingSubscriber::default();
-    let _subscriber = set_subscriber(recorder.clone());
+    let (recorder, _subscriber) = RecordingSubscriber::install();
     let waits = async || Ok(recorder.span("lock.wait").is_ok());
     // Keep the future alive until the end, because dropping it leaves the queue.
     let mut acquiring = Box::pin(acquisition.into_future());
@@ -283,20 +273,17 @@ async fn assert_span_has_queue_position(
     assert_eq!(field("ahead")?, "1");
     let names = service.children(directory).await?;
     assert!(names.contains(&predecessor), "{predecessor} is not in {names:?}");
-    assert!(
-        names.iter().any(|name| name.contains(&guid) && name.ends_with(&format!("{seq:0>10}"))),
-        "{guid} is not in {names:?}"
-    );
+    let has_own_znode = names.iter().any(|name| name.contains(&guid) && name.ends_with(&format!("{seq:0>10}")));
+    assert!(has_own_znode, "{guid} is not in {names:?}");
     Ok(())
 }
 
 #[tokio::test]
 async fn lock_spans_record_position_and_token() -> TestResult {
-    let recorder = RecordingSubscriber::default();
     let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let first = Lock::acquire(&path).on(&client).await?;
-    let _subscriber = set_subscriber(recorder.clone());
+    let (recorder, _subscriber) = RecordingSubscriber::install();
     let mut wait = Box::pin(Lock::acquire(&path).on(&client).into_future());
     let waits = async || Ok(recorder.span("lock.wait").is_ok());
     tokio::select! {
@@ -322,8 +309,7 @@ async fn lock_spans_record_position_and_token() -> TestResult {
 
 #[tokio::test]
 async fn task_has_linked_spans_and_metrics() -> TestResult {
-    let subscriber = RecordingSubscriber::default();
-    let _guard = set_subscriber(subscriber.clone());
+    let (subscriber, _guard) = RecordingSubscriber::install();
     let cluster = MasterWorkerFixture::start().await?;
     let _master = cluster.master("m1").await?;
     let task = cluster.tasks().await?.submit_raw("echo", "").trace_context("00-abc-01").await?;
@@ -345,8 +331,7 @@ async fn task_has_linked_spans_and_metrics() -> TestResult {
 /// Regression test: the gauges of a former master kept their last values, so its process reported a backlog forever.
 #[tokio::test]
 async fn former_master_resets_its_backlog_gauges() -> TestResult {
-    let subscriber = RecordingSubscriber::default();
-    let _guard = set_subscriber(subscriber.clone());
+    let (subscriber, _guard) = RecordingSubscriber::install();
     let cluster = MasterWorkerFixture::start().await?;
     let master = cluster.master("m1").await?;
     cluster.tasks().await?.submit_raw("echo", "").await?;

@@ -7,18 +7,17 @@ use std::time::Duration;
 
 use menagerie_core::client::{Client, ClientUnavailableReason, CreateOptions};
 use menagerie_core::embedded::Server;
-use menagerie_core::server::ServerConfig;
-use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Perms};
+use menagerie_core::wire::{CreateMode, ErrorCode};
 use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::topic::TopicRetentionPolicy;
-use menagerie_recipes::{Cache, Election, Error, Lock, MissingParentPolicy, PersistentNodeStatus, Queue, Topic};
+use menagerie_recipes::{Cache, Election, Error, Lock, MissingParentPolicy, Queue, Topic};
 
-use crate::log_capture::LogCapture;
-use crate::subscriber::set_subscriber;
-use crate::support::task_cluster::{MasterWorkerFixture, completed};
+use crate::persistent_node::wait_until_present;
+use crate::support::task_cluster::{completed, start_cluster, start_with_tasks};
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT, eventually, expire_while_partitioned,
-    skip_past_session_timeout, skip_time, soon,
+    FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT, assert_client_error, capture_logs,
+    eventually, expire_while_partitioned, server_config, skip_past_session_timeout, skip_time, soon, start_with_client,
+    start_with_watch_limit, wait_for_log_line, world_acl,
 };
 
 /// The session timeout of clients that wait for a warning in real time. The first warning comes after one timeout.
@@ -29,27 +28,13 @@ async fn start(port: u16) -> TestResult<Server> {
 }
 
 async fn connect(hosts: &str, session_timeout: Duration) -> TestResult<Client> {
-    Ok(Client::builder()
-        .dedicated_thread(false)
-        .hosts(hosts)
-        .session_timeout(session_timeout)
-        .connect_timeout(WAIT_TIMEOUT)
-        .connect()
-        .await?)
-}
-
-/// Waits for a log line that contains all of `parts`.
-pub(crate) async fn wait_for_log_line(lines: &LogCapture, parts: &[&str]) -> TestResult {
-    let matches = |line: &String| parts.iter().all(|part| line.contains(part));
-    let logged = async || Ok(lines.take());
-    eventually("the expected line is logged", logged, |logged| logged.iter().any(matches)).await?;
-    Ok(())
+    let builder = Client::builder().dedicated_thread(false).hosts(hosts).session_timeout(session_timeout);
+    Ok(builder.connect_timeout(WAIT_TIMEOUT).connect().await?)
 }
 
 #[tokio::test]
 async fn warning_names_the_recipes_that_wait_for_a_server() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
+    let (lines, _guard) = capture_logs();
     let server = start(0).await?;
     let hosts = server.connect_string();
     let (holder, client) = (connect(&hosts, LONG_SESSION_TIMEOUT).await?, connect(&hosts, LONG_SESSION_TIMEOUT).await?);
@@ -100,8 +85,7 @@ async fn warning_names_the_recipes_that_wait_for_a_server() -> TestResult {
 /// can continue only in a new session.
 #[tokio::test]
 async fn warning_distinguishes_data_loss_from_an_outage() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
+    let (lines, _guard) = capture_logs();
     let server = start(0).await?;
     let (hosts, port) = (server.connect_string(), server.address().port());
     // An early expiry is harmless: the next session inherits the last zxid, so the empty server rejects it too.
@@ -122,8 +106,7 @@ async fn warning_distinguishes_data_loss_from_an_outage() -> TestResult {
 
 #[tokio::test]
 async fn missing_chroot_is_named_in_the_error_and_the_log() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
+    let (lines, _guard) = capture_logs();
     let server = start(0).await?;
     let client = connect(&format!("{}/app", server.connect_string()), LONG_SESSION_TIMEOUT).await?;
     let refused = Lock::acquire("/lock").on(&client).parents(MissingParentPolicy::Require).await;
@@ -133,15 +116,13 @@ async fn missing_chroot_is_named_in_the_error_and_the_log() -> TestResult {
     wait_for_log_line(&lines, &["chroot=\"/app\"", "does not exist"]).await?;
     // A recipe that creates its parent znodes also creates the chroot.
     Lock::acquire("/lock").on(&client).await?.release().await?;
-    wait_for_log_line(&lines, &["the chroot exists now"]).await?;
-    Ok(())
+    wait_for_log_line(&lines, &["the chroot exists now"]).await
 }
 
 /// Regression test: after a session expiry, the client retried opening a new session without logging anything.
 #[tokio::test]
 async fn waiting_for_a_new_session_logs_the_reason() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
+    let (lines, _guard) = capture_logs();
     // The server raises the first session's timeout, so that it cannot expire by accident. The second session reaches
     // no server and keeps the short requested timeout, after which the warning is due.
     let server = Server::builder().min_session_timeout(LONG_SESSION_TIMEOUT).max_session_timeout(LONG_SESSION_TIMEOUT);
@@ -166,11 +147,9 @@ async fn waiting_for_a_new_session_logs_the_reason() -> TestResult {
 /// default log reported the error.
 #[tokio::test]
 async fn stopped_watcher_logs_the_reason() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
-    let service = TestService::start().await?;
-    let builder = Client::builder().dedicated_thread(false).hosts(service.hosts());
-    let (client, path) = (builder.session_timeout(LONG_SESSION_TIMEOUT).connect().await?, service.path("leader"));
+    let (lines, _guard) = capture_logs();
+    let (service, client) = start_with_client().await?;
+    let path = service.path("leader");
     let _watcher = Election::at(&path).on(&client).observe().await?;
     let _held = Lock::acquire(&path).on(&client).await?;
     wait_for_log_line(&lines, &["WARN", "/leader has children from another recipe"]).await
@@ -179,9 +158,8 @@ async fn stopped_watcher_logs_the_reason() -> TestResult {
 /// Regression test: the default log showed nothing when a cache stopped.
 #[tokio::test]
 async fn stopped_cache_logs_the_reason() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
-    let (_directory, _server, client) = crate::support::start_with_watch_limit(1).await?;
+    let (lines, _guard) = capture_logs();
+    let (_directory, _server, client) = start_with_watch_limit(1).await?;
     let cache = Cache::<String>::at(format!("/{}", "x".repeat(4000))).on(&client).await?;
     assert!(cache.ready().await.is_err());
     wait_for_log_line(&lines, &["WARN", "cache or resolver stopped"]).await
@@ -191,12 +169,8 @@ async fn stopped_cache_logs_the_reason() -> TestResult {
 /// node, the znode stayed absent after space was freed, and the default log showed nothing.
 #[tokio::test]
 async fn maintained_znode_is_recreated_once_the_quota_allows_it() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
-    let directory = tempfile::tempdir()?;
-    let mut config = ServerConfig::default().with_tick_time_ms(3000);
-    (config.data_dir, config.data_log_dir) = (directory.path().into(), directory.path().into());
-    (config.client_address, config.pre_alloc_kb) = (Some("127.0.0.1:0".parse()?), 256);
+    let (lines, _guard) = capture_logs();
+    let (_directory, mut config) = server_config(3000)?;
     config.data_size_limit_kb = Some(64);
     let server = menagerie_core::server::Server::start(config).await?;
     let client = connect(&server.address().to_string(), LONG_SESSION_TIMEOUT).await?;
@@ -207,25 +181,18 @@ async fn maintained_znode_is_recreated_once_the_quota_allows_it() -> TestResult 
 
     // `set` must fail instead of waiting for space, also when the previous `set` has just been rejected.
     for _ in 0..2 {
-        let refused = soon("`set` returns", node.set(data())).await?;
-        assert!(matches!(refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::QuotaExceeded)));
+        assert_client_error(soon("`set` returns", node.set(data())).await?, ErrorCode::QuotaExceeded);
     }
     client.delete("/filler", -1).await?;
-    let mut status = node.status();
-    let present = status.wait_for(|status| matches!(status, PersistentNodeStatus::Present { .. }));
-    soon("the znode is recreated", present).await??;
-    Ok(())
+    wait_until_present(&mut node.status()).await
 }
 
 /// Regression test: a group member, a service instance or a persistent node that was not allowed to recreate its znode
 /// stopped permanently, and the default log showed nothing.
 #[tokio::test]
 async fn stopped_node_keeper_logs_the_reason() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
-    let service = TestService::start().await?;
-    let builder = Client::builder().dedicated_thread(false).hosts(service.hosts());
-    let client = builder.session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
+    let (lines, _guard) = capture_logs();
+    let (service, client) = start_with_client().await?;
     let (directory, path) = (service.path("dir"), service.path("dir/kept"));
     service.create_znode(&directory).await?;
     let _node = PersistentNode::start(&path, PersistentNodeKind::Ephemeral, "here").on(&client).await?;
@@ -237,11 +204,8 @@ async fn stopped_node_keeper_logs_the_reason() -> TestResult {
 /// Regression test: a TTL znode whose refresh was refused could expire, and the default log showed nothing.
 #[tokio::test]
 async fn refused_ttl_refresh_logs_the_reason() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
-    let service = TestService::start().await?;
-    let builder = Client::builder().dedicated_thread(false).hosts(service.hosts());
-    let client = builder.session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
+    let (lines, _guard) = capture_logs();
+    let (service, client) = start_with_client().await?;
     let (path, ttl) = (service.path("kept"), Duration::from_secs(20));
     let _node = PersistentNode::start(&path, PersistentNodeKind::Ttl(ttl), "here").on(&client).await?;
     service.set_permissions(&format!("{path}/touch"), "cdra").await?;
@@ -252,8 +216,8 @@ async fn refused_ttl_refresh_logs_the_reason() -> TestResult {
 /// Regression test: a topic grew without limit, and without a warning, if its publisher could not delete messages.
 #[tokio::test]
 async fn publisher_warns_once_that_it_cannot_delete_old_messages() -> TestResult {
-    let (lines, service) = (LogCapture::default(), TestService::server().await?);
-    let _guard = set_subscriber(lines.clone());
+    let service = TestService::server().await?;
+    let (lines, _guard) = capture_logs();
     let topic = Topic::<u32>::at("/news").on(&service.client().await?).retention(TopicRetentionPolicy::Last(1));
     topic.publish(&1).await?;
     for (permissions, expected) in [("crwa", 1), ("cdrwa", 0), ("crwa", 1)] {
@@ -270,11 +234,10 @@ async fn publisher_warns_once_that_it_cannot_delete_old_messages() -> TestResult
 /// master could not read it, or if the worker could not read its assignment, even after the ACL was corrected.
 #[tokio::test]
 async fn unreadable_task_or_assignment_is_reported_and_retried() -> TestResult {
-    let unreadable = vec![Acl::new(Perms::parse("cdwa").ok_or("no permissions")?, "world", "anyone")];
     for is_assignment in [false, true] {
-        let (lines, cluster) = (LogCapture::default(), MasterWorkerFixture::start().await?);
-        let _guard = set_subscriber(lines.clone());
-        let (tasks, _worker) = (cluster.tasks().await?, cluster.worker("w1").await?);
+        let (cluster, tasks) = start_with_tasks().await?;
+        let (lines, _guard) = capture_logs();
+        let _worker = cluster.worker("w1").await?;
         let mut master = cluster.master("m1").await?;
         master.joined(1).await?;
         // Once a task has completed, the master and the worker have finished their first listings.
@@ -286,7 +249,7 @@ async fn unreadable_task_or_assignment_is_reported_and_retried() -> TestResult {
             master.shut_down().await?;
             client.create(&cluster.path("tasks/task-x"), "echo 1", CreateMode::Persistent).await?;
         }
-        let options = CreateOptions::new(CreateMode::Persistent).acl(unreadable.clone());
+        let options = CreateOptions::new(CreateMode::Persistent).acl(world_acl("cdwa")?);
         client.create(&cluster.path(hidden), "echo 1", options).await?;
         skip_time(Duration::from_secs(10)).await?;
         wait_for_log_line(&lines, &["WARN", hidden, "NOAUTH"]).await?;
@@ -301,16 +264,13 @@ async fn unreadable_task_or_assignment_is_reported_and_retried() -> TestResult {
 /// and did not use it after the ACLs were corrected.
 #[tokio::test]
 async fn worker_that_joined_unreadable_receives_tasks_later() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
-    let cluster = MasterWorkerFixture::start().await?;
-    let (tasks, _w1) = (cluster.tasks().await?, cluster.worker("w1").await?);
-    let _master = cluster.master("m1").await?;
+    let (lines, _guard) = capture_logs();
+    let (cluster, tasks, _master, _w1) = start_cluster().await?;
     completed(&tasks.submit_raw("echo", "").await?).await?;
     let (task, client) = (tasks.submit_raw("other", "").await?, cluster.service.client().await?);
-    let acl = vec![Acl::world(Perms::parse("cdwa").ok_or("no permissions")?)];
     for path in ["workers/w0", "assign/w0"] {
-        client.create(&cluster.path(path), "", CreateOptions::new(CreateMode::Persistent).acl(acl.clone())).await?;
+        let options = CreateOptions::new(CreateMode::Persistent).acl(world_acl("cdwa")?);
+        client.create(&cluster.path(path), "", options).await?;
     }
     skip_time(Duration::from_secs(10)).await?;
     wait_for_log_line(&lines, &["WARN", "cannot read the worker's inbox", "w0"]).await?;
@@ -325,9 +285,8 @@ async fn worker_that_joined_unreadable_receives_tasks_later() -> TestResult {
 /// Regression test: a leader watcher or group watcher stopped for good at the watch limit.
 #[tokio::test]
 async fn leader_watcher_recovers_from_the_watch_limit() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
-    let (_directory, _server, client) = crate::support::start_with_watch_limit(1).await?;
+    let (lines, _guard) = capture_logs();
+    let (_directory, _server, client) = start_with_watch_limit(1).await?;
     // One more watch fits, but the watcher needs two once there is a leader.
     let filler = client.exists_and_watch(&format!("/{}", "f".repeat(400))).await?;
     let watcher = Election::at("/e").on(&client).observe().await?;
@@ -342,9 +301,8 @@ async fn leader_watcher_recovers_from_the_watch_limit() -> TestResult {
 /// Regression test: the watch channel of a shared value stopped for good at the watch limit.
 #[tokio::test]
 async fn shared_value_watch_recovers_from_the_watch_limit() -> TestResult {
-    let lines = LogCapture::default();
-    let _guard = set_subscriber(lines.clone());
-    let (_directory, _server, client) = crate::support::start_with_watch_limit(1).await?;
+    let (lines, _guard) = capture_logs();
+    let (_directory, _server, client) = start_with_watch_limit(1).await?;
     let value = menagerie_recipes::SharedValue::open("/a-shared-value", 1).on(&client).await?;
     let mut fillers = Vec::new();
     while let Ok(filler) = client.exists_and_watch(&format!("/f{}", fillers.len())).await {

@@ -1,10 +1,10 @@
 //! Tests for overflow of a znode's two 32-bit counters: its data version and its count of created children.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::support::{
-    PreloadedZnode, ProxyFault, TestResult, poll_once, soon, start_with_client, wait_for_fault, wait_for_partition,
+    PreloadedZnode, ProxyFault, TestResult, assert_matches, create_znodes, during_partition, poll_once, soon,
+    start_with_client, start_with_znodes,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
@@ -42,9 +42,8 @@ async fn promise_07_version_minus_one_is_not_a_wildcard() -> TestResult {
 
 #[tokio::test]
 async fn all_conditional_writes_check_version_minus_one() -> TestResult {
-    let preloaded =
-        PreloadedZnode::start(["/a", "/b", "/c", "/d"].map(|path| PreloadedZnode::znode(path, "old", -1))).await?;
-    let client = preloaded.service.client().await?;
+    let znodes = ["/a", "/b", "/c", "/d"].map(|path| PreloadedZnode::znode(path, "old", -1));
+    let (_preloaded, client) = start_with_znodes(znodes).await?;
     let minus_one = Version::Is(-1);
     assert_eq!(client.set_data("/a", "new", minus_one).await?.version, 0);
     assert_eq!(client.multi().set_data("/b", "new", minus_one).delete("/c", minus_one).commit().await?.len(), 2);
@@ -57,7 +56,7 @@ async fn all_conditional_writes_check_version_minus_one() -> TestResult {
             client.multi().delete(path, minus_one).commit().await.map(drop),
         ];
         for outcome in refused {
-            assert!(matches!(&outcome, Err(error) if error.is_bad_version()), "{outcome:?}");
+            assert_matches!(outcome, Err(error) if error.is_bad_version());
         }
         assert_eq!(client.get_data(path).await?.0, "new");
     }
@@ -71,10 +70,8 @@ async fn all_conditional_writes_check_version_minus_one() -> TestResult {
 /// Regression test: a znode that the transaction had only read was checked against version -1, which always passes.
 #[tokio::test]
 async fn transaction_detects_a_conflict_on_a_read_at_version_minus_one() -> TestResult {
-    let preloaded =
-        PreloadedZnode::start([PreloadedZnode::znode("/rate", "2", -1), PreloadedZnode::znode("/price", "0", 0)])
-            .await?;
-    let client = preloaded.service.client().await?;
+    let znodes = [PreloadedZnode::znode("/rate", "2", -1), PreloadedZnode::znode("/price", "0", 0)];
+    let (_preloaded, client) = start_with_znodes(znodes).await?;
     let has_changed = AtomicBool::new(false);
     let transactions = OptimisticTxnRunner::new().on(&client);
     let price = transactions.run(async |t| {
@@ -91,8 +88,7 @@ async fn transaction_detects_a_conflict_on_a_read_at_version_minus_one() -> Test
 
 #[tokio::test]
 async fn set_if_at_version_minus_one_succeeds_only_once() -> TestResult {
-    let preloaded = PreloadedZnode::start([PreloadedZnode::znode("/value", "1", -1)]).await?;
-    let client = preloaded.service.client().await?;
+    let (_preloaded, client) = start_with_znodes([PreloadedZnode::znode("/value", "1", -1)]).await?;
     let value = SharedValue::open("/value", 0).on(&client).await?;
     let seen = value.get().await?.revision;
     assert!(value.set_if(seen, &2).await?.is_some());
@@ -104,8 +100,7 @@ async fn set_if_at_version_minus_one_succeeds_only_once() -> TestResult {
 /// Regression test: `set_if` returned version -1 although the server had skipped it, so the next call saw a conflict.
 #[tokio::test]
 async fn set_if_returns_the_stored_revision_when_the_version_wraps() -> TestResult {
-    let preloaded = PreloadedZnode::start([PreloadedZnode::znode("/value", "1", -2)]).await?;
-    let client = preloaded.service.client().await?;
+    let (_preloaded, client) = start_with_znodes([PreloadedZnode::znode("/value", "1", -2)]).await?;
     let value = SharedValue::open("/value", 0).on(&client).await?;
     let written = value.set_if(value.get().await?.revision, &2).await?;
     assert_eq!(written, Some(value.get().await?.revision));
@@ -116,8 +111,7 @@ async fn set_if_returns_the_stored_revision_when_the_version_wraps() -> TestResu
 /// by GUID, so two clients held the lock.
 #[tokio::test]
 async fn promise_06_scenario_14_lock_has_one_holder_after_sequence_overflow() -> TestResult {
-    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/lock", CREATES_BEFORE_OVERFLOW)]).await?;
-    let client = preloaded.service.client().await?;
+    let (_preloaded, client) = start_with_znodes([PreloadedZnode::directory("/lock", CREATES_BEFORE_OVERFLOW)]).await?;
     let lock = Lock::at("/lock").on(&client);
     let mut tickets = Vec::new();
     for position in 0..12 {
@@ -161,8 +155,7 @@ async fn queue_position_is_kept_after_sequence_overflow() -> TestResult {
 /// znode's czxid. The waiter saw neither znode, and acquired the lock too.
 #[tokio::test]
 async fn waiter_sees_a_concurrent_downgrade_after_sequence_overflow() -> TestResult {
-    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/rw", i32::MAX)]).await?;
-    let client = preloaded.service.client().await?;
+    let (_preloaded, client) = start_with_znodes([PreloadedZnode::directory("/rw", i32::MAX)]).await?;
     let writer = RwLock::write("/rw").on(&client).await?;
     let next = RwLock::write("/rw").on(&client).enqueue().await?;
     // The first poll sends the listing, so the server handles it before the downgrade.
@@ -175,8 +168,7 @@ async fn waiter_sees_a_concurrent_downgrade_after_sequence_overflow() -> TestRes
 
 #[tokio::test]
 async fn names_are_unique_and_increasing_after_sequence_overflow() -> TestResult {
-    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/ids", CREATES_BEFORE_OVERFLOW)]).await?;
-    let client = preloaded.service.client().await?;
+    let (_preloaded, client) = start_with_znodes([PreloadedZnode::directory("/ids", CREATES_BEFORE_OVERFLOW)]).await?;
     let ids = Sequence::at("/ids").on(&client);
     let mut names = Vec::new();
     for _ in 0..6 {
@@ -200,11 +192,8 @@ async fn queue_stays_fifo_after_sequence_overflow() -> TestResult {
         (QueueLayout::Native, "/native", "/native/items"),
     ];
     let znodes = ["/kazoo", "/native"].map(|path| PreloadedZnode::znode(path, "", 0)).into_iter();
-    let preloaded = PreloadedZnode::start(
-        znodes.chain(layouts.map(|(_, _, items)| PreloadedZnode::directory(items, CREATES_BEFORE_OVERFLOW))),
-    )
-    .await?;
-    let client = preloaded.service.client().await?;
+    let directories = layouts.map(|(_, _, items)| PreloadedZnode::directory(items, CREATES_BEFORE_OVERFLOW));
+    let (_preloaded, client) = start_with_znodes(znodes.chain(directories)).await?;
     for (layout, path, _) in layouts {
         let queue = Queue::<u32>::at(path).on(&client).layout(layout);
         for item in 0..3 {
@@ -226,12 +215,7 @@ async fn queue_stays_fifo_after_sequence_overflow() -> TestResult {
 
 #[tokio::test]
 async fn topic_delivers_in_order_after_sequence_overflow() -> TestResult {
-    let preloaded = PreloadedZnode::start([
-        PreloadedZnode::znode("/news", "", 0),
-        PreloadedZnode::directory("/news/messages", CREATES_BEFORE_OVERFLOW),
-    ])
-    .await?;
-    let client = preloaded.service.client().await?;
+    let (_preloaded, client) = start_with_znodes(PreloadedZnode::news_topic(CREATES_BEFORE_OVERFLOW)).await?;
     let topic = Topic::<u32>::at("/news").on(&client);
     let mut news = topic.subscribe(TopicStartPosition::Beginning).await?;
     for number in 0..6 {
@@ -239,13 +223,8 @@ async fn topic_delivers_in_order_after_sequence_overflow() -> TestResult {
         let message = soon("a message arrives", news.try_next()).await??.ok_or("no message")?;
         assert_eq!((message.payload, message.missed), (number, 0));
     }
-    let all: Vec<_> = topic
-        .subscribe(TopicStartPosition::Beginning)
-        .await?
-        .take(6)
-        .map_ok(|message| message.payload)
-        .try_collect()
-        .await?;
+    let replay = topic.subscribe(TopicStartPosition::Beginning).await?;
+    let all: Vec<_> = replay.take(6).map_ok(|message| message.payload).try_collect().await?;
     assert_eq!(all, [0, 1, 2, 3, 4, 5]);
     Ok(())
 }
@@ -254,12 +233,7 @@ async fn topic_delivers_in_order_after_sequence_overflow() -> TestResult {
 /// Subscribers skipped messages newer than the `pzxid`, so they saw them only after a delete.
 #[tokio::test]
 async fn message_is_visible_without_a_delete_after_sequence_overflow() -> TestResult {
-    let preloaded = PreloadedZnode::start([
-        PreloadedZnode::znode("/news", "", 0),
-        PreloadedZnode::directory("/news/messages", i32::MAX),
-    ])
-    .await?;
-    let client = preloaded.service.client().await?;
+    let (_preloaded, client) = start_with_znodes(PreloadedZnode::news_topic(i32::MAX)).await?;
     // Take the last sequence number, so that the publisher has to generate a number itself.
     client.create("/news/messages/message-", "0", CreateMode::PersistentSequential).await?;
     let topic = Topic::<u32>::at("/news").on(&client);
@@ -288,11 +262,7 @@ async fn restored_child_watch_fires_after_sequence_overflow() -> TestResult {
 /// subscriber missed late messages with lower numbers (11 of 200).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_messages_are_not_missed_after_sequence_overflow() -> TestResult {
-    let preloaded = PreloadedZnode::start([
-        PreloadedZnode::znode("/news", "", 0),
-        PreloadedZnode::directory("/news/messages", i32::MAX),
-    ])
-    .await?;
+    let preloaded = PreloadedZnode::start(PreloadedZnode::news_topic(i32::MAX)).await?;
     let reader = Topic::<(u32, u32)>::at("/news").on(&preloaded.service.client().await?);
     let news = reader.subscribe(TopicStartPosition::Beginning).await?.take(60).map_ok(|message| message.payload);
     let publish = async |publisher| {
@@ -320,17 +290,12 @@ async fn lost_reply_does_not_delete_another_task_after_sequence_overflow() -> Te
     let ((client, proxy), other) = (preloaded.service.client_with_proxy().await?, preloaded.service.client().await?);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let tasks = TaskClient::new().on(&client);
-    let foreign_task = async {
-        wait_for_partition(&proxy, &client).await?;
-        let foreign_task = other.create("/tasks/task-", "theirs", CreateMode::PersistentSequential).await?;
-        proxy.heal();
-        TestResult::Ok(foreign_task.path)
-    };
+    let submit_foreign = async || Ok(other.create("/tasks/task-", "theirs", CreateMode::PersistentSequential).await?);
     let (submitted, foreign_task) =
-        tokio::join!(soon("the task is submitted", tasks.submit_raw("resize", "cat.png").into_future()), foreign_task);
-    assert_eq!(foreign_task.as_deref().ok(), Some("/tasks/task-2147483647"));
-    assert_eq!(other.get_data(&foreign_task?).await?.0, "theirs");
-    assert!(other.exists(&format!("/tasks/{}", submitted??.name())).await?.is_some());
+        during_partition(&proxy, &client, tasks.submit_raw("resize", "cat.png"), submit_foreign).await?;
+    assert_eq!(foreign_task.path, "/tasks/task-2147483647");
+    assert_eq!(other.get_data(&foreign_task.path).await?.0, "theirs");
+    assert!(other.exists(&format!("/tasks/{}", submitted?.name())).await?.is_some());
     assert_eq!(other.get_children("/tasks").await?.len(), 2);
     Ok(())
 }
@@ -357,14 +322,8 @@ async fn interrupted_renumbering_does_not_replace_a_newer_item() -> TestResult {
     let ((client, proxy), other) = (preloaded.service.client_with_proxy().await?, preloaded.service.client().await?);
     let (jobs, item) = (Queue::<u32>::at("/jobs").on(&client), "/jobs/queue-2147483647");
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetAcl));
-    let replace = async {
-        wait_for_fault(&proxy).await?;
-        other.multi().delete(item, Version::Any).create(item, "newer", CreateMode::Persistent).commit().await?;
-        proxy.heal();
-        TestResult::Ok(())
-    };
-    let (put, ()) = tokio::try_join!(soon("`put` returns", jobs.put(&1).into_future()), replace)?;
-    put?;
+    let replace = other.multi().delete(item, Version::Any).create(item, "newer", CreateMode::Persistent);
+    during_partition(&proxy, &client, jobs.put(&1), async || Ok(replace.commit().await?)).await?.0?;
     assert_eq!(other.get_data(item).await?.0, "newer");
     Ok(())
 }
@@ -373,19 +332,13 @@ async fn interrupted_renumbering_does_not_replace_a_newer_item() -> TestResult {
 /// Subscribers never received that message.
 #[tokio::test]
 async fn message_is_renumbered_in_the_next_session() -> TestResult {
-    let znodes = [PreloadedZnode::znode("/news", "", 0), PreloadedZnode::directory("/news/messages", i32::MAX)];
-    let preloaded = PreloadedZnode::start(znodes).await?;
+    let preloaded = PreloadedZnode::start(PreloadedZnode::news_topic(i32::MAX)).await?;
     let ((client, proxy), other) = (preloaded.service.client_with_proxy().await?, preloaded.service.client().await?);
     let [topic, other_topic] = [&client, &other].map(|client| Topic::<u32>::at("/news").on(client));
     let news = other_topic.subscribe(TopicStartPosition::Beginning).await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetAcl));
-    let expire = async {
-        wait_for_fault(&proxy).await?;
-        preloaded.service.expire(&client).await?;
-        proxy.heal();
-        TestResult::Ok(())
-    };
-    tokio::try_join!(soon("`publish` returns", topic.publish(&1)), expire)?.0?;
+    let expire = async || preloaded.service.expire(&client).await;
+    during_partition(&proxy, &client, topic.publish(&1), expire).await?.0?;
     other_topic.publish(&2).await?;
     let mut payloads = news.map_ok(|message| message.payload);
     assert_eq!(soon("a message arrives", payloads.try_next()).await??, Some(1));
@@ -394,9 +347,7 @@ async fn message_is_renumbered_in_the_next_session() -> TestResult {
 
 #[tokio::test]
 async fn message_with_a_lost_reply_is_renumbered_after_overflow() -> TestResult {
-    let directories =
-        [PreloadedZnode::directory("/news", 0), PreloadedZnode::directory("/news/messages", CREATES_BEFORE_OVERFLOW)];
-    let preloaded = PreloadedZnode::start(directories).await?;
+    let preloaded = PreloadedZnode::start(PreloadedZnode::news_topic(CREATES_BEFORE_OVERFLOW)).await?;
     let (client, proxy) = preloaded.service.client_with_proxy().await?;
     let topic = Topic::<u32>::at("/news").on(&client);
     topic.publish(&0).await?;
@@ -410,24 +361,17 @@ async fn message_with_a_lost_reply_is_renumbered_after_overflow() -> TestResult 
 /// Regression test: a put that was applied failed after a lost reply, because another producer's item was unreadable.
 #[tokio::test]
 async fn put_ignores_an_unreadable_item_of_another_producer() -> TestResult {
-    let preloaded = PreloadedZnode::start([
-        PreloadedZnode::directory("/q", CREATES_BEFORE_OVERFLOW),
-        PreloadedZnode::directory("/q-receipts", 0),
-    ])
-    .await?;
+    let znodes =
+        [PreloadedZnode::directory("/q", CREATES_BEFORE_OVERFLOW), PreloadedZnode::directory("/q-receipts", 0)];
+    let preloaded = PreloadedZnode::start(znodes).await?;
     let (other, (client, proxy)) = (preloaded.service.client().await?, preloaded.service.client_with_proxy().await?);
     let queue = Queue::<u32>::at("/q").layout(QueueLayout::Curator).on(&client);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
-    let put_unreadable = async {
-        wait_for_partition(&proxy, &client).await?;
+    let put_unreadable = async || {
         let item = other.create("/q/queue-", "", CreateMode::PersistentSequential).await?;
-        preloaded.service.set_permissions(&item.path, "cdw").await?;
-        proxy.heal();
-        TestResult::Ok(())
+        preloaded.service.set_permissions(&item.path, "cdw").await
     };
-    let (put, created) = tokio::join!(soon("`put` returns", queue.put(&1).into_future()), put_unreadable);
-    created?;
-    put??;
+    during_partition(&proxy, &client, queue.put(&1), put_unreadable).await?.0?;
     assert_eq!(other.get_children("/q").await?.len(), 2);
     Ok(())
 }
@@ -437,10 +381,8 @@ async fn put_ignores_an_unreadable_item_of_another_producer() -> TestResult {
 #[tokio::test]
 async fn put_fails_if_the_counter_is_behind_the_items() -> TestResult {
     let (service, client) = start_with_client().await?;
-    for path in ["q", "q/queue-0000000001"] {
-        service.create_znode(&service.path(path)).await?;
-    }
+    create_znodes(&service, ["q", "q/queue-0000000001"]).await?;
     let put = Queue::<u32>::at(service.path("q")).layout(QueueLayout::Curator).on(&client).put(&1).await;
-    assert!(matches!(put, Err(Error::Malformed { .. })), "{put:?}");
+    assert_matches!(put, Err(Error::Malformed { .. }));
     Ok(())
 }

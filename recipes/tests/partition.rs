@@ -1,5 +1,4 @@
 //! Tests for the guarantees of `Partitioner`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -7,8 +6,8 @@ use std::time::Duration;
 
 use crate::support::{
     LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    eventually, expire_and_wait, lock_ignoring_poison, poll_times, skip_time, soon, spawn, start_with_client,
-    start_with_proxy, wait_for_children,
+    assert_loss, assert_matches, cancel_at_each_poll, create_znodes, eventually, expire_and_wait, lock_ignoring_poison,
+    poll_times, skip_time, soon, spawn, start_with_client, start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
@@ -61,10 +60,8 @@ impl PartitionerTestMember {
                 let (item, token) = (share.item().to_owned(), share.token());
                 // Record the history first, because tests read it as soon as they see the item in `holding`.
                 lock_ignoring_poison(&ever).push((item.clone(), token));
-                assert!(
-                    lock_ignoring_poison(&now).insert(item.clone(), token).is_none(),
-                    "{item} is held twice by one member"
-                );
+                let previous = lock_ignoring_poison(&now).insert(item.clone(), token);
+                assert!(previous.is_none(), "{item} is held twice by one member");
                 let held_guard = HeldPartitionItemGuard(Arc::clone(&now), item);
                 async move {
                     let _held_guard = held_guard;
@@ -113,6 +110,15 @@ async fn wait_for_distribution(
     let is_right = |held: &Vec<PartitionItemFencingTokens>| held.iter().map(BTreeMap::len).eq(parts.iter().copied());
     eventually("each member holds the expected number of items", held, is_right).await?;
     wait_until_stable(workers, parts.iter().sum()).await
+}
+
+/// Waits until the assignment satisfies `predicate`, and returns it.
+async fn wait_for_assignment(
+    assignment: &mut watch::Receiver<MemberPartitionAssignment>,
+    description: &str,
+    predicate: impl FnMut(&MemberPartitionAssignment) -> bool,
+) -> TestResult<MemberPartitionAssignment> {
+    Ok(soon(description, assignment.wait_for(predicate)).await??.clone())
 }
 
 async fn next(shares: &mut PartitionShareStream) -> TestResult<PartitionShareGuard> {
@@ -200,10 +206,8 @@ async fn changes_within_the_rebalance_delay_cause_one_rebalance() -> TestResult 
     wait_for_members("abc").await?;
     drop(clock);
     let mut assignment = members[0].assignment();
-    assert_eq!(
-        soon("the first rebalance runs", assignment.wait_for(|assignment| assignment.round > 0)).await??.members,
-        ["a", "b", "c"]
-    );
+    let first = wait_for_assignment(&mut assignment, "the first rebalance runs", |now| now.round > 0).await?;
+    assert_eq!(first.members, ["a", "b", "c"]);
 
     let clock = PausedClockGuard::stop()?;
     for id in ["d", "e", "f"] {
@@ -212,8 +216,7 @@ async fn changes_within_the_rebalance_delay_cause_one_rebalance() -> TestResult 
     members.remove(1).leave().await?;
     wait_for_members("acdef").await?;
     drop(clock);
-    let second =
-        soon("the second rebalance runs", assignment.wait_for(|assignment| assignment.round > 1)).await??.clone();
+    let second = wait_for_assignment(&mut assignment, "the second rebalance runs", |now| now.round > 1).await?;
     assert_eq!((second.round, second.members.concat().as_str()), (2, "acdef"), "four changes must cause one rebalance");
 
     let clock = PausedClockGuard::stop()?;
@@ -221,11 +224,7 @@ async fn changes_within_the_rebalance_delay_cause_one_rebalance() -> TestResult 
     let back = join("c").await?;
     wait_for_members("acdef").await?;
     drop(clock);
-    soon(
-        "the rejoined member is assigned items",
-        back.assignment().wait_for(|assignment| !assignment.items.is_empty()),
-    )
-    .await??;
+    wait_for_assignment(&mut back.assignment(), "the rejoined member has items", |now| !now.items.is_empty()).await?;
     assert_eq!(*assignment.borrow(), second, "the other members must not rebalance");
     Ok(())
 }
@@ -282,10 +281,7 @@ async fn slow_release_delays_only_its_own_item() -> TestResult {
     }
     let other = PartitionerTestMember::start(join_immediately(&client, &path, "other", 4).await?);
     let mut assignment = slow.assignment();
-    let own = soon("both members are seen", assignment.wait_for(|assignment| assignment.members.len() == 2))
-        .await??
-        .items
-        .clone();
+    let own = wait_for_assignment(&mut assignment, "both members are seen", |now| now.members.len() == 2).await?.items;
     let mut recalled: Vec<_> = held_shares.keys().filter(|item| !own.contains(*item)).cloned().collect();
     assert_eq!((own.len(), recalled.len()), (2, 2));
     let (first, second) = (recalled.remove(0), recalled.remove(0));
@@ -293,12 +289,8 @@ async fn slow_release_delays_only_its_own_item() -> TestResult {
     assert!(own.iter().all(|item| !held_shares[item].is_recalled()));
 
     held_shares.remove(&first).ok_or("the share is missing")?.release().await?;
-    eventually(
-        "the other member gets the released item",
-        async || Ok(other.holding()),
-        |held| held.contains_key(&first),
-    )
-    .await?;
+    let holding = async || Ok(other.holding());
+    eventually("the other member gets the released item", holding, |held| held.contains_key(&first)).await?;
     let kept = &held_shares[&second];
     assert!(kept.is_valid() && !other.holding().contains_key(&second));
     let token = kept.token();
@@ -323,8 +315,8 @@ async fn share_is_revoked_after_the_release_deadline() -> TestResult {
     slow.leave().await?;
     wait_for_distribution(&[&other], &[1]).await?;
     let late = share.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
-    assert!(matches!(share.release().await, Err(Error::Lost { loss: GuardLossReason::Revoked, .. })));
+    assert_loss(late, GuardLossReason::NodeDeleted);
+    assert_loss(share.release().await, GuardLossReason::Revoked);
     wait_for_distribution(&[&other], &[1]).await?;
     Ok(())
 }
@@ -426,7 +418,7 @@ async fn leave_waits_for_shares_and_drop_releases_them() -> TestResult {
     drop(shares);
     assert_eq!(soon("the share is released", share.lost()).await?, GuardLossReason::Released);
     service.assert_no_orphans(&path).await?;
-    assert!(matches!(share.release().await, Err(Error::Lost { loss: GuardLossReason::Released, .. })));
+    assert_loss(share.release().await, GuardLossReason::Released);
     service.assert_no_watches().await
 }
 
@@ -443,24 +435,15 @@ async fn partition_is_cancel_safe_even_with_lost_replies() -> TestResult {
         Ok(shares.leave().await?)
     };
     let ops = [OpCode::Create2, OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2, OpCode::Delete];
-    let faults = ops
-        .map(|op| Some(ProxyFault::BeforeReply(op)))
-        .into_iter()
-        .chain([None, Some(ProxyFault::BeforeRequest(OpCode::Create2))]);
-    for fault in faults {
-        let mut completed = false;
-        for polls in 1..MAX_POLLS {
-            proxy.inject_all(fault);
-            completed |= matches!(poll_times(lifecycle(), polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(Ok(())));
-            service.assert_no_orphans(&path).await?;
-            service.assert_no_watches().await?;
-            if completed {
-                break;
-            }
-        }
-        assert!(completed, "not complete within {MAX_POLLS} polls with {fault:?}");
-    }
-    Ok(())
+    let lost_replies = ops.map(|op| Some(ProxyFault::BeforeReply(op)));
+    let faults = lost_replies.into_iter().chain([None, Some(ProxyFault::BeforeRequest(OpCode::Create2))]);
+    let attempt = async |polls, _| {
+        let is_complete = matches!(poll_times(lifecycle(), polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(Ok(())));
+        service.assert_no_orphans(&path).await?;
+        service.assert_no_watches().await?;
+        Ok(is_complete)
+    };
+    cancel_at_each_poll(&proxy, faults, MAX_POLLS, attempt).await
 }
 
 #[tokio::test]
@@ -470,7 +453,7 @@ async fn invalid_join_is_rejected_and_client_close_ends_the_stream() -> TestResu
         let joined = Partitioner::join("/p", id, [item]).on(&client).await;
         assert!(matches!(joined, Err(Error::Invalid(_))), "{id:?} {item:?}: {joined:?}");
     }
-    assert!(matches!(Partitioner::join("no path", "a", ["x"]).on(&client).await, Err(Error::Path { .. })));
+    assert_matches!(Partitioner::join("no path", "a", ["x"]).on(&client).await, Err(Error::Path { .. }));
     let mut shares = join_immediately(&client, &service.path("shards"), "a", 1).await?;
     let share = next(&mut shares).await?;
     client.close().await?;
@@ -499,7 +482,7 @@ async fn foreign_contender_on_an_item_stops_the_member_with_an_error() -> TestRe
     assert!(matches!(error, Error::ForeignNames { .. }), "{error}");
     kazoo.release().await?;
     service.assert_no_orphans(&path).await?;
-    assert!(matches!(shares.leave().await, Err(Error::ForeignNames { .. })));
+    assert_matches!(shares.leave().await, Err(Error::ForeignNames { .. }));
     service.assert_no_watches().await
 }
 
@@ -526,13 +509,11 @@ async fn assignment_shows_the_end_of_a_membership() -> TestResult {
 async fn persistent_znode_is_not_a_partition_member() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("shards");
-    for suffix in ["", "/members", "/members/notes"] {
-        service.create_znode(&format!("{path}{suffix}")).await?;
-    }
+    create_znodes(&service, ["shards", "shards/members", "shards/members/notes"]).await?;
     let shares = join_immediately(&client, &path, "a", 2).await?;
     let mut assignment = shares.assignment();
-    let assigned = assignment.wait_for(|assignment| !assignment.items.is_empty());
-    assert_eq!(soon("the items are assigned", assigned).await??.items.len(), 2);
+    let assigned = wait_for_assignment(&mut assignment, "the items are assigned", |now| !now.items.is_empty()).await?;
+    assert_eq!(assigned.items.len(), 2);
     Ok(())
 }
 

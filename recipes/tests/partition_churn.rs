@@ -1,13 +1,15 @@
 //! Checks that two members of a `Partitioner` never hold the same item under membership churn. The evidence is the set
 //! of fenced writes that the server accepted.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::support::{FaultProxy, TestResult, TestService, eventually, lock_ignoring_poison, soon, spawn};
+use crate::support::{
+    FaultProxy, TestResult, TestService, create_znode, eventually, expire_while_partitioned, lock_ignoring_poison,
+    soon, spawn, start_with_client,
+};
 use menagerie_core::client::{Client, SessionState, Version};
 use menagerie_core::wire::{CreateMode, path};
 use menagerie_recipes::Partitioner;
@@ -180,9 +182,7 @@ impl PartitionerChurnHarness {
                 let PartitionChurnTestMember { client, proxy, .. } = &self.members[index];
                 let session = client.bind_session();
                 soon("the session is established", session.states().wait_for(SessionState::is_connected)).await?;
-                proxy.partition().await;
-                self.service.expire(&session).await?;
-                proxy.heal();
+                expire_while_partitioned(&self.service, &session, proxy).await?;
                 soon("the client sees the session expire", session.states().ended()).await?;
             }
         }
@@ -208,13 +208,9 @@ impl PartitionerChurnHarness {
 }
 
 async fn churn(faults: &[PartitionerMemberFault]) -> TestResult<Arc<PartitionOwnershipOracle>> {
-    let service = TestService::start().await?;
+    let (service, client) = start_with_client().await?;
     let oracle = Arc::new(PartitionOwnershipOracle::default());
-    let client = service.client().await?;
-    let records = service.path("records");
-    for directory in [path::parent(&records), &records] {
-        client.create(directory, "", CreateMode::Persistent).await?;
-    }
+    let records = create_znode(&service, "records").await?;
     for item in ITEMS {
         client.create(&path::join(&records, item), "0", CreateMode::Persistent).await?;
     }
@@ -246,26 +242,15 @@ async fn churn(faults: &[PartitionerMemberFault]) -> TestResult<Arc<PartitionOwn
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn work_on_an_item_never_overlaps_under_joins_leaves_and_disconnects() -> TestResult {
-    let oracle = churn(&[
-        PartitionerMemberFault::Leave,
-        PartitionerMemberFault::Disconnect,
-        PartitionerMemberFault::Abort,
-        PartitionerMemberFault::Partition,
-    ])
-    .await?;
+    use PartitionerMemberFault::{Abort, Disconnect, Leave, Partition};
+    let oracle = churn(&[Leave, Disconnect, Abort, Partition]).await?;
     assert_eq!(oracle.max_active.load(Ordering::SeqCst), 1, "work must not overlap unless a session expires");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fencing_prevents_stale_writes_under_session_expiry() -> TestResult {
-    churn(&[
-        PartitionerMemberFault::Expire,
-        PartitionerMemberFault::Leave,
-        PartitionerMemberFault::Partition,
-        PartitionerMemberFault::Expire,
-        PartitionerMemberFault::Abort,
-    ])
-    .await?;
+    use PartitionerMemberFault::{Abort, Expire, Leave, Partition};
+    churn(&[Expire, Leave, Partition, Expire, Abort]).await?;
     Ok(())
 }

@@ -1,5 +1,4 @@
 //! Tests for the guarantees of `PersistentNode`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::time::Duration;
 
@@ -10,14 +9,44 @@ use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::persistent_node::PersistentNodeKind;
 use menagerie_recipes::{Error, MissingParentPolicy, NodeConflictPolicy, PersistentNode, PersistentNodeStatus};
+use tokio::sync::watch;
 
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, eventually, expire_and_wait, skip_time, soon, spawn,
-    start_with_client, start_with_follower, start_with_proxy,
+    FaultProxy, ProxyFault, TestResult, assert_matches, create_znode, create_znodes, eventually, expire_and_wait,
+    skip_time, soon, spawn, start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other,
+    start_with_two_clients, wait_for_fault, with_fault,
 };
 
+/// The kind of a TTL znode that does not expire during a test.
+const LONG_TTL: PersistentNodeKind = PersistentNodeKind::Ttl(Duration::from_hours(1));
+
+/// Waits until the status of a maintained znode is `Absent`.
+pub(crate) async fn wait_until_absent(status: &mut watch::Receiver<PersistentNodeStatus>) -> TestResult {
+    soon("the znode is absent", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent))).await??;
+    Ok(())
+}
+
+/// Waits until the status of a maintained znode is `Present`.
+pub(crate) async fn wait_until_present(status: &mut watch::Receiver<PersistentNodeStatus>) -> TestResult {
+    let present = status.wait_for(|status| matches!(status, PersistentNodeStatus::Present { .. }));
+    soon("the znode is present", present).await??;
+    Ok(())
+}
+
+/// Waits until a maintained znode is present in a session other than `old`, and returns the new session id.
+pub(crate) async fn wait_for_new_session(
+    mut status: watch::Receiver<PersistentNodeStatus>,
+    old: i64,
+) -> TestResult<i64> {
+    let is_new = |status: &_| matches!(status, PersistentNodeStatus::Present { session } if *session != old);
+    match &*soon("the znode is recreated", status.wait_for(is_new)).await?? {
+        PersistentNodeStatus::Present { session } => Ok(*session),
+        other => Err(format!("{other:?}").into()),
+    }
+}
+
 /// Returns the data of `path`, or `None` if the znode does not exist.
-async fn data(client: &Client, path: &str) -> TestResult<Option<String>> {
+pub(crate) async fn data(client: &Client, path: &str) -> TestResult<Option<String>> {
     match client.get_data(path).await {
         Err(error) if error.is_no_node() => Ok(None),
         found => Ok(Some(String::from_utf8(found?.0.to_vec())?)),
@@ -31,12 +60,8 @@ async fn znode_is_restored_after_deletion_or_overwrite() -> TestResult {
         let path = service.path("kept");
         let node = PersistentNode::start(&path, kind, "one").on(&client).await?;
         let wait_for_data = async |wanted: &str| {
-            eventually(
-                "the znode has the expected data",
-                || data(&client, &path),
-                |data| data.as_deref() == Some(wanted),
-            )
-            .await
+            let is_wanted = |data: &Option<String>| data.as_deref() == Some(wanted);
+            eventually("the znode has the expected data", || data(&client, &path), is_wanted).await
         };
         wait_for_data("one").await?;
         client.delete(&path, Version::Any).await?;
@@ -62,8 +87,7 @@ async fn znode_is_restored_after_deletion_or_overwrite() -> TestResult {
 /// session ended.
 #[tokio::test]
 async fn persistent_znode_waits_for_or_replaces_a_foreign_ephemeral() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     for (kind, on_conflict) in [
         (PersistentNodeKind::Persistent, NodeConflictPolicy::Wait),
         (PersistentNodeKind::Container, NodeConflictPolicy::Replace),
@@ -89,15 +113,11 @@ async fn persistent_znode_waits_for_or_replaces_a_foreign_ephemeral() -> TestRes
 
 #[tokio::test]
 async fn scenario_07_znode_is_recreated_after_session_expiry() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let node = PersistentNode::start(service.path("kept"), PersistentNodeKind::Ephemeral, "here").on(&client).await?;
     let old = client.session_id();
     service.expire(&client).await?;
-    let mut status = node.status();
-    let is_new =
-        |status: &PersistentNodeStatus| matches!(status, PersistentNodeStatus::Present { session } if *session != old);
-    soon("the znode is recreated", status.wait_for(is_new)).await??;
+    wait_for_new_session(node.status(), old).await?;
     other.sync(node.path()).await?;
     let (found, stat) = other.get_data(node.path()).await?;
     assert_eq!(found, "here");
@@ -110,8 +130,7 @@ async fn scenario_07_znode_is_recreated_after_session_expiry() -> TestResult {
 /// indefinitely.
 #[tokio::test]
 async fn competing_owners_back_off() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let path = service.path("kept");
     let one = PersistentNode::start(&path, PersistentNodeKind::Persistent, "one").on(&client).await?;
     let two = PersistentNode::start(&path, PersistentNodeKind::Persistent, "two").on(&other).await?;
@@ -132,19 +151,16 @@ async fn frequent_sets_do_not_prevent_recreation_after_expiry() -> TestResult {
     let node = PersistentNode::start(service.path("kept"), PersistentNodeKind::Ephemeral, "here").on(&client).await?;
     let old = client.session_id();
     service.expire(&client).await?;
-    let mut status = node.status();
     let set = async {
         for number in 0_u64.. {
             drop(node.set(number.to_string()).now_or_never());
             tokio::task::yield_now().await;
         }
     };
-    let is_new =
-        |status: &PersistentNodeStatus| matches!(status, PersistentNodeStatus::Present { session } if *session != old);
     tokio::select! {
-        () = set => {}
-        back = soon("the znode is recreated", status.wait_for(is_new)) => drop(back??),
-    }
+    () = set => {}
+    back = wait_for_new_session(node.status(), old) => drop(back?),
+        }
     node.set("last").await?;
     assert_eq!(data(&service.client().await?, node.path()).await?.as_deref(), Some("last"));
     Ok(())
@@ -153,20 +169,14 @@ async fn frequent_sets_do_not_prevent_recreation_after_expiry() -> TestResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn start_and_remove_survive_lost_replies() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let path = service.path("kept");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "kept").await?;
     client.delete(&path, Version::Any).await?;
     for (kind, op) in
         [(PersistentNodeKind::Ephemeral, OpCode::Create2), (PersistentNodeKind::Container, OpCode::CreateContainer)]
     {
-        proxy.inject(ProxyFault::BeforeReply(op));
-        let node =
-            soon("start survives a lost reply", PersistentNode::start(&path, kind, "here").on(&client).into_future())
-                .await??;
-        assert!(!proxy.is_armed(), "the reply to {op:?} was not dropped");
-        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
-        soon("remove survives a lost reply", node.remove()).await??;
-        assert!(!proxy.is_armed(), "the fault did not fire");
+        let start = || PersistentNode::start(&path, kind, "here").on(&client);
+        let node = with_fault(&proxy, ProxyFault::BeforeReply(op), start).await??;
+        with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Delete), || node.remove()).await??;
         assert_eq!(data(&client, &path).await?, None);
     }
     Ok(())
@@ -176,8 +186,8 @@ async fn start_and_remove_survive_lost_replies() -> TestResult {
 /// before the client reconnected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropped_persistent_znode_is_removed_in_the_next_session() -> TestResult {
-    let service = TestService::start().await?;
-    let (proxy, other) = (FaultProxy::start(service.hosts()).await?, service.client().await?);
+    let (service, other) = start_with_client().await?;
+    let proxy = FaultProxy::start(service.hosts()).await?;
     for kind in [PersistentNodeKind::Persistent, PersistentNodeKind::Container] {
         let (client, path) = (proxy.client().await?, service.path("kept"));
         let node = PersistentNode::start(&path, kind, "here").on(&client).await?;
@@ -237,11 +247,10 @@ async fn promise_08_ttl_znode_is_removed_when_its_process_dies() -> TestResult {
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
     let keep =
         PersistentNode::start("/kept", PersistentNodeKind::Ttl(2 * check_interval), "here").on(&client).into_future();
-    let partitioned = eventually("the client is partitioned", async || Ok(proxy.is_armed()), |is_armed| !is_armed);
     tokio::select! {
-        kept = keep => return Err(format!("returned {kept:?} while partitioned").into()),
-        outcome = partitioned => drop(outcome?),
-    }
+            kept = keep => return Err(format!("returned {kept:?} while partitioned").into()),
+    fired = wait_for_fault(&proxy) => fired?,
+        }
     eventually("the znode is removed", || data(&other, "/kept"), Option::is_none).await?;
     Ok(())
 }
@@ -249,8 +258,7 @@ async fn promise_08_ttl_znode_is_removed_when_its_process_dies() -> TestResult {
 /// Regression test: after a session expiry, the `touch` child of a TTL znode was not updated until the TTL had elapsed.
 #[tokio::test]
 async fn ttl_znode_is_touched_immediately_in_a_new_session() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let ttl = Duration::from_secs(40);
     let start = tokio::time::Instant::now();
     let node = PersistentNode::start(service.path("kept"), PersistentNodeKind::Ttl(ttl), "here").on(&client).await?;
@@ -289,17 +297,13 @@ async fn refused_start_keeps_the_existing_znode() -> TestResult {
 #[tokio::test]
 async fn refused_touch_keeps_the_adopted_znodes() -> TestResult {
     let (service, other) = start_with_client().await?;
-    let (childless, parent, touch) = (service.path("childless"), service.path("parent"), service.path("parent/touch"));
-    for path in [&childless, &parent, &touch] {
-        service.create_znode(path).await?;
-    }
+    let [childless, parent, touch] = create_znodes(&service, ["childless", "parent", "parent/touch"]).await?;
     service.set_permissions(&childless, "drwa").await?;
     service.set_permissions(&touch, "ra").await?;
     let client = service.client().await?;
     for path in [&childless, &parent] {
-        let refused =
-            PersistentNode::start(path, PersistentNodeKind::Ttl(Duration::from_hours(1)), "").on(&client).await;
-        assert!(matches!(refused, Err(Error::Client(_))), "{refused:?}");
+        let refused = PersistentNode::start(path, LONG_TTL, "").on(&client).await;
+        assert_matches!(refused, Err(Error::Client(_)));
     }
     // Closing the client waits for any cleanup.
     client.close().await?;
@@ -315,11 +319,11 @@ async fn refused_touch_keeps_the_adopted_znodes() -> TestResult {
 #[tokio::test]
 async fn refused_removal_keeps_the_touch_child_of_the_next_owner() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let (path, kind) = (service.path("kept"), || PersistentNodeKind::Ttl(Duration::from_hours(1)));
-    let first = PersistentNode::start(&path, kind(), "here").on(&client).await?;
+    let path = service.path("kept");
+    let first = PersistentNode::start(&path, LONG_TTL, "here").on(&client).await?;
     service.set_permissions(&path, "crwa").await?;
     assert!(soon("the removal returns", first.remove()).await?.is_err());
-    let _next = PersistentNode::start(&path, kind(), "here").on(&client).await?;
+    let _next = PersistentNode::start(&path, LONG_TTL, "here").on(&client).await?;
     service.set_permissions(&path, "cdrwa").await?;
     // A slow machine retries less often in this time, so it cannot make the test fail.
     tokio::time::sleep(Duration::from_millis(500)).await;
@@ -333,14 +337,14 @@ async fn refused_removal_keeps_the_touch_child_of_the_next_owner() -> TestResult
 async fn ended_ttl_handle_keeps_the_touch_child_of_the_next_owner() -> TestResult {
     let (service, client) = start_with_client().await?;
     let (directory, path, touch) = (service.path("dir"), service.path("dir/kept"), service.path("dir/kept/touch"));
-    let kind = PersistentNodeKind::Ttl(Duration::from_hours(1));
     service.create_znode(&directory).await?;
-    let first = PersistentNode::start(&path, kind, "here").on(&client).parents(MissingParentPolicy::Require).await?;
+    let first =
+        PersistentNode::start(&path, LONG_TTL, "here").on(&client).parents(MissingParentPolicy::Require).await?;
     let mut status = first.status();
     client.multi().delete(&touch, -1).delete(&path, -1).delete(&directory, -1).commit().await?;
     soon("the maintenance ends", status.wait_for(|status| matches!(status, PersistentNodeStatus::Ended(_)))).await??;
 
-    let _next = PersistentNode::start(&path, kind, "here").on(&client).await?;
+    let _next = PersistentNode::start(&path, LONG_TTL, "here").on(&client).await?;
     assert!(soon("the removal returns", first.remove()).await?.is_err());
     assert_eq!(service.children(&path).await?, ["touch"]);
     Ok(())
@@ -350,8 +354,7 @@ async fn ended_ttl_handle_keeps_the_touch_child_of_the_next_owner() -> TestResul
 /// it ended, and deleted the new owner's znodes.
 #[tokio::test]
 async fn handle_that_cannot_write_a_replacement_keeps_it() -> TestResult {
-    let ttl = PersistentNodeKind::Ttl(Duration::from_hours(1));
-    for (kind, leaf) in [(PersistentNodeKind::Persistent, "kept"), (ttl, "kept/touch")] {
+    for (kind, leaf) in [(PersistentNodeKind::Persistent, "kept"), (LONG_TTL, "kept/touch")] {
         let (service, client, proxy) = start_with_proxy().await?;
         let (other, path, leaf) = (service.client().await?, service.path("kept"), service.path(leaf));
         let first = PersistentNode::start(&path, kind, "first").on(&client).await?;
@@ -379,16 +382,15 @@ async fn handle_that_cannot_write_a_replacement_keeps_it() -> TestResult {
 /// `touch` child of the next owner, whose znode the server could then reap.
 #[tokio::test]
 async fn removal_during_a_partition_keeps_the_touch_child_of_the_next_owner() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let (other, path) = (service.client().await?, service.path("kept"));
-    let kind = PersistentNodeKind::Ttl(Duration::from_hours(1));
-    let first = PersistentNode::start(&path, kind, "first").on(&client).await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let path = service.path("kept");
+    let first = PersistentNode::start(&path, LONG_TTL, "first").on(&client).await?;
     proxy.partition().await;
     let mut removal = Box::pin(first.remove());
     assert!((&mut removal).now_or_never().is_none());
     other.sync(&path).await?;
     other.delete_recursive(&path).await?;
-    let _next = PersistentNode::start(&path, kind, "next").on(&other).await?;
+    let _next = PersistentNode::start(&path, LONG_TTL, "next").on(&other).await?;
     assert!((&mut removal).now_or_never().is_none());
     proxy.heal();
     soon("the removal returns", removal).await??;
@@ -402,8 +404,8 @@ async fn removal_during_a_partition_keeps_the_touch_child_of_the_next_owner() ->
 #[tokio::test]
 async fn ended_ttl_handle_deletes_its_znode_and_the_touch_child() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let (path, kind) = (service.path("kept"), PersistentNodeKind::Ttl(Duration::from_hours(1)));
-    let _node = PersistentNode::start(&path, kind, "here").on(&client.bind_session()).await?;
+    let path = service.path("kept");
+    let _node = PersistentNode::start(&path, LONG_TTL, "here").on(&client.bind_session()).await?;
     expire_and_wait(&service, &client).await?;
     let other = service.client().await?;
     eventually("both znodes are deleted", async || Ok(other.exists(&path).await?), Option::is_none).await?;
@@ -418,13 +420,12 @@ async fn ttl_start_fails_if_the_znode_cannot_be_recreated() -> TestResult {
     let (other, directory, path) = (service.client().await?, service.path("dir"), service.path("dir/kept"));
     service.create_znode(&directory).await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
-    let start = PersistentNode::start(&path, PersistentNodeKind::Ttl(Duration::from_hours(1)), "here");
+    let start = PersistentNode::start(&path, LONG_TTL, "here");
     let starting = spawn(start.on(&client).parents(MissingParentPolicy::Require).into_future());
-    eventually("the client is partitioned", async || Ok(proxy.is_armed()), |is_armed| !is_armed).await?;
+    wait_for_fault(&proxy).await?;
     other.multi().delete(&path, -1).delete(&directory, -1).commit().await?;
     proxy.heal();
-    let started = soon("the start returns", starting).await??;
-    assert!(matches!(&started, Err(Error::Client(error)) if error.is_no_node()), "{started:?}");
+    assert_matches!(soon("the start returns", starting).await??, Err(Error::Client(error)) if error.is_no_node());
     Ok(())
 }
 
@@ -441,7 +442,7 @@ async fn status_shows_the_end_of_a_removed_znode() -> TestResult {
         } else {
             drop(node);
         }
-        soon("the znode is absent", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent))).await??;
+        wait_until_absent(&mut status).await?;
     }
     Ok(())
 }
@@ -455,7 +456,7 @@ async fn abandoned_updates_do_not_accumulate_while_displaced() -> TestResult {
     let node = PersistentNode::start(&path, PersistentNodeKind::Ephemeral, "").on(&client).await?;
     let mut status = node.status();
     other.multi().delete(&path, Version::Any).create(&path, "", CreateMode::Ephemeral).commit().await?;
-    soon("the znode is displaced", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent))).await??;
+    wait_until_absent(&mut status).await?;
 
     let updates: Vec<_> = (0..1000_u32).map(|number| Bytes::from(number.to_string())).collect();
     for update in &updates {

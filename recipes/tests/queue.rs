@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, expire_and_wait, poll_times, soon,
-    spawn, start_with_client, start_with_follower, start_with_proxy, wait_for_children, wait_for_fault,
-    wait_for_requests,
+    FaultProxy, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, assert_matches, create_znode,
+    during_partition, eventually, expire_and_wait, lost_messages, poll_times, soon, spawn, start_with_client,
+    start_with_follower, start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_children,
+    wait_for_requests, with_fault,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -15,11 +16,18 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::codec::{Codec, CodecError, TextCodec};
 use menagerie_recipes::queue::{DeadLetterReason, Queue, QueueDelivery, QueueLayout};
-use menagerie_recipes::testing::PausedClockGuard;
 use menagerie_recipes::{Error, GuardLossPolicy};
 
 pub(crate) fn queue(client: &Client, path: &str, layout: QueueLayout) -> Queue<String> {
     Queue::with_codec(TextCodec, path).on(client).layout(layout)
+}
+
+/// Starts a service and connects a client. Also returns the path of a queue and its handle.
+pub(crate) async fn start_with_queue(layout: QueueLayout) -> TestResult<(TestService, Client, String, Queue<String>)> {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("queue");
+    let queue = queue(&client, &path, layout);
+    Ok((service, client, path, queue))
 }
 
 pub(crate) async fn put(queue: &Queue<String>, items: &[&str]) -> TestResult {
@@ -187,8 +195,7 @@ async fn znode_names_and_encoding_match_curator() -> TestResult {
 /// znode.
 #[tokio::test]
 async fn zookeeper_layout_interoperates_with_lockless_consumers() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let path = service.path("queue");
     let queue = queue(&client, &path, QueueLayout::ZooKeeper);
     put(&queue, &["ours"]).await?;
@@ -210,8 +217,7 @@ async fn zookeeper_layout_interoperates_with_lockless_consumers() -> TestResult 
 /// monotonic clock moves that estimate but not the local wall clock.
 #[tokio::test]
 async fn delay_can_use_the_server_clock() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let own = queue(&client, &service.path("own"), QueueLayout::CuratorDelay);
+    let (service, client, _, own) = start_with_queue(QueueLayout::CuratorDelay).await?;
     let shared = queue(&client, &service.path("shared"), QueueLayout::CuratorDelay).server_clock();
     // The delay is long enough for a slow machine, but shorter than the minute for which an estimate of the server's
     // time stays valid.
@@ -240,29 +246,31 @@ async fn delay_can_use_the_server_clock() -> TestResult {
 /// server's clock was still used afterwards, so a delayed item became due too early by the length of the suspend.
 #[tokio::test]
 async fn server_clock_is_read_again_in_a_new_session() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let queue = queue(&client, &service.path("queue"), QueueLayout::CuratorDelay).server_clock();
-    let (item, delay) = ("work".to_owned(), Duration::from_hours(1));
-    queue.put(&item).delay(delay).await?;
-    expire_and_wait(&service, &client).await?;
-    let clock_writes = proxy.request_count(OpCode::SetData);
-    queue.put(&item).delay(delay).await?;
-    assert!(proxy.request_count(OpCode::SetData) > clock_writes, "the put used the old estimate");
-    Ok(())
+    assert_server_clock_is_read_after(async |service, client, _| expire_and_wait(service, client).await).await
 }
 
 /// Regression test: the estimate of the server's clock was still used after a reconnect, although the ensemble may have
 /// a new leader by then. Delays were wrong by the difference between the two leaders' clocks.
 #[tokio::test]
 async fn server_clock_is_read_again_after_a_reconnect() -> TestResult {
+    assert_server_clock_is_read_after(async |_, client, proxy| {
+        let before = client.status().connections;
+        proxy.cut();
+        let connections = || async { TestResult::Ok(client.status().connections) };
+        eventually("the client reconnects", connections, |count| *count > before).await.map(drop)
+    })
+    .await
+}
+
+/// Asserts that a delayed put after `disrupt` does not use an earlier estimate of the server's clock.
+async fn assert_server_clock_is_read_after(
+    disrupt: impl AsyncFn(&TestService, &Client, &FaultProxy) -> TestResult,
+) -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let queue = queue(&client, &service.path("queue"), QueueLayout::CuratorDelay).server_clock();
     let (item, delay) = ("work".to_owned(), Duration::from_hours(1));
     queue.put(&item).delay(delay).await?;
-    let before = client.status().connections;
-    proxy.cut();
-    let connections = || async { TestResult::Ok(client.status().connections) };
-    eventually("the client reconnects", connections, |count| *count > before).await?;
+    disrupt(&service, &client, &proxy).await?;
     let clock_writes = proxy.request_count(OpCode::SetData);
     queue.put(&item).delay(delay).await?;
     assert!(proxy.request_count(OpCode::SetData) > clock_writes, "the put used the old estimate");
@@ -295,7 +303,7 @@ async fn priorities_and_delays_control_delivery_order() -> TestResult {
         assert_eq!(queue.len().await?, 1);
     }
     let refused = queue(&client, &service.path("plain"), QueueLayout::Curator).put(&"x".to_owned()).priority(1).await;
-    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    assert_matches!(refused, Err(Error::Invalid(_)));
     Ok(())
 }
 
@@ -314,7 +322,7 @@ async fn items_are_removed_by_id_unless_they_are_taken() -> TestResult {
         assert_eq!(drain(&queue).await?, ["b"]);
     }
     let refused = queue(&client, &service.path("plain"), QueueLayout::Curator).remove("x").await;
-    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    assert_matches!(refused, Err(Error::Invalid(_)));
     Ok(())
 }
 
@@ -326,10 +334,8 @@ async fn empty_item_id_is_rejected() -> TestResult {
     for layout in [QueueLayout::CuratorId, QueueLayout::Native] {
         let queue = queue(&client, &service.path(&format!("{layout:?}")), layout);
         queue.put(&"no id".to_owned()).await?;
-        let removed = queue.remove("").await;
-        assert!(matches!(removed, Err(Error::Invalid(_))), "{removed:?}");
-        let added = queue.put(&"empty id".to_owned()).id("").await;
-        assert!(matches!(added, Err(Error::Invalid(_))), "{added:?}");
+        assert_matches!(queue.remove("").await, Err(Error::Invalid(_)));
+        assert_matches!(queue.put(&"empty id".to_owned()).id("").await, Err(Error::Invalid(_)));
         assert_eq!(drain(&queue).await?, ["no id"]);
     }
     Ok(())
@@ -358,8 +364,7 @@ async fn remove_sees_items_put_through_another_member() -> TestResult {
 #[tokio::test]
 async fn bounded_put_keeps_the_data_of_the_items_directory() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let path = service.path("queue");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "queue").await?;
     client.set_data(&path, "owner: billing", Version::Any).await?;
     put(&queue(&client, &path, QueueLayout::default()).bounded(2, true), &["a", "b"]).await?;
     assert_eq!(client.get_data(&path).await?.0, "owner: billing");
@@ -388,12 +393,12 @@ async fn bounded_queue_rejects_or_blocks_concurrent_producers() -> TestResult {
     client.sync("/").await?;
     assert_eq!((put, refusing.len().await?), (LIMIT, LIMIT));
     let too_many = refusing.put_all(&vec![String::new(); LIMIT + 1]).await;
-    assert!(matches!(too_many, Err(Error::Full { .. })), "{too_many:?}");
+    assert_matches!(too_many, Err(Error::Full { .. }));
 
     let (client, proxy) = service.client_with_proxy().await?;
     let waiting = queue(&client, &path, QueueLayout::Native).bounded(LIMIT, false);
     let late = waiting.put(&"late".to_owned()).timeout(Duration::from_millis(100)).await;
-    assert!(matches!(late, Err(Error::Timeout { .. })), "{late:?}");
+    assert_matches!(late, Err(Error::Timeout { .. }));
     let before = proxy.request_count(OpCode::AddWatch);
     let put = spawn(waiting.put(&"waited".to_owned()).into_future());
     wait_for_requests(&proxy, OpCode::AddWatch, before + 1).await?;
@@ -424,10 +429,8 @@ async fn exhausted_and_undecodable_items_are_dead_lettered() -> TestResult {
         let dead = queue.dead_letters().await?;
         assert!(queue.is_empty().await?);
         let [exhausted, unreadable] = &dead[..] else { return Err(format!("{dead:?}").into()) };
-        assert_eq!(
-            (exhausted.payload(), &exhausted.reason, exhausted.attempts),
-            (Some(&1), &DeadLetterReason::TooManyDeliveries, 2)
-        );
+        assert_eq!((exhausted.payload(), exhausted.attempts), (Some(&1), 2));
+        assert_eq!(exhausted.reason, DeadLetterReason::TooManyDeliveries);
         assert_eq!((unreadable.payload(), unreadable.attempts), (None, 0));
         assert!(matches!(unreadable.reason, DeadLetterReason::Unreadable(_)), "{dead:?}");
         assert!(String::from_utf8_lossy(&unreadable.data).contains("not a number"), "{dead:?}");
@@ -448,8 +451,7 @@ async fn exhausted_and_undecodable_items_are_dead_lettered() -> TestResult {
 /// and dead-lettered it, so the faster one's acknowledgement failed.
 #[tokio::test]
 async fn item_is_not_dead_lettered_during_its_last_delivery() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     for layout in [QueueLayout::Curator, QueueLayout::Native] {
         let path = service.path(&format!("{layout:?}"));
         let [own_queue, other_queue] = [&other, &client].map(|client| queue(client, &path, layout).max_deliveries(1));
@@ -457,11 +459,9 @@ async fn item_is_not_dead_lettered_during_its_last_delivery() -> TestResult {
         client.sync("/").await?;
         // Partition the slower consumer after it selects the item and before it reads it.
         proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
-        let slower = spawn(async move { other_queue.try_take().await });
-        wait_for_fault(&proxy).await?;
-        let last = take(&own_queue).await?;
-        proxy.heal();
-        assert!(soon("the slower consumer returns", slower).await???.is_none());
+        let take_last = async || take(&own_queue).await;
+        let (slower, last) = during_partition(&proxy, &client, other_queue.try_take(), take_last).await?;
+        assert!(slower?.is_none());
         assert_eq!(own_queue.dead_letters().await?, []);
         last.ack().await?;
         assert!(own_queue.is_empty().await?);
@@ -473,8 +473,7 @@ async fn item_is_not_dead_lettered_during_its_last_delivery() -> TestResult {
 /// claim, so the item stayed locked until the session ended. `ack` also failed, so the item was redelivered.
 #[tokio::test]
 async fn ack_and_nack_work_after_a_revocation_request() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let queue = queue(&client, &service.path("queue"), QueueLayout::Curator);
     put(&queue, &["work"]).await?;
     let delivery = take(&queue).await?;
@@ -596,22 +595,15 @@ async fn nack_after_delays_and_reject_dead_letters() -> TestResult {
         assert!(queue.try_take().await?.is_none());
         let dead = queue.dead_letters().await?;
         assert_eq!(dead.len(), 1);
-        assert_eq!(
-            (dead[0].reason.clone(), dead[0].attempts),
-            (DeadLetterReason::Rejected("it\nnever works".to_owned()), 3)
-        );
-        assert!(
-            service
-                .children(&if layout == QueueLayout::Native { path + "/locks" } else { path + "-locks" })
-                .await?
-                .is_empty()
-        );
+        assert_eq!(dead[0].reason, DeadLetterReason::Rejected("it\nnever works".to_owned()));
+        assert_eq!(dead[0].attempts, 3);
+        let locks = if layout == QueueLayout::Native { path + "/locks" } else { path + "-locks" };
+        assert!(service.children(&locks).await?.is_empty());
     }
     // In a layout without delays, `nack_after` fails and the item is released immediately.
     let plain = queue(&client, &service.path("plain"), QueueLayout::Curator);
     put(&plain, &["work"]).await?;
-    let refused = take(&plain).await?.nack_after(Duration::from_hours(1)).await;
-    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    assert_matches!(take(&plain).await?.nack_after(Duration::from_hours(1)).await, Err(Error::Invalid(_)));
     take(&plain).await?.reject("no").await?;
     assert_eq!(plain.dead_letters().await?[0].payload().map(String::as_str), Some("work"));
     Ok(())
@@ -621,33 +613,25 @@ async fn nack_after_delays_and_reject_dead_letters() -> TestResult {
 /// its claim cannot move the item.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_18_nack_after_reject_and_put_back_apply_once_despite_lost_replies() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
-    for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    for fault in lost_messages(OpCode::Multi) {
         let path = service.path(&format!("{fault:?}"));
         let own_queue = queue(&client, &path, QueueLayout::Native).loss_policy(GuardLossPolicy::Expired);
         put(&own_queue, &["work"]).await?;
         let delivery = take(&own_queue).await?;
-        proxy.inject(fault);
-        soon("`nack_after` returns", delivery.nack_after(Duration::from_millis(1))).await??;
-        assert!(!proxy.is_armed());
+        with_fault(&proxy, fault, || delivery.nack_after(Duration::from_millis(1))).await??;
         let delivery = take(&own_queue).await?;
         assert_eq!(delivery.attempt(), 2);
-        proxy.inject(fault);
-        soon("`reject` returns", delivery.reject("no")).await??;
-        assert!(!proxy.is_armed());
+        with_fault(&proxy, fault, || delivery.reject("no")).await??;
         let dead = own_queue.dead_letters().await?;
         assert_eq!((dead.len(), own_queue.len().await?), (1, 0), "{fault:?}");
-        proxy.inject(fault);
-        assert!(soon("`put_back` returns", own_queue.put_back(&dead[0])).await??);
-        assert!(!proxy.is_armed());
+        assert!(with_fault(&proxy, fault, || own_queue.put_back(&dead[0])).await??);
         assert_eq!((own_queue.dead_letters().await?.len(), own_queue.len().await?), (0, 1), "{fault:?}");
 
         let late = take(&own_queue).await?;
         other.delete(late.path(), Version::Any).await?;
         let current = take(&queue(&other, &path, QueueLayout::Native)).await?;
-        let refused = late.reject("too late").await;
-        assert!(matches!(refused, Err(Error::Lost { .. })), "{refused:?}");
+        assert_matches!(late.reject("too late").await, Err(Error::Lost { .. }));
         current.ack().await?;
         assert!(own_queue.dead_letters().await?.is_empty());
     }
@@ -747,13 +731,11 @@ async fn failed_batch_puts_no_items() -> TestResult {
         let path = service.path(&format!("{layout:?}"));
         let queue = Queue::with_codec(FailingCodec, &path).on(&client).layout(layout);
         queue.put(&"first".to_owned()).await?;
-        let refused = queue.put_all(&batch(&["one", "two", "bad"])).await;
-        assert!(matches!(refused, Err(Error::Payload { .. })), "{refused:?}");
+        assert_matches!(queue.put_all(&batch(&["one", "two", "bad"])).await, Err(Error::Payload { .. }));
         let refused = queue.clone().bounded(3, true).put_all(&batch(&["one", "two", "three"])).await;
-        assert!(matches!(refused, Err(Error::Full { limit: 3, .. })), "{refused:?}");
+        assert_matches!(refused, Err(Error::Full { limit: 3, .. }));
         let large = "x".repeat(600_000);
-        let refused = queue.put_all(&[large.clone(), large]).await;
-        assert!(matches!(refused, Err(Error::Client(_))), "{refused:?}");
+        assert_matches!(queue.put_all(&[large.clone(), large]).await, Err(Error::Client(_)));
         assert_eq!(queue.len().await?, 1, "{layout:?}: a partial batch was put");
         queue.put_all(&batch(&["one", "two", "three"])).await?;
         assert_eq!(drain(&queue).await?, ["first", "one", "two", "three"]);
@@ -805,8 +787,7 @@ async fn partial_batch_is_never_visible() -> TestResult {
 /// Regression test: one unreadable znode made `dead_letters` fail.
 #[tokio::test]
 async fn unreadable_dead_letter_does_not_hide_the_others() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let jobs = queue(&client, &service.path("jobs"), QueueLayout::Native);
+    let (service, _client, _, jobs) = start_with_queue(QueueLayout::Native).await?;
     put(&jobs, &["closed", "open"]).await?;
     for _ in 0..2 {
         take(&jobs).await?.reject("no").await?;
@@ -820,11 +801,9 @@ async fn unreadable_dead_letter_does_not_hide_the_others() -> TestResult {
 /// Regression test: a consumer with `max_deliveries(0)` moved every item to the dead letters without delivering it.
 #[tokio::test]
 async fn zero_delivery_limit_is_rejected() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let queue = queue(&client, &service.path("queue"), QueueLayout::Native);
+    let (_service, _client, _, queue) = start_with_queue(QueueLayout::Native).await?;
     queue.put(&"job".to_owned()).await?;
-    let error = queue.clone().max_deliveries(0).try_take().await.err();
-    assert!(matches!(error, Some(Error::Invalid(_))), "{error:?}");
+    assert_matches!(queue.clone().max_deliveries(0).try_take().await.err(), Some(Error::Invalid(_)));
     assert_eq!(drain(&queue).await?, ["job"]);
     Ok(())
 }
@@ -832,12 +811,10 @@ async fn zero_delivery_limit_is_rejected() -> TestResult {
 /// Regression test: with an empty lock path, `remove` created its lock under `/`, and deleted an item that was taken.
 #[tokio::test]
 async fn empty_lock_path_is_rejected() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let queue = queue(&client, &service.path("queue"), QueueLayout::Native);
+    let (_service, _client, _, queue) = start_with_queue(QueueLayout::Native).await?;
     queue.put(&"job".to_owned()).id("a").await?;
     let delivery = queue.try_take().await?.ok_or("the queue is empty")?;
-    let removed = queue.clone().locks("").remove("a").await;
-    assert!(matches!(removed, Err(Error::Path { .. })), "{removed:?}");
+    assert_matches!(queue.clone().locks("").remove("a").await, Err(Error::Path { .. }));
     delivery.ack().await?;
     Ok(())
 }

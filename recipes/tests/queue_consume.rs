@@ -1,26 +1,41 @@
 //! Tests for `Queue::consume`: retries, dead letters, concurrency, draining and session expiry.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt};
-use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms, Zxid};
+use menagerie_core::wire::{CreateMode, OpCode, Zxid};
 use menagerie_recipes::queue::{DeadLetterReason, Queue, QueueDelivery, QueueLayout};
 use menagerie_recipes::{GuardLossPolicy, HandlerError};
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::task::AbortHandle;
 
-use crate::queue::{PanickingCodec, put, queue};
+use crate::queue::{PanickingCodec, put, queue, start_with_queue};
 use crate::support::{
-    ProxyFault, TestResult, eventually, expire_and_wait, skip_past_session_timeout, skip_time, soon, spawn,
-    start_with_client, start_with_proxy,
+    ProxyFault, TestResult, create_znode, eventually, expire_and_wait, skip_past_session_timeout, skip_time, soon,
+    spawn, start_with_client, start_with_proxy, wait_for_children, wait_for_disconnect, wait_for_requests, world_acl,
 };
 
 const BACKOFF: Duration = Duration::from_millis(2);
 
 async fn wait_until_empty(queue: &Queue<String>) -> TestResult {
     eventually("the queue is empty", async || Ok(queue.len().await?), |items| *items == 0).await.map(drop)
+}
+
+/// Runs a consumer whose handlers wait until the returned gate has a permit. Also returns the consumer's task and a
+/// receiver of the jobs that it starts.
+fn spawn_gated_consumer(
+    queue: &Queue<String>,
+    concurrency: usize,
+) -> (AbortHandle, mpsc::UnboundedReceiver<String>, Arc<Semaphore>) {
+    let ((started, starts), gate) = (mpsc::unbounded_channel(), Arc::new(Semaphore::new(0)));
+    let handler_gate = Arc::clone(&gate);
+    let consumer = queue.consume(concurrency, async move |job: String, _| {
+        started.send(job)?;
+        Ok(handler_gate.acquire().await.map(drop)?)
+    });
+    (spawn(consumer.run()).abort_handle(), starts, gate)
 }
 
 #[tokio::test]
@@ -119,12 +134,7 @@ async fn last_delivery_runs_alone() -> TestResult {
     let (poison, innocent) = (queue.take().await?, queue.take().await?);
     poison.nack().await?;
     innocent.nack().await?;
-    let (started, mut starts) = mpsc::unbounded_channel();
-    let consumer = queue.consume(8, async move |job: String, _| {
-        started.send(job)?;
-        pending().await
-    });
-    let running = spawn(consumer.run());
+    let (running, mut starts, _gate) = spawn_gated_consumer(&queue, 8);
     let first = soon("a handler starts", starts.recv()).await?;
     let other = queue.try_take().await?.ok_or("the consumer took both items")?;
     assert_ne!(first.as_ref(), Some(other.payload()));
@@ -141,12 +151,7 @@ async fn last_delivery_is_not_used_up_while_other_handlers_run() -> TestResult {
     let item = suspect.item().to_owned();
     let created = client.exists(&item).await?.map(|stat| stat.czxid);
     put(&queue, &["slow"]).await?;
-    let (started, mut starts) = mpsc::unbounded_channel();
-    let consumer = queue.consume(2, async move |job: String, _| {
-        started.send(job)?;
-        pending().await
-    });
-    let running = spawn(consumer.run());
+    let (running, mut starts, _gate) = spawn_gated_consumer(&queue, 2);
     assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
     suspect.nack().await?;
     let stat = async || Ok(client.exists(&item).await?.map(|stat| (stat.czxid, stat.version)));
@@ -166,8 +171,7 @@ async fn last_delivery_runs_if_it_cannot_be_handed_back() -> TestResult {
     let queue = queue(&client, &path, QueueLayout::Curator).max_deliveries(2);
     put(&queue, &["suspect", "slow"]).await?;
     let suspect = queue.take().await?;
-    let acl = vec![Acl::world(Perms::parse("drwa").ok_or("invalid permissions")?)];
-    client.set_acl(&path, acl, -1).await?;
+    client.set_acl(&path, world_acl("drwa")?, -1).await?;
     assert_busy_consumer_runs(&queue, suspect).await
 }
 
@@ -192,14 +196,7 @@ async fn last_delivery_runs_if_it_is_too_large_to_hand_back() -> TestResult {
 /// Releases `suspect` while a consumer handles the item "slow", and checks that the consumer handles it afterwards.
 async fn assert_busy_consumer_runs(queue: &Queue<String>, suspect: QueueDelivery<String>) -> TestResult {
     let (client, item, attempt) = (suspect.client().clone(), suspect.item().to_owned(), suspect.attempt());
-    let (started, mut starts) = mpsc::unbounded_channel();
-    let gate = Arc::new(Semaphore::new(0));
-    let handler_gate = Arc::clone(&gate);
-    let consumer = queue.consume(2, async move |job: String, _| {
-        started.send(job)?;
-        Ok(handler_gate.acquire().await.map(drop)?)
-    });
-    let running = spawn(consumer.run());
+    let (running, mut starts, gate) = spawn_gated_consumer(queue, 2);
     assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
     suspect.nack().await?;
     let version = async || Ok(client.exists(&item).await?.map(|stat| stat.version.unsigned_abs()));
@@ -258,14 +255,7 @@ async fn check_last_delivery_starts_after_its_wait(prefetch: usize, urgent: &[&s
     suspect.nack().await?;
     queue.put(&"slow".to_owned()).priority(-1).await?;
     put(&queue, &["later"]).await?;
-    let (started, mut starts) = mpsc::unbounded_channel();
-    let gate = Arc::new(Semaphore::new(0));
-    let handler_gate = Arc::clone(&gate);
-    let consumer = queue.consume(2, async move |job: String, _| {
-        started.send(job)?;
-        Ok(handler_gate.acquire().await.map(drop)?)
-    });
-    let running = spawn(consumer.run());
+    let (running, mut starts, gate) = spawn_gated_consumer(&queue, 2);
     assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
     eventually("the item is handed back", czxid, |czxid: &Option<Zxid>| *czxid != created).await?;
     for job in urgent {
@@ -303,8 +293,7 @@ async fn handler_does_not_resume_after_its_item_is_lost() -> TestResult {
 /// Regression test: a handler that used up Tokio's task budget at every poll was not cancelled after the grace period.
 #[tokio::test]
 async fn busy_handler_is_cancelled_after_the_grace_period() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let queue = queue(&client, &service.path("jobs"), QueueLayout::Curator);
+    let (_service, _client, _, queue) = start_with_queue(QueueLayout::Curator).await?;
     put(&queue, &["a"]).await?;
     let (started, mut starts) = mpsc::unbounded_channel();
     let consumer = queue.consume(1, async move |job: String, _| {
@@ -371,8 +360,7 @@ async fn counted_claim_survives_a_disconnect_between_two_polls() -> TestResult {
 /// Regression test: items in backoff kept counting against the consumer's limit after their session had ended.
 #[tokio::test]
 async fn backoff_ends_with_the_session() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let queue = queue(&client, &service.path("jobs"), QueueLayout::Curator);
+    let (_service, client, _, queue) = start_with_queue(QueueLayout::Curator).await?;
     // Fill the consumer: it may hold as many items as its concurrency, here 1, plus 256 that wait for a retry.
     let jobs = vec!["a".to_owned(); 257];
     queue.put_all(&jobs).await?;
@@ -415,18 +403,12 @@ async fn kept_last_delivery_runs_after_a_disconnect() -> TestResult {
     let queue = queue(&client, &path, QueueLayout::Curator).max_deliveries(2);
     put(&queue, &["suspect", "slow"]).await?;
     let suspect = queue.take().await?;
-    client.set_acl(&path, vec![Acl::world(Perms::parse("drwa").ok_or("invalid permissions")?)], -1).await?;
-    let (started, mut starts) = mpsc::unbounded_channel();
-    let consumer = queue.consume(2, async move |job: String, _| {
-        started.send(job)?;
-        pending().await
-    });
-    let running = spawn(consumer.run());
+    client.set_acl(&path, world_acl("drwa")?, -1).await?;
+    let (running, mut starts, _gate) = spawn_gated_consumer(&queue, 2);
     assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
     let before = proxy.request_count(OpCode::GetAcl);
     suspect.nack().await?;
-    let acl_reads = async || Ok(proxy.request_count(OpCode::GetAcl));
-    eventually("the hand-back starts", acl_reads, |count: &usize| *count > before).await?;
+    wait_for_requests(&proxy, OpCode::GetAcl, before + 1).await?;
     proxy.cut();
     assert_eq!(soon("the next handler starts", starts.recv()).await?.as_deref(), Some("suspect"));
     running.abort();
@@ -439,8 +421,7 @@ async fn kept_last_delivery_runs_after_a_disconnect() -> TestResult {
 async fn next_payload_does_not_start_after_its_item_is_lost() -> TestResult {
     const BATCH: &[u8] = &[0, 1, 0, 1, 1, 0, 0, 0, 1, b'a', 1, 0, 0, 0, 1, b'b', 2];
     let (service, client) = start_with_client().await?;
-    let path = service.path("queue");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "queue").await?;
     client.create(&format!("{path}/queue-"), BATCH, CreateMode::PersistentSequential).await?;
     let (started, mut starts) = mpsc::unbounded_channel();
     let consumer = queue(&client, &path, QueueLayout::Curator).consume(1, async move |job: String, _| {
@@ -469,19 +450,10 @@ async fn outage_that_the_session_survives_uses_no_delivery() -> TestResult {
         let (service, client, proxy) = start_with_proxy().await?;
         let queue = queue(&client, &service.path("jobs"), QueueLayout::Curator).max_deliveries(1).loss_policy(policy);
         put(&queue, &["a"]).await?;
-        let ((started, mut starts), finish) = (mpsc::unbounded_channel(), Arc::new(Semaphore::new(0)));
-        let may_finish = Arc::clone(&finish);
-        let running = spawn(
-            queue
-                .consume(1, async move |_, _| {
-                    started.send(())?;
-                    Ok(may_finish.acquire().await.map(drop)?)
-                })
-                .run(),
-        );
+        let (running, mut starts, finish) = spawn_gated_consumer(&queue, 1);
         soon("the handler starts", starts.recv()).await?;
         proxy.partition().await;
-        soon("the client notices", client.states().wait_for(|state| !state.is_connected())).await?;
+        wait_for_disconnect(&client).await?;
         finish.add_permits(1);
         // Only the client's clock advances, so the server keeps the session, as it does after a restart.
         for _ in 0..3 {
@@ -505,7 +477,7 @@ async fn prefetched_items_keep_their_order_after_a_disconnect() -> TestResult {
     let mut stream = std::pin::pin!(queue.prefetch(2).into_stream());
     let first = soon("an item arrives", stream.next()).await?.ok_or("the stream has ended")??;
     let locks = menagerie_core::wire::path::parent(first.path());
-    crate::support::wait_for_children(&service, locks, 3).await?;
+    wait_for_children(&service, locks, 3).await?;
     // Replies arrive in order, so the claims end within a few round trips.
     for _ in 0..10 {
         client.sync(locks).await?;

@@ -1,19 +1,25 @@
 //! Tests for `Queue` under faults: lost replies, session expiry, disconnections and cancelled takes.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::time::Duration;
 
 use menagerie_core::client::Version;
-use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
-use menagerie_recipes::queue::{Queue, QueueLayout};
+use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_recipes::queue::{Queue, QueueDelivery, QueueLayout};
 use menagerie_recipes::{Error, GuardLossPolicy, GuardLossReason, MissingParentPolicy, with_client};
+use tokio::task::JoinHandle;
 
-use crate::queue::{drain, drain_synced, put, queue, take, wait_for_child_watches};
+use crate::queue::{drain, drain_synced, put, queue, start_with_queue, take, wait_for_child_watches};
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
-    expire_while_partitioned, poll_times, soon, spawn, start_with_client, start_with_follower, start_with_proxy,
-    wait_for_fault, wait_for_requests,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss, assert_matches,
+    create_znode, during_partition, eventually, expire_while_partitioned, lost_messages, poll_times, soon, spawn,
+    start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other, start_with_two_clients,
+    wait_for_fault, wait_for_requests, waits_for_catch_up, with_fault, world_acl,
 };
+
+/// Spawns a task that waits for the next item.
+fn spawn_take(queue: Queue<String>) -> JoinHandle<Result<QueueDelivery<String>, Error>> {
+    spawn(async move { queue.take().await })
+}
 
 /// Regression test: the session expired after the reply to `ack` was lost and before the client could check the
 /// outcome. The `ack` was reported as failed although it had been applied.
@@ -30,8 +36,7 @@ async fn ack_is_indeterminate_if_the_session_expires_after_a_lost_reply() -> Tes
     wait_for_requests(&proxy, OpCode::Sync, before + 1).await?;
     service.expire(&client).await?;
     proxy.inject_all([]);
-    let outcome = soon("`ack` returns", acknowledging).await??;
-    assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{outcome:?}");
+    assert_matches!(soon("`ack` returns", acknowledging).await??, Err(Error::Indeterminate { .. }));
     Ok(())
 }
 
@@ -54,8 +59,7 @@ async fn scenario_17_late_ack_after_session_expiry_is_rejected() -> TestResult {
         let (fast_queue, current) = soon("the other consumer claims the item", waiter).await???;
         assert_eq!(current.attempt(), 2);
         proxy.heal();
-        let refused = soon("the late `ack` returns", late.ack()).await?;
-        assert!(matches!(refused, Err(Error::SessionExpired)), "{refused:?}");
+        assert_matches!(soon("the late `ack` returns", late.ack()).await?, Err(Error::SessionExpired));
         assert_eq!(fast_queue.len().await?, 1);
         assert!(current.is_valid() && current.lost().loss().is_none(), "the new claim must stay valid");
         current.ack().await?;
@@ -68,19 +72,16 @@ async fn scenario_17_late_ack_after_session_expiry_is_rejected() -> TestResult {
 /// consumer's late `ack` must fail.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_17_late_ack_after_claim_deletion_is_rejected() -> TestResult {
-    let service = TestService::start().await?;
-    let (slow, fast) = (service.client().await?, service.client().await?);
+    let (service, slow, fast) = start_with_two_clients().await?;
     let path = service.path("queue");
-    let (slow_queue, fast_queue) =
-        (queue(&slow, &path, QueueLayout::Curator), queue(&fast, &path, QueueLayout::Curator));
+    let [slow_queue, fast_queue] = [&slow, &fast].map(|client| queue(client, &path, QueueLayout::Curator));
     put(&fast_queue, &["work"]).await?;
     let late = take(&slow_queue).await?;
     fast.delete(late.path(), Version::Any).await?;
     assert_eq!(soon("the consumer sees the loss", late.lost()).await?, GuardLossReason::NodeDeleted);
     let current = take(&fast_queue).await?;
     assert_eq!(late.path(), current.path());
-    let refused = late.ack().await;
-    assert!(matches!(refused, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{refused:?}");
+    assert_loss(late.ack().await, GuardLossReason::NodeDeleted);
     // The cleanup after the failed `ack` checks the owner marker, so it does not delete the other consumer's claim.
     let unclaimed = fast_queue.try_take().await?;
     assert!(unclaimed.is_none(), "the item must still be claimed");
@@ -89,19 +90,15 @@ async fn scenario_17_late_ack_after_claim_deletion_is_rejected() -> TestResult {
     let item = current.item().to_owned();
     slow.delete(current.path(), Version::Any).await?;
     slow.create(current.path(), "java", CreateMode::Ephemeral).await?;
-    let refused = current.ack().await;
-    assert!(matches!(refused, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{refused:?}");
+    assert_loss(current.ack().await, GuardLossReason::NodeDeleted);
     assert!(slow.exists(&item).await?.is_some());
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_18_put_take_ack_and_remove_apply_once_despite_lost_replies() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
-    for (number, fault) in
-        [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)].into_iter().enumerate()
-    {
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    for (number, fault) in lost_messages(OpCode::Multi).into_iter().enumerate() {
         let path = service.path(&format!("queue-{number}"));
         let own_queue =
             queue(&client, &path, QueueLayout::Native).loss_policy(GuardLossPolicy::Expired).max_deliveries(3);
@@ -124,30 +121,23 @@ async fn scenario_18_put_take_ack_and_remove_apply_once_despite_lost_replies() -
         assert_eq!([early, late].concat(), ["once"], "{fault:?}");
 
         put(&other_queue, &["work"]).await?;
-        proxy.inject(fault);
-        let delivery = take(&own_queue).await?;
-        assert!(!proxy.is_armed());
+        let delivery = with_fault(&proxy, fault, || own_queue.take()).await??;
         assert_eq!((delivery.payload().as_str(), delivery.attempt()), ("work", 1));
         assert!(other_queue.try_take().await?.is_none(), "the item must be claimed only once");
 
-        proxy.inject(fault);
-        soon("ack succeeds despite a lost reply", delivery.ack()).await??;
+        with_fault(&proxy, fault, || delivery.ack()).await??;
         other.sync("/").await?;
-        assert!(!proxy.is_armed() && other_queue.is_empty().await?);
+        assert!(other_queue.is_empty().await?);
 
         other_queue.put(&"unwanted".to_owned()).id("x").await?;
-        proxy.inject(fault);
-        assert_eq!(soon("remove survives a lost reply", own_queue.remove("x")).await??, 1);
-        assert!(!proxy.is_armed());
+        assert_eq!(with_fault(&proxy, fault, || own_queue.remove("x")).await??, 1);
 
         // An exhausted item is dead-lettered exactly once.
         put(&other_queue, &["worn"]).await?;
         for _ in 0..3 {
             take(&own_queue).await?.nack().await?;
         }
-        proxy.inject(fault);
-        assert!(soon("dead-lettering survives a lost reply", own_queue.try_take()).await??.is_none());
-        assert!(!proxy.is_armed());
+        assert!(with_fault(&proxy, fault, || own_queue.try_take()).await??.is_none());
         assert_eq!((own_queue.dead_letters().await?.len(), own_queue.len().await?), (1, 0));
         eventually("all claims are removed", || service.children(&locks), Vec::is_empty).await?;
         eventually("all receipts are removed", || service.children(&receipts), Vec::is_empty).await?;
@@ -157,8 +147,7 @@ async fn scenario_18_put_take_ack_and_remove_apply_once_despite_lost_replies() -
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_15_and_21_consumer_survives_reconnects_and_reaped_directories() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     for layout in [QueueLayout::Curator, QueueLayout::Native] {
         let path = service.path(&format!("{layout:?}"));
         let items = if layout == QueueLayout::Native { format!("{path}/items") } else { path.clone() };
@@ -167,10 +156,7 @@ async fn scenario_15_and_21_consumer_survives_reconnects_and_reaped_directories(
         put(&producer, &["before"]).await?;
         drain(&producer).await?;
         let before = proxy.request_count(OpCode::GetChildren2);
-        let waiter = spawn({
-            let consumer = consumer.clone();
-            async move { consumer.take().await }
-        });
+        let waiter = spawn_take(consumer.clone());
         wait_for_child_watches(&proxy, &client, before, 1).await?;
         // Delete the empty item directory. It is persistent, so this simulates an operator and not the server's reaper.
         other.delete(&items, Version::Any).await?;
@@ -189,10 +175,7 @@ async fn scenario_15_and_21_consumer_survives_reconnects_and_reaped_directories(
         drop(consumer);
         let consumer = queue(&client, &path, layout);
         let before = proxy.request_count(OpCode::GetChildren2);
-        let waiter = spawn({
-            let consumer = consumer.clone();
-            async move { consumer.take().await }
-        });
+        let waiter = spawn_take(consumer.clone());
         wait_for_child_watches(&proxy, &client, before, 1).await?;
         proxy.partition().await;
         put(&producer, &["meanwhile"]).await?;
@@ -205,17 +188,13 @@ async fn scenario_15_and_21_consumer_survives_reconnects_and_reaped_directories(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_wakes_on_a_released_item_and_fails_on_session_expiry() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("queue");
     let (consumer, holder) = (queue(&client, &path, QueueLayout::Curator), queue(&other, &path, QueueLayout::Curator));
     put(&holder, &["work"]).await?;
     let held = take(&holder).await?;
     let before = proxy.request_count(OpCode::GetChildren2);
-    let waiter = spawn({
-        let consumer = consumer.clone();
-        async move { consumer.take().await }
-    });
+    let waiter = spawn_take(consumer.clone());
     // The consumer watches both the item directory and the claim directory.
     wait_for_child_watches(&proxy, &client, before, 2).await?;
     drop(held);
@@ -224,7 +203,7 @@ async fn waiter_wakes_on_a_released_item_and_fails_on_session_expiry() -> TestRe
     drop(consumer);
     let before = proxy.request_count(OpCode::GetChildren2);
     let consumer = queue(&client.bind_session(), &path, QueueLayout::Curator);
-    let waiter = spawn(async move { consumer.take().await });
+    let waiter = spawn_take(consumer);
     wait_for_child_watches(&proxy, &client, before, 1).await?;
     expire_while_partitioned(&service, &client, &proxy).await?;
     let outcome = soon("the waiter stops", waiter).await??;
@@ -234,9 +213,7 @@ async fn waiter_wakes_on_a_released_item_and_fails_on_session_expiry() -> TestRe
 
 #[tokio::test]
 async fn cancelled_take_leaves_no_claim_or_watch() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("queue");
-    let queue = queue(&client, &path, QueueLayout::Native);
+    let (service, _client, path, queue) = start_with_queue(QueueLayout::Native).await?;
     let locks = format!("{path}/locks");
     put(&queue, &["work"]).await?;
     let mut was_ready = false;
@@ -256,8 +233,7 @@ async fn cancelled_take_leaves_no_claim_or_watch() -> TestResult {
     eventually("the claim is removed", || service.children(&locks), Vec::is_empty).await?;
     assert_eq!(drain(&queue).await?, ["work"]);
     assert!(matches!(poll_times(queue.take(), 1000, Duration::from_millis(300)).await, PollTimesOutcome::Idle));
-    service.assert_no_watches().await?;
-    Ok(())
+    service.assert_no_watches().await
 }
 
 #[tokio::test]
@@ -266,7 +242,7 @@ async fn queue_honours_the_parents_option_and_uses_the_ambient_client() -> TestR
     let path = service.path("deep/queue");
     let refused =
         queue(&client, &path, QueueLayout::Native).parents(MissingParentPolicy::Require).put(&"x".to_owned()).await;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
+    assert_matches!(refused, Err(Error::Client(error)) if error.is_no_node());
     let item = with_client(client.clone(), async {
         let numbers = Queue::<u32>::at(&path);
         numbers.put(&5).await?;
@@ -305,8 +281,7 @@ async fn put_back_rejects_a_dead_letter_from_another_queue() -> TestResult {
     put(&other_queue, &["work"]).await?;
     take(&other_queue).await?.reject("not now").await?;
     let dead_letter = other_queue.dead_letters().await?.remove(0);
-    let refused = own_queue.put_back(&dead_letter).await;
-    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    assert_matches!(own_queue.put_back(&dead_letter).await, Err(Error::Invalid(_)));
     assert!(other_queue.put_back(&dead_letter).await?);
     assert_eq!(drain(&other_queue).await?, ["work"]);
     Ok(())
@@ -316,9 +291,7 @@ async fn put_back_rejects_a_dead_letter_from_another_queue() -> TestResult {
 /// `delete_dead_letter` deleted the newer one with the same name, and `put_back` also queued the old item again.
 #[tokio::test]
 async fn stale_dead_letter_does_not_remove_a_newer_one_with_its_name() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("queue");
-    let jobs = queue(&client, &path, QueueLayout::Curator);
+    let (_service, client, path, jobs) = start_with_queue(QueueLayout::Curator).await?;
     put(&jobs, &["old"]).await?;
     take(&jobs).await?.reject("no").await?;
     let old = jobs.dead_letters().await?.remove(0);
@@ -348,10 +321,7 @@ async fn delete_dead_letter_on_a_lagging_server_keeps_a_newer_one() -> TestResul
     fast.delete(&path, Version::Any).await?;
     put(&jobs, &["new"]).await?;
     take(&jobs).await?.reject("no").await?;
-    let mut deletion = Box::pin(lagging.delete_dead_letter(&old));
-    assert!(tokio::time::timeout(Duration::from_millis(500), &mut deletion).await.is_err());
-    service.catch_up();
-    assert!(!soon("`delete_dead_letter` returns", deletion).await??);
+    assert!(!waits_for_catch_up(&service, lagging.delete_dead_letter(&old)).await??);
     assert_eq!(jobs.dead_letters().await?[0].path, old.path);
     Ok(())
 }
@@ -365,17 +335,15 @@ async fn delete_dead_letter_applies_once_and_only_to_its_own_queue() -> TestResu
     take(&own_queue).await?.reject("never").await?;
     take(&own_queue).await?.reject("never").await?;
     let letters = own_queue.dead_letters().await?;
-    let refused = other_queue.delete_dead_letter(&letters[0]).await;
-    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    assert_matches!(other_queue.delete_dead_letter(&letters[0]).await, Err(Error::Invalid(_)));
     assert!(own_queue.delete_dead_letter(&letters[0]).await?);
     assert_eq!(own_queue.dead_letters().await?, &letters[1..]);
 
     let receipts = service.path("ours/receipts");
     // Wait for the cleanup of the earlier receipts, so that the fault hits the deletion.
     eventually("all receipts are removed", || service.children(&receipts), Vec::is_empty).await?;
-    proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
-    assert!(soon("the deletion survives a lost reply", own_queue.delete_dead_letter(&letters[1])).await??);
-    assert!(!proxy.is_armed());
+    let delete = || own_queue.delete_dead_letter(&letters[1]);
+    assert!(with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Multi), delete).await??);
     assert!(!own_queue.delete_dead_letter(&letters[1]).await? && !own_queue.put_back(&letters[1]).await?);
     assert!(own_queue.dead_letters().await?.is_empty() && own_queue.is_empty().await?);
     Ok(())
@@ -386,8 +354,7 @@ async fn delete_dead_letter_applies_once_and_only_to_its_own_queue() -> TestResu
 #[tokio::test]
 async fn item_too_large_to_claim_does_not_block_the_queue() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let path = service.path("queue");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "queue").await?;
     client.create(&format!("{path}/qn-"), vec![b'x'; 1_048_300], CreateMode::PersistentSequential).await?;
     let queue = queue(&client, &path, QueueLayout::ZooKeeper);
     put(&queue, &["next"]).await?;
@@ -395,8 +362,7 @@ async fn item_too_large_to_claim_does_not_block_the_queue() -> TestResult {
     assert_eq!(next.payload(), "next");
     next.ack().await?;
     // A waiting consumer must not retry the oversized item in a loop.
-    let waiting = poll_times(queue.take(), 1000, Duration::from_millis(200)).await;
-    assert!(matches!(waiting, PollTimesOutcome::Idle), "{waiting:?}");
+    assert_matches!(poll_times(queue.take(), 1000, Duration::from_millis(200)).await, PollTimesOutcome::Idle);
     assert_eq!(queue.len().await?, 1);
     Ok(())
 }
@@ -406,8 +372,7 @@ async fn item_too_large_to_claim_does_not_block_the_queue() -> TestResult {
 #[tokio::test]
 async fn new_item_with_the_name_of_an_oversized_one_is_delivered() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let path = service.path("queue");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "queue").await?;
     let data = vec![b'x'; 1_048_300];
     let oversized = client.create(&format!("{path}/qn-"), data, CreateMode::PersistentSequential).await?.path;
     let queue = queue(&client, &path, QueueLayout::ZooKeeper);
@@ -480,15 +445,9 @@ async fn interrupted_put_back_does_not_remove_a_newer_dead_letter() -> TestResul
     take(&jobs).await?.reject("no").await?;
     let old = jobs.dead_letters().await?.remove(0);
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Sync));
-    let replace = async {
-        wait_for_fault(&proxy).await?;
-        let multi = other.multi().delete(&old.path, Version::Any);
-        multi.create(&old.path, "newer", CreateMode::Persistent).commit().await?;
-        proxy.heal();
-        TestResult::Ok(())
-    };
-    let (is_moved, ()) = tokio::try_join!(soon("`put_back` returns", jobs.put_back(&old)), replace)?;
-    assert!(!is_moved?);
+    let replace = other.multi().delete(&old.path, Version::Any).create(&old.path, "newer", CreateMode::Persistent);
+    let replace = async || Ok(replace.commit().await?);
+    assert!(!during_partition(&proxy, &client, jobs.put_back(&old), replace).await?.0?);
     Ok(())
 }
 
@@ -500,12 +459,9 @@ async fn reject_on_a_lagging_server_keeps_the_current_acl() -> TestResult {
     put(&jobs, &["secret"]).await?;
     let delivery = take(&jobs).await?;
     service.lag(follower).await?;
-    let acl = vec![Acl::new(Perms::parse("rw").ok_or("invalid permissions")?, "world", "anyone")];
+    let acl = world_acl("rw")?;
     fast.set_acl(delivery.item(), acl.clone(), Version::Any).await?;
-    let mut rejection = Box::pin(delivery.reject("invalid"));
-    assert!(tokio::time::timeout(Duration::from_millis(500), &mut rejection).await.is_err());
-    service.catch_up();
-    soon("`reject` returns", rejection).await??;
+    waits_for_catch_up(&service, delivery.reject("invalid")).await??;
     let letter = jobs.dead_letters().await?.pop().ok_or("no dead letter")?;
     assert_eq!(slow.get_acl(&letter.path).await?.0, acl);
     Ok(())

@@ -3,21 +3,20 @@
 use std::time::Duration;
 
 use menagerie_core::client::Client;
-use menagerie_core::server::{Server, ServerConfig};
+use menagerie_core::server::Server;
 use menagerie_core::wire::{CreateMode, ErrorCode};
 use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::queue::QueueLayout;
-use menagerie_recipes::schedule::{ScheduleTick, Timestamp};
 use menagerie_recipes::shared::SharedValue;
-use menagerie_recipes::{Error, HandlerError, Lock, Queue, RwLock, Schedule};
-use tokio::sync::{mpsc, oneshot, watch};
+use menagerie_recipes::{HandlerError, Lock, Queue, RwLock};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::log_capture::LogCapture;
-use crate::outage_warnings::wait_for_log_line;
-use crate::subscriber::set_subscriber;
-use crate::support::task_cluster::{MasterWorkerFixture, completed, failure};
-use crate::support::{TestResult, TestService, eventually, soon};
+use crate::schedule::{HOUR, HourlyScheduleFixture, at};
+use crate::support::task_cluster::{MasterWorkerFixture, completed, dead_letter_errors, failure};
+use crate::support::{
+    TestResult, TestService, assert_client_error, capture_logs, server_config, soon, wait_for_log_line,
+};
 
 const LIMITS: &str = "/zookeeper/quota/q/zookeeper_limits";
 const UNLIMITED: i32 = -1;
@@ -32,10 +31,7 @@ struct QuotaFixture {
 
 impl QuotaFixture {
     async fn start() -> TestResult<Self> {
-        let directory = tempfile::tempdir()?;
-        let mut config = ServerConfig::default().with_tick_time_ms(3000);
-        (config.data_dir, config.data_log_dir) = (directory.path().into(), directory.path().into());
-        (config.client_address, config.pre_alloc_kb) = (Some("127.0.0.1:0".parse()?), 256);
+        let (directory, mut config) = server_config(3000)?;
         config.enforce_quota = true;
         let server = Server::start(config).await?;
         let mut cluster = MasterWorkerFixture::on(TestService::external(server.address().to_string()));
@@ -62,8 +58,8 @@ impl QuotaFixture {
 /// Regression test: a failover at an exhausted quota ended every standby master.
 #[tokio::test]
 async fn standby_master_waits_for_quota() -> TestResult {
-    let (lines, quota) = (LogCapture::default(), QuotaFixture::start().await?);
-    let _guard = set_subscriber(lines.clone());
+    let quota = QuotaFixture::start().await?;
+    let (lines, _guard) = capture_logs();
     let mut first = quota.cluster.master("first").await?;
     first.elected().await?;
     let mut standby = quota.cluster.master("standby").await?;
@@ -78,8 +74,8 @@ async fn standby_master_waits_for_quota() -> TestResult {
 /// Regression test: a worker ended if a quota refused its registration or its inbox, for example after an expiry.
 #[tokio::test]
 async fn worker_waits_for_quota() -> TestResult {
-    let (lines, quota) = (LogCapture::default(), QuotaFixture::start().await?);
-    let _guard = set_subscriber(lines.clone());
+    let quota = QuotaFixture::start().await?;
+    let (lines, _guard) = capture_logs();
     // Only the root and its five directories fit.
     quota.set_limits(6, UNLIMITED).await?;
     let _worker = quota.cluster.worker("w").await?;
@@ -125,13 +121,10 @@ async fn dead_letters_expire_at_a_byte_quota() -> TestResult {
 /// lost if that write never succeeded.
 #[tokio::test]
 async fn dead_letter_stays_until_its_replacement_is_written() -> TestResult {
-    let (lines, quota) = (LogCapture::default(), QuotaFixture::start().await?);
-    let _guard = set_subscriber(lines.clone());
+    let quota = QuotaFixture::start().await?;
+    let (lines, _guard) = capture_logs();
     let (_master, _worker) = (quota.cluster.master("m").await?, quota.cluster.worker("w").await?);
     let tasks = quota.cluster.tasks().await?;
-    let errors = async || -> TestResult<Vec<String>> {
-        Ok(tasks.dead_letters().await?.into_iter().map(|letter| letter.error).collect())
-    };
     drop(tasks.submit_raw("long", "-1").key("k").result_ttl(Duration::from_millis(1)).await?);
     quota.cluster.wait_for_children("tasks", 0).await?;
 
@@ -139,76 +132,59 @@ async fn dead_letter_stays_until_its_replacement_is_written() -> TestResult {
     quota.set_limits(UNLIMITED, 15_000).await?;
     let second = tasks.submit_raw("long", format!("-{}2", "0".repeat(10_000))).key("k").await?;
     wait_for_log_line(&lines, &["WARN", "task-long@k", "QUOTAEXCEEDED"]).await?;
-    assert_eq!(errors().await?, ["x"]);
+    assert_eq!(dead_letter_errors(&tasks).await?, ["x"]);
 
     quota.set_limits(UNLIMITED, UNLIMITED).await?;
     failure(&second).await?;
-    assert_eq!(errors().await?, ["xx"]);
+    assert_eq!(dead_letter_errors(&tasks).await?, ["xx"]);
     Ok(())
 }
 
 /// Regression test: when a quota refused the status of a schedule, the leader ended, and then each standby in turn.
 #[tokio::test]
 async fn schedule_waits_for_quota_until_shutdown() -> TestResult {
-    let (lines, quota) = (LogCapture::default(), QuotaFixture::start().await?);
-    let _guard = set_subscriber(lines.clone());
-    let (clock, time) = watch::channel(Timestamp::constant(1_800_000_000, 0));
-    let schedule = Schedule::at("/q/hourly", "@hourly")?.on(&quota.client).manual_clock(time);
-    let ((started, mut ticks), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel::<()>());
-    let handler = move |tick: ScheduleTick| {
-        drop(started.send(tick));
-        std::future::ready(Ok(()))
-    };
-    let (runner, mut runners) = (schedule.clone(), JoinSet::new());
+    let quota = QuotaFixture::start().await?;
+    let (lines, _guard) = capture_logs();
+    let mut hourly = HourlyScheduleFixture::new(&quota.client, "/q/hourly".into(), |schedule| schedule)?;
     let warning = ["WARN", "/q/hourly", "QUOTAEXCEEDED"];
     quota.set_limits(1, UNLIMITED).await?;
-    runners.spawn(async move { runner.run_until(async move { stopped.await.unwrap_or(()) }, handler).await });
+    let stop = hourly.add_stoppable_runner();
     wait_for_log_line(&lines, &warning).await?;
     quota.set_limits(UNLIMITED, UNLIMITED).await?;
-    eventually("the runner leads", || async { TestResult::Ok(schedule.status().await?) }, Option::is_some).await?;
+    hourly.outcomes(&[]).await?;
 
     quota.set_limits(UNLIMITED, 1).await?;
-    clock.send_replace(Timestamp::constant(1_800_003_600, 0));
+    hourly.clock.send_replace(at(HOUR));
     wait_for_log_line(&lines, &warning).await?;
-    assert!(ticks.is_empty(), "a tick must be recorded before it starts");
+    assert!(hourly.started.1.is_empty(), "a tick must be recorded before it starts");
     quota.set_limits(UNLIMITED, UNLIMITED).await?;
-    soon("the tick starts", ticks.recv()).await?.ok_or("the runner has ended")?;
+    drop(hourly.next_run().await?);
 
     quota.set_limits(UNLIMITED, 1).await?;
-    clock.send_replace(Timestamp::constant(1_800_007_200, 0));
+    hourly.clock.send_replace(at(2 * HOUR));
     wait_for_log_line(&lines, &warning).await?;
     drop(stop);
-    let ended = soon("the runner stops", runners.join_next()).await?.ok_or("no runner")??;
-    assert!(matches!(ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::QuotaExceeded)));
+    assert_client_error(hourly.runner_result().await?, ErrorCode::QuotaExceeded);
     Ok(())
 }
 
 /// Regression test: if a quota refused the status during a graceful shutdown, the active runs were cancelled.
 #[tokio::test]
 async fn schedule_shutdown_waits_for_active_runs_at_a_quota() -> TestResult {
-    let (lines, quota) = (LogCapture::default(), QuotaFixture::start().await?);
-    let _guard = set_subscriber(lines.clone());
-    let (clock, time) = watch::channel(Timestamp::constant(1_800_000_000, 0));
-    let schedule = Schedule::at("/q/hourly", "@hourly")?.on(&quota.client).manual_clock(time);
-    let ((started, mut runs), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel::<()>());
-    let handler = move |_: ScheduleTick| {
-        let (finish, finished) = oneshot::channel::<Result<(), HandlerError>>();
-        drop(started.send(finish));
-        async move { finished.await.unwrap_or(Ok(())) }
-    };
-    let (runner, mut runners) = (schedule.clone(), JoinSet::new());
-    runners.spawn(async move { runner.run_until(async move { stopped.await.unwrap_or(()) }, handler).await });
-    eventually("the runner leads", || async { TestResult::Ok(schedule.status().await?) }, Option::is_some).await?;
-    clock.send_replace(Timestamp::constant(1_800_003_600, 0));
-    let mut finish = soon("the tick starts", runs.recv()).await?.ok_or("the runner has ended")?;
+    let quota = QuotaFixture::start().await?;
+    let (lines, _guard) = capture_logs();
+    let mut hourly = HourlyScheduleFixture::new(&quota.client, "/q/hourly".into(), |schedule| schedule)?;
+    let stop = hourly.add_stoppable_runner();
+    hourly.outcomes(&[]).await?;
+    let (_tick, mut finish) = hourly.run_at(HOUR).await?;
 
     quota.set_limits(UNLIMITED, 1).await?;
-    clock.send_replace(Timestamp::constant(1_800_010_800, 0));
+    hourly.clock.send_replace(at(3 * HOUR));
     wait_for_log_line(&lines, &["WARN", "/q/hourly", "QUOTAEXCEEDED"]).await?;
     drop(stop);
     assert!(tokio::time::timeout(Duration::from_secs(2), finish.closed()).await.is_err(), "the run was cancelled");
     drop(finish);
-    assert!(soon("the runner stops", runners.join_next()).await?.ok_or("no runner")??.is_err());
+    assert!(hourly.runner_result().await?.is_err());
     Ok(())
 }
 
@@ -252,7 +228,7 @@ async fn task_above_the_quota_fails_only_its_own_submit() -> TestResult {
     for limit in [8 << 10, 22 << 10] {
         quota.set_limits(UNLIMITED, limit).await?;
         let (small, large) = tokio::join!(submit(4 << 10), submit(64 << 10));
-        assert!(matches!(large, Err(Error::Client(error)) if error.code() == Some(ErrorCode::QuotaExceeded)));
+        assert_client_error(large, ErrorCode::QuotaExceeded);
         let _task = small?;
     }
     // A repeated key needs no room for its task, so it succeeds even after a task that does not fit.
@@ -324,8 +300,8 @@ async fn dead_letter_is_deleted_at_a_full_quota() -> TestResult {
 /// Regression test: a refused claim aborted all running handlers, and used up a delivery of their items.
 #[tokio::test]
 async fn refused_claim_lets_the_running_handlers_finish() -> TestResult {
-    let (lines, quota) = (LogCapture::default(), QuotaFixture::start().await?);
-    let _guard = set_subscriber(lines.clone());
+    let quota = QuotaFixture::start().await?;
+    let (lines, _guard) = capture_logs();
     let queue = Queue::<u32>::at("/q").on(&quota.client).layout(QueueLayout::Native).consumer("c".repeat(1000));
     queue.put(&1).await?;
     quota.set_limits(UNLIMITED, 1500).await?;

@@ -4,8 +4,9 @@
 use std::time::{Duration, Instant};
 
 use crate::support::{
-    PausedClockGuard, ProxyFault, TestResult, TestService, poll_once, soon, spawn, start_with_client,
-    start_with_follower, start_with_proxy, wait_for_children, wait_for_requests,
+    PausedClockGuard, ProxyFault, TestResult, TestService, assert_matches, create_znode, lost_messages, poll_once,
+    soon, spawn, start_with_client, start_with_follower, start_with_proxy, wait_for_children, wait_for_requests,
+    waits_for_catch_up, with_fault,
 };
 use futures_util::future::try_join_all;
 use menagerie_core::client::Version;
@@ -60,14 +61,11 @@ async fn scenario_18_lost_reply_consumes_one_permit() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let limit = RateLimit::at(service.path("limit"), 3, HOUR).on(&client);
     assert!(limit.try_acquire().await?);
-    for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
-        proxy.inject(fault);
-        assert!(soon("`try_acquire` returns", limit.try_acquire()).await??, "{fault:?}");
-        assert!(!proxy.is_armed());
+    for fault in lost_messages(OpCode::Multi) {
+        assert!(with_fault(&proxy, fault, || limit.try_acquire()).await??, "{fault:?}");
     }
     assert!(!limit.try_acquire().await?);
-    let none = RateLimit::at(service.path("none"), 0, HOUR).on(&client).acquire().await;
-    assert!(matches!(none, Err(Error::Invalid(_))), "{none:?}");
+    assert_matches!(RateLimit::at(service.path("none"), 0, HOUR).on(&client).acquire().await, Err(Error::Invalid(_)));
     Ok(())
 }
 
@@ -90,8 +88,7 @@ async fn indeterminate_write_fails_only_the_callers_that_it_took_permits_for() -
     wait_for_children(&service, &path, 1).await?;
     service.expire(&client).await?;
     proxy.heal();
-    let first = soon("the first call returns", first).await?;
-    assert!(matches!(first, Err(Error::Indeterminate { .. })), "{first:?}");
+    assert_matches!(soon("the first call returns", first).await?, Err(Error::Indeterminate { .. }));
     assert!(!soon("the second call returns", second).await??);
     Ok(())
 }
@@ -215,16 +212,13 @@ async fn client_of_a_lagging_server_does_not_undo_a_reset() -> TestResult {
     const YEAR_2100_MICROS: &str = "4102444800000000";
     let (service, follower, fast, slow) = start_with_follower().await?;
     let path = service.path("limit");
-    service.create_znode(&service.path("other")).await?;
+    create_znode(&service, "other").await?;
     slow.create(&path, YEAR_2100_MICROS, CreateMode::Persistent).await?;
     service.lag(follower).await?;
     fast.delete(&path, Version::Any).await?;
     fast.create(&path, "0", CreateMode::Persistent).await?;
     let limit = RateLimit::at(&path, 1, Duration::from_secs(1)).on(&slow);
-    let mut attempt = Box::pin(limit.try_acquire());
-    assert!(tokio::time::timeout(Duration::from_millis(500), &mut attempt).await.is_err());
-    service.catch_up();
-    assert!(soon("`try_acquire` returns", attempt).await??);
+    assert!(waits_for_catch_up(&service, limit.try_acquire()).await??);
     Ok(())
 }
 

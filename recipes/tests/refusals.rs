@@ -4,21 +4,22 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::task_cluster::MasterWorkerFixture;
+use crate::support::task_cluster::{MasterWorkerFixture, start_cluster};
 use crate::support::{
-    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, eventually, lead_until_lost, skip_time, soon,
-    start_with_proxy, start_with_watch_limit, total_requests, wait_for_children, wait_for_partition, wait_for_requests,
+    FaultProxy, ProxyFault, TestResult, TestService, assert_client_error, assert_loss, assert_matches, client_builder,
+    create_znode, create_znodes, during_partition, eventually, lead_until_lost, server_config, skip_time, soon,
+    start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_watch_limit, total_requests,
+    wait_for_children, wait_for_requests, world_acl,
 };
 use futures_util::{FutureExt, StreamExt};
-use menagerie_core::client::{Client, CreateOptions};
-use menagerie_core::server::{Server, ServerConfig};
+use menagerie_core::client::{Client, ClientBuilder, CreateOptions};
+use menagerie_core::server::Server;
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
 use menagerie_recipes::election::{CandidateRole, LeadershipContext};
 use menagerie_recipes::master_worker::{Master, TaskClient};
 use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::queue::QueueLayout;
-use menagerie_recipes::testing::FaultProxy;
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{
     Counter, DoubleBarrier, Election, Error, Group, GuardLossReason, Lock, MissingParentPolicy, Partitioner,
@@ -33,7 +34,15 @@ const WINDOW: Duration = Duration::from_secs(1);
 
 /// Returns an ACL that allows everything except reading. Servers also hide the watch events of such a znode.
 fn unreadable() -> TestResult<Vec<Acl>> {
-    Ok(vec![Acl::new(Perms::parse("cwda").ok_or("no permissions")?, "world", "anyone")])
+    world_acl("cwda")
+}
+
+/// Starts a service with an election directory whose ACL denies deletes. Also returns a client and the directory.
+async fn start_with_undeletable_candidates() -> TestResult<(TestService, Client, String)> {
+    let (service, client) = start_with_client().await?;
+    let path = create_znode(&service, "leader").await?;
+    service.set_permissions(&path, "crwa").await?;
+    Ok((service, client, path))
 }
 
 /// Regression test: a subscriber got no event for an unreadable message, and reported it as deleted.
@@ -47,7 +56,7 @@ async fn subscriber_does_not_skip_an_unreadable_message() -> TestResult {
     client.create(&format!("{path}/messages/message-"), "1", options).await?;
     topic.publish(&2).await?;
     let first = soon("the subscriber reads a message", messages.next()).await?;
-    assert!(matches!(&first, Some(Err(Error::Client(error))) if error.code() == Some(ErrorCode::NoAuth)), "{first:?}");
+    assert_matches!(first, Some(Err(Error::Client(error))) if error.code() == Some(ErrorCode::NoAuth));
     Ok(())
 }
 
@@ -110,31 +119,21 @@ async fn reject_fails_if_the_dead_letter_is_refused() -> TestResult {
     queue.put(&1).await?;
     service.create_znode(&dead).await?;
     service.set_permissions(&dead, "rwda").await?;
-    let refused = soon("`reject` returns", queue.take().await?.reject("no")).await?;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert_client_error(soon("`reject` returns", queue.take().await?.reject("no")).await?, ErrorCode::NoAuth);
     assert_eq!(*soon("the item is delivered again", queue.take()).await??.payload(), 1);
     Ok(())
-}
-
-fn is_watch_refused<T>(result: &Result<T, Error>) -> bool {
-    matches!(result, Err(Error::Lost { loss: GuardLossReason::WatchRefused, .. }))
 }
 
 /// Regression test: a contender that could not read its own znode lost it at once, and started over forever.
 #[tokio::test]
 async fn contender_with_an_unreadable_znode_fails() -> TestResult {
     let service = TestService::start().await?;
-    let paths = ["a", "b"].map(|name| service.path(name));
-    for path in &paths {
-        service.create_znode(path).await?;
-    }
-    let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-    let client = builder.acl(unreadable()?).connect().await?;
+    let paths = create_znodes(&service, ["a", "b"]).await?;
+    let client = client_builder(service.hosts()).acl(unreadable()?).connect().await?;
     let election = Election::run(&paths[0], "host-1", |_| std::future::pending::<ControlFlow<()>>()).on(&client);
-    let ended = soon("the election ends", election.into_future()).await?;
-    assert!(is_watch_refused(&ended), "{ended:?}");
+    assert_loss(soon("the election ends", election.into_future()).await?, GuardLossReason::WatchRefused);
     let acquired = soon("`acquire_all` returns", Lock::acquire_all(paths).on(&client).into_future()).await?;
-    assert!(is_watch_refused(&acquired), "{acquired:?}");
+    assert_loss(acquired, GuardLossReason::WatchRefused);
     Ok(())
 }
 
@@ -142,17 +141,15 @@ async fn contender_with_an_unreadable_znode_fails() -> TestResult {
 /// loop, or used up the item's deliveries without running it.
 #[tokio::test]
 async fn consumer_with_an_unreadable_lock_fails_and_keeps_the_delivery_count() -> TestResult {
-    let service = TestService::start().await?;
-    let (open, path) = (service.client().await?, service.path("queue"));
+    let (service, open) = start_with_client().await?;
+    let path = service.path("queue");
     let queue = Queue::<u32>::at(&path).on(&open);
     // The first delivery creates the directory of locks with the open ACL.
     queue.put_all(&[0, 1, 2, 3, 4, 5, 6, 7, 8]).await?;
     queue.take().await?.ack().await?;
-    let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-    let client = builder.acl(unreadable()?).connect().await?;
+    let client = client_builder(service.hosts()).acl(unreadable()?).connect().await?;
     let consumer = Queue::<u32>::at(&path).on(&client).consume(8, |_, _| std::future::pending());
-    let ended = soon("the consumer fails", consumer.run()).await?;
-    assert!(is_watch_refused(&ended), "{ended:?}");
+    assert_loss(soon("the consumer fails", consumer.run()).await?, GuardLossReason::WatchRefused);
     for _ in 0..8 {
         let delivery = soon("an item is free", queue.take()).await??;
         assert_eq!(delivery.attempt(), 1, "item {}", delivery.payload());
@@ -181,20 +178,17 @@ async fn partition_member_fails_if_it_cannot_watch_an_item() -> TestResult {
         }
     };
     let end = soon("the stream ends", until_error).await?.ok_or("the stream ended without an error")?;
-    assert!(is_watch_refused(&end), "{end:?}");
+    assert_loss(end, GuardLossReason::WatchRefused);
     Ok(())
 }
 
 /// Regression test: a leader whose resignation was refused campaigned again, and waited forever behind its own znode.
 #[tokio::test]
 async fn election_run_fails_if_its_resignation_is_refused() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, path) = (service.client().await?, service.path("leader"));
-    service.create_znode(&path).await?;
-    service.set_permissions(&path, "crwa").await?;
+    let (_service, client, path) = start_with_undeletable_candidates().await?;
     let work = |_| std::future::ready(ControlFlow::<()>::Continue(()));
     let refused = soon("the run ends", Election::run(&path, "host-1", work).on(&client).into_future()).await?;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert_client_error(refused, ErrorCode::NoAuth);
     Ok(())
 }
 
@@ -202,10 +196,7 @@ async fn election_run_fails_if_its_resignation_is_refused() -> TestResult {
 /// its own znode.
 #[tokio::test]
 async fn election_run_fails_if_its_automatic_release_is_refused() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, path) = (service.client().await?, service.path("leader"));
-    service.create_znode(&path).await?;
-    service.set_permissions(&path, "crwa").await?;
+    let (_service, client, path) = start_with_undeletable_candidates().await?;
     let election = Election::at(&path).on(&client);
     let run = election.run("host-1", lead_until_lost).revoke_after(Duration::ZERO);
     let mut role = run.role();
@@ -216,8 +207,7 @@ async fn election_run_fails_if_its_automatic_release_is_refused() -> TestResult 
     };
     let (refused, revoked) = tokio::join!(soon("the run ends", run.into_future()), revoke);
     revoked?;
-    let refused = refused?;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert_client_error(refused?, ErrorCode::NoAuth);
     Ok(())
 }
 
@@ -226,8 +216,7 @@ async fn election_run_fails_if_its_automatic_release_is_refused() -> TestResult 
 #[tokio::test]
 async fn leadership_is_not_regained_after_the_grace_period() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let path = service.path("leader");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "leader").await?;
     // Deny deletes, so that the leader's znode remains while the automatic release retries. After a real outage, the
     // backoff between the retries has the same effect.
     service.set_permissions(&path, "crwa").await?;
@@ -237,10 +226,8 @@ async fn leadership_is_not_regained_after_the_grace_period() -> TestResult {
     soon("the leader is suspended", leadership.lost()).await?;
     proxy.heal();
     election.request_revoke("").await?.ok_or("no leader")?;
-    let deletes = || std::future::ready(Ok(proxy.request_count(OpCode::Delete)));
-    eventually("the automatic release starts", deletes, |count| *count > 0).await?;
-    let regained = soon("`regain` returns", leadership.regain()).await?;
-    assert!(matches!(regained, Err(Error::Lost { loss: GuardLossReason::Revoked, .. })), "{regained:?}");
+    wait_for_requests(&proxy, OpCode::Delete, 1).await?;
+    assert_loss(soon("`regain` returns", leadership.regain()).await?, GuardLossReason::Revoked);
     assert!(!leadership.is_valid());
     Ok(())
 }
@@ -263,10 +250,7 @@ async fn partition_member_fails_if_its_release_is_refused() -> TestResult {
             assert!(share.release().await.is_err());
         }
         let refused = soon("the stream yields an error", shares.next()).await?.ok_or("the stream ended")?;
-        assert!(
-            matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)),
-            "{refused:?}"
-        );
+        assert_client_error(refused, ErrorCode::NoAuth);
     }
     Ok(())
 }
@@ -275,14 +259,14 @@ async fn partition_member_fails_if_its_release_is_refused() -> TestResult {
 /// other member could acquire that item.
 #[tokio::test]
 async fn partition_leave_reports_a_refused_release() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, path) = (service.client().await?, service.path("shards"));
+    let (service, client) = start_with_client().await?;
+    let path = service.path("shards");
     let mut shares = Partitioner::join(&path, "a", ["red"]).on(&client).rebalance_delay(Duration::ZERO).await?;
     let share = soon("a share arrives", shares.next()).await?.ok_or("the stream ended")??;
     service.set_permissions(&format!("{path}/items/red"), "crwa").await?;
     let work = async move { share.recalled().await };
     let (left, ()) = soon("the member leaves", futures_util::future::join(shares.leave(), work)).await?;
-    assert!(matches!(&left, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{left:?}");
+    assert_client_error(left, ErrorCode::NoAuth);
     Ok(())
 }
 
@@ -298,8 +282,7 @@ async fn deposed_master_fails_if_its_release_is_refused() -> TestResult {
     cluster.service.client().await?.set_data(&cluster.path("assign"), "", -1).await?;
     let (_worker, tasks) = (cluster.worker("w1").await?, cluster.tasks().await?);
     let _task = tasks.submit_raw("echo", "").await?;
-    let refused = soon("the master returns", &mut master.run).await??;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert_client_error(soon("the master returns", &mut master.run).await??, ErrorCode::NoAuth);
     Ok(())
 }
 
@@ -307,8 +290,7 @@ async fn deposed_master_fails_if_its_release_is_refused() -> TestResult {
 /// successors.
 #[tokio::test]
 async fn worker_and_master_shutdown_reports_a_refused_release() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (mut master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, _, mut master, mut worker) = start_cluster().await?;
     master.joined(1).await?;
     worker.registered().await?;
     cluster.set_permissions("workers", "crwa").await?;
@@ -318,7 +300,7 @@ async fn worker_and_master_shutdown_reports_a_refused_release() -> TestResult {
     master.request_shutdown();
     let resigned = soon("the master returns", &mut master.run).await??;
     for ended in [drained, resigned] {
-        assert!(matches!(&ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{ended:?}");
+        assert_client_error(ended, ErrorCode::NoAuth);
     }
     Ok(())
 }
@@ -326,10 +308,7 @@ async fn worker_and_master_shutdown_reports_a_refused_release() -> TestResult {
 /// Regression test: a leader reported a clean shutdown although its znode remained and blocked the other candidates.
 #[tokio::test]
 async fn election_shutdown_reports_a_refused_release() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, path) = (service.client().await?, service.path("leader"));
-    service.create_znode(&path).await?;
-    service.set_permissions(&path, "crwa").await?;
+    let (_service, client, path) = start_with_undeletable_candidates().await?;
     let work = |leader: LeadershipContext| async move {
         leader.shutdown_requested().await;
         ControlFlow::<()>::Continue(())
@@ -339,8 +318,7 @@ async fn election_shutdown_reports_a_refused_release() -> TestResult {
     let elected = async move {
         drop(role.wait_for(|role| matches!(role, CandidateRole::Leader { .. })).await);
     };
-    let ended = soon("the run ends", Box::pin(run.until(elected))).await?;
-    assert!(matches!(&ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{ended:?}");
+    assert_client_error(soon("the run ends", Box::pin(run.until(elected))).await?, ErrorCode::NoAuth);
     Ok(())
 }
 
@@ -360,8 +338,7 @@ async fn acquire_all_fails_if_it_cannot_release_a_lost_lock() -> TestResult {
     };
     let (refused, disconnected) = tokio::join!(soon("`acquire_all` returns", acquire), disconnect);
     disconnected?;
-    let refused = refused?;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert_client_error(refused?, ErrorCode::NoAuth);
     Ok(())
 }
 
@@ -385,15 +362,12 @@ async fn abandoned_znode_is_deleted_once_the_acl_allows_it() -> TestResult {
 /// Regression test: a `set` that the server rejected ended the membership and deleted the member's znode.
 #[tokio::test]
 async fn rejected_set_keeps_the_member_with_its_old_payload() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, path) = (service.client().await?, service.path("group"));
-    service.create_znode(&path).await?;
+    let (service, client) = start_with_client().await?;
+    let path = create_znode(&service, "group").await?;
     let member = Group::join(&path, "a").on(&client).payload("old").await?;
     service.set_permissions(member.path(), "ra").await?;
-    let refused = soon("`set` returns", member.set("rejected")).await?;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
-    let status = member.status().borrow().clone();
-    assert!(matches!(status, PersistentNodeStatus::Present { .. }), "{status:?}");
+    assert_client_error(soon("`set` returns", member.set("rejected")).await?, ErrorCode::NoAuth);
+    assert_matches!(member.status().borrow().clone(), PersistentNodeStatus::Present { .. });
     client.delete(member.path(), -1).await?;
     wait_for_children(&service, &path, 1).await?;
     client.sync(&path).await?;
@@ -405,8 +379,7 @@ async fn rejected_set_keeps_the_member_with_its_old_payload() -> TestResult {
 /// Regression test: an update that the server rejected stayed in the instance record, and ended the registration.
 #[tokio::test]
 async fn rejected_update_keeps_the_previous_instance_record() -> TestResult {
-    let service = TestService::start().await?;
-    let client = service.client().await?;
+    let (service, client) = start_with_client().await?;
     let registry = ServiceRegistry::<()>::at(service.path("services")).on(&client);
     let registration = registry.register(ServiceInstance::new("web")).await?;
     service.set_permissions(registration.path(), "ra").await?;
@@ -443,31 +416,40 @@ async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize, accepts_
     }
 }
 
+/// Runs `work` with a builder for a client of [`serve_read_only`], and returns the number of requests that it sent.
+async fn on_read_only_server(
+    accepts_sync: bool,
+    work: impl AsyncFnOnce(ClientBuilder) -> TestResult,
+) -> TestResult<usize> {
+    let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await?, AtomicUsize::new(0));
+    let builder = Client::builder().hosts(listener.local_addr()?.to_string()).allow_read_only(true);
+    let server = serve_read_only(listener, &requests, accepts_sync);
+    tokio::select! {
+        biased;
+        outcome = work(builder) => outcome.map(|()| requests.load(Ordering::Relaxed)),
+        ended = server => Err(format!("the server stopped: {ended:?}").into()),
+    }
+}
+
 /// Regression test: recipes repeated a write that a read-only server refused 50 times a second, or without any pause.
 /// That included the start of a master and the submit of a task.
 #[tokio::test]
 async fn recipes_back_off_on_a_read_only_server() -> TestResult {
     let count_requests = async |recipe| {
-        let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await?, AtomicUsize::new(0));
-        let builder = Client::builder().hosts(listener.local_addr()?.to_string()).allow_read_only(true);
-        let work = async {
+        let work = async |builder: ClientBuilder| {
             let client = builder.connect().await?;
+            let topic = Topic::<u32>::at("/a").on(&client);
             let is_waiting = match recipe {
-                "topic" => timeout(WINDOW, Topic::<u32>::at("/a").on(&client).subscribe(TopicStartPosition::Now))
-                    .await
-                    .is_err(),
+                "topic" => timeout(WINDOW, topic.subscribe(TopicStartPosition::Now)).await.is_err(),
                 "counter" => timeout(WINDOW, Counter::at("/a").on(&client).add(1)).await.is_err(),
                 "master" => timeout(WINDOW, Box::pin(Master::new().on(&client).run())).await.is_err(),
                 "submit" => timeout(WINDOW, TaskClient::new().on(&client).submit_raw("echo", "")).await.is_err(),
                 _ => timeout(WINDOW, Lock::acquire("/a").on(&client)).await.is_err(),
             };
             assert!(is_waiting, "{recipe}");
-            TestResult::Ok((recipe, requests.load(Ordering::Relaxed)))
+            Ok(())
         };
-        tokio::select! {
-            ended = serve_read_only(listener, &requests, true) => Err(format!("the server stopped: {ended:?}").into()),
-            counted = work => counted,
-        }
+        TestResult::Ok((recipe, on_read_only_server(true, work).await?))
     };
     let recipes = ["topic", "counter", "master", "submit", "lock"];
     let counts = futures_util::future::try_join_all(recipes.map(count_requests)).await?;
@@ -478,47 +460,33 @@ async fn recipes_back_off_on_a_read_only_server() -> TestResult {
 /// Adopting a znode that already has the desired data needs no write, so it must not wait for a quorum.
 #[tokio::test]
 async fn existing_persistent_node_is_adopted_on_a_read_only_server() -> TestResult {
-    let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await?, AtomicUsize::new(0));
-    let builder = Client::builder().hosts(listener.local_addr()?.to_string()).allow_read_only(true);
-    let client = builder.dedicated_thread(false).connect_lazily()?;
-    let start = PersistentNode::start("/limit", PersistentNodeKind::Persistent, "7").on(&client).into_future();
-    tokio::select! {
-        biased;
-        adopted = soon("the znode is adopted", start) => drop(adopted??),
-        ended = serve_read_only(listener, &requests, false) => {
-            return Err(format!("the server stopped: {ended:?}").into());
-        }
-    }
-    Ok(())
+    let adopt = async |builder: ClientBuilder| {
+        let client = builder.dedicated_thread(false).connect_lazily()?;
+        let start = PersistentNode::start("/limit", PersistentNodeKind::Persistent, "7").on(&client).into_future();
+        Ok(soon("the znode is adopted", start).await?.map(drop)?)
+    };
+    on_read_only_server(false, adopt).await.map(drop)
 }
 
 /// Regression test: `SharedValue::open` retried its create for as long as the server was read-only, although the value
 /// existed. A process that started during the outage could not read its configuration.
 #[tokio::test]
 async fn existing_shared_value_opens_on_a_read_only_server() -> TestResult {
-    let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await?, AtomicUsize::new(0));
-    let builder = Client::builder().hosts(listener.local_addr()?.to_string()).allow_read_only(true);
-    let work = async {
+    let work = async |builder: ClientBuilder| {
         let client = builder.connect().await?;
         let open = SharedValue::open("/limit", 100_u32).on(&client).into_future();
         assert_eq!(soon("the value opens", open).await??.get().await?.value, 7);
-        TestResult::Ok(())
+        Ok(())
     };
-    tokio::select! {
-        biased;
-        outcome = work => outcome,
-        ended = serve_read_only(listener, &requests, true) => Err(format!("the server stopped: {ended:?}").into()),
-    }
+    on_read_only_server(true, work).await.map(drop)
 }
 
 /// Regression test: a holder that could not read its own znode reported that its client was closed.
 #[tokio::test]
 async fn loss_of_an_unreadable_znode_mentions_the_acl() -> TestResult {
     let service = TestService::start().await?;
-    let path = service.path("lock");
-    service.create_znode(&path).await?;
-    let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-    let client = builder.acl(unreadable()?).connect().await?;
+    let path = create_znode(&service, "lock").await?;
+    let client = client_builder(service.hosts()).acl(unreadable()?).connect().await?;
     let error = match Lock::acquire(&path).on(&client).await {
         Ok(guard) => Error::Lost { path: path.clone(), loss: soon("the lock is lost", guard.lost()).await? },
         Err(error) => error,
@@ -532,10 +500,7 @@ async fn loss_of_an_unreadable_znode_mentions_the_acl() -> TestResult {
 /// named only the copy's path, although the ACL to repair is that of the item.
 #[tokio::test]
 async fn item_with_a_disabled_acl_scheme_is_named_and_kept() -> TestResult {
-    let directory = tempfile::tempdir()?;
-    let mut config = ServerConfig::default().with_tick_time_ms(3000);
-    (config.data_dir, config.data_log_dir) = (directory.path().into(), directory.path().into());
-    (config.client_address, config.pre_alloc_kb) = (Some("127.0.0.1:0".parse()?), 256);
+    let (_directory, mut config) = server_config(3000)?;
     let open = |client: &Client| Queue::<u32>::at("/queue").on(client).layout(QueueLayout::Native);
     let server = Server::start(config.clone()).await?;
     let client = TestService::external(server.address().to_string()).client().await?;
@@ -553,7 +518,7 @@ async fn item_with_a_disabled_acl_scheme_is_named_and_kept() -> TestResult {
     let rejected = queue.take().await?.reject("no").await;
     let delayed = soon("the item is delivered again", queue.take()).await??.nack_after(WINDOW).await;
     for outcome in [rejected, delayed] {
-        assert!(matches!(&outcome, Err(Error::Invalid(message)) if message.contains(&item)), "{outcome:?}");
+        assert_matches!(outcome, Err(Error::Invalid(message)) if message.contains(&item));
     }
     client.set_acl(&item, vec![anyone], -1).await?;
     soon("the item is delivered again", queue.take()).await??.reject("no").await?;
@@ -568,8 +533,7 @@ async fn revocation_fails_if_the_held_znode_is_unreadable() -> TestResult {
     // The loss monitor must set its watch before the ACL changes, or it reports a loss itself.
     wait_for_requests(&proxy, OpCode::GetData, 1).await?;
     client.set_acl(guard.path(), unreadable()?, -1).await?;
-    let outcome = soon("`revocation` returns", guard.revocation()).await?;
-    assert!(matches!(&outcome, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{outcome:?}");
+    assert_client_error(soon("`revocation` returns", guard.revocation()).await?, ErrorCode::NoAuth);
     assert!(guard.is_valid());
     Ok(())
 }
@@ -600,7 +564,7 @@ async fn masked_acl_is_not_replaced_by_an_open_one() -> TestResult {
     assert_refused(soon("the item is delivered again", queue.take()).await??.nack_after(WINDOW).await, &item);
 
     // A client with a default ACL of its own can still move the item.
-    let builder = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION_TIMEOUT);
+    let builder = client_builder(server.connect_string());
     let configured = builder.dedicated_thread(false).auth("digest", "ann:secret").acl(acl).connect().await?;
     soon("the item is delivered again", open(&configured).take()).await??.reject("no").await?;
     let letter = queue.dead_letters().await?.remove(0);
@@ -640,9 +604,7 @@ async fn persistent_node_survives_the_watch_limit() -> TestResult {
 #[tokio::test]
 async fn persistent_node_is_adopted_without_the_create_permission() -> TestResult {
     let (service, client, _proxy) = start_with_proxy().await?;
-    let (parent, path) = (service.path("status"), service.path("status/app"));
-    service.create_znode(&parent).await?;
-    service.create_znode(&path).await?;
+    let [parent, path] = create_znodes(&service, ["status", "status/app"]).await?;
     service.set_permissions(&parent, "drwa").await?;
     client.sync(&parent).await?;
     let _node = PersistentNode::start(&path, PersistentNodeKind::Persistent, "new").on(&client).await?;
@@ -665,22 +627,16 @@ async fn double_barrier_ignores_an_unreadable_child_that_is_no_member() -> TestR
 /// lock.
 #[tokio::test]
 async fn interrupted_claim_loses_to_an_unreadable_lock() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let (other, path) = (service.client().await?, service.path("queue"));
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let path = service.path("queue");
     Queue::<u32>::at(&path).on(&other).put(&1).await?;
     service.create_znode(&format!("{path}-locks")).await?;
     client.sync("/").await?;
     let queue = Queue::<u32>::at(&path).on(&client);
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
-    let claim = async {
-        wait_for_partition(&proxy, &client).await?;
-        let options = CreateOptions::new(CreateMode::Ephemeral).acl(unreadable()?);
-        other.create(&format!("{path}-locks/queue-0000000000"), "", options).await?;
-        proxy.heal();
-        TestResult::Ok(())
-    };
-    let (taken, claimed) = tokio::join!(queue.try_take(), claim);
-    claimed?;
+    let options = CreateOptions::new(CreateMode::Ephemeral).acl(unreadable()?);
+    let claim = async || Ok(other.create(&format!("{path}-locks/queue-0000000000"), "", options).await?);
+    let (taken, _) = during_partition(&proxy, &client, queue.try_take(), claim).await?;
     assert!(taken?.is_none());
     Ok(())
 }
@@ -688,8 +644,7 @@ async fn interrupted_claim_loses_to_an_unreadable_lock() -> TestResult {
 /// Regression test: one unreadable waiter kept the owner from reclaiming its lock, and others from revoking it.
 #[tokio::test]
 async fn holder_is_found_despite_an_unreadable_waiter() -> TestResult {
-    let service = TestService::start().await?;
-    let client = service.client().await?;
+    let (service, client) = start_with_client().await?;
     let lock = Lock::at(service.path("lock")).on(&client);
     let _old = lock.acquire().durable("a").await?;
     let waiter = lock.enqueue().await?;
@@ -729,8 +684,7 @@ async fn try_take_finds_an_empty_queue_at_the_watch_limit() -> TestResult {
 /// Regression test: one unreadable waiter kept others from revoking a read-write lock.
 #[tokio::test]
 async fn rw_lock_is_revoked_despite_an_unreadable_waiter() -> TestResult {
-    let service = TestService::start().await?;
-    let client = service.client().await?;
+    let (service, client) = start_with_client().await?;
     let [written, read] = ["written", "read"].map(|name| RwLock::at(service.path(name)).on(&client));
     let _guards = (written.write().await?, read.read().await?, read.read().await?);
     for (lock, holders) in [(written, 1), (read, 2)] {
@@ -745,14 +699,13 @@ async fn rw_lock_is_revoked_despite_an_unreadable_waiter() -> TestResult {
 /// locked until the session ended, even after the ACL was corrected.
 #[tokio::test]
 async fn unreadable_lock_of_an_interrupted_claim_is_released_once_it_is_readable() -> TestResult {
-    let service = TestService::start().await?;
-    let (other, path) = (service.client().await?, service.path("queue"));
+    let (service, other) = start_with_client().await?;
+    let path = service.path("queue");
     let proxy = FaultProxy::start(service.hosts()).await?;
     let queue = Queue::<u32>::at(&path).on(&other);
     queue.put(&1).await?;
     service.create_znode(&format!("{path}-locks")).await?;
-    let builder = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-    let client = builder.acl(unreadable()?).connect().await?;
+    let client = client_builder(proxy.hosts()).acl(unreadable()?).connect().await?;
     client.sync("/").await?;
     proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
     assert!(Queue::<u32>::at(&path).on(&client).try_take().await?.is_none());
@@ -797,9 +750,8 @@ async fn item_with_a_restrictive_acl_does_not_block_the_queue() -> TestResult {
         service.set_permissions(&denied, permissions).await?;
         client.sync(&path).await?;
         let delivery = if uses_stream {
-            soon("the stream yields", Box::pin(queue.clone().into_stream()).next())
-                .await?
-                .ok_or("the stream ended")??
+            let mut stream = Box::pin(queue.clone().into_stream());
+            soon("the stream yields", stream.next()).await?.ok_or("the stream ended")??
         } else {
             soon("`take` returns", queue.take().into_future()).await??
         };

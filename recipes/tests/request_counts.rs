@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{FaultProxy, TestResult, TestService, eventually};
+use crate::support::{FaultProxy, TestResult, TestService, eventually, start_with_client};
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::semaphore::SemaphoreLimit;
@@ -64,8 +64,8 @@ impl RequestCountingClient {
 
 #[tokio::test]
 async fn lock_costs_four_requests() -> TestResult {
-    let service = TestService::start().await?;
-    let (other, path) = (service.client().await?, service.path("lock"));
+    let (service, other) = start_with_client().await?;
+    let path = service.path("lock");
     Lock::acquire(&path).on(&other).await?.release().await?;
     let mut requests = RequestCountingClient::open(&service).await?;
     let guard = Lock::acquire(&path).on(&requests.client).await?;
@@ -78,8 +78,8 @@ async fn lock_costs_four_requests() -> TestResult {
 
 #[tokio::test]
 async fn leadership_costs_four_requests() -> TestResult {
-    let service = TestService::start().await?;
-    let (other, path) = (service.client().await?, service.path("leader"));
+    let (service, other) = start_with_client().await?;
+    let path = service.path("leader");
     Election::campaign(&path, "host-1").on(&other).await?.resign().await?;
     let mut requests = RequestCountingClient::open(&service).await?;
     let leader = Election::campaign(&path, "host-2").on(&requests.client).await?;
@@ -92,8 +92,8 @@ async fn leadership_costs_four_requests() -> TestResult {
 
 #[tokio::test]
 async fn permit_costs_eight_requests() -> TestResult {
-    let service = TestService::start().await?;
-    let (other, path) = (service.client().await?, service.path("pool"));
+    let (service, other) = start_with_client().await?;
+    let path = service.path("pool");
     Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&other).acquire().await?.release().await?;
     let mut requests = RequestCountingClient::open(&service).await?;
     let permit = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&requests.client).acquire().await?;
@@ -108,8 +108,8 @@ async fn permit_costs_eight_requests() -> TestResult {
 
 #[tokio::test]
 async fn membership_costs_five_requests() -> TestResult {
-    let service = TestService::start().await?;
-    let (other, path) = (service.client().await?, service.path("group"));
+    let (service, other) = start_with_client().await?;
+    let path = service.path("group");
     Group::join(&path, "host-1").on(&other).await?.leave().await?;
     let mut requests = RequestCountingClient::open(&service).await?;
     let member = Group::join(&path, "host-2").on(&requests.client).await?;
@@ -123,8 +123,8 @@ async fn membership_costs_five_requests() -> TestResult {
 
 #[tokio::test]
 async fn unique_name_costs_two_requests() -> TestResult {
-    let service = TestService::start().await?;
-    let (other, path) = (service.client().await?, service.path("ids"));
+    let (service, other) = start_with_client().await?;
+    let path = service.path("ids");
     Sequence::next(&path).on(&other).await?;
     let mut requests = RequestCountingClient::open(&service).await?;
     Sequence::next(&path).on(&requests.client).await?;
@@ -135,8 +135,8 @@ async fn unique_name_costs_two_requests() -> TestResult {
 
 #[tokio::test]
 async fn counter_addition_costs_three_requests() -> TestResult {
-    let service = TestService::start().await?;
-    let (other, path) = (service.client().await?, service.path("count"));
+    let (service, other) = start_with_client().await?;
+    let path = service.path("count");
     Counter::at(&path).on(&other).add(1).await?;
     let mut requests = RequestCountingClient::open(&service).await?;
     Counter::at(&path).on(&requests.client).add(1).await?;

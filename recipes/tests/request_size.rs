@@ -1,10 +1,10 @@
 //! Tests for requests that are within the client's size limit, but above the server's `jute.maxbuffer`.
-#![allow(clippy::disallowed_methods, reason = "the tasks of the proxy end with the runtime of the test")]
 
 use std::sync::Arc;
 
 use crate::support::{
-    ProxyFault, TestResult, TestService, soon, spawn, start_with_proxy, wait_for_children, wait_for_partition,
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, assert_client_error, assert_matches, soon, spawn,
+    start_with_proxy, wait_for_children, wait_for_partition, with_fault,
 };
 use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{Client, CreateOptions, Version};
@@ -23,7 +23,7 @@ const REFUSED_ADDRESS: &str = "192.0.2.1";
 
 pub(crate) async fn start() -> TestResult<(Server, Client)> {
     let builder = Server::builder().max_request_bytes(SERVER_LIMIT);
-    let server = builder.max_session_timeout(crate::support::LONG_SESSION_TIMEOUT).start().await?;
+    let server = builder.max_session_timeout(LONG_SESSION_TIMEOUT).start().await?;
     let client = TestService::external(server.connect_string()).client().await?;
     Ok((server, client))
 }
@@ -67,17 +67,12 @@ fn large() -> String {
     "x".repeat(SERVER_LIMIT)
 }
 
-fn is_rejected(error: &Error) -> bool {
-    matches!(error, Error::Client(error) if error.code() == Some(ErrorCode::BadArguments))
-}
-
 #[tokio::test]
 async fn commit_above_the_server_limit_fails() -> TestResult {
     let (_server, client) = start().await?;
     let runner = OptimisticTxnRunner::new().on(&client);
     let commit = Box::pin(runner.run(|t| async move { t.write("/a", large()) }));
-    let outcome = soon("the commit returns", commit).await?;
-    assert!(outcome.as_ref().is_err_and(is_rejected), "{outcome:?}");
+    assert_client_error(soon("the commit returns", commit).await?, ErrorCode::BadArguments);
     assert!(client.exists("/a").await?.is_none());
     runner.run(|t| async move { t.write("/a", "small") }).await?;
     Ok(())
@@ -87,8 +82,7 @@ async fn commit_above_the_server_limit_fails() -> TestResult {
 async fn put_above_the_server_limit_fails() -> TestResult {
     let (_server, client) = start().await?;
     let queue = Queue::<String>::at("/queue").on(&client);
-    let outcome = soon("`put` returns", queue.put(&large()).into_future()).await?;
-    assert!(outcome.as_ref().is_err_and(is_rejected), "{outcome:?}");
+    assert_client_error(soon("`put` returns", queue.put(&large()).into_future()).await?, ErrorCode::BadArguments);
     assert!(queue.is_empty().await?);
     Ok(())
 }
@@ -114,7 +108,7 @@ async fn payload_above_the_server_limit_fails() -> TestResult {
     let acquire = Lock::acquire("/lock").on(&client).payload(large()).into_future();
     assert!(soon("`acquire` returns", acquire).await?.is_err_and(|error| error.to_string().contains("jute.maxbuffer")));
     let member = Group::join("/group", "a").on(&client).payload("old").await?;
-    assert!(matches!(soon("`set` returns", member.set(large())).await?, Err(Error::Indeterminate { .. })));
+    assert_matches!(soon("`set` returns", member.set(large())).await?, Err(Error::Indeterminate { .. }));
     soon("the next `set` returns", member.set("new")).await??;
     Ok(())
 }
@@ -124,9 +118,7 @@ async fn large_put_with_a_lost_reply_is_applied_once() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let queue = Queue::<String>::at(service.path("queue")).on(&client);
     queue.put(&large()).await?;
-    proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
-    soon("`put` returns", queue.put(&large()).into_future()).await??;
-    assert!(!proxy.is_armed(), "the fault did not fire");
+    with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Multi), || queue.put(&large())).await??;
     assert_eq!(queue.len().await?, 2);
     Ok(())
 }
@@ -188,7 +180,7 @@ async fn requeue_fails_if_the_copied_acl_makes_it_too_large() -> TestResult {
     let acl: Vec<_> = readers.chain(Acl::open()).collect();
     client.set_acl("/dead/task-old", acl, Version::Any).await?;
     let requeued = soon("the requeue fails", Box::pin(tasks.requeue_raw("task-old"))).await?.map(drop);
-    assert!(matches!(requeued, Err(Error::TaskTooLarge { .. })), "{requeued:?}");
+    assert_matches!(requeued, Err(Error::TaskTooLarge { .. }));
     assert!(client.exists("/dead/task-old").await?.is_some());
     Ok(())
 }
@@ -210,8 +202,7 @@ async fn unpolled_write_does_not_block_the_size_probe_of_another() -> TestResult
     }
     assert!((&mut unpolled).now_or_never().is_none());
     proxy.heal();
-    let outcome = soon("`put` returns", queue.put(&large()).into_future()).await?;
-    assert!(outcome.as_ref().is_err_and(is_rejected), "{outcome:?}");
+    assert_client_error(soon("`put` returns", queue.put(&large()).into_future()).await?, ErrorCode::BadArguments);
     soon("the first `put` returns", unpolled).await??;
     Ok(())
 }

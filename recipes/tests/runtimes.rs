@@ -1,7 +1,10 @@
 //! Tests for guards whose client's Tokio runtime shuts down or is blocked. Holders are notified, other clients do not
 //! wait for abandoned znodes, and a blocked thread does not lose the session.
 
-use crate::support::{LONG_SESSION_TIMEOUT, TestResult, TestService, block_past_session_timeout, eventually, soon};
+use crate::support::{
+    TestResult, TestService, assert_matches, block_past_session_timeout, client_builder, eventually, soon,
+    start_with_runtime,
+};
 use menagerie_core::client::Client;
 use menagerie_recipes::cache::CacheBuilder;
 use menagerie_recipes::codec::TextCodec;
@@ -69,11 +72,9 @@ fn promise_02_holder_is_notified_when_the_clients_runtime_shuts_down() -> TestRe
 fn promise_04_exiting_with_an_error_releases_everything() -> TestResult {
     let one_thread = || tokio::runtime::Builder::new_current_thread().enable_all().build();
     for (short_lived, has_thread) in [(one_thread()?, false), (Runtime::new()?, false), (one_thread()?, true)] {
-        let runtime = Runtime::new()?;
-        let service = runtime.block_on(TestService::start())?;
+        let (runtime, service) = start_with_runtime()?;
         let session = short_lived.block_on(async {
-            let client = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-            let client = client.dedicated_thread(has_thread).connect().await?;
+            let client = client_builder(service.hosts()).dedicated_thread(has_thread).connect().await?;
             let _member = Group::join(service.path("group"), "host-1").on(&client).await?;
             let _guards = hold_all(&client, &service).await?;
             TestResult::Ok(client.session())
@@ -85,7 +86,7 @@ fn promise_04_exiting_with_an_error_releases_everything() -> TestResult {
             eventually("the lock is free", || service.children(&lock), Vec::is_empty).await?;
             eventually("the member has left", || service.children(&group), Vec::is_empty).await?;
             let resumed = Client::builder().hosts(service.hosts()).resume(session.ok_or("no session")?).connect().await;
-            assert!(matches!(&resumed, Err(error) if error.is_session_expired()), "{resumed:?}");
+            assert_matches!(resumed, Err(error) if error.is_session_expired());
             TestResult::Ok(())
         })?;
     }
@@ -96,12 +97,10 @@ fn promise_04_exiting_with_an_error_releases_everything() -> TestResult {
 /// expired.
 #[test]
 fn promise_03_blocked_thread_does_not_expire_the_session() -> TestResult {
-    let runtime = Runtime::new()?;
-    let service = runtime.block_on(TestService::start())?;
+    let (_runtime, service) = start_with_runtime()?;
     let blocked = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     blocked.block_on(async {
-        let client = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-        let client = client.connect().await?;
+        let client = client_builder(service.hosts()).connect().await?;
         let guard = Lock::acquire(service.path("lock")).on(&client).await?;
         block_past_session_timeout(&client)?;
         assert!(guard.is_valid(), "lost: {:?}", guard.lost().loss());
@@ -114,12 +113,10 @@ fn promise_03_blocked_thread_does_not_expire_the_session() -> TestResult {
 /// current.
 #[test]
 fn cache_is_not_current_after_the_clients_runtime_shuts_down() -> TestResult {
-    let runtime = Runtime::new()?;
-    let service = runtime.block_on(TestService::start())?;
+    let (runtime, service) = start_with_runtime()?;
     let short_lived = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let cache = short_lived.block_on(async {
-        let client = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-        let client = client.dedicated_thread(false).connect().await?;
+        let client = client_builder(service.hosts()).dedicated_thread(false).connect().await?;
         let cache = CacheBuilder::<String>::new(service.path("settings"), TextCodec).on(&client).await?;
         cache.ready().await?;
         TestResult::Ok(cache)
@@ -136,17 +133,14 @@ fn cache_is_not_current_after_the_clients_runtime_shuts_down() -> TestResult {
 /// session had ended. The same applied to a service registration and a `PersistentNode`.
 #[test]
 fn member_is_not_present_after_the_clients_runtime_shuts_down() -> TestResult {
-    let runtime = Runtime::new()?;
-    let service = runtime.block_on(TestService::start())?;
+    let (_runtime, service) = start_with_runtime()?;
     let short_lived = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let member = short_lived.block_on(async {
-        let client = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-        let client = client.dedicated_thread(false).connect().await?;
+        let client = client_builder(service.hosts()).dedicated_thread(false).connect().await?;
         TestResult::Ok(Group::join(service.path("group"), "host-1").on(&client).await?)
     })?;
     drop(short_lived);
-    let status = member.status().borrow().clone();
-    assert!(matches!(&status, PersistentNodeStatus::Ended(error) if error.is_session_over()), "{status:?}");
+    assert_matches!(member.status().borrow().clone(), PersistentNodeStatus::Ended(error) if error.is_session_over());
     Ok(())
 }
 
@@ -161,6 +155,6 @@ fn release_reports_a_closed_client_after_its_runtime_shuts_down() -> TestResult 
     drop(short_lived);
     let released = runtime.block_on(guard.release());
     assert_eq!(runtime.block_on(service.children(&path))?.len(), 1);
-    assert!(matches!(&released, Err(Error::Client(error)) if error.is_closed()), "{released:?}");
+    assert_matches!(released, Err(Error::Client(error)) if error.is_closed());
     Ok(())
 }

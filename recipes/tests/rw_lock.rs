@@ -1,18 +1,17 @@
 //! Tests for the guarantees of `RwLock`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, eventually, poll_once, soon, spawn, start_with_client,
-    start_with_follower, start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
+    FaultProxy, PausedClockGuard, ProxyFault, TestResult, TestService, assert_loss, assert_matches, during_partition,
+    eventually, poll_once, soon, spawn, start_with_client, start_with_follower, start_with_proxy,
+    start_with_proxy_and_other, wait_for_children, wait_for_requests, waits_for_catch_up, with_fault,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::rw_lock::{ReadGuard, RwLock, RwLockMode, RwLockNaming, WriteGuard};
-use menagerie_recipes::testing::PausedClockGuard;
 use menagerie_recipes::{Error, GuardLossPolicy, GuardLossReason, Lock, with_client};
 
 /// Returns the ten-digit sequence number at the end of a znode path.
@@ -62,10 +61,8 @@ async fn znode_names_match_curator_or_kazoo_and_cannot_be_mixed() -> TestResult 
         assert_eq!(seen, [(RwLockMode::Read, &b"host-1"[..]), (RwLockMode::Write, &b"host-2"[..])]);
         assert_eq!(queue[0].contender.token, reader.token());
         let other = if naming == RwLockNaming::Curator { RwLockNaming::Kazoo } else { RwLockNaming::Curator };
-        let refused = lock.read().naming(other).await;
-        assert!(matches!(refused, Err(Error::ForeignNames { .. })), "{refused:?}");
-        let refused = Lock::acquire(&path).on(&client).await;
-        assert!(matches!(refused, Err(Error::ForeignNames { .. })), "{refused:?}");
+        assert_matches!(lock.read().naming(other).await, Err(Error::ForeignNames { .. }));
+        assert_matches!(Lock::acquire(&path).on(&client).await, Err(Error::ForeignNames { .. }));
     }
     Ok(())
 }
@@ -101,18 +98,14 @@ async fn scenario_12_waiter_is_woken_only_by_its_nearest_blocker() -> TestResult
         held.push(soon("the reader acquires the shared lock", reader).await???);
     }
     // If the readers had watched the first writer, each of the three releases would have woken all of them.
-    assert_eq!(
-        proxy.request_count(OpCode::GetChildren) - listings_before,
-        2 + READERS,
-        "each waiter must be woken only once"
-    );
+    let listings = proxy.request_count(OpCode::GetChildren) - listings_before;
+    assert_eq!(listings, 2 + READERS, "each waiter must be woken only once");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_13_downgrade_does_not_admit_a_queued_writer() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     for fault in [None, Some(ProxyFault::BeforeReply(OpCode::Multi)), Some(ProxyFault::BeforeRequest(OpCode::Multi))] {
         let path = service.path(&format!("lock-{fault:?}"));
         let lock = RwLock::at(&path).on(&client);
@@ -131,9 +124,7 @@ async fn scenario_13_downgrade_does_not_admit_a_queued_writer() -> TestResult {
             Ok::<_, Error>(guard)
         });
         let writer_lost = writer.lost();
-        if let Some(fault) = fault {
-            proxy.inject(fault);
-        }
+        proxy.inject_all(fault);
         let reader = soon("the downgrade returns", writer.downgrade()).await??;
         assert!(!proxy.is_armed(), "{fault:?} did not fire");
         assert_eq!(writer_lost.await, GuardLossReason::Released);
@@ -165,8 +156,7 @@ async fn downgrade_of_a_lost_lock_fails() -> TestResult {
     let path = service.path("lock");
     let writer = RwLock::write(&path).on(&client).await?;
     service.client().await?.delete(writer.path(), Version::Any).await?;
-    let refused = writer.downgrade().await;
-    assert!(matches!(refused, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{refused:?}");
+    assert_loss(writer.downgrade().await, GuardLossReason::NodeDeleted);
     assert!(service.children(&path).await?.is_empty());
     Ok(())
 }
@@ -208,10 +198,8 @@ async fn expect_upgrade(reader: ReadGuard) -> TestResult<WriteGuard> {
 }
 
 async fn refused(reader: ReadGuard) -> TestResult<ReadGuard> {
-    soon("the upgrade returns", reader.try_upgrade())
-        .await??
-        .err()
-        .ok_or_else(|| "upgraded despite other contenders".into())
+    let outcome = soon("the upgrade returns", reader.try_upgrade()).await??;
+    outcome.err().ok_or_else(|| "upgraded despite other contenders".into())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -229,9 +217,7 @@ async fn an_upgrade_survives_lost_replies() -> TestResult {
         let reader = lock.read().loss_policy(GuardLossPolicy::Expired).await?;
         // The reader watches its znode in the background. Wait for that request, so that the fault hits the upgrade.
         wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
-        proxy.inject(fault);
-        let writer = expect_upgrade(reader).await?;
-        assert!(!proxy.is_armed(), "{fault:?} did not fire");
+        let writer = with_fault(&proxy, fault, || Box::pin(expect_upgrade(reader))).await??;
         let names = service.children(&service.path("lock")).await?;
         assert!(names.len() == 1 && names[0].contains("-__WRIT__"), "{names:?}");
         soon("the release returns", writer.release()).await??;
@@ -244,8 +230,7 @@ async fn an_upgrade_survives_lost_replies() -> TestResult {
 /// waits, and the upgrade must fail.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn upgrade_yields_to_a_concurrent_contender() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("lock");
     let reader = RwLock::read(&path).on(&client).loss_policy(GuardLossPolicy::Expired).await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
@@ -267,9 +252,8 @@ async fn upgrade_yields_to_a_concurrent_contender() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn session_expiry_releases_holders_and_fails_waiters() -> TestResult {
-    let (service, other) = start_with_client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("lock");
-    let (client, proxy) = service.client_with_proxy().await?;
     let client = client.bind_session();
     let holder = RwLock::read(&path).on(&client).loss_policy(GuardLossPolicy::Expired).await?;
     let writer = spawn(RwLock::write(&path).on(&other).enqueue().await?.wait());
@@ -279,10 +263,8 @@ async fn session_expiry_releases_holders_and_fails_waiters() -> TestResult {
     let writer = soon("the writer acquires the lock", writer).await???;
     proxy.heal();
     assert_eq!(soon("the reader sees the loss", holder.lost()).await?, GuardLossReason::SessionExpired);
-    let waited = soon("the waiter stops", waiter).await??;
-    assert!(matches!(waited, Err(Error::SessionExpired)), "{waited:?}");
-    let refused = holder.try_upgrade().await;
-    assert!(matches!(refused, Err(Error::SessionExpired)), "{refused:?}");
+    assert_matches!(soon("the waiter stops", waiter).await??, Err(Error::SessionExpired));
+    assert_matches!(holder.try_upgrade().await, Err(Error::SessionExpired));
     let late = client.create(&service.path("late"), "", CreateMode::Persistent).await;
     assert!(late.is_err_and(|error| error.is_session_expired()));
     writer.release().await?;
@@ -296,7 +278,7 @@ async fn fenced_write_is_rejected_after_the_lock_is_lost() -> TestResult {
     let writer = with_client(client.clone(), async { RwLock::write(&path).await }).await?;
     service.client().await?.delete(writer.path(), Version::Any).await?;
     let late = writer.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
+    assert_loss(late, GuardLossReason::NodeDeleted);
     assert_eq!(soon("the holder sees the loss", writer.lost()).await?, GuardLossReason::NodeDeleted);
     Ok(())
 }
@@ -343,21 +325,15 @@ async fn slow_downgrade_does_not_extend_the_lease() -> TestResult {
 /// contenders, so `request_revoke` reported a free lock.
 #[tokio::test]
 async fn request_revoke_finds_a_holder_that_downgrades_during_the_call() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let (other, path) = (service.client().await?, service.path("lock"));
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let path = service.path("lock");
     let writer = RwLock::write(&path).on(&other).await?;
     client.sync(&path).await?;
     let lock = RwLock::at(&path).on(&client);
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
-    let downgrade = async {
-        wait_for_fault(&proxy).await?;
-        let reader = writer.downgrade().await?;
-        proxy.heal();
-        TestResult::Ok(reader)
-    };
-    let (asked, reader) = tokio::join!(soon("`request_revoke` returns", lock.request_revoke("")), downgrade);
-    let (reader, asked) = (reader?, asked??);
-    let paths: Vec<_> = asked.iter().map(|holder| holder.contender.path.as_str()).collect();
+    let downgrade = async || Ok(writer.downgrade().await?);
+    let (asked, reader) = during_partition(&proxy, &client, lock.request_revoke(""), downgrade).await?;
+    let paths: Vec<_> = asked?.into_iter().map(|holder| holder.contender.path).collect();
     assert_eq!(paths, [reader.path()]);
     Ok(())
 }
@@ -369,8 +345,7 @@ async fn try_upgrade_reports_a_deleted_znode_despite_other_contenders() -> TestR
     let lock = RwLock::at(service.path("lock")).on(&client);
     let (reader, _other_reader) = (lock.read().await?, lock.read().await?);
     client.delete(reader.path(), Version::Any).await?;
-    let outcome = reader.try_upgrade().await;
-    assert!(matches!(outcome, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{outcome:?}");
+    assert_loss(reader.try_upgrade().await, GuardLossReason::NodeDeleted);
     Ok(())
 }
 
@@ -383,9 +358,6 @@ async fn try_upgrade_on_a_lagging_server_ignores_a_former_reader() -> TestResult
     let reader = RwLock::at(&path).on(&slow).read().await?;
     service.lag(follower).await?;
     former.release().await?;
-    let mut upgrade = Box::pin(reader.try_upgrade());
-    assert!(tokio::time::timeout(Duration::from_millis(500), &mut upgrade).await.is_err());
-    service.catch_up();
-    assert!(soon("`try_upgrade` returns", upgrade).await??.is_ok());
+    assert!(waits_for_catch_up(&service, reader.try_upgrade()).await??.is_ok());
     Ok(())
 }

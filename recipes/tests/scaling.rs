@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::support::task_cluster::MasterWorkerFixture;
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, soon, start_with_client, start_with_proxy, total_requests,
+    FaultProxy, ProxyFault, TestResult, TestService, assert_matches, create_znode, create_znodes, soon,
+    start_with_client, start_with_proxy, start_with_proxy_and_other, total_requests, with_fault,
 };
 use futures_util::future::try_join_all;
 use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{Client, MultiBuilder};
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::cache::CacheEvent;
+use menagerie_recipes::cache::{CacheEvent, CacheEventStream};
 use menagerie_recipes::discovery::{ServiceInstance, ServiceResolver};
 use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::queue::QueueLayout;
@@ -45,6 +46,14 @@ async fn append_page(client: &Client, prefix: &str) -> TestResult {
     Ok(())
 }
 
+/// Discards the events of a cache's initial contents, and returns the stream.
+async fn after_initial_load<T: Send + Sync + 'static>(
+    mut events: CacheEventStream<T>,
+) -> TestResult<CacheEventStream<T>> {
+    while !matches!(soon("the cache loads", events.next()).await?, Some(Ok(CacheEvent::Resynced))) {}
+    Ok(events)
+}
+
 fn listings(proxy: &FaultProxy) -> usize {
     proxy.request_count(OpCode::GetChildren) + proxy.request_count(OpCode::GetChildren2)
 }
@@ -53,14 +62,10 @@ fn listings(proxy: &FaultProxy) -> usize {
 #[tokio::test]
 async fn write_to_a_parent_does_not_list_its_children() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let [root, directory, leaf] = ["tree", "tree/directory", "tree/directory/leaf"].map(|name| service.path(name));
-    for path in [&root, &directory, &leaf] {
-        service.create_znode(path).await?;
-    }
+    let [root, directory, leaf] = create_znodes(&service, ["tree", "tree/directory", "tree/directory/leaf"]).await?;
     client.sync(&leaf).await?;
     let cache = Cache::<usize>::at(&root).on(&client).without_root().await?;
-    let mut events = cache.events();
-    while !matches!(soon("the cache loads", events.next()).await?, Some(Ok(CacheEvent::Resynced))) {}
+    let mut events = after_initial_load(cache.events()).await?;
     let before = listings(&proxy);
     client.multi().set_data(&root, "", -1).set_data(&directory, "", -1).set_data(&leaf, "1", -1).commit().await?;
     while cache.snapshot().get(&leaf).is_none() {
@@ -74,12 +79,10 @@ async fn write_to_a_parent_does_not_list_its_children() -> TestResult {
 #[tokio::test]
 async fn cache_change_does_not_copy_other_entries() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let root = service.path("tree");
-    service.create_znode(&root).await?;
+    let root = create_znode(&service, "tree").await?;
     fill(&client, &root, |_| "0".to_owned()).await?;
     let cache = Cache::<usize>::at(&root).on(&client).without_root().await?;
-    let mut events = cache.events();
-    while !matches!(soon("the cache loads", events.next()).await?, Some(Ok(CacheEvent::Resynced))) {}
+    let mut events = after_initial_load(cache.events()).await?;
     // A copy of an entry is one more reference to its znode.
     let references = || cache.snapshot().iter().map(Arc::strong_count).sum::<usize>();
     let (before, mut held) = (references(), Vec::new());
@@ -87,7 +90,7 @@ async fn cache_change_does_not_copy_other_entries() -> TestResult {
         held.push(cache.snapshot());
         client.set_data(&format!("{root}/000"), number.to_string(), -1).await?;
         let event = soon("the change arrives", events.next()).await?;
-        assert!(matches!(&event, Some(Ok(CacheEvent::Updated { new, .. })) if new.value == number), "{event:?}");
+        assert_matches!(event, Some(Ok(CacheEvent::Updated { new, .. })) if new.value == number);
     }
     assert!(references() < before + SIZE, "{} entries were copied", references() - before);
     assert_eq!((cache.snapshot().len(), held[0].iter().map(|node| node.value).sum()), (SIZE, 0));
@@ -104,14 +107,12 @@ async fn burst_of_changes_does_not_reload_a_large_cache() -> TestResult {
     paths.iter().fold(writer.multi(), |multi, path| multi.create(path, "0", CreateMode::Persistent)).commit().await?;
     client.sync("/").await?;
     let cache = Cache::<usize>::at(&root).on(&client).without_root().await?;
-    let mut events = cache.events();
-    while !matches!(soon("the cache loads", events.next()).await?, Some(Ok(CacheEvent::Resynced))) {}
+    let mut events = after_initial_load(cache.events()).await?;
     let before = listings(&proxy);
     // All events of one multi arrive before the reply to the first read that they cause.
     paths.iter().fold(writer.multi(), |multi, path| multi.set_data(path, "1", -1)).commit().await?;
     for _ in &paths {
-        let event = soon("the change arrives", events.next()).await?;
-        assert!(matches!(&event, Some(Ok(CacheEvent::Updated { .. }))), "{event:?}");
+        assert_matches!(soon("the change arrives", events.next()).await?, Some(Ok(CacheEvent::Updated { .. })));
     }
     assert_eq!(listings(&proxy), before);
     Ok(())
@@ -144,9 +145,8 @@ async fn burst_of_puts_does_not_make_a_take_list_a_long_queue() -> TestResult {
 /// Regression test: every join or leave listed the group and rebuilt the whole member list.
 #[tokio::test]
 async fn group_change_does_not_list_or_copy_other_members() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let (other, path) = (service.client().await?, service.path("group"));
-    service.create_znode(&path).await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let path = create_znode(&service, "group").await?;
     let join = |multi: MultiBuilder, id| multi.create(&format!("{path}/{id}"), "", CreateMode::Ephemeral);
     (0..SIZE).fold(client.multi(), join).commit().await?;
     let mut members = Group::at(&path).on(&client).members().await?.watch();
@@ -167,17 +167,14 @@ async fn group_change_does_not_list_or_copy_other_members() -> TestResult {
 #[tokio::test]
 async fn resolver_examines_only_changed_instances() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let (base, path) = (service.path("services"), service.path("services/web"));
-    service.create_znode(&base).await?;
-    service.create_znode(&path).await?;
+    let [base, path] = create_znodes(&service, ["services", "services/web"]).await?;
     let json = |id: &str| format!(r#"{{"name":"web","id":"{id}","registrationTimeUTC":0}}"#);
     fill(&client, &path, json).await?;
     let calls = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&calls);
     let count = move |_: &ServiceInstance<()>| counter.fetch_add(1, Ordering::Relaxed) < usize::MAX;
     let web = ServiceResolver::<()>::at(&base, "web").on(&client).filter(count).await?;
-    let mut events = web.events();
-    while !matches!(soon("the resolver loads", events.next()).await?, Some(Ok(CacheEvent::Resynced))) {}
+    let mut events = after_initial_load(web.events()).await?;
     for number in 0..EVENTS {
         client.delete(&format!("{path}/{number:03}"), -1).await?;
         soon("the change arrives", events.next()).await?;
@@ -224,8 +221,7 @@ async fn bounded_put_does_not_list_the_queue() -> TestResult {
 #[tokio::test]
 async fn new_leader_does_not_make_observers_list_the_candidates() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let path = service.path("leader");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "leader").await?;
     let name = format!("{path}/_c_01234567-89ab-cdef-0123-456789abcdef-latch-");
     let mut candidates = Vec::new();
     for number in 0..=EVENTS {
@@ -306,9 +302,7 @@ async fn topic_is_empty_reads_one_page() -> TestResult {
     topic.publish(&0).await?;
     let prefix = service.path("topic/messages/message-");
     assert_is_empty_reads_one_page(&client, &proxy, &prefix, async || topic.is_empty().await).await?;
-    proxy.inject(ProxyFault::BeforeReply(OpCode::GetChildrenPage));
-    assert!(!soon("the lost page is requested again", topic.is_empty()).await??);
-    assert!(!proxy.is_armed());
+    assert!(!with_fault(&proxy, ProxyFault::BeforeReply(OpCode::GetChildrenPage), || topic.is_empty()).await??);
     Ok(())
 }
 
@@ -378,8 +372,7 @@ async fn permits_are_read_in_a_pipeline() -> TestResult {
 #[tokio::test]
 async fn assignments_are_listed_in_a_pipeline() -> TestResult {
     let (service, client) = start_with_client().await?;
-    service.create_znode(&service.path("jobs")).await?;
-    service.create_znode(&service.path("jobs/assign")).await?;
+    create_znodes(&service, ["jobs", "jobs/assign"]).await?;
     fill(&client, &service.path("jobs/assign"), |_| String::new()).await?;
     let tasks = TaskClient::new().root(service.path("jobs")).on(&client);
     let task = tasks.submit_raw("echo", "").await?;
@@ -443,9 +436,7 @@ async fn put_with_a_lost_reply_does_not_list_the_queue() -> TestResult {
     let queue = Queue::<usize>::at(service.path("queue")).on(&client);
     queue.put(&0).await?;
     let before = listings(&proxy);
-    proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
-    soon("the put returns", queue.put(&1).into_future()).await??;
-    assert!(!proxy.is_armed());
+    with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Multi), || queue.put(&1)).await??;
     assert_eq!(listings(&proxy), before);
     Ok(())
 }

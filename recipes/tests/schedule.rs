@@ -8,6 +8,7 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use menagerie_core::wire::{ErrorCode, OpCode};
 use menagerie_recipes::master_worker::TaskClient;
+use menagerie_recipes::schedule::ScheduleTickOutcome::{Failed, Interrupted, Missed, Replaced, Running, Succeeded};
 use menagerie_recipes::schedule::{
     ScheduleOverlapPolicy, ScheduleStatus, ScheduleTick, ScheduleTickOutcome, TimeZone, Timestamp,
 };
@@ -16,8 +17,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, eventually, lock_ignoring_poison, skip_time, soon,
-    start_with_client, start_with_proxy, start_with_watch_limit, wait_for_children, wait_for_fault,
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, assert_client_error, assert_loss, eventually,
+    lock_ignoring_poison, skip_time, soon, start_with_client, start_with_proxy, start_with_watch_limit,
+    wait_for_children, wait_for_fault,
 };
 
 /// The rules of Europe/Berlin, which need no time zone database. In 2027 they change on 28 March and 31 October.
@@ -25,31 +27,37 @@ const BERLIN: &str = "CET-1CEST,M3.5.0,M10.5.0/3";
 
 /// 2027-01-01T00:00:00Z in seconds.
 const START: i64 = 1_798_761_600;
-const HOUR: i64 = 3600;
+pub(crate) const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
 
-fn at(seconds: i64) -> Timestamp {
+pub(crate) fn at(seconds: i64) -> Timestamp {
     Timestamp::constant(START + seconds, 0)
 }
 
 type ScheduleRunnerTasks = JoinSet<Result<(), Error>>;
 
 /// A run that ends when the test sends its result.
-type TestControlledScheduleRun = (ScheduleTick, oneshot::Sender<Result<(), HandlerError>>);
+pub(crate) type TestControlledScheduleRun = (ScheduleTick, oneshot::Sender<Result<(), HandlerError>>);
 
 /// A schedule that ticks at the start of every hour of a manual clock.
-struct HourlyScheduleFixture {
+pub(crate) struct HourlyScheduleFixture {
     schedule: Schedule,
-    clock: watch::Sender<Timestamp>,
-    started: (mpsc::Sender<TestControlledScheduleRun>, mpsc::Receiver<TestControlledScheduleRun>),
+    pub(crate) clock: watch::Sender<Timestamp>,
+    pub(crate) started: (mpsc::Sender<TestControlledScheduleRun>, mpsc::Receiver<TestControlledScheduleRun>),
     runners: ScheduleRunnerTasks,
 }
 
 impl HourlyScheduleFixture {
-    async fn start(service: &TestService, client: &Client, options: fn(Schedule) -> Schedule) -> TestResult<Self> {
+    /// Creates the schedule at `path`, without a runner.
+    pub(crate) fn new(client: &Client, path: String, options: fn(Schedule) -> Schedule) -> TestResult<Self> {
         let (clock, time) = watch::channel(at(0));
-        let schedule = options(Schedule::at(service.path("hourly"), "@hourly")?.on(client).manual_clock(time));
-        let mut hourly = HourlyScheduleFixture { schedule, clock, started: mpsc::channel(16), runners: JoinSet::new() };
+        let schedule = options(Schedule::at(path, "@hourly")?.on(client).manual_clock(time));
+        Ok(HourlyScheduleFixture { schedule, clock, started: mpsc::channel(16), runners: JoinSet::new() })
+    }
+
+    /// Creates the schedule at `path`, and waits until its first runner leads.
+    async fn start(client: &Client, path: String, options: fn(Schedule) -> Schedule) -> TestResult<Self> {
+        let mut hourly = HourlyScheduleFixture::new(client, path, options)?;
         hourly.add_runner(pending());
         hourly.outcomes(&[]).await?;
         Ok(hourly)
@@ -65,21 +73,45 @@ impl HourlyScheduleFixture {
         self.runners.spawn(async move { schedule.run_until(shutdown, handler).await });
     }
 
-    async fn next_run(&mut self) -> TestResult<TestControlledScheduleRun> {
+    /// Adds a runner that shuts down when the returned sender is dropped.
+    pub(crate) fn add_stoppable_runner(&mut self) -> oneshot::Sender<()> {
+        let (stop, stopped) = oneshot::channel();
+        self.add_runner(async move { stopped.await.unwrap_or(()) });
+        stop
+    }
+
+    /// Waits until a runner returns, and returns its result.
+    pub(crate) async fn runner_result(&mut self) -> TestResult<Result<(), Error>> {
+        Ok(soon("the runner returns", self.runners.join_next()).await?.ok_or("no runner")??)
+    }
+
+    pub(crate) async fn next_run(&mut self) -> TestResult<TestControlledScheduleRun> {
         Ok(soon("a run starts", self.started.1.recv()).await?.ok_or("the channel is closed")?)
     }
 
-    async fn run_at(&mut self, seconds: i64) -> TestResult<TestControlledScheduleRun> {
+    pub(crate) async fn run_at(&mut self, seconds: i64) -> TestResult<TestControlledScheduleRun> {
         self.clock.send_replace(at(seconds));
         self.next_run().await
     }
 
     /// Waits until the history has exactly these outcomes.
-    async fn outcomes(&self, expected: &[ScheduleTickOutcome]) -> TestResult<ScheduleStatus> {
+    pub(crate) async fn outcomes(&self, expected: &[ScheduleTickOutcome]) -> TestResult<ScheduleStatus> {
         let is_expected =
             |status: &ScheduleStatus| status.history.iter().map(|record| &record.outcome).eq(expected.iter());
         wait_for_status(&self.schedule, is_expected).await
     }
+}
+
+/// Starts a service, a client, and the schedule `hourly` with one runner.
+async fn start_hourly(options: fn(Schedule) -> Schedule) -> TestResult<(TestService, Client, HourlyScheduleFixture)> {
+    let (service, client) = start_with_client().await?;
+    let hourly = HourlyScheduleFixture::start(&client, service.path("hourly"), options).await?;
+    Ok((service, client, hourly))
+}
+
+/// Returns `true` if no run is in progress.
+fn is_idle(status: &ScheduleStatus) -> bool {
+    status.history.iter().all(|run| run.outcome != Running)
 }
 
 async fn wait_for_status(schedule: &Schedule, wanted: impl Fn(&ScheduleStatus) -> bool) -> TestResult<ScheduleStatus> {
@@ -117,9 +149,7 @@ fn invalid_expressions_are_rejected_at_once() {
 
 #[tokio::test]
 async fn forbid_delays_the_latest_tick_and_reports_the_others() -> TestResult {
-    use ScheduleTickOutcome::{Failed, Missed, Running};
-    let (service, client) = start_with_client().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    let (_service, _client, mut hourly) = start_hourly(|schedule| schedule).await?;
     let (first, finish) = hourly.run_at(HOUR).await?;
     hourly.clock.send_replace(at(4 * HOUR));
     assert_eq!(hourly.outcomes(&[Running, Missed]).await?.missed, 2);
@@ -132,12 +162,8 @@ async fn forbid_delays_the_latest_tick_and_reports_the_others() -> TestResult {
 
 #[tokio::test]
 async fn allow_runs_ticks_concurrently_and_keeps_their_records() -> TestResult {
-    use ScheduleTickOutcome::{Running, Succeeded};
-    let (service, client) = start_with_client().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| {
-        schedule.overlap(ScheduleOverlapPolicy::Allow).history(1)
-    })
-    .await?;
+    let options = |schedule: Schedule| schedule.overlap(ScheduleOverlapPolicy::Allow).history(1);
+    let (_service, _client, mut hourly) = start_hourly(options).await?;
     let (_, finish_first) = hourly.run_at(HOUR).await?;
     for hour in [2, 3] {
         drop(hourly.run_at(hour * HOUR).await?);
@@ -146,17 +172,15 @@ async fn allow_runs_ticks_concurrently_and_keeps_their_records() -> TestResult {
     // Regression test: the record of the oldest tick was removed before its outcome had ever been written.
     hourly.clock.send_replace(at(3 * HOUR + 1));
     drop(finish_first.send(Err("too slow".into())));
-    hourly.outcomes(&[ScheduleTickOutcome::Failed]).await?;
+    hourly.outcomes(&[Failed]).await?;
     Ok(())
 }
 
 /// Regression test: a new leader removed the record of an old run before it had written that the run was interrupted.
 #[tokio::test]
 async fn interruption_is_recorded_although_the_history_is_full() -> TestResult {
-    use ScheduleTickOutcome::{Interrupted, Running, Succeeded};
-    let (service, client) = start_with_client().await?;
     let options = |schedule: Schedule| schedule.overlap(ScheduleOverlapPolicy::Allow).history(1);
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, options).await?;
+    let (_service, _client, mut hourly) = start_hourly(options).await?;
     let _first = hourly.run_at(HOUR).await?;
     drop(hourly.run_at(2 * HOUR).await?);
     hourly.outcomes(&[Running, Succeeded]).await?;
@@ -168,17 +192,16 @@ async fn interruption_is_recorded_although_the_history_is_full() -> TestResult {
 
 #[tokio::test]
 async fn replace_waits_for_the_stopped_run() -> TestResult {
-    let (service, client) = start_with_client().await?;
     let options =
         |schedule: Schedule| schedule.overlap(ScheduleOverlapPolicy::Replace).stop_grace(Duration::from_hours(1));
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, options).await?;
+    let (_service, _client, mut hourly) = start_hourly(options).await?;
     let (first, finish) = hourly.run_at(HOUR).await?;
     hourly.clock.send_replace(at(2 * HOUR));
     soon("the first run is asked to stop", first.stop_requested()).await?;
-    hourly.outcomes(&[ScheduleTickOutcome::Running]).await?;
+    hourly.outcomes(&[Running]).await?;
     assert!(finish.send(Ok(())).is_ok(), "the handler lives during the grace period");
     let _second = hourly.next_run().await?;
-    hourly.outcomes(&[ScheduleTickOutcome::Replaced, ScheduleTickOutcome::Running]).await?;
+    hourly.outcomes(&[Replaced, Running]).await?;
     Ok(())
 }
 
@@ -186,9 +209,7 @@ async fn replace_waits_for_the_stopped_run() -> TestResult {
 /// and then missed the tick that was to replace it.
 #[tokio::test]
 async fn wait_for_a_replaced_run_does_not_miss_the_tick() -> TestResult {
-    use ScheduleTickOutcome::{Missed, Replaced, Succeeded};
-    let (service, client) = start_with_client().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| {
+    let (_service, _client, mut hourly) = start_hourly(|schedule| {
         let schedule = schedule.overlap(ScheduleOverlapPolicy::Replace).stop_grace(Duration::from_hours(1));
         schedule.starting_deadline(Duration::from_secs(5))
     })
@@ -209,11 +230,10 @@ async fn wait_for_a_replaced_run_does_not_miss_the_tick() -> TestResult {
 
 #[tokio::test]
 async fn late_tick_is_missed_and_a_clock_that_goes_back_repeats_none() -> TestResult {
-    let (service, client) = start_with_client().await?;
     let options = |schedule: Schedule| schedule.starting_deadline(Duration::from_mins(1));
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, options).await?;
+    let (service, client, mut hourly) = start_hourly(options).await?;
     hourly.clock.send_replace(at(HOUR + 61));
-    hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?;
+    hourly.outcomes(&[Missed]).await?;
     hourly.runners.shutdown().await;
     hourly.clock.send_replace(at(0));
     let path = service.path("hourly");
@@ -221,7 +241,7 @@ async fn late_tick_is_missed_and_a_clock_that_goes_back_repeats_none() -> TestRe
     let before = read_version().await?;
     hourly.add_runner(pending());
     eventually("the new leader writes the status", read_version, |version| *version > before).await?;
-    assert_eq!(hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?.next, at(2 * HOUR));
+    assert_eq!(hourly.outcomes(&[Missed]).await?.next, at(2 * HOUR));
     assert_eq!(hourly.run_at(2 * HOUR + 60).await?.0.scheduled(), at(2 * HOUR));
     Ok(())
 }
@@ -231,13 +251,13 @@ async fn late_tick_is_missed_and_a_clock_that_goes_back_repeats_none() -> TestRe
 async fn tick_is_missed_if_its_deadline_passes_during_a_disconnect() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let options = |schedule: Schedule| schedule.starting_deadline(Duration::from_secs(5));
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, options).await?;
+    let mut hourly = HourlyScheduleFixture::start(&client, service.path("hourly"), options).await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
     hourly.clock.send_replace(at(HOUR));
     wait_for_fault(&proxy).await?;
     hourly.clock.send_replace(at(HOUR + 6));
     proxy.heal();
-    let status = hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?;
+    let status = hourly.outcomes(&[Missed]).await?;
     assert_eq!((status.history[0].scheduled, status.started, status.missed), (at(HOUR), 0, 1));
     assert_eq!(hourly.run_at(2 * HOUR).await?.0.scheduled(), at(2 * HOUR));
     Ok(())
@@ -246,11 +266,11 @@ async fn tick_is_missed_if_its_deadline_passes_during_a_disconnect() -> TestResu
 #[tokio::test]
 async fn lost_reply_starts_the_tick_once() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    let mut hourly = HourlyScheduleFixture::start(&client, service.path("hourly"), |schedule| schedule).await?;
     proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
     drop(hourly.run_at(HOUR).await?);
     wait_for_fault(&proxy).await?;
-    assert_eq!(hourly.outcomes(&[ScheduleTickOutcome::Succeeded]).await?.started, 1);
+    assert_eq!(hourly.outcomes(&[Succeeded]).await?.started, 1);
     assert!(hourly.started.1.is_empty());
     Ok(())
 }
@@ -260,13 +280,11 @@ async fn lost_reply_starts_the_tick_once() -> TestResult {
 #[tokio::test]
 async fn runner_fails_if_it_cannot_release_a_lost_leadership() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let mut hourly =
-        HourlyScheduleFixture::start(&service, &client, |schedule| schedule.loss_policy(GuardLossPolicy::Suspended))
-            .await?;
+    let options = |schedule: Schedule| schedule.loss_policy(GuardLossPolicy::Suspended);
+    let mut hourly = HourlyScheduleFixture::start(&client, service.path("hourly"), options).await?;
     service.set_permissions(&service.path("hourly/runners"), "crwa").await?;
     proxy.cut();
-    let ended = soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")??;
-    assert!(matches!(&ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{ended:?}");
+    assert_client_error(hourly.runner_result().await?, ErrorCode::NoAuth);
     Ok(())
 }
 
@@ -275,7 +293,7 @@ async fn runner_fails_if_it_cannot_release_a_lost_leadership() -> TestResult {
 #[tokio::test]
 async fn runner_fails_if_it_cannot_release_after_a_long_outage() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    let mut hourly = HourlyScheduleFixture::start(&client, service.path("hourly"), |schedule| schedule).await?;
     let (_tick, mut finish) = hourly.run_at(HOUR).await?;
     service.set_permissions(&service.path("hourly/runners"), "crwa").await?;
     // Only the client's clock advances, so the server keeps the session, as it does after a restart.
@@ -284,15 +302,13 @@ async fn runner_fails_if_it_cannot_release_after_a_long_outage() -> TestResult {
     soon("the handler is dropped", finish.closed()).await?;
     skip_time(LONG_SESSION_TIMEOUT).await?;
     proxy.heal();
-    let ended = soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")??;
-    assert!(matches!(&ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{ended:?}");
+    assert_client_error(hourly.runner_result().await?, ErrorCode::NoAuth);
     Ok(())
 }
 
 #[tokio::test]
 async fn interrupted_run_is_retried_three_times_and_submits_one_task() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, Schedule::retry_interrupted).await?;
+    let (service, client, mut hourly) = start_hourly(Schedule::retry_interrupted).await?;
     let tasks = TaskClient::new().root(service.path("jobs")).on(&client);
     hourly.clock.send_replace(at(HOUR));
     let mut names = Vec::new();
@@ -306,25 +322,23 @@ async fn interrupted_run_is_retried_three_times_and_submits_one_task() -> TestRe
         soon("the handler is dropped", finish.closed()).await?;
         assert!(tick.fenced().check("/", -1).commit().await.is_err());
     }
-    assert_eq!(hourly.outcomes(&[ScheduleTickOutcome::Interrupted]).await?.history[0].attempts, 3);
+    assert_eq!(hourly.outcomes(&[Interrupted]).await?.history[0].attempts, 3);
     assert!(names.iter().all(|name| *name == names[0]));
     Ok(())
 }
 
 #[tokio::test]
 async fn shutdown_waits_for_the_run_and_records_it() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    let (service, _client, mut hourly) = start_hourly(|schedule| schedule).await?;
     hourly.runners.shutdown().await;
-    let (stop, stopped) = oneshot::channel::<()>();
-    hourly.add_runner(async move { stopped.await.unwrap_or(()) });
+    let stop = hourly.add_stoppable_runner();
     let (tick, finish) = hourly.run_at(HOUR).await?;
     drop(stop);
     soon("the handler sees the shutdown", tick.shutdown_requested()).await?;
     hourly.clock.send_replace(at(2 * HOUR));
     drop(finish);
-    soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")???;
-    assert_eq!(hourly.outcomes(&[ScheduleTickOutcome::Succeeded]).await?.next, at(2 * HOUR));
+    hourly.runner_result().await??;
+    assert_eq!(hourly.outcomes(&[Succeeded]).await?.next, at(2 * HOUR));
     assert!(service.children(&service.path("hourly/runners")).await?.is_empty());
     Ok(())
 }
@@ -334,15 +348,14 @@ async fn shutdown_waits_for_the_run_and_records_it() -> TestResult {
 #[tokio::test]
 async fn shutdown_leaves_interrupted_runs_to_the_next_leader() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, Schedule::retry_interrupted).await?;
+    let mut hourly = HourlyScheduleFixture::start(&client, service.path("hourly"), Schedule::retry_interrupted).await?;
     let _interrupted = hourly.run_at(HOUR).await?;
     hourly.runners.shutdown().await;
     wait_for_children(&service, &service.path("hourly/runners"), 0).await?;
-    let before = hourly.outcomes(&[ScheduleTickOutcome::Running]).await?;
+    let before = hourly.outcomes(&[Running]).await?;
     // The first multi of the new leader records the restart.
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
-    let (stop, stopped) = oneshot::channel::<()>();
-    hourly.add_runner(async move { stopped.await.unwrap_or(()) });
+    let stop = hourly.add_stoppable_runner();
     wait_for_fault(&proxy).await?;
     drop(stop);
     proxy.heal();
@@ -350,7 +363,7 @@ async fn shutdown_leaves_interrupted_runs_to_the_next_leader() -> TestResult {
         ended = soon("the runner returns", hourly.runners.join_next()) => ended?.ok_or("no runner")???,
         _ = hourly.started.1.recv() => return Err("the run was restarted during the shutdown".into()),
     }
-    assert_eq!(hourly.outcomes(&[ScheduleTickOutcome::Running]).await?.history, before.history);
+    assert_eq!(hourly.outcomes(&[Running]).await?.history, before.history);
     hourly.add_runner(pending());
     assert_eq!(hourly.next_run().await?.0.scheduled(), at(HOUR));
     Ok(())
@@ -359,33 +372,28 @@ async fn shutdown_leaves_interrupted_runs_to_the_next_leader() -> TestResult {
 /// Regression test: a runner reported a clean shutdown although its znode remained, so that no other runner took over.
 #[tokio::test]
 async fn runner_shutdown_reports_a_refused_release() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    let (service, _client, mut hourly) = start_hourly(|schedule| schedule).await?;
     hourly.runners.shutdown().await;
-    let (stop, stopped) = oneshot::channel::<()>();
-    hourly.add_runner(async move { stopped.await.unwrap_or(()) });
+    let stop = hourly.add_stoppable_runner();
     let (_tick, finish) = hourly.run_at(HOUR).await?;
     service.set_permissions(&service.path("hourly/runners"), "crwa").await?;
     drop((stop, finish));
-    let ended = soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")??;
-    assert!(matches!(&ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{ended:?}");
+    assert_client_error(hourly.runner_result().await?, ErrorCode::NoAuth);
     Ok(())
 }
 
 /// Regression test: after a long outage, a runner that was asked to shut down first counted every missed tick.
 #[tokio::test]
 async fn shutdown_does_not_wait_until_a_long_outage_is_counted() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    let (_service, _client, mut hourly) = start_hourly(|schedule| schedule).await?;
     hourly.runners.shutdown().await;
-    let (stop, stopped) = oneshot::channel::<()>();
-    hourly.add_runner(async move { stopped.await.unwrap_or(()) });
+    let stop = hourly.add_stoppable_runner();
     let now = at(1000 * 365 * DAY);
     hourly.clock.send_replace(now);
-    hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?;
+    hourly.outcomes(&[Missed]).await?;
     drop(stop);
-    soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")???;
-    assert!(hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?.next < now);
+    hourly.runner_result().await??;
+    assert!(hourly.outcomes(&[Missed]).await?.next < now);
     Ok(())
 }
 
@@ -393,14 +401,13 @@ async fn shutdown_does_not_wait_until_a_long_outage_is_counted() -> TestResult {
 /// one of them as missed.
 #[tokio::test]
 async fn due_tick_is_reported_as_missed_when_the_expression_changes() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    let (service, client, mut hourly) = start_hourly(|schedule| schedule).await?;
     hourly.runners.shutdown().await;
     hourly.clock.send_replace(at(3 * HOUR));
     let daily = Schedule::at(service.path("hourly"), "@daily")?;
     hourly.schedule = daily.on(&client).manual_clock(hourly.clock.subscribe());
     hourly.add_runner(pending());
-    let status = hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?;
+    let status = hourly.outcomes(&[Missed]).await?;
     assert_eq!((status.history[0].scheduled, status.missed, status.next), (at(HOUR), 3, at(DAY)));
     Ok(())
 }
@@ -409,8 +416,7 @@ async fn due_tick_is_reported_as_missed_when_the_expression_changes() -> TestRes
 /// time, so a tick in the past ran at once.
 #[tokio::test]
 async fn new_expression_has_no_ticks_in_the_past() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    let (service, client, mut hourly) = start_hourly(|schedule| schedule).await?;
     hourly.runners.shutdown().await;
     hourly.clock.send_replace(at(HOUR / 2));
     let changed = Schedule::at(service.path("hourly"), "10 * * * *")?;
@@ -425,8 +431,7 @@ async fn new_expression_has_no_ticks_in_the_past() -> TestResult {
 /// once.
 #[tokio::test]
 async fn new_unnamed_time_zone_has_no_ticks_in_the_past() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    let (_service, _client, mut hourly) = start_hourly(|schedule| schedule).await?;
     // In the second zone, the ticks are at half past each hour of UTC.
     for (zone, now, next) in [(BERLIN, 0, HOUR), ("IST-5:30", 45 * 60, 90 * 60)] {
         hourly.runners.shutdown().await;
@@ -444,8 +449,7 @@ async fn new_unnamed_time_zone_has_no_ticks_in_the_past() -> TestResult {
 /// again.
 #[tokio::test]
 async fn new_rules_of_a_named_time_zone_have_no_ticks_in_the_past() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    let (service, client, mut hourly) = start_hourly(|schedule| schedule).await?;
     hourly.runners.shutdown().await;
     // The previous leader had a zone of the same name, in which each tick was half an hour earlier.
     let path = service.path("hourly");
@@ -558,8 +562,6 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
             fleet.set_time(day * DAY);
             fleet.crash(status.history.last().ok_or("no record")?.runner.parse()?).await?;
         }
-        let is_idle =
-            |status: &ScheduleStatus| status.history.iter().all(|it| it.outcome != ScheduleTickOutcome::Running);
         let status = if is_idle(&status) { status } else { wait_for_status(&schedule, is_idle).await? };
         records.extend(status.history.into_iter().map(|record| (record.scheduled, record)));
     }
@@ -575,9 +577,9 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
         assert_eq!(record.scheduled, tick_of(day), "the records leave no gap");
         let was_called = calls.iter().any(|call| call.0 == record.scheduled);
         match record.outcome {
-            ScheduleTickOutcome::Succeeded => assert!(was_called && !is_hanging(record.scheduled), "{record:?}"),
-            ScheduleTickOutcome::Interrupted => assert!(is_hanging(record.scheduled) || day % 7 == 3, "{record:?}"),
-            outcome => assert!(outcome == ScheduleTickOutcome::Missed && !was_called, "{record:?}"),
+            Succeeded => assert!(was_called && !is_hanging(record.scheduled), "{record:?}"),
+            Interrupted => assert!(is_hanging(record.scheduled) || day % 7 == 3, "{record:?}"),
+            outcome => assert!(outcome == Missed && !was_called, "{record:?}"),
         }
         day += record.ticks as i64;
     }
@@ -597,7 +599,7 @@ async fn panic_before_the_handler_returns_its_future_fails_only_that_run() -> Te
     };
     let check = async {
         wait_for_status(&schedule, |_| true).await?;
-        for (seconds, outcome) in [(HOUR, ScheduleTickOutcome::Failed), (2 * HOUR, ScheduleTickOutcome::Succeeded)] {
+        for (seconds, outcome) in [(HOUR, Failed), (2 * HOUR, Succeeded)] {
             clock.send_replace(at(seconds));
             wait_for_status(&schedule, |status| status.history.last().is_some_and(|run| run.outcome == outcome))
                 .await?;
@@ -615,13 +617,12 @@ async fn panic_before_the_handler_returns_its_future_fails_only_that_run() -> Te
 async fn runner_with_a_large_status_survives_repeated_disconnects() -> TestResult {
     let service = TestService::start().await?;
     let (client, faults) = crate::request_size::flaky_client(&service).await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule.history(200)).await?;
+    let mut hourly =
+        HourlyScheduleFixture::start(&client, service.path("hourly"), |schedule| schedule.history(200)).await?;
     faults.add_permits(4);
     // Each run adds to the history. Once the status write exceeds 4 KiB, the proxy drops the connection four times.
     for hour in (1..200).take_while(|_| faults.available_permits() > 0) {
         drop(hourly.run_at(hour * HOUR).await?);
-        let is_idle =
-            |status: &ScheduleStatus| status.history.iter().all(|run| run.outcome != ScheduleTickOutcome::Running);
         wait_for_status(&hourly.schedule, is_idle).await?;
     }
     assert_eq!(faults.available_permits(), 0);
@@ -633,7 +634,7 @@ async fn status_above_the_server_limit_loses_its_oldest_records() -> TestResult 
     let (server, client) = crate::request_size::start().await?;
     let service = TestService::external(server.connect_string());
     let options = |schedule: Schedule| schedule.history(200).id("x".repeat(200));
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, options).await?;
+    let mut hourly = HourlyScheduleFixture::start(&client, service.path("hourly"), options).await?;
     // Each record takes about 360 bytes, and the server accepts 10,000.
     for hour in 1..=35 {
         drop(hourly.run_at(hour * HOUR).await?);
@@ -652,11 +653,7 @@ async fn key_of_a_long_path_is_a_valid_idempotency_key() -> TestResult {
     let mut keys = Vec::new();
     for length in [235, 236, 237] {
         let path = format!("{:x<length$}", service.path("hourly"));
-        let (clock, time) = watch::channel(at(0));
-        let schedule = Schedule::at(path.clone(), "@hourly")?.on(&client).manual_clock(time);
-        let mut hourly = HourlyScheduleFixture { schedule, clock, started: mpsc::channel(16), runners: JoinSet::new() };
-        hourly.add_runner(pending());
-        hourly.outcomes(&[]).await?;
+        let mut hourly = HourlyScheduleFixture::start(&client, path.clone(), |schedule| schedule).await?;
         let key = hourly.run_at(HOUR).await?.0.key();
         let _task = tasks.submit_raw("report", "").key(key.clone()).await?;
         assert_eq!(key.strip_suffix("@2027-01-01T01:00:00Z").map(|prefix| prefix == path), Some(length == 235));
@@ -671,17 +668,14 @@ async fn key_of_a_long_path_is_a_valid_idempotency_key() -> TestResult {
 async fn run_fails_if_the_server_refuses_the_watch() -> TestResult {
     let (_directory, _server, client) = start_with_watch_limit(0).await?;
     let schedule = Schedule::at("/hourly", "@hourly")?.on(&client);
-    let ended = soon("`run` fails", schedule.run(|_| ready(Ok(())))).await?;
-    assert!(matches!(ended, Err(Error::Lost { loss: GuardLossReason::WatchRefused, .. })), "{ended:?}");
+    assert_loss(soon("`run` fails", schedule.run(|_| ready(Ok(())))).await?, GuardLossReason::WatchRefused);
     Ok(())
 }
 
 /// Regression test: a run that ended after the clock had gone back was removed before its outcome was written.
 #[tokio::test]
 async fn outcome_is_recorded_after_the_clock_went_back() -> TestResult {
-    use ScheduleTickOutcome::{Failed, Succeeded};
-    let (service, client) = start_with_client().await?;
-    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule.history(1)).await?;
+    let (_service, _client, mut hourly) = start_hourly(|schedule| schedule.history(1)).await?;
     drop(hourly.run_at(HOUR).await?);
     hourly.outcomes(&[Succeeded]).await?;
     let (_, finish) = hourly.run_at(2 * HOUR).await?;

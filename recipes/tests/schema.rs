@@ -1,10 +1,11 @@
 //! Tests that `Schema` rejects a write that violates a rule without sending it.
 
-use crate::support::{TestResult, start_with_client, start_with_proxy};
+use crate::support::{TestResult, create_znode, start_with_client, start_with_proxy};
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::codec::TextCodec;
-use menagerie_recipes::schema::{Schema, SchemaCreateModeConstraint};
+use menagerie_recipes::schema::Schema;
+use menagerie_recipes::schema::SchemaCreateModeConstraint::{Must, MustNot};
 use menagerie_recipes::{Error, Schema as ReexportedSchema};
 
 fn schema_error<T: std::fmt::Debug>(outcome: Result<T, Error>) -> String {
@@ -17,18 +18,11 @@ fn schema_error<T: std::fmt::Debug>(outcome: Result<T, Error>) -> String {
 #[tokio::test]
 async fn violations_are_rejected_before_any_request() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let root = service.path("app");
-    service.create_znode(&root).await?;
+    let root = create_znode(&service, "app").await?;
     let (lock, fixed, text) = (format!("{root}/lock-*"), format!("{root}/fixed"), format!("{root}/texts/**"));
     let schema = Schema::strict()
-        .rule(&lock, |rule| {
-            rule.ephemeral(SchemaCreateModeConstraint::Must).sequential(SchemaCreateModeConstraint::Must)
-        })?
-        .rule(&fixed, |rule| {
-            rule.ephemeral(SchemaCreateModeConstraint::MustNot)
-                .sequential(SchemaCreateModeConstraint::MustNot)
-                .deletable(false)
-        })?
+        .rule(&lock, |rule| rule.ephemeral(Must).sequential(Must))?
+        .rule(&fixed, |rule| rule.ephemeral(MustNot).sequential(MustNot).deletable(false))?
         .rule(&format!("{root}/texts"), |rule| rule)?
         .rule(&text, |rule| rule.decodes::<String>(TextCodec))?;
     let checked = schema.on(&client);
@@ -47,10 +41,8 @@ async fn violations_are_rejected_before_any_request() -> TestResult {
     let garbled = checked.create(&at("texts/a"), bytes, CreateMode::Persistent).await;
     assert!(schema_error(garbled).starts_with(&format!("{}: payload: invalid utf-8", at("texts/a"))));
     assert!(schema_error(checked.set_data(&at("texts/a/b"), bytes, Version::Any).await).contains("invalid utf-8"));
-    assert_eq!(
-        schema_error(checked.delete(&fixed, Version::Any).await),
-        violation("fixed", "it must not be deleted", &fixed)
-    );
+    let deleted = checked.delete(&fixed, Version::Any).await;
+    assert_eq!(schema_error(deleted), violation("fixed", "it must not be deleted", &fixed));
     // A transaction reports its first violation, and none of its operations is sent.
     let multi = checked.multi().check(&root, Version::Any).create(&at("texts"), "", CreateMode::Persistent);
     let multi = multi.delete(&fixed, Version::Any).set_data(&at("other"), "", Version::Any);
@@ -63,15 +55,12 @@ async fn violations_are_rejected_before_any_request() -> TestResult {
 #[tokio::test]
 async fn conforming_writes_are_applied() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let root = service.path("app");
-    service.create_znode(&root).await?;
+    let root = create_znode(&service, "app").await?;
     let at = |name: &str| format!("{root}/{name}");
     // The first matching rule applies. Paths that match no rule are unrestricted.
     let schema = ReexportedSchema::new()
-        .rule(&at("lock-*"), |rule| {
-            rule.ephemeral(SchemaCreateModeConstraint::Must).sequential(SchemaCreateModeConstraint::Must)
-        })?
-        .rule(&at("*"), |rule| rule.ephemeral(SchemaCreateModeConstraint::MustNot).decodes::<String>(TextCodec))?;
+        .rule(&at("lock-*"), |rule| rule.ephemeral(Must).sequential(Must))?
+        .rule(&at("*"), |rule| rule.ephemeral(MustNot).decodes::<String>(TextCodec))?;
     let checked = schema.on(&client);
     let lock = checked.create(&at("lock-"), &[0xff_u8][..], CreateMode::EphemeralSequential).await?;
     assert_eq!(lock.path, at("lock-0000000000"));

@@ -1,6 +1,8 @@
 //! Tests for the `with` methods, which run work under a guard and release the guard before they return.
 
-use crate::support::{LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, TestService, start_with_client};
+use crate::support::{
+    LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, TestService, assert_loss, assert_matches, start_with_client,
+};
 use futures_util::FutureExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_recipes::lock::ExclusiveLock;
@@ -47,7 +49,7 @@ async fn with_releases_the_guard_on_error_and_reports_a_loss() -> TestResult {
     let client = &service.client().await?;
     let lock = Lock::at(service.path("lock")).on(client);
     let failed = lock.with(async |_| Err::<(), _>(Error::Invalid("no such job".to_owned()))).await;
-    assert!(matches!(&failed, Err(Error::Invalid(_))), "{failed:?}");
+    assert_matches!(failed, Err(Error::Invalid(_)));
     assert_eq!(count_ephemerals(client).await?, 0);
     let lost = lock
         .with(async |guard| {
@@ -55,7 +57,7 @@ async fn with_releases_the_guard_on_error_and_reports_a_loss() -> TestResult {
             std::future::pending::<Result<(), Error>>().await
         })
         .await;
-    assert!(matches!(&lost, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{lost:?}");
+    assert_loss(lost, GuardLossReason::NodeDeleted);
     Ok(())
 }
 
@@ -74,10 +76,7 @@ async fn work_is_not_polled_after_the_deadline() -> TestResult {
     };
     let outcome = guard.run(work).await;
     assert!(!was_polled);
-    assert!(
-        matches!(outcome, Err(GuardedWorkError::Lost { loss: GuardLossReason::DeadlinePassed, .. })),
-        "{outcome:?}"
-    );
+    assert_matches!(outcome, Err(GuardedWorkError::Lost { loss: GuardLossReason::DeadlinePassed, .. }));
     assert_eq!(guard.lost().loss(), Some(GuardLossReason::DeadlinePassed));
     Ok(())
 }

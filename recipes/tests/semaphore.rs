@@ -1,24 +1,30 @@
 //! Tests for the guarantees of `Semaphore`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    ProxyFault, TestResult, TestService, eventually, soon, spawn, start_with_client, start_with_proxy, wait_for_fault,
-    wait_for_requests,
+    ProxyFault, TestResult, TestService, assert_loss, assert_matches, create_znode, during_partition, eventually,
+    lost_messages, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other,
+    start_with_watch_limit, wait_for_children, wait_for_fault, wait_for_requests, with_fault,
 };
-use menagerie_core::client::Version;
+use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
 use menagerie_recipes::{Error, GuardLossPolicy, GuardLossReason, Lock, MissingParentPolicy, with_client};
 
-#[tokio::test]
-async fn permits_are_granted_in_fifo_order() -> TestResult {
+/// Starts a service and connects a client. Also returns the path of a semaphore and its handle.
+async fn start_with_pool(limit: SemaphoreLimit) -> TestResult<(TestService, Client, String, Semaphore)> {
     let (service, client) = start_with_client().await?;
     let path = service.path("pool");
-    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client);
+    let pool = Semaphore::at(&path, limit).on(&client);
+    Ok((service, client, path, pool))
+}
+
+#[tokio::test]
+async fn permits_are_granted_in_fifo_order() -> TestResult {
+    let (service, client, path, pool) = start_with_pool(SemaphoreLimit::Fixed(2)).await?;
     let one = pool.acquire().payload("host-1").await?;
     let two = pool.try_acquire().await?.ok_or("one permit should be available")?;
     assert!(pool.try_acquire().await?.is_none());
@@ -100,12 +106,8 @@ async fn release_wakes_only_the_first_waiter() -> TestResult {
     // The holder and each waiter watch their own znode. The first waiter also has a child watch, which
     // `TestService::watches` does not count on an external service.
     eventually("all waiters have set their watches", || service.watches(), |count| *count > WAITERS).await?;
-    eventually(
-        "the first waiter lists leases",
-        async || Ok(proxy.request_count(OpCode::GetChildren2)),
-        |seen| *seen == head_listings,
-    )
-    .await?;
+    let lease_listings = async || Ok(proxy.request_count(OpCode::GetChildren2));
+    eventually("the first waiter lists leases", lease_listings, |seen| *seen == head_listings).await?;
     let listings_before = (proxy.request_count(OpCode::GetChildren), proxy.request_count(OpCode::GetChildren2));
     for task in tasks {
         permit.release().await?;
@@ -125,8 +127,7 @@ async fn waiters_follow_changes_of_a_shared_permit_count() -> TestResult {
     let (service, client) = start_with_client().await?;
     let (path, count) = (service.path("pool"), service.path("deep/count"));
     let pool = Semaphore::at(&path, SemaphoreLimit::Shared(count.clone())).on(&client);
-    let missing = pool.acquire().await;
-    assert!(matches!(&missing, Err(Error::Client(error)) if error.is_no_node()), "{missing:?}");
+    assert_matches!(pool.acquire().await, Err(Error::Client(error)) if error.is_no_node());
     pool.resize(1).await?;
     assert_eq!(client.get_data(&count).await?.0, &1i32.to_be_bytes()[..]);
     let one = pool.acquire().await?;
@@ -151,8 +152,7 @@ async fn waiters_follow_changes_of_a_shared_permit_count() -> TestResult {
     assert!(pool.try_acquire().await?.is_none());
     drop(two);
     client.set_data(&count, "seven", Version::Any).await?;
-    let malformed = pool.acquire().await;
-    assert!(matches!(malformed, Err(Error::Malformed { .. })), "{malformed:?}");
+    assert_matches!(pool.acquire().await, Err(Error::Malformed { .. }));
     Ok(())
 }
 
@@ -161,8 +161,7 @@ async fn waiters_follow_changes_of_a_shared_permit_count() -> TestResult {
 #[tokio::test]
 async fn empty_shared_limit_counts_as_zero() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let count = service.path("count");
-    service.create_znode(&count).await?;
+    let count = create_znode(&service, "count").await?;
     client.sync(&count).await?;
     let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Shared(count)).on(&client);
     assert!(pool.try_acquire().await?.is_none());
@@ -175,8 +174,7 @@ async fn empty_shared_limit_counts_as_zero() -> TestResult {
 /// current leases. It got a permit although none had been free at any time.
 #[tokio::test]
 async fn limit_that_is_lowered_during_a_disconnect_is_respected() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Shared(service.path("count"))).on(&other);
     pool.resize(1).await?;
     let held = pool.acquire().await?;
@@ -201,19 +199,15 @@ async fn limit_that_is_lowered_during_a_disconnect_is_respected() -> TestResult 
 /// Regression test: the multi that grants permits was sent again after a disconnect, even if the limit had changed.
 #[tokio::test]
 async fn delayed_grant_respects_the_current_limit() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Shared(service.path("count"))).on(&other);
     pool.resize(2).await?;
     let _held = pool.acquire().await?;
     for (waits, limit) in [(false, 3), (true, 2), (false, 1)] {
         proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
         let request = pool.acquire().on(&client);
-        let contender = spawn(async move { if waits { request.await.map(Some) } else { request.try_acquire().await } });
-        wait_for_fault(&proxy).await?;
-        pool.resize(limit).await?;
-        proxy.heal();
-        let permit = soon("the contender returns", contender).await???;
+        let acquire = async move { if waits { request.await.map(Some) } else { request.try_acquire().await } };
+        let permit = during_partition(&proxy, &client, acquire, async || Ok(pool.resize(limit).await?)).await?.0?;
         assert_eq!(permit.is_some(), limit > 1, "limit {limit}");
         if let Some(permit) = permit {
             permit.release().await?;
@@ -224,35 +218,28 @@ async fn delayed_grant_respects_the_current_limit() -> TestResult {
 
 #[tokio::test]
 async fn invalid_requests_are_rejected() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("pool");
-    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client);
+    let (_service, client, _, pool) = start_with_pool(SemaphoreLimit::Fixed(2)).await?;
     for count in [0, 3] {
-        let refused = pool.acquire_many(count).await;
-        assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+        assert_matches!(pool.acquire_many(count).await, Err(Error::Invalid(_)));
     }
-    assert!(matches!(pool.resize(3).await, Err(Error::Invalid(_))));
+    assert_matches!(pool.resize(3).await, Err(Error::Invalid(_)));
     let refused = pool.acquire().parents(MissingParentPolicy::Require).await;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
+    assert_matches!(refused, Err(Error::Client(error)) if error.is_no_node());
     let refused = Semaphore::at("no-slash", SemaphoreLimit::Fixed(1)).on(&client).acquire().await;
-    assert!(matches!(refused, Err(Error::Path { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::Path { .. }));
     Ok(())
 }
 
 #[tokio::test]
 async fn timeout_covers_the_whole_acquisition_and_leaves_no_znode() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("pool");
-    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client);
+    let (service, _client, path, pool) = start_with_pool(SemaphoreLimit::Fixed(2)).await?;
     let one = pool.acquire().await?;
     let timeout = Duration::from_millis(300);
     // One acquisition times out at the head of the queue and the other behind it.
     let (head, behind) =
         tokio::join!(pool.acquire_many(2).timeout(timeout), pool.acquire_many(2).timeout(timeout).into_future());
     assert!(head.is_err_and(|error| error.is_timeout()) && behind.is_err_and(|error| error.is_timeout()));
-    let locks = format!("{path}/locks");
-    let left = || service.children(&locks);
-    eventually("the wait queue is empty", left, Vec::is_empty).await?;
+    wait_for_children(&service, &format!("{path}/locks"), 0).await?;
     assert_eq!(pool.holders().await?.len(), 1);
     let two = pool.acquire().await?;
     assert!(one.is_valid() && two.is_valid());
@@ -272,15 +259,11 @@ async fn lost_reply_does_not_acquire_a_permit_twice() -> TestResult {
         ProxyFault::BeforeReply(OpCode::GetChildren2),
         ProxyFault::BeforeReply(OpCode::GetData),
     ] {
-        proxy.inject(fault);
-        let acquire = pool.acquire_many(2).loss_policy(GuardLossPolicy::Expired).into_future();
-        let both = soon("acquire succeeds despite a lost reply", acquire).await??;
-        assert!(!proxy.is_armed(), "{fault:?} did not fire");
+        let acquire = || pool.acquire_many(2).loss_policy(GuardLossPolicy::Expired);
+        let both = with_fault(&proxy, fault, acquire).await??;
         assert_eq!(service.children(&format!("{path}/leases")).await?.len(), 2);
         assert!(service.children(&format!("{path}/locks")).await?.is_empty());
-        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
-        soon("release succeeds despite a lost reply", both.release()).await??;
-        assert!(!proxy.is_armed());
+        with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Delete), || both.release()).await??;
         assert!(service.children(&format!("{path}/leases")).await?.is_empty());
     }
     Ok(())
@@ -302,10 +285,8 @@ async fn session_expiry_releases_permits_and_fails_waiters() -> TestResult {
     let next = soon("the other client acquires the permits", next).await???;
     proxy.heal();
     assert_eq!(soon("the holder sees the loss", both.lost()).await?, GuardLossReason::SessionExpired);
-    let waited = soon("the first waiter stops", head).await??;
-    assert!(matches!(waited, Err(Error::SessionExpired)), "{waited:?}");
-    let released = both.release().await;
-    assert!(matches!(released, Err(Error::SessionExpired)), "{released:?}");
+    assert_matches!(soon("the first waiter stops", head).await??, Err(Error::SessionExpired));
+    assert_matches!(both.release().await, Err(Error::SessionExpired));
     next.release().await?;
     Ok(())
 }
@@ -321,10 +302,8 @@ async fn losing_one_permit_loses_the_whole_guard() -> TestResult {
     let last = Semaphore::at(&path, SemaphoreLimit::Fixed(3)).on(&client).holders().await?.pop().ok_or("no holder")?;
     client.delete(&last.path, Version::Any).await?;
     assert_eq!(soon("the holder sees the loss", three.lost()).await?, GuardLossReason::NodeDeleted);
-    let late = three.fenced().set_data(&state, "2", Version::Any).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
-    let released = three.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{released:?}");
+    assert_loss(three.fenced().set_data(&state, "2", Version::Any).commit().await, GuardLossReason::NodeDeleted);
+    assert_loss(three.release().await, GuardLossReason::NodeDeleted);
     assert!(service.children(&format!("{path}/leases")).await?.is_empty());
     Ok(())
 }
@@ -332,9 +311,7 @@ async fn losing_one_permit_loses_the_whole_guard() -> TestResult {
 /// A waiter whose znode is deleted gets no permit and requeues, even if the semaphore's directories were also reaped.
 #[tokio::test]
 async fn scenario_15_waiter_recreates_deleted_directories() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("pool");
-    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(1)).on(&client);
+    let (service, client, path, pool) = start_with_pool(SemaphoreLimit::Fixed(1)).await?;
     let one = pool.acquire().await?;
     let waiter = spawn(pool.acquire().into_future());
     eventually("the waiter has set its watch", || service.watches(), |count| *count >= 2).await?;
@@ -357,10 +334,10 @@ async fn lock_and_semaphore_on_one_path_refuse_each_other() -> TestResult {
     let path = service.path("pool");
     let (pool, lock) = (Semaphore::at(&path, SemaphoreLimit::Fixed(1)).on(&client), Lock::at(&path).on(&client));
     let guard = lock.acquire().await?;
-    assert!(matches!(pool.acquire().await, Err(Error::ForeignNames { .. })));
+    assert_matches!(pool.acquire().await, Err(Error::ForeignNames { .. }));
     guard.release().await?;
     let permit = pool.acquire().await?;
-    assert!(matches!(lock.acquire().await, Err(Error::ForeignNames { .. })));
+    assert_matches!(lock.acquire().await, Err(Error::ForeignNames { .. }));
     permit.release().await?;
     // The empty `locks` and `leases` directories of an unused semaphore do not prevent a lock on the same path.
     lock.acquire().await?.release().await?;
@@ -388,10 +365,9 @@ async fn mismatched_fixed_permit_count_is_rejected() -> TestResult {
     // server has reaped that znode.
     client.set_data(&path, "3", Version::Any).await?;
     let three = pool(3).acquire_many(3).await?;
-    assert!(matches!(pool(2).acquire().await, Err(Error::Invalid(_))));
+    assert_matches!(pool(2).acquire().await, Err(Error::Invalid(_)));
     client.set_data(&path, "ten", Version::Any).await?;
-    let malformed = pool(3).acquire().await;
-    assert!(matches!(malformed, Err(Error::Malformed { .. })), "{malformed:?}");
+    assert_matches!(pool(3).acquire().await, Err(Error::Malformed { .. }));
     three.release().await?;
     Ok(())
 }
@@ -407,11 +383,8 @@ async fn only_one_of_two_concurrent_fixed_counts_wins() -> TestResult {
             Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&clients[1]).acquire().into_future(),
         );
         let permit_count = clients[0].get_data(&path).await?.0;
-        assert_eq!(
-            (one.is_ok(), two.is_ok()),
-            (permit_count == "1", permit_count == "2"),
-            "{permit_count:?}: {one:?}, {two:?}"
-        );
+        let expected = (permit_count == "1", permit_count == "2");
+        assert_eq!((one.is_ok(), two.is_ok()), expected, "{permit_count:?}: {one:?}, {two:?}");
     }
     Ok(())
 }
@@ -419,15 +392,10 @@ async fn only_one_of_two_concurrent_fixed_counts_wins() -> TestResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn storing_the_fixed_count_survives_a_lost_reply() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    for (number, fault) in
-        [ProxyFault::BeforeReply(OpCode::SetData), ProxyFault::BeforeRequest(OpCode::SetData)].into_iter().enumerate()
-    {
+    for (number, fault) in lost_messages(OpCode::SetData).into_iter().enumerate() {
         let path = service.path(&format!("pool-{number}"));
-        proxy.inject(fault);
-        let acquire =
-            Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client).acquire().loss_policy(GuardLossPolicy::Expired);
-        let permit = soon("acquire succeeds despite a lost reply", acquire.into_future()).await??;
-        assert!(!proxy.is_armed(), "{fault:?} did not fire");
+        let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client);
+        let permit = with_fault(&proxy, fault, || pool.acquire().loss_policy(GuardLossPolicy::Expired)).await??;
         assert_eq!(client.get_data(&path).await?.0, "2");
         permit.release().await?;
     }
@@ -436,8 +404,7 @@ async fn storing_the_fixed_count_survives_a_lost_reply() -> TestResult {
 
 #[tokio::test]
 async fn ticket_reports_its_queue_position() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(2)).on(&client);
+    let (_service, client, _, pool) = start_with_pool(SemaphoreLimit::Fixed(2)).await?;
     let both = pool.acquire_many(2).await?;
     let first = pool.acquire_many(2).payload("host-1").enqueue().await?;
     let (second, third) = (pool.acquire().enqueue().await?, pool.acquire().payload("host-3").enqueue().await?);
@@ -458,8 +425,7 @@ async fn ticket_reports_its_queue_position() -> TestResult {
     // A ticket whose znode is deleted is lost and takes no permit.
     let ticket = pool.acquire().enqueue().await?;
     client.delete(ticket.path(), Version::Any).await?;
-    let lost = soon("the waiter sees the loss", ticket.wait()).await?;
-    assert!(matches!(lost, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{lost:?}");
+    assert_loss(soon("the waiter sees the loss", ticket.wait()).await?, GuardLossReason::NodeDeleted);
     assert!(pool.holders().await?.is_empty());
     Ok(())
 }
@@ -468,17 +434,15 @@ async fn ticket_reports_its_queue_position() -> TestResult {
 /// the head of the queue, it allocated memory for each permit, which could abort the process.
 #[tokio::test]
 async fn request_for_millions_of_permits_is_rejected() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(1 << 30)).on(&client);
-    let refused = pool.acquire_many(100_000_000).enqueue().await;
-    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    let (_service, _client, _, pool) = start_with_pool(SemaphoreLimit::Fixed(1 << 30)).await?;
+    assert_matches!(pool.acquire_many(100_000_000).enqueue().await, Err(Error::Invalid(_)));
     Ok(())
 }
 
 /// Regression test: at the server's watch limit, `try_acquire` failed instead of reporting that no permit is free.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn try_acquire_does_not_watch_a_shared_limit() -> TestResult {
-    let (_directory, _server, client) = crate::support::start_with_watch_limit(0).await?;
+    let (_directory, _server, client) = start_with_watch_limit(0).await?;
     let pool = Semaphore::at("/pool", SemaphoreLimit::Shared("/count".to_owned())).on(&client);
     pool.resize(0).await?;
     assert!(pool.try_acquire().await?.is_none());
@@ -488,8 +452,7 @@ async fn try_acquire_does_not_watch_a_shared_limit() -> TestResult {
 /// Regression test: the payload was copied for each permit before the size of the request was checked.
 #[tokio::test]
 async fn many_permits_with_a_large_payload_are_rejected() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(1_000)).on(&client);
+    let (_service, _client, _, pool) = start_with_pool(SemaphoreLimit::Fixed(1_000)).await?;
     let refused = pool.acquire_many(1_000).payload(vec![b'x'; 500_000]).enqueue().await;
     assert!(matches!(refused, Err(Error::Invalid(_))), "the request must be rejected before it is encoded");
     Ok(())

@@ -1,11 +1,10 @@
 //! Tests for the guarantees of `Sequence`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::collections::BTreeSet;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon, spawn,
-    start_with_client, start_with_proxy,
+    PollTimesOutcome, TestResult, TestService, WAIT_TIMEOUT, assert_matches, eventually, lost_messages, poll_times,
+    soon, spawn, start_with_client, start_with_proxy, with_fault,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
@@ -46,21 +45,12 @@ async fn lost_reply_neither_skips_nor_repeats_a_number() -> TestResult {
     let sequence = Sequence::at(&path).on(&client);
     // Create the parent first, so that the faults hit the sequential creates.
     assert_eq!(sequence.next().await?.number, 0);
-    for (round, fault) in [
-        ProxyFault::BeforeReply(OpCode::Create2),
-        ProxyFault::BeforeRequest(OpCode::Create2),
-        ProxyFault::BeforeReply(OpCode::Create2),
-    ]
-    .into_iter()
-    .enumerate()
-    {
-        proxy.inject(fault);
-        assert_eq!(soon("a name is returned", sequence.next().into_future()).await??.number, round as u64 + 1);
-        assert!(!proxy.is_armed());
+    let [lost_reply, lost_request] = lost_messages(OpCode::Create2);
+    for (number, fault) in [(1, lost_reply), (2, lost_request), (3, lost_reply)] {
+        assert_eq!(with_fault(&proxy, fault, || sequence.next()).await??.number, number);
     }
     eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
-    service.assert_no_watches().await?;
-    Ok(())
+    service.assert_no_watches().await
 }
 
 #[tokio::test]
@@ -98,6 +88,6 @@ async fn name_consists_of_prefix_and_number() -> TestResult {
     eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
     client.delete(&path, Version::Any).await?;
     assert_eq!(Sequence::next(&path).on(&client).await?.number, 0);
-    assert!(matches!(Sequence::next("no-slash").on(&client).await, Err(Error::Path { .. })));
+    assert_matches!(Sequence::next("no-slash").on(&client).await, Err(Error::Path { .. }));
     Ok(())
 }

@@ -23,11 +23,11 @@ use menagerie_recipes::{
     HeldResource, Latch, Lock, Migration, OptimisticTxnRunner, Partitioner, PersistentNode, PersistentNodeStatus,
     Queue, RateLimit, RwLock, Schema, Semaphore, Sequence, SharedValue, Topic, TwoPhaseCommit, init,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
 use crate::support::{
-    AMBIENT_CLIENT_LOCK, FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, eventually, soon, wait_for_children,
+    AMBIENT_CLIENT_LOCK, FaultProxy, TestResult, TestService, assert_matches, client_builder, eventually,
+    expire_while_partitioned, four_letter_word, soon, wait_for_children,
 };
 
 type SessionExpiryCase = (&'static str, fn(&SessionExpiryFixture) -> LocalBoxFuture<'_, TestResult>);
@@ -93,7 +93,7 @@ impl SessionExpiryFixture {
     async fn start(is_ambient: bool) -> TestResult<Self> {
         let service = TestService::server().await?;
         let proxy = FaultProxy::start(service.hosts()).await?;
-        let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
+        let client = client_builder(proxy.hosts()).connect().await?;
         if is_ambient {
             init(client.clone());
         }
@@ -103,9 +103,7 @@ impl SessionExpiryFixture {
     /// Expires the session during a partition, and waits until the client has noticed.
     async fn expire(&self) -> TestResult {
         let session = self.client.bind_session();
-        self.proxy.partition().await;
-        self.service.expire(&session).await?;
-        self.proxy.heal();
+        expire_while_partitioned(&self.service, &session, &self.proxy).await?;
         assert_eq!(session.states().ended().await, SessionState::Expired);
         Ok(())
     }
@@ -141,10 +139,7 @@ impl SessionExpiryFixture {
         self.client.exists("/").await?;
         self.client.close().await?;
         self.other.close().await?;
-        let mut socket = tokio::net::TcpStream::connect(self.service.hosts()).await?;
-        socket.write_all(b"mntr").await?;
-        let mut metrics = String::new();
-        socket.read_to_string(&mut metrics).await?;
+        let metrics = four_letter_word(self.service.hosts(), "mntr").await?;
         assert!(metrics.contains("zk_global_sessions\t0\n"), "{metrics}");
         Ok(())
     }
@@ -173,11 +168,8 @@ async fn every_recipe_continues_or_reports_its_loss_with_the_ambient_client() ->
 
 /// Checks that a guard reports its loss, and that its client handle cannot act in the new session.
 async fn assert_lost(held: &HeldResource) {
-    let loss = held.lost().await;
-    assert!(
-        matches!(loss, GuardLossReason::Suspended | GuardLossReason::SessionExpired) && !held.is_valid(),
-        "{loss:?}"
-    );
+    assert_matches!(held.lost().await, GuardLossReason::Suspended | GuardLossReason::SessionExpired);
+    assert!(!held.is_valid());
     assert!(held.client().exists("/").await.is_err_and(|error| error.is_session_expired()));
 }
 
@@ -188,8 +180,8 @@ async fn lock(f: &SessionExpiryFixture) -> TestResult {
     assert_eq!(contenders.next().await.ok_or("ended")??.len(), 2);
     let next = f.expire_during(lock.acquire(), ("/lock", 3), async || Ok(())).await?;
     assert_eq!(guard.lost().await, GuardLossReason::SessionExpired);
-    assert!(matches!(guard.fenced().commit().await, Err(Error::SessionExpired)));
-    assert!(matches!(ticket.wait().await, Err(Error::SessionExpired)));
+    assert_matches!(guard.fenced().commit().await, Err(Error::SessionExpired));
+    assert_matches!(ticket.wait().await, Err(Error::SessionExpired));
     assert_eq!(contenders.next().await.ok_or("ended")??[0].path, next.path());
     f.close().await?;
     assert!(!next.is_valid() && lock.acquire().await.is_err());
@@ -278,7 +270,7 @@ async fn double_barrier(f: &SessionExpiryFixture) -> TestResult {
     let guard = barrier.enter(1).await?;
     f.expire().await?;
     assert_lost(&guard).await;
-    assert!(matches!(guard.leave().await, Err(Error::SessionExpired)));
+    assert_matches!(guard.leave().await, Err(Error::SessionExpired));
     barrier.enter(1).await?.leave().await?;
     f.close().await
 }
@@ -349,7 +341,7 @@ async fn queue(f: &SessionExpiryFixture) -> TestResult {
     let next = async { stream.next().await.unwrap_or(Err(Error::Invalid("ended".to_owned()))) };
     let again = f.expire_during(next, ("/queue", 1), async || Ok(())).await?;
     assert_lost(&first).await;
-    assert!(matches!(first.ack().await, Err(Error::SessionExpired)));
+    assert_matches!(first.ack().await, Err(Error::SessionExpired));
     assert_eq!((*again.payload(), again.attempt()), (1, 2));
     again.ack().await?;
     drop(stream);
@@ -544,8 +536,8 @@ async fn bound_client(f: &SessionExpiryFixture) -> TestResult {
     let (lock, member) = (Lock::at("/lock").on(&session), Group::join("/group", "host-1").on(&session).await?);
     let _guard = Lock::acquire("/lock").on(&f.other).await?;
     let wait = async { Ok(lock.acquire().await) };
-    assert!(matches!(f.expire_during(wait, ("/lock", 2), async || Ok(())).await?, Err(Error::SessionExpired)));
-    assert!(matches!(Counter::at("/count").on(&session).add(1).await, Err(Error::SessionExpired)));
+    assert_matches!(f.expire_during(wait, ("/lock", 2), async || Ok(())).await?, Err(Error::SessionExpired));
+    assert_matches!(Counter::at("/count").on(&session).add(1).await, Err(Error::SessionExpired));
     member.status().wait_for(|status| matches!(status, PersistentNodeStatus::Ended(Error::SessionExpired))).await?;
     f.close().await
 }

@@ -2,12 +2,12 @@
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use crate::queue::PanickingCodec;
 use crate::support::{
-    ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon, spawn, start_with_client, start_with_follower,
-    start_with_proxy, wait_for_fault,
+    ProxyFault, TestResult, WAIT_TIMEOUT, assert_client_error, assert_matches, during_partition, eventually,
+    lost_messages, soon, start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other,
+    start_with_two_clients, waits_for_catch_up,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -39,7 +39,7 @@ async fn initial_value_is_written_once_as_the_znode_data() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("deep/down/value");
     let required = SharedValue::open(&path, 1).on(&client).parents(MissingParentPolicy::Require).await;
-    assert!(matches!(&required, Err(Error::Client(error)) if error.is_no_node()), "{required:?}");
+    assert_matches!(required, Err(Error::Client(error)) if error.is_no_node());
     let first = SharedValue::open(&path, 1).on(&client).await?;
     let second = with_client(client.clone(), async { SharedValue::open(&path, 2).await }).await?;
     assert_eq!((first.get().await?.value, second.get().await?.value), (1, 1));
@@ -87,35 +87,28 @@ async fn set_if_on_a_lagging_server_keeps_a_recreated_value() -> TestResult {
     service.lag(follower).await?;
     fast.delete(&path, Version::Any).await?;
     fast.create(&path, "2", CreateMode::Persistent).await?;
-    let mut write = Box::pin(value.set_if(seen, &3));
-    assert!(tokio::time::timeout(Duration::from_millis(500), &mut write).await.is_err());
-    service.catch_up();
-    assert_eq!(soon("`set_if` returns", write).await??, None);
+    assert_eq!(waits_for_catch_up(&service, value.set_if(seen, &3)).await??, None);
     assert_eq!(value.get().await?.value, 2);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_if_reports_the_winner_after_a_lost_reply() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("value");
     let own_handle = SharedValue::open(&path, 0).on(&client).await?;
     let other_handle = SharedValue::open(&path, 0).on(&other).await?;
-    for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
+    for fault in lost_messages(OpCode::Multi) {
         let seen = own_handle.get().await?.revision;
         proxy.inject_partition(fault);
-        let writing = spawn({
-            let own_handle = own_handle.clone();
-            async move { own_handle.set_if(seen, &1).await }
-        });
-        wait_for_fault(&proxy).await?;
         // Both clients write the same value at the same revision. Exactly one of them must succeed.
-        let other_won = other_handle.set_if(seen, &1).await?.is_some();
-        other_handle.set(&0).await?;
-        proxy.heal();
-        let own_won = soon("`set_if` returns despite a lost reply", writing).await???.is_some();
-        assert_ne!(own_won, other_won, "{fault:?}");
+        let compete = async || {
+            let other_won = other_handle.set_if(seen, &1).await?.is_some();
+            other_handle.set(&0).await?;
+            Ok(other_won)
+        };
+        let (own_write, other_won) = during_partition(&proxy, &client, own_handle.set_if(seen, &1), compete).await?;
+        assert_ne!(own_write?.is_some(), other_won, "{fault:?}");
         assert_eq!(other_handle.get().await?.value, 0, "the write must not be repeated, {fault:?}");
     }
     Ok(())
@@ -123,26 +116,21 @@ async fn set_if_reports_the_winner_after_a_lost_reply() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn write_without_receipts_is_indeterminate_if_another_client_writes_the_same_value() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("value");
     let own_handle = SharedValue::open(&path, 0).on(&client).without_receipts().await?;
     let other_handle = SharedValue::open(&path, 0).on(&other).await?;
     let seen = own_handle.get().await?.revision;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
-    let writing = spawn(async move { own_handle.set_if(seen, &1).await });
-    wait_for_fault(&proxy).await?;
-    other_handle.set_if(seen, &1).await?.ok_or("the other client's write must succeed")?;
-    proxy.heal();
-    let unknown = soon("`set_if` returns", writing).await??;
-    assert!(matches!(unknown, Err(Error::Indeterminate { .. })), "{unknown:?}");
+    let compete = async || Ok(other_handle.set_if(seen, &1).await?.ok_or("the other client's write must succeed")?);
+    let (unknown, _) = during_partition(&proxy, &client, own_handle.set_if(seen, &1), compete).await?;
+    assert_matches!(unknown, Err(Error::Indeterminate { .. }));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_survive_bad_payloads_partitions_and_deletion() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("value");
     let value = SharedValue::open(&path, 1).on(&client).await?;
     let mut changes = value.changes();
@@ -151,8 +139,7 @@ async fn changes_survive_bad_payloads_partitions_and_deletion() -> TestResult {
     assert_eq!(next_value(&mut changes).await?, 2);
     // An undecodable payload yields one error, and the stream continues.
     other.set_data(&path, "none", Version::Any).await?;
-    let bad = next(&mut changes).await?;
-    assert!(matches!(bad, Err(Error::Payload { .. })), "{bad:?}");
+    assert_matches!(next(&mut changes).await?, Err(Error::Payload { .. }));
     other.set_data(&path, "3", Version::Any).await?;
     assert_eq!(next_value(&mut changes).await?, 3);
     // Recreate the znode with the same version during a partition. The stream must still report the new value.
@@ -167,8 +154,7 @@ async fn changes_survive_bad_payloads_partitions_and_deletion() -> TestResult {
     assert_eq!(next_value(&mut changes).await?, 4);
     other.delete(&path, Version::Any).await?;
     assert_eq!(next(&mut changes).await??, ValueChange::Deleted);
-    let gone = value.get().await;
-    assert!(matches!(&gone, Err(Error::Client(error)) if error.is_no_node()), "{gone:?}");
+    assert_matches!(value.get().await, Err(Error::Client(error)) if error.is_no_node());
     value.set(&5).await?;
     assert_eq!(next_value(&mut changes).await?, 5);
     // After a session expiry, the stream reports the missed change in the new session.
@@ -179,8 +165,7 @@ async fn changes_survive_bad_payloads_partitions_and_deletion() -> TestResult {
     assert_eq!(next_value(&mut changes).await?, 6);
     // Only closing the client ends the stream.
     client.close().await?;
-    let last = next(&mut changes).await?;
-    assert!(matches!(&last, Err(Error::Client(error)) if error.is_closed()), "{last:?}");
+    assert_matches!(next(&mut changes).await?, Err(Error::Client(error)) if error.is_closed());
     assert!(soon("the stream ends", changes.next()).await?.is_none());
     Ok(())
 }
@@ -189,8 +174,7 @@ async fn changes_survive_bad_payloads_partitions_and_deletion() -> TestResult {
 /// reported it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_07_receiver_keeps_updating_after_session_expiry() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
+    let (service, client, other) = start_with_two_clients().await?;
     let path = service.path("value");
     let value = SharedValue::open(&path, 1).on(&client).await?;
     let mut receiver = value.watch().await?;
@@ -211,8 +195,7 @@ async fn scenario_07_receiver_keeps_updating_after_session_expiry() -> TestResul
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_receiver_keeps_the_last_good_value_and_survives_reconnects() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("value");
     let value = SharedValue::open(&path, 1).on(&client).await?;
     let mut receiver = value.watch().await?;
@@ -245,8 +228,7 @@ async fn streams_and_receivers_that_are_dropped_leave_no_watch() -> TestResult {
     assert_eq!(next_value(&mut changes).await?, 1);
     eventually("a watch is set", || service.watches(), |count| *count > 0).await?;
     drop((changes, receiver));
-    service.assert_no_watches().await?;
-    Ok(())
+    service.assert_no_watches().await
 }
 
 /// Regression test: opening an existing value failed with `NOAUTH` unless the client could create children of its
@@ -258,8 +240,7 @@ async fn existing_value_opens_without_create_permission() -> TestResult {
     SharedValue::open(&path, 1).on(&client).await?;
     service.set_permissions(&parent, "rda").await?;
     assert_eq!(SharedValue::open(&path, 2).on(&client).await?.get().await?.value, 1);
-    let missing = SharedValue::open(service.path("config/missing"), 1).on(&client).await;
-    assert!(matches!(&missing, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{missing:?}");
+    assert_client_error(SharedValue::open(service.path("config/missing"), 1).on(&client).await, ErrorCode::NoAuth);
     Ok(())
 }
 
@@ -308,8 +289,7 @@ async fn set_without_receipts_does_not_repeat_a_create_whose_reply_was_lost() ->
     let value = SharedValue::open(&path, 1).on(&client).without_receipts().await?;
     client.delete(&path, Version::Any).await?;
     proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
-    let outcome = soon("`set` returns", value.set(&2)).await?;
-    assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{outcome:?}");
+    assert_matches!(soon("`set` returns", value.set(&2)).await?, Err(Error::Indeterminate { .. }));
     assert_eq!(value.get().await?.value, 2);
     assert_eq!(client.get_data(&path).await?.1.version, 0, "the znode must not be written after its creation");
     Ok(())

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, eventually, expire_and_wait, soon, start_with_client,
-    start_with_proxy,
+    LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, assert_matches, create_znode, eventually, expire_and_wait,
+    soon, start_with_client, start_with_proxy,
 };
 use futures_util::FutureExt;
 use menagerie_core::client::Version;
@@ -35,13 +35,27 @@ fn shutdown_signal() -> (watch::Sender<()>, impl Fn() -> Pin<Box<dyn Future<Outp
     (stop, wait)
 }
 
+/// Runs `steps` on a manual clock, and fails if they take longer than two session timeouts.
+async fn within_two_session_timeouts<T>(steps: impl Future<Output = T>) -> TestResult<T> {
+    let clock = PausedClockGuard::stop()?;
+    let two_timeouts = async {
+        for _ in 0..1000 {
+            clock.advance(LONG_SESSION_TIMEOUT / 500).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        outcomes = steps => Ok(outcomes),
+        () = two_timeouts => Err("the steps are still waiting for a server".into()),
+    }
+}
+
 /// Regression test: the only way to stop a `Partitioner` member's `run` was to drop it, which cancelled the work and
 /// released its items half processed.
 #[tokio::test]
 async fn promise_05_work_finishes_before_its_item_is_released() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let notes = &service.path("notes");
-    service.create_znode(notes).await?;
+    let notes = &create_znode(&service, "notes").await?;
     let shares = Partitioner::join(service.path("shards"), "host-1", ["red"]).on(&client).await?;
     let (member, begun, ended) = (shares.handle(), AtomicUsize::new(0), AtomicUsize::new(0));
     let shutdown = async {
@@ -65,8 +79,7 @@ async fn promise_05_work_finishes_before_its_item_is_released() -> TestResult {
 #[tokio::test]
 async fn leader_finishes_its_work_before_resigning() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let notes = &service.path("notes");
-    service.create_znode(notes).await?;
+    let notes = &create_znode(&service, "notes").await?;
     let election = Election::at(service.path("leader")).on(&client);
     let (stop, stopped) = shutdown_signal();
     let mut stop = Some(stop);
@@ -135,8 +148,7 @@ async fn suspended_leader_shuts_down_without_restarting_its_work() -> TestResult
 #[tokio::test]
 async fn shutdown_without_a_server_is_bounded_by_the_session_timeout() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let root = service.path("cluster");
-    service.create_znode(&root).await?;
+    let root = create_znode(&service, "cluster").await?;
     let (stop, stopped) = shutdown_signal();
     let (begin, mut begun) = mpsc::unbounded_channel();
     let election = Election::run(service.path("leader"), "host-1", |lead| {
@@ -176,7 +188,7 @@ async fn shutdown_without_a_server_is_bounded_by_the_session_timeout() -> TestRe
         ended = &mut all => ended,
         disruption = disruption => return disruption.and(Err("shutdown is still waiting for a server".into())),
     };
-    assert!(matches!(ended, (Ok(None), Ok(()), Ok(()))), "{ended:?}");
+    assert_matches!(ended, (Ok(None), Ok(()), Ok(())));
     Ok(())
 }
 
@@ -205,17 +217,7 @@ async fn consecutive_shutdown_steps_share_one_session_timeout() -> TestResult {
         ];
         (timed_out, [registration.unregister().await, member.leave().await])
     };
-    let clock = PausedClockGuard::stop()?;
-    let two_timeouts = async {
-        for _ in 0..1000 {
-            clock.advance(LONG_SESSION_TIMEOUT / 500).await;
-        }
-    };
-    let (timed_out, left) = tokio::select! {
-        biased;
-        outcomes = steps => outcomes,
-        () = two_timeouts => return Err("shutdown is still waiting for a server".into()),
-    };
+    let (timed_out, left) = within_two_session_timeouts(steps).await?;
     assert!(timed_out.iter().all(|step| matches!(step, Err(Error::Timeout { .. }))), "{timed_out:?}");
     assert!(left.iter().all(Result::is_ok), "ephemeral znodes expire by themselves: {left:?}");
     Ok(())
@@ -231,18 +233,7 @@ async fn durable_waiter_reports_that_it_could_not_leave() -> TestResult {
     let ephemeral = lock.enqueue().await?;
     proxy.partition().await;
     let steps = async { (durable.leave().await, ephemeral.leave().await) };
-    let clock = PausedClockGuard::stop()?;
-    let two_timeouts = async {
-        for _ in 0..1000 {
-            clock.advance(LONG_SESSION_TIMEOUT / 500).await;
-        }
-    };
-    let left = tokio::select! {
-        biased;
-        outcomes = steps => outcomes,
-        () = two_timeouts => return Err("`leave` is still waiting for a server".into()),
-    };
-    assert!(matches!(left, (Err(Error::Timeout { .. }), Ok(()))), "{left:?}");
+    assert_matches!(within_two_session_timeouts(steps).await?, (Err(Error::Timeout { .. }), Ok(())));
     Ok(())
 }
 
@@ -258,7 +249,6 @@ async fn shutdown_interrupts_the_wait_for_a_new_session() -> TestResult {
     let mut both = pin!(async { tokio::join!(election.until(stopped()), worker) });
     assert!(tokio::time::timeout(2 * WIND_DOWN_TIME, &mut both).await.is_err(), "both must keep waiting for a server");
     drop(stop);
-    let ended = soon("both recipes stop", both).await?;
-    assert!(matches!(ended, (Ok(None), Ok(()))), "{ended:?}");
+    assert_matches!(soon("both recipes stop", both).await?, (Ok(None), Ok(())));
     Ok(())
 }

@@ -1,13 +1,13 @@
 //! Tests for `TaskClient`: lost replies, session expiry, bulk submits, and the cost of a task in requests and bytes.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::support::task_cluster::{MasterWorkerFixture, completed};
+use crate::support::task_cluster::{MasterWorkerFixture, completed, start_cluster, start_with_tasks};
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, expire_and_wait, soon, spawn,
-    start_with_watch_limit, wait_for_fault, wait_for_partition,
+    FaultProxy, ProxyFault, TestResult, TestService, assert_matches, catch_up_after_a_delay, client_builder,
+    during_partition, expire_and_wait, lost_messages, soon, spawn, start_ensemble, start_with_watch_limit,
+    wait_for_fault, wait_for_partition, world_acl,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
@@ -16,35 +16,38 @@ use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
 use menagerie_recipes::Error;
 use menagerie_recipes::master_worker::{Master, TaskClient, TaskStatus, Worker};
 
-const LOST_MESSAGES: [ProxyFault; 2] =
-    [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)];
-
 /// Submits tasks that no worker handles.
 async fn fill_backlog(tasks: &TaskClient, count: usize) -> TestResult {
     Ok(tasks.submit_all_raw("idle", std::iter::repeat_n("", count)).await.map(drop)?)
+}
+
+/// Assigns `task` to the worker `w1` as a master would, and returns the path of the assignment.
+async fn assign_to_w1(cluster: &MasterWorkerFixture, client: &Client, task: &str) -> TestResult<String> {
+    client.create(&cluster.path("assign/w1"), "", CreateMode::Persistent).await?;
+    Ok(client.create(&cluster.path(&format!("assign/w1/{task}")), "", CreateMode::Persistent).await?.path)
+}
+
+/// Records a failure of the first attempt at the `echo` task at `path`, as a worker would.
+async fn fail_first_attempt(worker: &Client, path: &str, assignment: &str) -> TestResult {
+    let retry = worker.multi().set_data(path, "failures=1 error=busy echo", Version::Any);
+    retry.delete(assignment, Version::Any).commit().await?;
+    Ok(())
 }
 
 /// Regression test: the reply to the create was lost, and the session expired before the client could check the
 /// outcome. `submit` reported the expiry, and the caller submitted the task a second time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn task_is_submitted_once_when_the_session_expires_during_submit() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let other = cluster.tasks().await?;
+    let (cluster, other) = start_with_tasks().await?;
     fill_backlog(&other, 1).await?;
-    for (round, fault) in LOST_MESSAGES.into_iter().enumerate() {
+    for (round, fault) in lost_messages(OpCode::Multi).into_iter().enumerate() {
         let (client, proxy) = cluster.service.client_with_proxy().await?;
         proxy.inject_partition(fault);
-        let expire = async {
-            wait_for_partition(&proxy, &client).await?;
-            cluster.service.expire(&client).await?;
-            proxy.heal();
-            TestResult::Ok(())
-        };
-        let submit = cluster.tasks_on(&client).submit_raw("square", "7").into_future();
-        let (handle, expired) = tokio::join!(soon("`submit` returns", submit), expire);
-        expired?;
+        let submit = cluster.tasks_on(&client).submit_raw("square", "7");
+        let (handle, ()) =
+            during_partition(&proxy, &client, submit, async || cluster.service.expire(&client).await).await?;
         let found = cluster.children("tasks").await?;
-        assert_eq!((found.len(), found.last().map(String::as_str)), (round + 2, Some(handle??.name())));
+        assert_eq!((found.len(), found.last().map(String::as_str)), (round + 2, Some(handle?.name())));
         cluster.wait_for_children("receipts", 0).await?;
     }
     Ok(())
@@ -59,13 +62,7 @@ async fn submit_is_indeterminate_if_the_outcome_cannot_be_read() -> TestResult {
     // The client may not read the znodes that it creates.
     let proxy = FaultProxy::start(cluster.service.hosts()).await?;
     let acl = vec![Acl::new(Perms::WRITE, "world", "anyone")];
-    let client = Client::builder()
-        .hosts(proxy.hosts())
-        .acl(acl)
-        .session_timeout(LONG_SESSION_TIMEOUT)
-        .dedicated_thread(false)
-        .connect()
-        .await?;
+    let client = client_builder(proxy.hosts()).acl(acl).dedicated_thread(false).connect().await?;
     proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
     let outcome = soon("`submit` returns", cluster.tasks_on(&client).submit_raw("square", "7").into_future()).await?;
     assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{:?}", outcome.err());
@@ -99,14 +96,13 @@ async fn submit_is_not_repeated_after_its_receipt_has_expired() -> TestResult {
 /// Regression test: after a failover, each pending submit read every task to find its own, and the master did the same.
 #[tokio::test]
 async fn failover_during_pending_submits_costs_few_requests() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let other = cluster.tasks().await?;
+    let (cluster, other) = start_with_tasks().await?;
     fill_backlog(&other, 10_000).await?;
     let (master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     completed(&other.submit_raw("echo", "").await?).await?;
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     let tasks = cluster.tasks_on(&client);
-    for (round, fault) in LOST_MESSAGES.into_iter().enumerate() {
+    for (round, fault) in lost_messages(OpCode::Multi).into_iter().enumerate() {
         cluster.wait_for_children("receipts", 0).await?;
         let before = (proxy.total_requests(), master.proxy.total_requests());
         proxy.inject_partition(fault);
@@ -128,7 +124,7 @@ async fn failover_during_pending_submits_costs_few_requests() -> TestResult {
         // has sent by now depends on timing.
         assert!(requests.0 < 50 && requests.1 < 600, "{requests:?} requests after {fault:?}");
         for (number, handle) in handles??.iter().enumerate() {
-            let (data, _) = client.get_data(&cluster.path(&format!("tasks/{}", handle.name()))).await?;
+            let (data, _) = client.get_data(&cluster.task_path(handle)).await?;
             assert!(data.ends_with(format!("idle {round}-{number}").as_bytes()), "{data:?}");
         }
         assert_eq!(cluster.children("tasks").await?.len(), 10_000 + 564 * (round + 1));
@@ -240,7 +236,7 @@ async fn handles_and_streams_continue_after_session_expiry() -> TestResult {
     assert_eq!(result?, "1");
     assert_eq!(results.iter().filter(|(_, output)| output.is_ok()).count(), 2);
     assert!(matches!(statuses?.last(), Some(TaskStatus::Done { .. })));
-    assert!(matches!(bound.submit_raw("echo", "").await, Err(Error::SessionExpired)));
+    assert_matches!(bound.submit_raw("echo", "").await, Err(Error::SessionExpired));
     let pending = tasks.submit_raw("idle", "").await?;
     let (result, closed) = tokio::join!(soon("the wait ends", pending.result()), client.close());
     assert!(closed.is_ok() && result?.is_err_and(|error| error.is_session_over()));
@@ -250,8 +246,7 @@ async fn handles_and_streams_continue_after_session_expiry() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn results_arrive_in_completion_order_and_survive_a_dropped_stream() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let mut names = vec![tasks.submit_raw("square", "3").await?.name().to_owned()];
     let echoes = tasks.submit_all_raw("echo", ["a", "b", "c"]).await?;
     names.extend((0..3).filter_map(|index| echoes.name(index)).map(str::to_owned));
@@ -275,8 +270,7 @@ async fn results_arrive_in_completion_order_and_survive_a_dropped_stream() -> Te
 /// server accepts its size.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_losses_do_not_make_a_write_too_large() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, _, _master, mut worker) = start_cluster().await?;
     worker.registered().await?;
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     for proxy in [&proxy, &worker.proxy] {
@@ -325,9 +319,7 @@ async fn unreadable_dead_letter_or_worker_does_not_hide_the_others() -> TestResu
     let tasks = cluster.tasks_on(&client);
     fill_backlog(&tasks, 1).await?;
     for (directory, data) in [("dead", "resize cat.png"), ("workers", "kinds=resize")] {
-        if client.exists(&cluster.path(directory)).await?.is_none() {
-            client.create(&cluster.path(directory), "", CreateMode::Persistent).await?;
-        }
+        cluster.service.create_znode(&cluster.path(directory)).await?;
         for name in ["closed", "open"] {
             client.create(&cluster.path(&format!("{directory}/{name}")), data, CreateMode::Persistent).await?;
         }
@@ -342,14 +334,11 @@ async fn unreadable_dead_letter_or_worker_does_not_hide_the_others() -> TestResu
 /// Regression test: `list` failed if one worker's inbox (`assign/<worker>`) was unreadable.
 #[tokio::test]
 async fn unreadable_inbox_does_not_hide_the_tasks() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     tasks.submit_raw("echo", "").await?;
-    let client = cluster.service.client().await?;
-    if client.exists(&cluster.path("assign")).await?.is_none() {
-        client.create(&cluster.path("assign"), "", CreateMode::Persistent).await?;
+    for path in ["assign", "assign/closed"] {
+        cluster.service.create_znode(&cluster.path(path)).await?;
     }
-    client.create(&cluster.path("assign/closed"), "", CreateMode::Persistent).await?;
     cluster.set_permissions("assign/closed", "cdwa").await?;
     assert_eq!(tasks.list().await?.len(), 1);
     Ok(())
@@ -359,11 +348,9 @@ async fn unreadable_inbox_does_not_hide_the_tasks() -> TestResult {
 /// client had just created it and passed its name on.
 #[tokio::test]
 async fn lagging_member_does_not_hide_a_task_or_a_dead_letter() -> TestResult {
-    let cluster = MasterWorkerFixture::on(TestService::ensemble(3).await?);
+    let (service, leader, follower) = start_ensemble().await?;
+    let cluster = MasterWorkerFixture::on(service);
     let service = &cluster.service;
-    let ensemble = service.members().ok_or("no ensemble")?;
-    let leader = ensemble.leader().await;
-    let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
     let fast = service.client_at(leader).await?;
     // Use one session for each call, so that the `sync` of one call cannot delay the read of another.
     let waiting = cluster.tasks_on(&service.client_at(follower).await?);
@@ -378,14 +365,9 @@ async fn lagging_member_does_not_hide_a_task_or_a_dead_letter() -> TestResult {
         soon("the outcome arrives", async { waiting.attach_raw(task.name()).await?.result().await }),
         soon("a status arrives", async { watching.attach_raw(task.name()).await?.status().try_next().await }),
         soon("the dead letter is requeued", requeuing.requeue_raw("task-old")),
-        async {
-            // Give the lagging member time to answer the reads. The correct result does not depend on this delay.
-            tokio::time::sleep(Duration::from_millis(200)).await;
-            service.catch_up();
-        },
+        catch_up_after_a_delay(service),
     );
-    let result = result?;
-    assert!(matches!(result, Err(Error::TaskCancelled { .. })), "{result:?}");
+    assert_matches!(result?, Err(Error::TaskCancelled { .. }));
     assert_eq!(status??, Some(TaskStatus::Cancelled));
     assert_ne!(requeued??.name(), "task-old");
     Ok(())
@@ -401,7 +383,7 @@ async fn status_reports_an_attempt_that_failed_during_a_disconnect() -> TestResu
     statuses.try_next().await?;
     proxy.partition().await;
     // The update of the task's record is the only lasting change of a failed attempt.
-    let path = cluster.path(&format!("tasks/{}", task.name()));
+    let path = cluster.task_path(&task);
     other.set_data(&path, "failures=1 error=busy echo", Version::Any).await?;
     proxy.heal();
     let status = soon("the failure is reported", statuses.try_next()).await??;
@@ -415,25 +397,15 @@ async fn status_does_not_mix_two_attempts() -> TestResult {
     let cluster = MasterWorkerFixture::start().await?;
     let ((client, proxy), worker) = (cluster.service.client_with_proxy().await?, cluster.service.client().await?);
     let task = cluster.tasks_on(&client).submit_raw("echo", "").await?;
-    let [path, assignment] = ["tasks", "assign/w1"].map(|parent| cluster.path(&format!("{parent}/{}", task.name())));
-    for znode in [&cluster.path("assign/w1"), &assignment] {
-        client.create(znode, "", CreateMode::Persistent).await?;
-    }
+    let (path, assignment) = (cluster.task_path(&task), assign_to_w1(&cluster, &client, task.name()).await?);
     let mut statuses = task.status();
     statuses.try_next().await?;
     // The stream reads the new progress, and is disconnected before it reads the task.
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetChildren2));
     worker.set_data(&assignment, "progress=0.5", Version::Any).await?;
-    let fail_attempt = async {
-        wait_for_fault(&proxy).await?;
-        let retry = worker.multi().set_data(&path, "failures=1 error=busy echo", Version::Any);
-        retry.delete(&assignment, Version::Any).commit().await?;
-        proxy.heal();
-        TestResult::Ok(())
-    };
-    let (status, failed) = tokio::join!(soon("the status changes", statuses.try_next()), fail_attempt);
-    failed?;
-    assert_eq!(status??, Some(TaskStatus::Waiting { attempts: 1, last_error: Some("busy".into()) }));
+    let fail = async || fail_first_attempt(&worker, &path, &assignment).await;
+    let (status, ()) = during_partition(&proxy, &client, statuses.try_next(), fail).await?;
+    assert_eq!(status?, Some(TaskStatus::Waiting { attempts: 1, last_error: Some("busy".into()) }));
     Ok(())
 }
 
@@ -443,22 +415,12 @@ async fn list_does_not_mix_two_attempts() -> TestResult {
     let cluster = MasterWorkerFixture::start().await?;
     let ((client, proxy), worker) = (cluster.service.client_with_proxy().await?, cluster.service.client().await?);
     let (tasks, task) = (cluster.tasks_on(&client), cluster.tasks_on(&worker).submit_raw("echo", "").await?);
-    let [path, assignment] = ["tasks", "assign/w1"].map(|parent| cluster.path(&format!("{parent}/{}", task.name())));
-    for znode in [&cluster.path("assign/w1"), &assignment] {
-        client.create(znode, "", CreateMode::Persistent).await?;
-    }
+    let (path, assignment) = (cluster.task_path(&task), assign_to_w1(&cluster, &client, task.name()).await?);
     // The client lists the inbox, and is disconnected before it reads the task.
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::MultiRead));
-    let fail_attempt = async {
-        wait_for_fault(&proxy).await?;
-        let retry = worker.multi().set_data(&path, "failures=1 error=busy echo", Version::Any);
-        retry.delete(&assignment, Version::Any).commit().await?;
-        proxy.heal();
-        TestResult::Ok(())
-    };
-    let (listed, failed) = tokio::join!(soon("the tasks are listed", tasks.list()), fail_attempt);
-    failed?;
-    assert_eq!(listed??[0].1.to_string(), "waiting after attempt 1: busy");
+    let fail = async || fail_first_attempt(&worker, &path, &assignment).await;
+    let (listed, ()) = during_partition(&proxy, &client, tasks.list(), fail).await?;
+    assert_eq!(listed?[0].1.to_string(), "waiting after attempt 1: busy");
     client.create(&assignment, "", CreateMode::Persistent).await?;
     assert_eq!(tasks.list().await?[0].1.to_string(), "assigned to w1, attempt 2");
     Ok(())
@@ -485,18 +447,12 @@ async fn requeued_task_inherits_the_acl_unless_the_client_has_its_own() -> TestR
     let cluster = MasterWorkerFixture::start().await?;
     fill_backlog(&cluster.tasks().await?, 1).await?;
     let letter = cluster.path("dead/task-old");
-    let own = vec![Acl::world(Perms::parse("cdrw").ok_or("invalid permissions")?)];
+    let own = world_acl("cdrw")?;
     for (default, expected) in [(Acl::open(), Acl::read_only()), (own.clone(), own)] {
-        let client = Client::builder()
-            .hosts(cluster.service.hosts())
-            .acl(default)
-            .session_timeout(LONG_SESSION_TIMEOUT)
-            .dedicated_thread(false)
-            .connect()
-            .await?;
+        let client = client_builder(cluster.service.hosts()).acl(default).dedicated_thread(false).connect().await?;
         client.create(&letter, "echo", CreateOptions::new(CreateMode::Persistent).acl(Acl::read_only())).await?;
         let task = cluster.tasks_on(&client).requeue_raw("task-old").await?;
-        assert_eq!(client.get_acl(&cluster.path(&format!("tasks/{}", task.name()))).await?.0, expected);
+        assert_eq!(client.get_acl(&cluster.task_path(&task)).await?.0, expected);
     }
     Ok(())
 }

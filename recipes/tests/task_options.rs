@@ -5,14 +5,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::support::task_cluster::{MasterWorkerFixture, completed, failure, number};
+use crate::support::task_cluster::{
+    MasterWorkerFixture, completed, dead_letter_errors, failure, number, start_cluster, start_with_tasks,
+};
 use crate::support::{
-    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, block_past_session_timeout, eventually,
-    lock_ignoring_poison, skip_time, soon, spawn, wait_for_fault,
+    LONG_SESSION_TIMEOUT, PausedClockGuard, ProxyFault, TestResult, TestService, assert_matches,
+    block_past_session_timeout, client_builder, eventually, lock_ignoring_poison, skip_time, soon, spawn,
+    wait_for_fault,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
-use menagerie_core::client::{Client, SessionState, Version};
+use menagerie_core::client::{SessionState, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::master_worker::{Master, TaskContext, TaskKind, TaskStatus, Worker, WorkerEvent};
@@ -48,9 +51,8 @@ fn handle_flaky(worker: Worker) -> Worker {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn errors_panics_and_timeouts_are_retried_until_the_attempts_are_used() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker_with(handle_flaky).await?);
-    let tasks = cluster.tasks().await?;
     let submit = |how: &str, until| tasks.submit(FlakyTask(how.into(), until)).backoff(SHORT, SHORT).timeout(SHORT);
     let cases = [
         ("box", "boxed"),
@@ -67,14 +69,13 @@ async fn errors_panics_and_timeouts_are_retried_until_the_attempts_are_used() ->
     let (attempts, message) = failure(&tasks.submit_raw("flaky", "not JSON").await?).await?;
     assert!(attempts == 1 && message.starts_with("cannot decode the input"), "{message}");
     assert_eq!((tasks.list().await?.len(), tasks.dead_letters().await?.len()), (0, 6));
-    assert!(matches!(submit("box", 1).max_attempts(0).await, Err(Error::Invalid(_))));
+    assert_matches!(submit("box", 1).max_attempts(0).await, Err(Error::Invalid(_)));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letter_outlives_the_outcome_and_is_requeued_once() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (_master, worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, _, _master, worker) = start_cluster().await?;
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     let tasks = cluster.tasks_on(&client);
     let (failed, other) = (tasks.submit_raw("long", "-3").await?, tasks.submit_raw("long", "-1").await?);
@@ -88,7 +89,7 @@ async fn dead_letter_outlives_the_outcome_and_is_requeued_once() -> TestResult {
     proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
     let done = completed(&tasks.requeue_raw(failed.name()).await?).await?;
     assert_eq!((done.attempts, &done.output[..], proxy.is_armed()), (1, &b"-3"[..], false));
-    assert!(matches!(tasks.requeue_raw(failed.name()).await, Err(Error::DeadLetterNotFound { .. })));
+    assert_matches!(tasks.requeue_raw(failed.name()).await, Err(Error::DeadLetterNotFound { .. }));
     tasks.delete_dead_letter(other.name()).await?;
     assert!(tasks.dead_letters().await?.is_empty() && tasks.list().await?.is_empty());
     Ok(())
@@ -96,14 +97,13 @@ async fn dead_letter_outlives_the_outcome_and_is_requeued_once() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letter_is_decoded_and_requeued_only_as_its_own_kind() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let (_master, worker) = (cluster.master("m1").await?, cluster.worker_with(handle_flaky).await?);
-    let tasks = cluster.tasks().await?;
     failure(&tasks.submit_raw("long", "-1").await?).await?;
     failure(&tasks.submit(FlakyTask("permanent".into(), 7)).await?).await?;
     let letters = tasks.dead_letters().await?;
     assert!(matches!(letters[0].input::<FlakyTask>(), Err(Error::Invalid(_))));
-    assert!(matches!(tasks.requeue::<FlakyTask>(&letters[0].task).await, Err(Error::Invalid(_))));
+    assert_matches!(tasks.requeue::<FlakyTask>(&letters[0].task).await, Err(Error::Invalid(_)));
     assert_eq!(letters[1].input::<FlakyTask>()?.1, 7);
     worker.shut_down().await?;
     let _worker = cluster.spawn(Worker::new().handle(async |FlakyTask(_, until), _| Ok(until))).await?;
@@ -122,8 +122,7 @@ fn statuses_are_displayed_in_words() {
 /// Regression test: a task that crashed its process killed one worker after another, forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn poison_task_dies_alone_and_the_tasks_beside_it_lose_no_attempt() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let poison = tasks.submit_raw("hang", "").await?;
     let innocent =
         try_join_all((0..5).map(|_| tasks.submit_raw("square", "2").backoff(SHORT, SHORT).into_future())).await?;
@@ -158,8 +157,7 @@ async fn poison_task_dies_alone_and_the_tasks_beside_it_lose_no_attempt() -> Tes
 /// remaining task as the sole cause of the worker's death.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_task_of_a_shared_death_is_not_blamed_by_the_next_master() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     // Each task is too large to share a multi with the other.
     let submit = || tasks.submit_raw("hang", vec![b'x'; 200_000]).max_attempts(1).into_future();
     tokio::try_join!(submit(), submit())?;
@@ -175,17 +173,15 @@ async fn last_task_of_a_shared_death_is_not_blamed_by_the_next_master() -> TestR
     cluster.wait_for_children("assign", 0).await?;
     let statuses = tasks.list().await?;
     assert_eq!(statuses.len(), 2);
-    assert!(
-        statuses.iter().all(|(_, status)| matches!(status, TaskStatus::Waiting { attempts: 1, .. })),
-        "{statuses:?}"
-    );
+    for (_, status) in statuses {
+        assert_matches!(status, TaskStatus::Waiting { attempts: 1, .. });
+    }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_and_running_tasks_are_cancelled() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, _, _master, mut worker) = start_cluster().await?;
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     let tasks = cluster.tasks_on(&client);
     let (running, waiting) = (tasks.submit_raw("hang", "").await?, tasks.submit_raw("square", "2").await?);
@@ -194,7 +190,7 @@ async fn waiting_and_running_tasks_are_cancelled() -> TestResult {
     for task in [&waiting, &running] {
         assert!(task.cancel().await?);
         assert!(!proxy.is_armed(), "the fault did not fire");
-        assert!(matches!(task.result().await, Err(Error::TaskCancelled { .. })));
+        assert_matches!(task.result().await, Err(Error::TaskCancelled { .. }));
     }
     // The only slot is free again.
     let done = tasks.submit_raw("echo", "").await?;
@@ -207,10 +203,9 @@ async fn waiting_and_running_tasks_are_cancelled() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancellation_that_races_with_the_result_leaves_one_outcome() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let _master = cluster.master("m1").await?;
     let mut worker = cluster.worker_with(|worker| worker.concurrency(40)).await?;
-    let tasks = cluster.tasks().await?;
     let handles = try_join_all((0..40).map(|_| tasks.submit_raw("square", "3").into_future())).await?;
     for _ in &handles {
         worker.started().await?;
@@ -219,11 +214,8 @@ async fn cancellation_that_races_with_the_result_leaves_one_outcome() -> TestRes
         cluster.allow_completions(1);
         Ok::<_, Error>((task.cancel().await?, task.result().await))
     });
-    for (is_cancelled, result) in soon("all tasks finish", try_join_all(races)).await?? {
-        assert!(
-            matches!((is_cancelled, &result), (true, Err(Error::TaskCancelled { .. })) | (false, Ok(_))),
-            "{result:?}"
-        );
+    for cancel_and_result in soon("all tasks finish", try_join_all(races)).await?? {
+        assert_matches!(cancel_and_result, (true, Err(Error::TaskCancelled { .. })) | (false, Ok(_)));
     }
     eventually("no assignment remains", || cluster.assignments(), Vec::is_empty).await?;
     assert_eq!((cluster.children("tasks").await?.len(), cluster.handler_calls()), (0, 40));
@@ -254,9 +246,8 @@ async fn tasks_start_by_priority_and_not_before_their_delay() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn submitters_of_one_key_share_one_task_until_it_expires() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
-    let (one, other) = (cluster.tasks().await?, cluster.tasks().await?);
+    let (cluster, one, _master, _worker) = start_cluster().await?;
+    let other = cluster.tasks().await?;
     cluster.allow_completions(10);
     let submits = [&one, &one, &other].map(|tasks| tasks.submit_raw("square", "4").key("order/17").into_future());
     for task in try_join_all(submits).await? {
@@ -268,8 +259,7 @@ async fn submitters_of_one_key_share_one_task_until_it_expires() -> TestResult {
     for (input, error) in [("-1", "x"), ("-2", "xx")] {
         drop(one.submit_raw("long", input).key("again").result_ttl(SHORT).await?);
         assert_eq!(cluster.wait_for_children("tasks", 1).await?, ["task-square@order%2F17"]);
-        let errors: Vec<_> = one.dead_letters().await?.into_iter().map(|letter| letter.error).collect();
-        assert_eq!(errors, [error]);
+        assert_eq!(dead_letter_errors(&one).await?, [error]);
     }
     Ok(())
 }
@@ -279,9 +269,7 @@ async fn submitters_of_one_key_share_one_task_until_it_expires() -> TestResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delayed_requeue_keeps_a_newer_dead_letter_with_the_same_key() -> TestResult {
     const TASK: &str = "task-long@again";
-    let cluster = MasterWorkerFixture::start().await?;
-    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks, _master, _worker) = start_cluster().await?;
     drop(tasks.submit_raw("long", "-1").key("again").result_ttl(SHORT).await?);
     cluster.wait_for_children("tasks", 0).await?;
 
@@ -294,10 +282,8 @@ async fn delayed_requeue_keeps_a_newer_dead_letter_with_the_same_key() -> TestRe
     drop(tasks.submit_raw("long", "-2").key("again").result_ttl(SHORT).await?);
     cluster.wait_for_children("tasks", 0).await?;
     proxy.heal();
-    let requeued = soon("`requeue` returns", requeue).await??;
-    assert!(matches!(requeued, Err(Error::DeadLetterNotFound { .. })), "{requeued:?}");
-    let errors: Vec<_> = tasks.dead_letters().await?.into_iter().map(|letter| letter.error).collect();
-    assert_eq!(errors, ["xx"]);
+    assert_matches!(soon("`requeue` returns", requeue).await??, Err(Error::DeadLetterNotFound { .. }));
+    assert_eq!(dead_letter_errors(&tasks).await?, ["xx"]);
     tasks.delete_dead_letter(TASK).await?;
     assert!(tasks.dead_letters().await?.is_empty());
     Ok(())
@@ -307,9 +293,7 @@ async fn delayed_requeue_keeps_a_newer_dead_letter_with_the_same_key() -> TestRe
 /// it returned, it deleted the dead letter of a later task with the same idempotency key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delayed_worker_keeps_a_newer_dead_letter_with_the_same_key() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (mut master, mut delayed) = (cluster.master("m1").await?, cluster.worker("w1").await?);
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks, mut master, mut delayed) = start_cluster().await?;
     drop(tasks.submit_raw("long", "-1").key("again").result_ttl(SHORT).await?);
     cluster.wait_for_children("tasks", 0).await?;
 
@@ -332,15 +316,13 @@ async fn delayed_worker_keeps_a_newer_dead_letter_with_the_same_key() -> TestRes
     // The delayed worker starts the `hang` task only after its attempt to delete the old dead letter has ended. If it
     // wrongly deletes the newer dead letter, it has done so by then.
     delayed.started().await?;
-    let errors: Vec<_> = tasks.dead_letters().await?.into_iter().map(|letter| letter.error).collect();
-    assert_eq!(errors, ["xxx"]);
+    assert_eq!(dead_letter_errors(&tasks).await?, ["xxx"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn uncollected_outcomes_dead_letters_and_receipts_expire() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let kept = tasks.submit_raw("echo", "kept").result_ttl(Duration::from_hours(1)).await?;
     tasks.submit_raw("echo", "").await?.cancel().await?;
     // The dead letter of a task with an idempotency key has a child znode, `id-<id>`, which must expire with it.
@@ -357,15 +339,14 @@ async fn uncollected_outcomes_dead_letters_and_receipts_expire() -> TestResult {
     for (directory, count) in [("tasks", 1), ("dead", 0), ("receipts", 0)] {
         cluster.wait_for_children(directory, count).await?;
     }
-    assert!(matches!(failed.result().await, Err(Error::TaskNotFound { .. })));
+    assert_matches!(failed.result().await, Err(Error::TaskNotFound { .. }));
     assert_eq!(completed(&kept).await?.output, "kept");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_stream_reports_coalesced_progress() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let handle = tasks.submit_raw("square", "3").await?;
     let mut statuses = handle.status();
     let mut next = async || TestResult::Ok(soon("the status changes", statuses.try_next()).await??);
@@ -384,7 +365,7 @@ async fn status_stream_reports_coalesced_progress() -> TestResult {
     assert_eq!(next().await?, None);
     // Another client can collect the result, and then it is gone.
     assert_eq!(cluster.tasks().await?.attach_raw(handle.name()).await?.result().await?, "9");
-    assert!(matches!(soon("the wait fails", handle.result()).await?, Err(Error::TaskNotFound { .. })));
+    assert_matches!(soon("the wait fails", handle.result()).await?, Err(Error::TaskNotFound { .. }));
     Ok(())
 }
 
@@ -393,8 +374,8 @@ async fn status_stream_reports_coalesced_progress() -> TestResult {
 #[tokio::test]
 async fn outcome_is_stored_ahead_of_progress_reports() -> TestResult {
     const TASKS_PER_MULTI: usize = 256;
-    let cluster = MasterWorkerFixture::start().await?;
-    let (tasks, _master) = (cluster.tasks().await?, cluster.master("m1").await?);
+    let (cluster, tasks) = start_with_tasks().await?;
+    let _master = cluster.master("m1").await?;
     let older = tasks.submit_all_raw("hang", [""; TASKS_PER_MULTI]).await?;
     let running: Arc<Mutex<Vec<TaskContext>>> = Arc::default();
     let contexts = Arc::clone(&running);
@@ -436,8 +417,7 @@ async fn worker_advertises_its_prefetch_in_its_record() -> TestResult {
 /// Regression test: a draining worker still received new tasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn draining_worker_hands_back_unstarted_tasks_and_finishes_the_rest() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let submit = || tasks.submit_raw("square", "2").max_attempts(1);
     let (running, prefetched) = (submit().await?, submit().await?);
     let _master = cluster.master("m1").await?;
@@ -476,8 +456,7 @@ async fn task_that_outlasts_the_grace_period_loses_no_attempt() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_started_handlers_are_reported_as_interrupted() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let (running, _prefetched) = (tasks.submit_raw("hang", "").await?, tasks.submit_raw("hang", "").await?);
     let _master = cluster.master("m1").await?;
     let mut worker = cluster.worker_with(|worker| worker.name("w1").prefetch(1).grace_period(SHORT)).await?;
@@ -491,8 +470,7 @@ async fn only_started_handlers_are_reported_as_interrupted() -> TestResult {
 
 #[tokio::test]
 async fn prefetched_task_is_not_reported_as_interrupted_by_an_outage() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let (running, _prefetched) = (tasks.submit_raw("hang", "").await?, tasks.submit_raw("hang", "").await?);
     let master = cluster.master("m1").await?;
     let mut worker = cluster.worker_with(|worker| worker.name("w1").prefetch(1)).await?;
@@ -516,7 +494,7 @@ async fn handler_does_not_resume_after_the_deadline() -> TestResult {
     let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     worker.started().await?;
     cluster.allow_completions(1);
-    let clock = crate::support::PausedClockGuard::stop()?;
+    let clock = PausedClockGuard::stop()?;
     // The first poll advances the clock. No other task runs, because this one does not yield.
     let _ = futures_util::FutureExt::now_or_never(clock.advance(LONG_SESSION_TIMEOUT));
     drop(clock);
@@ -551,7 +529,7 @@ fn blocking_handler_does_not_start_after_the_deadline() -> TestResult {
         let _hanging = tasks.submit_raw("hang", "").await?;
         let running = worker.started().await?;
         // From here on no other async task runs, because this one does not yield.
-        let clock = crate::support::PausedClockGuard::stop()?;
+        let clock = PausedClockGuard::stop()?;
         let _ = futures_util::FutureExt::now_or_never(clock.advance(LONG_SESSION_TIMEOUT));
         drop((clock, occupied));
         drop(tokio::task::spawn_blocking(move || report.send("the queue is empty")));
@@ -588,8 +566,7 @@ async fn outage_that_the_session_survives_uses_no_attempt() -> TestResult {
 /// seemed to have run alone, and lost an attempt.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shared_death_uses_no_attempt_if_the_other_task_is_cancelled() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks) = start_with_tasks().await?;
     let (task, other) = (tasks.submit_raw("square", "3").max_attempts(1).await?, tasks.submit_raw("hang", "").await?);
     let _master = cluster.master("m1").await?;
     let mut worker = cluster.worker_with(|worker| worker.name("w1").concurrency(2)).await?;
@@ -633,16 +610,14 @@ async fn shutdown_at_the_end_of_an_outage_hands_tasks_back() -> TestResult {
 #[tokio::test]
 async fn two_handlers_for_one_kind_are_rejected() -> TestResult {
     let worker = handle_flaky(Worker::new()).handle_raw("flaky", async |input, _| Ok(input));
-    let ended = worker.run_until(async {}).await;
-    assert!(matches!(&ended, Err(Error::Invalid(message)) if message.contains("flaky")), "{ended:?}");
+    assert_matches!(worker.run_until(async {}).await, Err(Error::Invalid(message)) if message.contains("flaky"));
     Ok(())
 }
 
 /// Regression test: a missing task was reported as a lost znode, and a missing dead letter as `NONODE`.
 #[tokio::test]
 async fn errors_say_why_a_task_or_a_dead_letter_may_be_missing() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let tasks = cluster.tasks().await?;
+    let (_cluster, tasks) = start_with_tasks().await?;
     let task = tasks.attach_raw("task-7").await?;
     for error in [task.result().await.err(), task.status().try_next().await.err()] {
         let message = error.ok_or("the task exists")?.to_string();
@@ -765,8 +740,7 @@ async fn hand_backs_use_backoff_while_the_registration_is_read_only() -> TestRes
 
 #[tokio::test]
 async fn hand_backs_use_backoff_while_the_registration_lists_a_wrong_kind() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (tasks, _master, worker) = (cluster.tasks().await?, cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (cluster, tasks, _master, worker) = start_cluster().await?;
     completed(&tasks.submit_raw("echo", "").await?).await?;
     cluster.service.client().await?.set_data(&cluster.path("workers/w1"), "slots=1 kinds=retired", -1).await?;
     cluster.set_permissions("workers/w1", "cdra").await?;
@@ -779,8 +753,8 @@ async fn hand_backs_use_backoff_while_the_registration_lists_a_wrong_kind() -> T
 /// master without a pause.
 #[tokio::test]
 async fn draining_worker_backs_off_while_the_registration_is_read_only() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (tasks, _master) = (cluster.tasks().await?, cluster.master("m1").await?);
+    let (cluster, tasks) = start_with_tasks().await?;
+    let _master = cluster.master("m1").await?;
     let grace_period = Duration::from_hours(1);
     let mut worker = cluster.worker_with(|worker| worker.name("w1").prefetch(1).grace_period(grace_period)).await?;
     let running = tasks.submit_raw("square", "5").await?;
@@ -817,8 +791,7 @@ fn handlers_that_block_every_runtime_thread_start_once() -> TestResult {
     let (outside, starved) = (runtime()?, runtime()?);
     let outcome = outside.block_on(async {
         let cluster = MasterWorkerFixture::start().await?;
-        let builder = Client::builder().hosts(cluster.service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-        let client = starved.spawn(builder.connect()).await??;
+        let client = starved.spawn(client_builder(cluster.service.hosts()).connect()).await??;
         let (starts, gate, session) = (Arc::new(AtomicUsize::new(0)), Arc::new(Semaphore::new(0)), client.session_id());
         let (counter, is_open, (started, mut starting)) =
             (Arc::clone(&starts), Arc::clone(&gate), mpsc::unbounded_channel());
@@ -904,9 +877,7 @@ async fn large_tasks_are_read_in_smaller_batches() -> TestResult {
 /// their cancellation, so the outcome never expired if the task was delayed or had no worker.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn task_cancelled_while_the_master_is_disconnected_expires() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks, master, _worker) = start_cluster().await?;
     let waiting = tasks.submit_raw("echo", "").delay(Duration::MAX).result_ttl(SHORT).await?;
     // The master reads the waiting task before it assigns a later one.
     completed(&tasks.submit_raw("echo", "").await?).await?;
@@ -921,15 +892,13 @@ async fn task_cancelled_while_the_master_is_disconnected_expires() -> TestResult
 /// the new task for the old one, and applied the old delay to it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn task_replaced_while_the_master_is_disconnected_runs() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
-    let tasks = cluster.tasks().await?;
+    let (cluster, tasks, master, _worker) = start_cluster().await?;
     let old = tasks.submit_raw("echo", "old").key("k").delay(Duration::MAX).await?;
     // The master reads the old task before it assigns a later one.
     completed(&tasks.submit_raw("echo", "").await?).await?;
     master.proxy.partition().await;
     let operator = cluster.service.client().await?;
-    let path = cluster.path(&format!("tasks/{}", old.name()));
+    let path = cluster.task_path(&old);
     let id = operator.get_children(&path).await?.concat();
     operator.multi().delete(&format!("{path}/{id}"), Version::Any).delete(&path, Version::Any).commit().await?;
     let new = tasks.submit_raw("echo", "new").key("k").await?;
@@ -941,8 +910,8 @@ async fn task_replaced_while_the_master_is_disconnected_runs() -> TestResult {
 /// Regression test: a worker started tasks of equal priority in the order of their names, which contain their keys.
 #[tokio::test]
 async fn prefetched_tasks_start_in_submission_order() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
-    let (tasks, mut names) = (cluster.tasks().await?, Vec::new());
+    let (cluster, tasks) = start_with_tasks().await?;
+    let mut names = Vec::new();
     for key in ["f", "e", "d", "c", "b", "a"] {
         names.push(tasks.submit_raw("square", "1").key(key).await?.name().to_owned());
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::support::{
     LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    eventually, poll_times, soon, start_with_client, start_with_proxy,
+    create_znode, eventually, four_letter_word, poll_times, soon, start_ensemble, start_with_client, start_with_proxy,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -16,8 +16,7 @@ use tokio::net::{TcpListener, TcpStream};
 #[tokio::test]
 async fn pipelined_requests_both_lose_their_replies() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let path = service.path("node");
-    service.create_znode(&path).await?;
+    let path = create_znode(&service, "node").await?;
     proxy.inject_all([ProxyFault::BeforeReply(OpCode::SetData); 2]);
     let (first, second) = (client.set_data(&path, "1", Version::Any), client.set_data(&path, "2", Version::Any));
     let (first, second) = tokio::join!(first, second);
@@ -28,7 +27,7 @@ async fn pipelined_requests_both_lose_their_replies() -> TestResult {
 #[tokio::test]
 async fn request_with_a_dropped_reply_is_still_applied() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    service.create_znode(&service.path("dir")).await?;
+    create_znode(&service, "dir").await?;
     let path = service.path("dir/made");
     proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
     let error = client.create(&path, "", CreateMode::Persistent).await.err().ok_or("the reply was not dropped")?;
@@ -46,11 +45,7 @@ async fn request_with_a_dropped_reply_is_still_applied() -> TestResult {
 #[tokio::test]
 async fn proxy_forwards_four_letter_words() -> TestResult {
     let (_service, _client, proxy) = start_with_proxy().await?;
-    let mut stream = TcpStream::connect(proxy.hosts()).await?;
-    stream.write_all(b"isro").await?;
-    let mut answer = String::new();
-    soon("the server answers", stream.read_to_string(&mut answer)).await??;
-    assert_eq!(answer, "rw");
+    assert_eq!(four_letter_word(&proxy.hosts(), "isro").await?, "rw");
     Ok(())
 }
 
@@ -73,10 +68,7 @@ async fn expire_ends_the_session_on_server_and_client() -> TestResult {
 
 #[tokio::test]
 async fn lagging_member_serves_stale_reads_until_it_catches_up() -> TestResult {
-    let service = TestService::ensemble(3).await?;
-    let ensemble = service.members().ok_or("no ensemble")?;
-    let leader = ensemble.leader().await;
-    let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
+    let (service, leader, follower) = start_ensemble().await?;
     let (writer, reader) = (service.client_at(leader).await?, service.client_at(follower).await?);
     // Use a second session, because a session's replies are ordered and `reader` will be blocked in `sync`.
     let other_reader = service.client_at(follower).await?;

@@ -1,10 +1,10 @@
 //! Tests for the guarantees of `Topic`.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::time::Duration;
 
 use crate::support::{
-    ProxyFault, TestResult, eventually, expire_while_partitioned, soon, start_with_client, start_with_proxy,
+    TestResult, assert_matches, create_znodes, eventually, expire_while_partitioned, lost_messages, soon,
+    start_with_client, start_with_proxy_and_other, with_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
@@ -14,6 +14,14 @@ use menagerie_recipes::topic::{
     Topic, TopicMessage, TopicResumeToken, TopicRetentionPolicy, TopicStartPosition, TopicSubscription,
 };
 use menagerie_recipes::{Error, MissingParentPolicy, with_client};
+
+/// Publishes `numbers` in order.
+pub(crate) async fn publish_all(topic: &Topic<i32>, numbers: std::ops::Range<i32>) -> TestResult {
+    for number in numbers {
+        topic.publish(&number).await?;
+    }
+    Ok(())
+}
 
 pub(crate) async fn next(subscription: &mut TopicSubscription<i32>) -> TestResult<TopicMessage<i32>> {
     Ok(soon("a message arrives", subscription.next()).await?.ok_or("the topic ended")??)
@@ -32,9 +40,7 @@ async fn subscribers_read_in_order_from_their_start_position() -> TestResult {
     let (service, client) = start_with_client().await?;
     let topic = Topic::<i32>::at(service.path("deep/topic")).on(&client);
     let mut first = topic.subscribe(TopicStartPosition::Now).await?;
-    for number in 0..100 {
-        topic.publish(&number).await?;
-    }
+    publish_all(&topic, 0..100).await?;
     let mut late = topic.subscribe(TopicStartPosition::Now).await?;
     let mut all = topic.subscribe(TopicStartPosition::Beginning).await?;
     topic.publish(&100).await?;
@@ -71,9 +77,7 @@ async fn retention_keeps_the_newest_messages_and_counts_missed_ones() -> TestRes
     topic.publish(&0).await?;
     let first = next(&mut slow).await?;
     assert_eq!((first.payload, first.missed), (0, 0));
-    for number in 1..=10 {
-        topic.publish(&number).await?;
-    }
+    publish_all(&topic, 1..11).await?;
     assert_eq!(topic.len().await?, 3);
     let mut resumed = topic.subscribe(TopicStartPosition::Token(first.token)).await?;
     let second = next(&mut resumed).await?;
@@ -87,35 +91,29 @@ async fn retention_keeps_the_newest_messages_and_counts_missed_ones() -> TestRes
 #[tokio::test]
 async fn ttl_retention_requires_server_support() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let topic = Topic::<i32>::at(service.path("topic"))
-        .on(&client)
-        .retention(TopicRetentionPolicy::For(Duration::from_hours(1)));
+    let one_hour = TopicRetentionPolicy::For(Duration::from_hours(1));
+    let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(one_hour);
     topic.publish(&1).await?;
     let mut subscription = topic.subscribe(TopicStartPosition::Beginning).await?;
     assert_eq!(next(&mut subscription).await?.payload, 1);
 
     let plain = Server::start().await?;
     let client = Client::connect(plain.connect_string()).await?;
-    let topic = Topic::<i32>::at("/topic").on(&client).retention(TopicRetentionPolicy::For(Duration::from_hours(1)));
-    let refused = topic.publish(&1).await;
-    assert!(matches!(refused, Err(Error::Unsupported(_))), "{refused:?}");
+    let topic = Topic::<i32>::at("/topic").on(&client).retention(one_hour);
+    assert_matches!(topic.publish(&1).await, Err(Error::Unsupported(_)));
     assert!(topic.is_empty().await?, "a rejected message was published");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_18_publish_applies_once_despite_a_lost_reply() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("topic");
     let (own_topic, other_topic) = (Topic::<i32>::at(&path).on(&client), Topic::<i32>::at(&path).on(&other));
     let mut subscription = other_topic.subscribe(TopicStartPosition::Now).await?;
     own_topic.publish(&0).await?;
-    for (number, fault) in [(1, ProxyFault::BeforeReply(OpCode::Multi)), (2, ProxyFault::BeforeRequest(OpCode::Multi))]
-    {
-        proxy.inject(fault);
-        soon("publish succeeds despite a lost reply", own_topic.publish(&number)).await??;
-        assert!(!proxy.is_armed());
+    for (number, fault) in (1..).zip(lost_messages(OpCode::Multi)) {
+        with_fault(&proxy, fault, || own_topic.publish(&number)).await??;
     }
     other_topic.publish(&3).await?;
     assert_eq!(read(&mut subscription, 4).await?, [0, 1, 2, 3]);
@@ -126,8 +124,7 @@ async fn scenario_18_publish_applies_once_despite_a_lost_reply() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_15_and_21_a_subscription_survives_reconnects_and_reaped_directories() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let other = service.client().await?;
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("topic");
     let messages = format!("{path}/messages");
     let (own_topic, other_topic) =
@@ -136,9 +133,7 @@ async fn scenario_15_and_21_a_subscription_survives_reconnects_and_reaped_direct
     other_topic.publish(&1).await?;
     let first = next(&mut subscription).await?;
     proxy.partition().await;
-    for number in 2..50 {
-        other_topic.publish(&number).await?;
-    }
+    publish_all(&other_topic, 2..50).await?;
     proxy.heal();
     assert_eq!(read(&mut subscription, 48).await?, (2..50).collect::<Vec<_>>());
     // Empty and delete the directory, as an operator might. Sequence numbers restart, and new messages must not be
@@ -155,7 +150,7 @@ async fn scenario_15_and_21_a_subscription_survives_reconnects_and_reaped_direct
     // Session expiry ends a subscription that is bound to the session.
     expire_while_partitioned(&service, &client, &proxy).await?;
     let last = soon("the subscription yields an error", subscription.next()).await?;
-    assert!(matches!(last, Some(Err(Error::SessionExpired))), "{last:?}");
+    assert_matches!(last, Some(Err(Error::SessionExpired)));
     assert!(soon("the subscription ends", subscription.next()).await?.is_none());
     Ok(())
 }
@@ -172,7 +167,7 @@ async fn undecodable_message_yields_an_error_in_order() -> TestResult {
     let mut subscription = topic.subscribe(TopicStartPosition::Beginning).await?;
     assert_eq!(next(&mut subscription).await?.payload, 1);
     let bad = soon("the undecodable message is reported", subscription.next()).await?;
-    assert!(matches!(bad, Some(Err(Error::Payload { .. }))), "{bad:?}");
+    assert_matches!(bad, Some(Err(Error::Payload { .. })));
     assert_eq!(next(&mut subscription).await?.payload, 3);
     Ok(())
 }
@@ -181,18 +176,13 @@ async fn undecodable_message_yields_an_error_in_order() -> TestResult {
 async fn subscription_honours_the_parents_option_and_leaves_no_watch() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("topic");
-    let refused = Topic::<i32>::at(&path)
-        .on(&client)
-        .parents(MissingParentPolicy::Require)
-        .subscribe(TopicStartPosition::Now)
-        .await;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
+    let strict = Topic::<i32>::at(&path).on(&client).parents(MissingParentPolicy::Require);
+    assert_matches!(strict.subscribe(TopicStartPosition::Now).await, Err(Error::Client(error)) if error.is_no_node());
     let subscription =
         with_client(client.clone(), async { Topic::<i32>::at(&path).subscribe(TopicStartPosition::Now).await }).await?;
     // The subscription's initial read has already set its watch.
     drop(subscription);
-    service.assert_no_watches().await?;
-    Ok(())
+    service.assert_no_watches().await
 }
 
 /// Regression test: a token in a tagged enum could be serialized, but not deserialized.
@@ -213,10 +203,8 @@ fn token_round_trips_inside_a_tagged_enum() -> TestResult {
 #[tokio::test]
 async fn publish_fails_if_the_counter_is_behind_the_messages() -> TestResult {
     let (service, client) = start_with_client().await?;
-    for path in ["topic", "topic/messages", "topic/messages/message-0000000001"] {
-        service.create_znode(&service.path(path)).await?;
-    }
+    create_znodes(&service, ["topic", "topic/messages", "topic/messages/message-0000000001"]).await?;
     let published = Topic::<i32>::at(service.path("topic")).on(&client).publish(&1).await;
-    assert!(matches!(published, Err(Error::Malformed { .. })), "{published:?}");
+    assert_matches!(published, Err(Error::Malformed { .. }));
     Ok(())
 }

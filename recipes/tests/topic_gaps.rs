@@ -8,20 +8,13 @@ use crate::support::{
     PreloadedZnode, ProxyFault, TestResult, TestService, spawn, start_with_client, start_with_proxy,
     wait_for_partition, wait_for_requests,
 };
-use crate::topic::next;
+use crate::topic::{next, publish_all};
 use futures_util::{StreamExt, poll};
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::topic::{Topic, TopicRetentionPolicy, TopicStartPosition};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
-
-async fn publish_all(topic: &Topic<i32>, numbers: std::ops::Range<i32>) -> TestResult {
-    for number in numbers {
-        topic.publish(&number).await?;
-    }
-    Ok(())
-}
 
 /// Regression test: a subscriber that had not received a message yet reported `missed == 0` after any loss.
 #[tokio::test]
@@ -120,8 +113,7 @@ async fn subscriber_does_not_recreate_a_deleted_topic() -> TestResult {
 /// Regression test: no gap was reported once the server's sequence counter had overflowed.
 #[tokio::test]
 async fn gap_after_sequence_overflow_is_reported() -> TestResult {
-    let znodes = [PreloadedZnode::znode("/news", "", 0), PreloadedZnode::directory("/news/messages", i32::MAX - 1)];
-    let preloaded = PreloadedZnode::start(znodes).await?;
+    let preloaded = PreloadedZnode::start(PreloadedZnode::news_topic(i32::MAX - 1)).await?;
     let topic =
         Topic::<i32>::at("/news").on(&preloaded.service.client().await?).retention(TopicRetentionPolicy::Last(2));
     let mut live = topic.subscribe(TopicStartPosition::Now).await?;

@@ -1,19 +1,19 @@
 //! Tests for the guarantees of the two-phase commit recipe.
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
-    spawn, start_with_client, start_with_follower, start_with_proxy, start_with_watch_limit, wait_for_fault,
-    wait_for_requests,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_matches, client_builder,
+    create_znode, eventually, poll_times, soon, spawn, start_with_client, start_with_follower, start_with_proxy,
+    start_with_watch_limit, wait_for_disconnect, wait_for_fault, wait_for_requests, waits_for_catch_up, with_fault,
 };
 use futures_util::future::try_join_all;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_recipes::two_phase::TwoPhaseDecision::Committed;
+use menagerie_recipes::two_phase::TwoPhaseVoteOutcome::{Counted, TooLate};
 use menagerie_recipes::two_phase::{
     TwoPhaseCommit, TwoPhaseCommitClient, TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseVote,
-    TwoPhaseVoteOutcome,
 };
 use menagerie_recipes::{Error, with_client};
 use tokio::task::JoinHandle;
@@ -22,6 +22,8 @@ use tokio::task::JoinHandle;
 const ZERO_TIMEOUT: Duration = Duration::ZERO;
 /// An upper bound on the number of polls that any future in this file needs.
 const MAX_POLLS: usize = 60;
+
+type CoordinatorAndParticipants = (TwoPhaseCoordinator, Vec<TwoPhaseParticipant>);
 
 /// Starts a service and returns it with a client and a handle to its transaction directory.
 async fn setup() -> TestResult<(TestService, Client, TwoPhaseCommitClient)> {
@@ -45,9 +47,23 @@ async fn join(
 
 async fn vote(participants: &[TwoPhaseParticipant], vote: TwoPhaseVote) -> TestResult {
     for participant in participants {
-        assert_eq!(participant.vote(vote, "test reason").await?, TwoPhaseVoteOutcome::Counted);
+        assert_eq!(participant.vote(vote, "test reason").await?, Counted);
     }
     Ok(())
+}
+
+/// Begins a transaction among `names`, and returns its coordinator and a participant for each name.
+async fn begin(transactions: &TwoPhaseCommitClient, names: &[&str]) -> TestResult<CoordinatorAndParticipants> {
+    let tx = transactions.coordinate(names.iter().copied()).begin().await?;
+    let participants = join(transactions, &tx, names).await?;
+    Ok((tx, participants))
+}
+
+/// Like [`begin`], but all participants also vote yes.
+async fn prepare(transactions: &TwoPhaseCommitClient, names: &[&str]) -> TestResult<CoordinatorAndParticipants> {
+    let (tx, participants) = begin(transactions, names).await?;
+    vote(&participants, TwoPhaseVote::Yes).await?;
+    Ok((tx, participants))
 }
 
 fn aborted(reason: &str) -> TwoPhaseDecision {
@@ -82,7 +98,7 @@ async fn commits_only_after_all_participants_vote_yes() -> TestResult {
     assert_eq!((votes["b"].clone(), votes["c"].clone()), (Some((TwoPhaseVote::Yes, "test reason".to_owned())), None));
     let deciding = spawn(async move { (tx.decision().await, tx) });
     // A participant cannot acknowledge an undecided transaction.
-    assert!(matches!(participants[0].done().await, Err(Error::Invalid(_))));
+    assert_matches!(participants[0].done().await, Err(Error::Invalid(_)));
     let last = async {
         assert_eq!(transactions.unfinished().await?[0].decision, None);
         vote(&participants[2..], TwoPhaseVote::Yes).await
@@ -90,32 +106,31 @@ async fn commits_only_after_all_participants_vote_yes() -> TestResult {
     let observed = try_join_all(participants.iter().map(TwoPhaseParticipant::decision));
     let (observed, last) = soon("the participants see the decision", async { tokio::join!(observed, last) }).await?;
     last?;
-    assert_eq!(observed?, [TwoPhaseDecision::Committed, TwoPhaseDecision::Committed, TwoPhaseDecision::Committed]);
+    assert_eq!(observed?, [Committed, Committed, Committed]);
     let (decision, tx) = soon("the coordinator decides", deciding).await??;
-    assert_eq!(decision?, TwoPhaseDecision::Committed);
-    assert_eq!(transactions.unfinished().await?[0].decision, Some(TwoPhaseDecision::Committed));
-    assert_eq!(tx.abort("too late").await?, TwoPhaseDecision::Committed);
+    assert_eq!(decision?, Committed);
+    assert_eq!(transactions.unfinished().await?[0].decision, Some(Committed));
+    assert_eq!(tx.abort("too late").await?, Committed);
     acknowledge(&service, tx, &participants).await
 }
 
 #[tokio::test]
 async fn single_no_vote_aborts_with_its_reason() -> TestResult {
     let (service, client, transactions) = setup().await?;
-    let tx = transactions.coordinate(["a", "b"]).begin().await?;
-    let participants = join(&transactions, &tx, &["a", "b"]).await?;
+    let (tx, participants) = begin(&transactions, &["a", "b"]).await?;
     vote(&participants[..1], TwoPhaseVote::Yes).await?;
-    assert_eq!(participants[1].vote(TwoPhaseVote::No, "no money").await?, TwoPhaseVoteOutcome::Counted);
+    assert_eq!(participants[1].vote(TwoPhaseVote::No, "no money").await?, Counted);
     // A vote cannot be changed, but repeating it is idempotent.
     let changed = participants[1].vote(TwoPhaseVote::Yes, "").await;
     assert!(matches!(changed, Err(Error::Invalid(message)) if message.contains("voted no")));
-    assert_eq!(participants[1].vote(TwoPhaseVote::No, "still none").await?, TwoPhaseVoteOutcome::Counted);
+    assert_eq!(participants[1].vote(TwoPhaseVote::No, "still none").await?, Counted);
     assert_eq!(soon("the coordinator decides", tx.decision()).await??, aborted("b: no money"));
     assert_eq!(soon("the participant sees the decision", participants[0].decision()).await??, aborted("b: no money"));
     let id = tx.id().to_owned();
     acknowledge(&service, tx, &participants).await?;
     // Once the transaction is removed, lookups fail with `NoNode`.
     for gone in [transactions.resume(&id).await.map(drop), participants[0].decision().await.map(drop)] {
-        assert!(matches!(&gone, Err(Error::Client(error)) if error.is_no_node()), "{gone:?}");
+        assert_matches!(gone, Err(Error::Client(error)) if error.is_no_node());
     }
     participants[0].done().await?;
     assert!(service.children(&service.path("tx")).await?.is_empty());
@@ -140,7 +155,7 @@ async fn new_coordinator_resumes_after_a_coordinator_crash() -> TestResult {
     let (decision, observed) =
         soon("the new coordinator decides", async { tokio::join!(successor.decision(), participants[0].decision()) })
             .await?;
-    assert_eq!((decision?, observed?), (TwoPhaseDecision::Committed, TwoPhaseDecision::Committed));
+    assert_eq!((decision?, observed?), (Committed, Committed));
     acknowledge(&service, successor, &participants).await
 }
 
@@ -158,7 +173,7 @@ async fn missing_vote_aborts_at_the_timeout() -> TestResult {
 #[tokio::test]
 async fn participant_decides_after_the_timeout() -> TestResult {
     let (service, _, transactions) = setup().await?;
-    for (votes, expected) in [(2, TwoPhaseDecision::Committed), (1, aborted("no vote in time from b"))] {
+    for (votes, expected) in [(2, Committed), (1, aborted("no vote in time from b"))] {
         // The coordinator never calls `decision`.
         let tx = transactions.coordinate(["a", "b"]).timeout(ZERO_TIMEOUT).begin().await?;
         let participants = join(&transactions, &tx, &["a", "b"]).await?;
@@ -173,16 +188,12 @@ async fn participant_decides_after_the_timeout() -> TestResult {
 #[tokio::test]
 async fn vote_after_the_decision_is_rejected() -> TestResult {
     let (service, _, transactions) = setup().await?;
-    let tx = transactions.coordinate(["a", "b"]).begin().await?;
-    let participants = join(&transactions, &tx, &["a", "b"]).await?;
+    let (tx, participants) = begin(&transactions, &["a", "b"]).await?;
     vote(&participants[..1], TwoPhaseVote::Yes).await?;
     assert_eq!(tx.abort("changed my mind").await?, aborted("changed my mind"));
-    assert_eq!(
-        participants[1].vote(TwoPhaseVote::Yes, "").await?,
-        TwoPhaseVoteOutcome::TooLate(aborted("changed my mind"))
-    );
+    assert_eq!(participants[1].vote(TwoPhaseVote::Yes, "").await?, TooLate(aborted("changed my mind")));
     // A vote that was cast in time still counts when it is repeated after the decision.
-    assert_eq!(participants[0].vote(TwoPhaseVote::Yes, "").await?, TwoPhaseVoteOutcome::Counted);
+    assert_eq!(participants[0].vote(TwoPhaseVote::Yes, "").await?, Counted);
     assert_eq!(tx.votes().await?["b"], None);
     acknowledge(&service, tx, &participants).await
 }
@@ -193,8 +204,7 @@ async fn vote_after_the_decision_is_rejected() -> TestResult {
 async fn duplicate_vote_after_acknowledgement_returns_the_decision() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let tx = transactions.coordinate(["a", "b"]).begin().await?;
-    let participants = join(&transactions, &tx, &["a", "b"]).await?;
+    let (tx, participants) = begin(&transactions, &["a", "b"]).await?;
     let slow = TwoPhaseCommit::at(service.path("tx")).on(&client).participant(tx.id(), "a").await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
     let voting = spawn(async move { slow.vote(TwoPhaseVote::Yes, "").await });
@@ -205,10 +215,10 @@ async fn duplicate_vote_after_acknowledgement_returns_the_decision() -> TestResu
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
     proxy.heal();
     wait_for_fault(&proxy).await?;
-    assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
+    assert_eq!(tx.decision().await?, Committed);
     participants[0].done().await?;
     proxy.heal();
-    assert_eq!(soon("the vote returns", voting).await???, TwoPhaseVoteOutcome::TooLate(TwoPhaseDecision::Committed));
+    assert_eq!(soon("the vote returns", voting).await???, TooLate(Committed));
     acknowledge(&service, tx, &participants[1..]).await
 }
 
@@ -218,12 +228,12 @@ async fn restarted_participant_recovers_its_vote_and_the_decision() -> TestResul
     let tx = transactions.coordinate(["a"]).payload("p").begin().await?;
     let before = transactions.participant(tx.id(), "a").await?;
     assert_eq!((before.voted(), before.name(), before.id()), (None, "a", tx.id()));
-    assert_eq!(before.vote(TwoPhaseVote::Yes, "").await?, TwoPhaseVoteOutcome::Counted);
-    assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
+    assert_eq!(before.vote(TwoPhaseVote::Yes, "").await?, Counted);
+    assert_eq!(tx.decision().await?, Committed);
     drop(before);
     let back = transactions.participant(tx.id(), "a").await?;
     assert_eq!((back.voted(), &back.payload()[..]), (Some(TwoPhaseVote::Yes), &b"p"[..]));
-    assert_eq!(back.decision().await?, TwoPhaseDecision::Committed);
+    assert_eq!(back.decision().await?, Committed);
     acknowledge(&service, tx, &[back]).await
 }
 
@@ -235,33 +245,26 @@ async fn each_step_applies_once_despite_lost_replies() -> TestResult {
     let (client, proxy) = service.client_with_proxy().await?;
     let ours = TwoPhaseCommit::at(service.path("tx")).on(&client);
     for fault in [ProxyFault::BeforeReply, ProxyFault::BeforeRequest] {
-        for expected in [TwoPhaseDecision::Committed, aborted("b: test reason")] {
-            proxy.inject(fault(OpCode::Multi));
-            let tx = soon("`begin` returns", ours.coordinate(["a", "b"]).begin()).await??;
-            assert!(!proxy.is_armed());
+        for expected in [Committed, aborted("b: test reason")] {
+            let tx = with_fault(&proxy, fault(OpCode::Multi), || ours.coordinate(["a", "b"]).begin()).await??;
             assert_eq!(transactions.unfinished().await?.len(), 1, "the transaction must be created once");
 
             let participants = join(&ours, &tx, &["a", "b"]).await?;
             vote(&participants[..1], TwoPhaseVote::Yes).await?;
-            proxy.inject(fault(OpCode::Multi));
             let choice = if expected.is_committed() { TwoPhaseVote::Yes } else { TwoPhaseVote::No };
-            soon("the vote returns", vote(&participants[1..], choice)).await??;
-            assert!(!proxy.is_armed());
+            with_fault(&proxy, fault(OpCode::Multi), || vote(&participants[1..], choice)).await??;
             other.sync(tx.path()).await?;
             let (_, stat) = other.get_data(&format!("{}/b", tx.path())).await?;
             assert_eq!(stat.version, 1, "the vote must be written once");
 
-            proxy.inject(fault(if expected.is_committed() { OpCode::Multi } else { OpCode::SetData }));
-            assert_eq!(soon("the coordinator decides", tx.decision()).await??, expected);
-            assert!(!proxy.is_armed());
+            let op = if expected.is_committed() { OpCode::Multi } else { OpCode::SetData };
+            assert_eq!(with_fault(&proxy, fault(op), || tx.decision()).await??, expected);
             other.sync(tx.path()).await?;
             let (_, stat) = other.get_data(tx.path()).await?;
             assert_eq!(stat.version, 1, "the decision must be written once");
 
             for participant in &participants {
-                proxy.inject(fault(OpCode::Multi));
-                soon("the acknowledgement returns", participant.done()).await??;
-                assert!(!proxy.is_armed());
+                with_fault(&proxy, fault(OpCode::Multi), || participant.done()).await??;
             }
             soon("the transaction is removed", tx.finished()).await??;
             assert!(service.children(&service.path("tx")).await?.is_empty());
@@ -308,8 +311,8 @@ async fn concurrent_deciders_agree() -> TestResult {
         let decision = ours?;
         assert_eq!((&theirs?, &observed?), (&decision, &decision), "round {round}");
         match last? {
-            TwoPhaseVoteOutcome::Counted => {}
-            TwoPhaseVoteOutcome::TooLate(known) => assert_eq!(known, decision, "round {round}"),
+            Counted => {}
+            TooLate(known) => assert_eq!(known, decision, "round {round}"),
         }
         let votes = tx.votes().await?.into_values().flatten().count();
         assert!(!decision.is_committed() || votes == 2, "round {round}: committed with {votes} votes");
@@ -325,14 +328,9 @@ async fn concurrent_acknowledgements_remove_the_transaction() -> TestResult {
     const ROUNDS: usize = 10;
     let (service, _, transactions) = setup().await?;
     for round in 0..ROUNDS {
-        let tx = transactions.coordinate(["a", "b", "c"]).begin().await?;
-        let participants = join(&transactions, &tx, &["a", "b", "c"]).await?;
-        vote(&participants, TwoPhaseVote::Yes).await?;
+        let (tx, participants) = prepare(&transactions, &["a", "b", "c"]).await?;
         assert!(tx.decision().await?.is_committed());
-        let (a, b, c) = tokio::join!(participants[0].done(), participants[1].done(), participants[2].done());
-        a?;
-        b?;
-        c?;
+        tokio::try_join!(participants[0].done(), participants[1].done(), participants[2].done())?;
         // The last participant to acknowledge removes the transaction without the coordinator.
         assert!(service.children(&service.path("tx")).await?.is_empty(), "round {round}");
         tx.finished().await?;
@@ -345,7 +343,7 @@ async fn concurrent_acknowledgements_remove_the_transaction() -> TestResult {
 async fn cancelled_begin_is_rolled_back() -> TestResult {
     for fault in [None, Some(ProxyFault::BeforeReply(OpCode::Multi)), Some(ProxyFault::BeforeRequest(OpCode::Multi))] {
         let (service, client, proxy) = start_with_proxy().await?;
-        service.create_znode(&service.path("tx")).await?;
+        create_znode(&service, "tx").await?;
         for polls in 1.. {
             assert!(polls < MAX_POLLS, "{fault:?}: `begin` never completed");
             proxy.inject_all(fault);
@@ -370,16 +368,16 @@ async fn cancelled_begin_is_rolled_back() -> TestResult {
 async fn cancelled_begin_is_kept_once_a_participant_has_voted() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    service.create_znode(&service.path("tx")).await?;
+    create_znode(&service, "tx").await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let begin = TwoPhaseCommit::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
     let beginning = spawn(begin);
     let begun = async || Ok(transactions.unfinished().await?);
     let found = eventually("the transaction is created", begun, |found| found.len() == 1).await?;
     let participants = [transactions.participant(&found[0].id, "a").await?];
-    assert_eq!(participants[0].vote(TwoPhaseVote::No, "").await?, TwoPhaseVoteOutcome::Counted);
+    assert_eq!(participants[0].vote(TwoPhaseVote::No, "").await?, Counted);
     // The proxy closes the connection only when the reply arrives. Until then, later requests would be lost too.
-    soon("the client is disconnected", client.states().wait_for(|state| !state.is_connected())).await?;
+    wait_for_disconnect(&client).await?;
     beginning.abort();
     assert!(beginning.await.is_err());
     let sent = proxy.request_count(OpCode::Multi);
@@ -400,15 +398,14 @@ async fn cancelled_operations_can_be_repeated() -> TestResult {
     let watches = service.watches().await?;
     for polls in 1.. {
         assert!(polls < MAX_POLLS, "the operations never completed");
-        let tx = transactions.coordinate(["a", "b"]).begin().await?;
-        let participants = join(&transactions, &tx, &["a", "b"]).await?;
+        let (tx, participants) = begin(&transactions, &["a", "b"]).await?;
         let mut ends = 0;
         ends +=
             usize::from(is_ready(&poll_times(participants[0].vote(TwoPhaseVote::Yes, ""), polls, WAIT_TIMEOUT).await));
         assert!(!is_ready(&poll_times(participants[0].decision(), polls, Duration::from_millis(20)).await));
         vote(&participants, TwoPhaseVote::Yes).await?;
         ends += usize::from(is_ready(&poll_times(tx.decision(), polls, WAIT_TIMEOUT).await));
-        assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
+        assert_eq!(tx.decision().await?, Committed);
         ends += usize::from(is_ready(&poll_times(participants[0].done(), polls, WAIT_TIMEOUT).await));
         participants[0].done().await?;
         ends += usize::from(is_ready(&poll_times(participants[1].done(), polls, WAIT_TIMEOUT).await));
@@ -428,14 +425,10 @@ fn is_ready<T>(polled: &PollTimesOutcome<T>) -> bool {
 #[tokio::test]
 async fn deleted_participant_znode_aborts_the_transaction() -> TestResult {
     let (service, client, transactions) = setup().await?;
-    let tx = transactions.coordinate(["a", "b"]).begin().await?;
-    let participants = join(&transactions, &tx, &["a", "b"]).await?;
-    vote(&participants, TwoPhaseVote::Yes).await?;
+    let (tx, participants) = prepare(&transactions, &["a", "b"]).await?;
     client.delete(&format!("{}/b", tx.path()), Version::Any).await?;
-    assert_eq!(
-        soon("the coordinator decides", tx.decision()).await??,
-        aborted("the znode of participant b is missing")
-    );
+    let decision = soon("the coordinator decides", tx.decision()).await??;
+    assert_eq!(decision, aborted("the znode of participant b is missing"));
     acknowledge(&service, tx, &participants).await
 }
 
@@ -467,11 +460,10 @@ async fn late_coordinator_gets_no_node_after_the_transaction_is_removed() -> Tes
     vote(&participants, TwoPhaseVote::Yes).await?;
     let (deciding, tx) = decide_and_partition(&proxy, tx).await?;
     let successor = transactions.resume(&tx).await?;
-    assert_eq!(successor.decision().await?, TwoPhaseDecision::Committed);
+    assert_eq!(successor.decision().await?, Committed);
     acknowledge(&service, successor, &participants).await?;
     proxy.heal();
-    let observed = soon("`decision` returns", deciding).await??;
-    assert!(matches!(&observed, Err(Error::Client(error)) if error.is_no_node()), "{observed:?}");
+    assert_matches!(soon("`decision` returns", deciding).await??, Err(Error::Client(error)) if error.is_no_node());
     Ok(())
 }
 
@@ -502,14 +494,13 @@ async fn participating_coordinator_always_learns_the_decision() -> TestResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retried_begin_does_not_recreate_a_finished_transaction() -> TestResult {
     let (service, _, transactions) = setup().await?;
-    service.create_znode(&service.path("tx")).await?;
+    create_znode(&service, "tx").await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let ours = TwoPhaseCommit::at(service.path("tx")).on(&client);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let beginning = spawn(async move { ours.coordinate(["a"]).begin().await });
-    let found =
-        eventually("the transaction is created", async || Ok(transactions.unfinished().await?), |all| all.len() == 1)
-            .await?;
+    let begun = async || Ok(transactions.unfinished().await?);
+    let found = eventually("the transaction is created", begun, |all| all.len() == 1).await?;
     let successor = transactions.resume(&found[0].id).await?;
     assert_eq!(successor.abort("by hand").await?, aborted("by hand"));
     soon("the transaction is removed", successor.finished()).await??;
@@ -517,8 +508,7 @@ async fn retried_begin_does_not_recreate_a_finished_transaction() -> TestResult 
     let tx = soon("`begin` returns", beginning).await???;
     assert_eq!(tx.id(), found[0].id);
     assert!(transactions.unfinished().await?.is_empty(), "the transaction was created twice");
-    let observed = tx.decision().await;
-    assert!(matches!(&observed, Err(Error::Client(error)) if error.is_no_node()), "{observed:?}");
+    assert_matches!(tx.decision().await, Err(Error::Client(error)) if error.is_no_node());
     Ok(())
 }
 
@@ -528,13 +518,11 @@ async fn forget_removes_an_unacknowledged_transaction() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     for fault in [None, Some(ProxyFault::BeforeReply(OpCode::Multi)), Some(ProxyFault::BeforeRequest(OpCode::Multi))] {
-        for expected in [TwoPhaseDecision::Committed, aborted("by hand")] {
-            let tx = transactions.coordinate(["a", "dead", "slow"]).begin().await?;
-            let participants = join(&transactions, &tx, &["a", "dead", "slow"]).await?;
-            vote(&participants, TwoPhaseVote::Yes).await?;
+        for expected in [Committed, aborted("by hand")] {
+            let (tx, participants) = prepare(&transactions, &["a", "dead", "slow"]).await?;
             let successor = TwoPhaseCommit::at(service.path("tx")).on(&client).resume(tx.id()).await?;
             // An undecided transaction cannot be forgotten.
-            assert!(matches!(successor.forget().await, Err(Error::Invalid(_))));
+            assert_matches!(successor.forget().await, Err(Error::Invalid(_)));
             let decision = if expected.is_committed() { tx.decision().await? } else { tx.abort("by hand").await? };
             assert_eq!(decision, expected);
             participants[0].done().await?;
@@ -546,8 +534,7 @@ async fn forget_removes_an_unacknowledged_transaction() -> TestResult {
             soon("`finished` returns", waiting).await???;
             // A late acknowledgement from the slow participant succeeds and changes nothing.
             participants[2].done().await?;
-            let observed = participants[2].decision().await;
-            assert!(matches!(&observed, Err(Error::Client(error)) if error.is_no_node()), "{observed:?}");
+            assert_matches!(participants[2].decision().await, Err(Error::Client(error)) if error.is_no_node());
             successor.forget().await?;
         }
     }
@@ -576,13 +563,13 @@ async fn invalid_arguments_and_malformed_znodes_are_rejected() -> TestResult {
         assert!(matches!(refused, Err(Error::Invalid(_))), "{names:?}");
     }
     let tx = transactions.coordinate(["a"]).begin().await?;
-    assert!(matches!(transactions.participant(tx.id(), "b").await, Err(Error::Invalid(_))));
-    assert!(matches!(transactions.resume("a/b").await, Err(Error::Invalid(_))));
+    assert_matches!(transactions.participant(tx.id(), "b").await, Err(Error::Invalid(_)));
+    assert_matches!(transactions.resume("a/b").await, Err(Error::Invalid(_)));
     // Unrelated znodes are not listed, and a transaction znode with invalid data is an error.
     client.create(&service.path("tx/other"), "", CreateMode::Persistent).await?;
     assert_eq!(transactions.unfinished().await?.len(), 1);
     client.set_data(tx.path(), "nonsense", Version::Any).await?;
-    assert!(matches!(transactions.unfinished().await, Err(Error::Malformed { .. })));
+    assert_matches!(transactions.unfinished().await, Err(Error::Malformed { .. }));
     Ok(())
 }
 
@@ -594,9 +581,9 @@ async fn all_operations_work_with_the_ambient_client() -> TestResult {
         assert!(TwoPhaseCommit::unfinished(&path).await?.is_empty());
         let tx = TwoPhaseCommit::coordinate(&path, ["a"]).begin().await?;
         let participant = TwoPhaseCommit::participant(&path, tx.id(), "a").await?;
-        assert_eq!(participant.vote(TwoPhaseVote::Yes, "").await?, TwoPhaseVoteOutcome::Counted);
+        assert_eq!(participant.vote(TwoPhaseVote::Yes, "").await?, Counted);
         let tx = TwoPhaseCommit::resume(&path, tx.id()).await?;
-        assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
+        assert_eq!(tx.decision().await?, Committed);
         acknowledge(&service, tx, &[participant]).await
     })
     .await
@@ -627,7 +614,7 @@ async fn malformed_vote_aborts_the_transaction() -> TestResult {
     let expected = aborted("the vote of b is malformed");
     assert_eq!(soon("the participant decides", participants[0].decision()).await??, expected);
     assert_eq!(soon("the coordinator reads the decision", tx.decision()).await??, expected);
-    assert!(matches!(transactions.participant(tx.id(), "b").await, Err(Error::Malformed { .. })));
+    assert_matches!(transactions.participant(tx.id(), "b").await, Err(Error::Malformed { .. }));
     tx.forget().await?;
     assert!(transactions.unfinished().await?.is_empty());
     Ok(())
@@ -640,10 +627,8 @@ async fn concurrent_acknowledgements_need_few_retries() -> TestResult {
     let transactions = TwoPhaseCommit::at(service.path("tx")).on(&client);
     let names: Vec<_> = (0..30).map(|number| number.to_string()).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
-    let tx = transactions.coordinate(names.clone()).begin().await?;
-    let participants = join(&transactions, &tx, &names).await?;
-    vote(&participants, TwoPhaseVote::Yes).await?;
-    assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
+    let (tx, participants) = prepare(&transactions, &names).await?;
+    assert_eq!(tx.decision().await?, Committed);
     let before = proxy.request_count(OpCode::Multi);
     try_join_all(participants.iter().map(TwoPhaseParticipant::done)).await?;
     let multis = proxy.request_count(OpCode::Multi) - before;
@@ -655,8 +640,7 @@ async fn concurrent_acknowledgements_need_few_retries() -> TestResult {
 #[tokio::test]
 async fn largest_transaction_can_be_acknowledged_after_an_abort() -> TestResult {
     let service = TestService::start().await?;
-    let builder = Client::builder().hosts(service.hosts()).session_timeout(crate::support::LONG_SESSION_TIMEOUT);
-    let client = builder.max_request_bytes(2000).connect().await?;
+    let client = client_builder(service.hosts()).max_request_bytes(2000).connect().await?;
     let transactions = TwoPhaseCommit::at(service.path("tx")).on(&client);
     let mut length = 1700;
     let tx = loop {
@@ -677,10 +661,9 @@ async fn largest_transaction_can_be_acknowledged_after_an_abort() -> TestResult 
 #[tokio::test]
 async fn oversized_reasons_are_truncated() -> TestResult {
     let (service, _, transactions) = setup().await?;
-    let tx = transactions.coordinate(["a"]).begin().await?;
-    let participants = join(&transactions, &tx, &["a"]).await?;
+    let (tx, participants) = begin(&transactions, &["a"]).await?;
     let reason = "€".repeat(400_000);
-    assert_eq!(participants[0].vote(TwoPhaseVote::No, &reason).await?, TwoPhaseVoteOutcome::Counted);
+    assert_eq!(participants[0].vote(TwoPhaseVote::No, &reason).await?, Counted);
     assert_eq!(tx.abort(&reason).await?, aborted(&"€".repeat(66)));
     acknowledge(&service, tx, &participants).await
 }
@@ -717,10 +700,7 @@ async fn timeout_on_a_lagging_server_counts_all_votes() -> TestResult {
     }
     service.lag(follower).await?;
     vote(&join(&transactions, &tx, &["a", "b"]).await?, TwoPhaseVote::Yes).await?;
-    let mut decision = Box::pin(tx.decision());
-    assert!(tokio::time::timeout(Duration::from_millis(500), &mut decision).await.is_err());
-    service.catch_up();
-    assert_eq!(soon("the coordinator decides", decision).await??, TwoPhaseDecision::Committed);
+    assert_eq!(waits_for_catch_up(&service, tx.decision()).await??, Committed);
     Ok(())
 }
 
@@ -730,8 +710,7 @@ async fn timeout_on_a_lagging_server_counts_all_votes() -> TestResult {
 async fn transaction_finishes_at_the_watch_limit() -> TestResult {
     let (_directory, _server, client) = start_with_watch_limit(0).await?;
     let transactions = TwoPhaseCommit::at("/tx").on(&client);
-    let tx = transactions.coordinate(["a", "b"]).begin().await?;
-    let participants = join(&transactions, &tx, &["a", "b"]).await?;
+    let (tx, participants) = begin(&transactions, &["a", "b"]).await?;
     vote(&participants[..1], TwoPhaseVote::Yes).await?;
     let last_vote = async {
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -740,7 +719,7 @@ async fn transaction_finishes_at_the_watch_limit() -> TestResult {
     let all = async { tokio::join!(tx.decision(), participants[0].decision(), last_vote) };
     let (decided, observed, voted) = soon("both learn the decision", all).await?;
     voted?;
-    assert_eq!((decided?, observed?), (TwoPhaseDecision::Committed, TwoPhaseDecision::Committed));
+    assert_eq!((decided?, observed?), (Committed, Committed));
     let acknowledged = try_join_all(participants.iter().map(TwoPhaseParticipant::done));
     let (finished, acknowledged) = soon("it is removed", async { tokio::join!(tx.finished(), acknowledged) }).await?;
     finished.and(acknowledged)?;
@@ -754,11 +733,9 @@ async fn transaction_finishes_at_the_watch_limit() -> TestResult {
 #[tokio::test]
 async fn rewritten_transaction_without_a_decision_is_malformed() -> TestResult {
     let (_service, client, transactions) = setup().await?;
-    let tx = transactions.coordinate(["a"]).begin().await?;
-    vote(&join(&transactions, &tx, &["a"]).await?, TwoPhaseVote::Yes).await?;
+    let (tx, _) = prepare(&transactions, &["a"]).await?;
     client.set_data(tx.path(), client.get_data(tx.path()).await?.0, Version::Any).await?;
-    let decision = soon("`decision` returns", tx.decision()).await?;
-    assert!(matches!(decision, Err(Error::Malformed { .. })), "{decision:?}");
+    assert_matches!(soon("`decision` returns", tx.decision()).await?, Err(Error::Malformed { .. }));
     Ok(())
 }
 
@@ -766,12 +743,11 @@ async fn rewritten_transaction_without_a_decision_is_malformed() -> TestResult {
 #[tokio::test]
 async fn unreadable_stray_child_does_not_prevent_a_commit() -> TestResult {
     let (service, client, transactions) = setup().await?;
-    let tx = transactions.coordinate(["a"]).begin().await?;
-    vote(&join(&transactions, &tx, &["a"]).await?, TwoPhaseVote::Yes).await?;
+    let (tx, _) = prepare(&transactions, &["a"]).await?;
     let stray = client.create(&format!("{}/note", tx.path()), "", CreateMode::Persistent).await?;
     service.set_permissions(&stray.path, "cdwa").await?;
     client.sync(tx.path()).await?;
-    assert_eq!(soon("`decision` returns", tx.decision()).await??, TwoPhaseDecision::Committed);
+    assert_eq!(soon("`decision` returns", tx.decision()).await??, Committed);
     Ok(())
 }
 
@@ -780,20 +756,19 @@ async fn unreadable_stray_child_does_not_prevent_a_commit() -> TestResult {
 #[tokio::test]
 async fn copied_transaction_keeps_its_commit_until_all_have_acknowledged() -> TestResult {
     let (service, client, transactions) = setup().await?;
-    let tx = transactions.coordinate(["a", "b"]).begin().await?;
-    vote(&join(&transactions, &tx, &["a", "b"]).await?, TwoPhaseVote::Yes).await?;
-    assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
-    service.create_znode(&service.path("copy")).await?;
+    let (tx, _) = prepare(&transactions, &["a", "b"]).await?;
+    assert_eq!(tx.decision().await?, Committed);
+    create_znode(&service, "copy").await?;
     for child in ["", "/a", "/b"] {
         let (data, _) = client.get_data(&format!("{}{child}", tx.path())).await?;
         client.create(&service.path(&format!("copy/{}{child}", tx.id())), data, CreateMode::Persistent).await?;
     }
     let copy = TwoPhaseCommit::at(service.path("copy")).on(&client);
-    assert_eq!(copy.resume(tx.id()).await?.abort("late").await?, TwoPhaseDecision::Committed);
+    assert_eq!(copy.resume(tx.id()).await?.abort("late").await?, Committed);
     for name in ["a", "b"] {
         let participant = copy.participant(tx.id(), name).await?;
-        assert!(matches!(participant.vote(TwoPhaseVote::No, "").await, Err(Error::Invalid(_))));
-        assert_eq!(participant.decision().await?, TwoPhaseDecision::Committed);
+        assert_matches!(participant.vote(TwoPhaseVote::No, "").await, Err(Error::Invalid(_)));
+        assert_eq!(participant.decision().await?, Committed);
         participant.done().await?;
     }
     assert!(copy.unfinished().await?.is_empty());

@@ -1,15 +1,17 @@
 //! Tests for the guarantees of optimistic transactions (`OptimisticTxnRunner`).
-#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
-    soon, spawn, start_with_client, start_with_follower, start_with_proxy, wait_for_fault, wait_for_partition,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error,
+    assert_matches, client_builder, create_znode, create_znodes, during_partition, eventually, lost_messages,
+    poll_times, soon, spawn, start_with_client, start_with_follower, start_with_proxy, waits_for_catch_up, with_fault,
+    world_acl,
 };
 use menagerie_core::client::{Client, Version};
-use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
+use menagerie_core::wire::path::parent;
+use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::txn::{OptimisticTxnContext, OptimisticTxnRunner};
 use menagerie_recipes::{Error, with_client};
@@ -17,9 +19,8 @@ use menagerie_recipes::{Error, with_client};
 /// Starts a service with the znodes `a` and `b`, both set to 0. Returns the service, a client and the two paths.
 async fn setup() -> TestResult<(TestService, Client, String, String)> {
     let (service, client) = start_with_client().await?;
-    let (a, b) = (service.path("a"), service.path("b"));
+    let [a, b] = create_znodes(&service, ["a", "b"]).await?;
     for path in [&a, &b] {
-        service.create_znode(path).await?;
         client.set_data(path, "0", Version::Any).await?;
     }
     Ok((service, client, a, b))
@@ -29,6 +30,11 @@ async fn add(t: &OptimisticTxnContext, path: &str, amount: i64) -> Result<i64, E
     let sum = t.get::<i64>(path).await?.unwrap_or(0) + amount;
     t.set(path, &sum)?;
     Ok(sum)
+}
+
+/// Increments the number at `path` in a transaction, and returns the new value.
+async fn add_one(runner: &OptimisticTxnRunner, path: &str) -> Result<i64, Error> {
+    runner.run(|t| async move { add(&t, path, 1).await }).await
 }
 
 async fn number(client: &Client, path: &str) -> TestResult<i64> {
@@ -79,32 +85,15 @@ async fn scenario_19_transaction_commits_once_despite_a_lost_reply() -> TestResu
     let (service, other, a, _) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let transactions = transactions(&service, &client);
-    let add_one = |transactions: OptimisticTxnRunner| {
-        let a = a.clone();
-        async move {
-            transactions
-                .run(|t| {
-                    let a = a.clone();
-                    async move { add(&t, &a, 1).await }
-                })
-                .await
-        }
-    };
-    for (round, fault) in
-        [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)].into_iter().enumerate()
-    {
-        proxy.inject(fault);
-        let before = round as i64;
-        assert_eq!(soon("the addition commits", add_one(transactions.clone())).await??, before + 1);
-        assert!(!proxy.is_armed());
-        assert_eq!(number(&other, &a).await?, before + 1);
+    for (expected, fault) in (1..).zip(lost_messages(OpCode::Multi)) {
+        assert_eq!(with_fault(&proxy, fault, || Box::pin(add_one(&transactions, &a))).await??, expected);
+        assert_eq!(number(&other, &a).await?, expected);
     }
     // Lose several replies while another client writes the same value. Mistaking that write for this client's own would
     // lose an addition.
     proxy.inject_all([ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeReply(OpCode::Sync)]);
-    let (ours, theirs) = tokio::join!(add_one(transactions), add_one(self::transactions(&service, &other)),);
-    ours?;
-    theirs?;
+    let theirs = self::transactions(&service, &other);
+    tokio::try_join!(add_one(&transactions, &a), add_one(&theirs, &a))?;
     assert!(!proxy.is_armed());
     assert_eq!(number(&other, &a).await?, 4);
     Ok(())
@@ -118,19 +107,9 @@ async fn session_expiry_after_a_lost_reply_is_indeterminate() -> TestResult {
     let (client, proxy) = service.client_with_proxy().await?;
     let transactions = transactions(&service, &client);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
-    let (path, session) = (a.clone(), client.session());
-    let adding = spawn(async move {
-        let work = |t: OptimisticTxnContext| {
-            let path = path.clone();
-            async move { add(&t, &path, 1).await }
-        };
-        transactions.run(work).await
-    });
-    wait_for_partition(&proxy, &client).await?;
-    service.expire(session).await?;
-    proxy.heal();
-    let outcome = soon("the transaction returns", adding).await??;
-    assert!(matches!(&outcome, Err(Error::Indeterminate { detail, .. }) if detail.contains(&a)), "{outcome:?}");
+    let adding = add_one(&transactions, &a);
+    let (outcome, ()) = during_partition(&proxy, &client, adding, async || service.expire(&client).await).await?;
+    assert_matches!(outcome, Err(Error::Indeterminate { detail, .. }) if detail.contains(&a));
     assert_eq!(number(&other, &a).await?, 1);
     Ok(())
 }
@@ -202,15 +181,8 @@ async fn delete_of_a_missing_znode_conflicts_with_its_creation() -> TestResult {
         t.delete(late)?;
         t.set(a, &1)
     });
-    let theirs = async {
-        wait_for_fault(&proxy).await?;
-        other.multi().create(late, "", CreateMode::Persistent).set_data(a, "2", Version::Any).commit().await?;
-        proxy.heal();
-        TestResult::Ok(())
-    };
-    let (ours, theirs) = tokio::join!(soon("the transaction commits", ours), theirs);
-    theirs?;
-    ours??;
+    let theirs = other.multi().create(late, "", CreateMode::Persistent).set_data(a, "2", Version::Any);
+    during_partition(&proxy, &client, ours, async || Ok(theirs.commit().await?)).await?.0?;
     assert_eq!(number(&other, a).await?, 1);
     assert!(other.exists(late).await?.is_none(), "the transaction committed last, so its delete must apply");
     // Deleting a missing znode still succeeds, also under a missing parent, and leaves nothing behind.
@@ -218,10 +190,6 @@ async fn delete_of_a_missing_znode_conflicts_with_its_creation() -> TestResult {
     transactions.run(|t| async move { t.delete(deep) }).await?;
     assert!(client.exists(late).await?.is_none());
     Ok(())
-}
-
-fn parent(path: &str) -> &str {
-    path.rsplit_once('/').map_or("/", |(parent, _)| parent)
 }
 
 #[tokio::test]
@@ -240,7 +208,7 @@ async fn closure_error_writes_nothing_and_reflects_a_consistent_snapshot() -> Te
         })
         .await;
     // The error must never be "0 and 5", a state that did not exist at any time.
-    assert!(matches!(&refused, Err(Error::Invalid(message)) if message == "5 and 5"), "{refused:?}");
+    assert_matches!(refused, Err(Error::Invalid(message)) if message == "5 and 5");
     assert_eq!((number(client, a).await?, runs.load(Ordering::SeqCst)), (5, 2));
     Ok(())
 }
@@ -267,7 +235,7 @@ async fn transaction_reads_its_own_writes_and_is_unusable_after_commit() -> Test
     .await?;
     assert!(client.exists(a).await?.is_none());
     assert_eq!(client.get_data(child).await?.0, "new");
-    assert!(matches!(kept.read(b).await, Err(Error::Invalid(_))));
+    assert_matches!(kept.read(b).await, Err(Error::Invalid(_)));
     assert!(matches!(kept.write(b, ""), Err(Error::Invalid(_))));
     Ok(())
 }
@@ -279,14 +247,12 @@ async fn permanent_errors_are_not_retried() -> TestResult {
     let (orphan, b) = (&service.path("no/parent"), &b);
     let transactions = transactions(&service, &client);
     let refused = transactions.run(|t| async move { t.write(orphan, "") }).await;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
+    assert_matches!(refused, Err(Error::Client(error)) if error.is_no_node());
     let refused = transactions.run(|t| async move { t.delete(b) }).await;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.is_not_empty()), "{refused:?}");
-    let refused = transactions.run(|t| async move { t.write("no-slash", "") }).await;
-    assert!(matches!(refused, Err(Error::Path { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::Client(error)) if error.is_not_empty());
+    assert_matches!(transactions.run(|t| async move { t.write("no-slash", "") }).await, Err(Error::Path { .. }));
     service.set_permissions(b, "cda").await?;
-    let refused = transactions.run(|t| async move { t.read(b).await.map(drop) }).await;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert_client_error(transactions.run(|t| async move { t.read(b).await.map(drop) }).await, ErrorCode::NoAuth);
     Ok(())
 }
 
@@ -303,7 +269,7 @@ async fn transaction_fails_after_the_maximum_attempts() -> TestResult {
             t.set(a, &(number + 1))
         })
         .await;
-    assert!(matches!(&outcome, Err(Error::Conflict { path, attempts: 3 }) if path == a), "{outcome:?}");
+    assert_matches!(outcome, Err(Error::Conflict { path, attempts: 3 }) if path == *a);
     assert_eq!((runs.load(Ordering::SeqCst), number(client, a).await?), (3, 1000));
     Ok(())
 }
@@ -326,11 +292,10 @@ async fn missing_chroot_reads_as_missing_znodes() -> TestResult {
 #[tokio::test]
 async fn deleted_witness_is_recreated() -> TestResult {
     let (service, client, a, _) = setup().await?;
-    let a = &a;
     let transactions = transactions(&service, &client);
     let witnesses = service.path("witnesses");
     for expected in 1..=3 {
-        assert_eq!(transactions.run(|t| async move { add(&t, a, 1).await }).await?, expected);
+        assert_eq!(add_one(&transactions, &a).await?, expected);
         let kept = service.children(&witnesses).await?;
         assert_eq!(kept.len(), 1, "{kept:?}");
         for name in kept {
@@ -345,10 +310,8 @@ async fn cancelled_transaction_does_not_leak_witnesses() -> TestResult {
     let (service, client, a, _) = setup().await?;
     let witnesses = service.path("witnesses");
     for polls in 1.. {
-        let a = &a;
         let run = transactions(&service, &client);
-        let adding = run.run(|t| async move { add(&t, a, 1).await });
-        let polled = poll_times(Box::pin(adding), polls, WAIT_TIMEOUT).await;
+        let polled = poll_times(Box::pin(add_one(&run, &a)), polls, WAIT_TIMEOUT).await;
         if matches!(polled, PollTimesOutcome::Ready(_)) {
             break;
         }
@@ -370,15 +333,9 @@ async fn indeterminate_commit_reports_the_end_of_the_session() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let runner = OptimisticTxnRunner::new().on(&client);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
-    let expire = async {
-        wait_for_partition(&proxy, &client).await?;
-        service.expire(&client).await?;
-        proxy.heal();
-        TestResult::Ok(())
-    };
-    let (unknown, expired) = tokio::join!(runner.run(|t| async move { t.write("/value", "1") }), expire);
-    expired?;
-    assert!(matches!(&unknown, Err(error @ Error::Indeterminate { .. }) if error.is_session_over()), "{unknown:?}");
+    let write = runner.run(|t| async move { t.write("/value", "1") });
+    let (unknown, ()) = during_partition(&proxy, &client, write, async || service.expire(&client).await).await?;
+    assert_matches!(unknown, Err(error @ Error::Indeterminate { .. }) if error.is_session_over());
     Ok(())
 }
 
@@ -387,16 +344,10 @@ async fn indeterminate_commit_reports_the_end_of_the_session() -> TestResult {
 #[tokio::test]
 async fn commit_fails_if_the_witness_write_is_refused() -> TestResult {
     let (service, other, a, _) = setup().await?;
-    let unwritable = vec![Acl::new(Perms::parse("cdra").ok_or("no permissions")?, "world", "anyone")];
-    let client = Client::builder()
-        .hosts(service.hosts())
-        .acl(unwritable)
-        .session_timeout(LONG_SESSION_TIMEOUT)
-        .connect()
-        .await?;
+    let client = client_builder(service.hosts()).acl(world_acl("cdra")?).connect().await?;
     let (runner, a) = (transactions(&service, &client), &a);
     let refused = soon("the commit returns", runner.run(|t| async move { t.write(a, "1") })).await?;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert_client_error(refused, ErrorCode::NoAuth);
     assert_eq!(number(&other, a).await?, 0);
     Ok(())
 }
@@ -481,15 +432,13 @@ async fn transaction_needs_read_permission_only_for_what_it_reads() -> TestResul
 #[tokio::test]
 async fn rejection_after_a_lost_request_is_not_indeterminate() -> TestResult {
     let (service, _other, a, _) = setup().await?;
-    let (_unused, proxy) = service.client_with_proxy().await?;
+    let proxy = FaultProxy::start(service.hosts()).await?;
     // The witness gets this ACL, which forbids writes.
-    let acl = vec![Acl::world(Perms::parse("cdra").ok_or("no permissions")?)];
-    let client =
-        Client::builder().hosts(proxy.hosts()).acl(acl).session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
+    let client = client_builder(proxy.hosts()).acl(world_acl("cdra")?).connect().await?;
     proxy.inject(ProxyFault::BeforeRequest(OpCode::Multi));
     let (runner, a) = (transactions(&service, &client), &a);
     let refused = soon("the commit returns", runner.run(|t| async move { t.write(a, "1") })).await?;
-    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert_client_error(refused, ErrorCode::NoAuth);
     Ok(())
 }
 
@@ -519,7 +468,7 @@ async fn run_while_a_znode_appears(name: &str, writes: bool) -> TestResult {
     let (parent, child, path) = (&service.path("p"), &service.path("p/t"), &service.path(name));
     service.create_znode(parent).await?;
     client.sync(parent).await?;
-    let (client, acl) = (&client, &vec![Acl::world(Perms::parse("rwda").ok_or("no permissions")?)]);
+    let (client, acl) = (&client, &world_acl("rwda")?);
     let mut attempts = 0;
     let runner = OptimisticTxnRunner::new().on(client);
     let outcome = runner.run(|txn| {
@@ -547,17 +496,15 @@ async fn write_on_a_lagging_server(reads_first: bool) -> TestResult {
     slow.sync(&parent).await?;
     service.lag(follower).await?;
     fast.create(&path, "old", CreateMode::Persistent).await?;
-    fast.set_acl(&parent, vec![Acl::world(Perms::parse("rwda").ok_or("no permissions")?)], Version::Any).await?;
+    fast.set_acl(&parent, world_acl("rwda")?, Version::Any).await?;
     let (runner, path) = (OptimisticTxnRunner::new().on(&slow), &path);
-    let mut write = Box::pin(runner.run(|txn| async move {
+    let write = runner.run(|txn| async move {
         if reads_first {
             txn.read(path).await?;
         }
         txn.write(path, "new")
-    }));
-    assert!(tokio::time::timeout(Duration::from_millis(500), &mut write).await.is_err());
-    service.catch_up();
-    soon("the transaction commits", write).await??;
+    });
+    waits_for_catch_up(&service, write).await??;
     assert_eq!(slow.get_data(path).await?.0, "new");
     Ok(())
 }
@@ -566,7 +513,7 @@ async fn write_on_a_lagging_server(reads_first: bool) -> TestResult {
 #[tokio::test]
 async fn witnesses_are_kept_for_a_limited_number_of_chroots() -> TestResult {
     let (service, client) = start_with_client().await?;
-    service.create_znode(&service.path("tenants")).await?;
+    create_znode(&service, "tenants").await?;
     for tenant in 0..70 {
         let chroot = service.path(&format!("tenants/{tenant}"));
         client.create(&chroot, "", CreateMode::Persistent).await?;

@@ -4,6 +4,8 @@
 //! an embedded ensemble of three members. `MENAGERIE_TEST_CONNECT=host:port` selects an external service, which must
 //! allow all four-letter words; each test then works under its own parent znode.
 
+mod assertions;
+mod faults;
 mod preloaded;
 pub(crate) mod task_cluster;
 
@@ -13,16 +15,28 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::Either;
-use menagerie_core::client::{Client, SessionState};
+use menagerie_core::client::{Client, ClientBuilder};
 use menagerie_core::server::{Server, ServerConfig, ServerId};
-use menagerie_core::wire::OpCode;
+use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_recipes::election::LeadershipContext;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::runtime::Runtime;
+use tracing::subscriber::DefaultGuard;
 
+use crate::log_capture::LogCapture;
+use crate::subscriber::set_subscriber;
+
+pub(crate) use assertions::{assert_client_error, assert_loss, assert_matches};
+pub(crate) use faults::{
+    cancel_at_each_poll, catch_up_after_a_delay, during_partition, expire_and_wait, expire_while_partitioned,
+    lost_messages, wait_for_disconnect, wait_for_fault, wait_for_partition, waits_for_catch_up, with_fault,
+};
 pub(crate) use menagerie_recipes::testing::{
     FaultProxy, LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestService, WAIT_TIMEOUT,
     eventually, poll_times, soon,
 };
-pub(crate) use preloaded::PreloadedZnode;
+pub(crate) use preloaded::{PreloadedZnode, start_with_znodes};
 
 /// Serializes the tests that set the process-wide ambient client, which all tests in this binary share.
 pub(crate) static AMBIENT_CLIENT_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
@@ -51,75 +65,135 @@ pub(crate) async fn start_with_proxy() -> TestResult<(TestService, Client, Fault
     Ok((service, client, proxy))
 }
 
-/// Starts three members. Also returns a follower's id, a client of the leader and a client of that follower.
-pub(crate) async fn start_with_follower() -> TestResult<(TestService, ServerId, Client, Client)> {
+/// Starts a service and connects two clients.
+pub(crate) async fn start_with_two_clients() -> TestResult<(TestService, Client, Client)> {
+    let (service, client) = start_with_client().await?;
+    let other = service.client().await?;
+    Ok((service, client, other))
+}
+
+/// Starts a service, and connects one client through a proxy and another one directly.
+pub(crate) async fn start_with_proxy_and_other() -> TestResult<(TestService, Client, FaultProxy, Client)> {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
+    Ok((service, client, proxy, other))
+}
+
+/// Starts a service from a synchronous test, and returns it with the runtime that runs it.
+pub(crate) fn start_with_runtime() -> TestResult<(Runtime, TestService)> {
+    let runtime = Runtime::new()?;
+    let service = runtime.block_on(TestService::start())?;
+    Ok((runtime, service))
+}
+
+/// Starts three members. Also returns the ids of the leader and of one follower.
+pub(crate) async fn start_ensemble() -> TestResult<(TestService, ServerId, ServerId)> {
     let service = TestService::ensemble(3).await?;
     let ensemble = service.members().ok_or("no ensemble")?;
     let leader = ensemble.leader().await;
     let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
+    Ok((service, leader, follower))
+}
+
+/// Starts three members. Also returns a follower's id, a client of the leader and a client of that follower.
+pub(crate) async fn start_with_follower() -> TestResult<(TestService, ServerId, Client, Client)> {
+    let (service, leader, follower) = start_ensemble().await?;
     let (on_leader, on_follower) = (service.client_at(leader).await?, service.client_at(follower).await?);
     Ok((service, follower, on_leader, on_follower))
 }
 
 /// Starts a three-member ensemble, and a proxy to one of its followers. Also returns that follower's id.
 pub(crate) async fn start_with_follower_proxy() -> TestResult<(TestService, ServerId, FaultProxy)> {
-    let service = TestService::ensemble(3).await?;
-    let ensemble = service.members().ok_or("no ensemble")?;
-    let leader = ensemble.leader().await;
-    let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
-    let proxy = FaultProxy::start(&ensemble.address(follower).ok_or("no address")?.to_string()).await?;
+    let (service, _, follower) = start_ensemble().await?;
+    let address = service.members().and_then(|ensemble| ensemble.address(follower)).ok_or("no address")?;
+    let proxy = FaultProxy::start(&address.to_string()).await?;
     Ok((service, follower, proxy))
 }
 
 /// Starts a server that allows all clients together `limit_kb` KiB of watches, and connects a client. Also returns the
 /// server's data directory.
 pub(crate) async fn start_with_watch_limit(limit_kb: u64) -> TestResult<(tempfile::TempDir, Server, Client)> {
-    let (directory, mut config) = (tempfile::tempdir()?, ServerConfig::default().with_tick_time_ms(2000));
-    (config.data_dir, config.data_log_dir) = (directory.path().into(), directory.path().into());
-    config.client_address = Some("127.0.0.1:0".parse()?);
-    (config.pre_alloc_kb, config.client_watch_limit_kb) = (256, Some(limit_kb));
+    let (directory, mut config) = server_config(2000)?;
+    config.client_watch_limit_kb = Some(limit_kb);
     config.proxy_addresses.local = false;
     let server = Server::start(config).await?;
-    let client = Client::builder()
-        .hosts(server.address().to_string())
-        .session_timeout(LONG_SESSION_TIMEOUT)
-        .dedicated_thread(false)
-        .connect()
-        .await?;
+    let client = TestService::external(server.address().to_string()).client().await?;
     Ok((directory, server, client))
 }
 
-/// Expires the client's session and waits until the client has noticed.
-pub(crate) async fn expire_and_wait(service: &TestService, client: &Client) -> TestResult {
-    let session = client.bind_session();
-    soon("the session is established", session.states().wait_for(SessionState::is_connected)).await?;
-    service.expire(&session).await?;
-    soon("the client sees the session expire", session.states().ended()).await?;
-    Ok(())
+/// Returns a new data directory, and the configuration of a server that uses it and listens on a free loopback port.
+pub(crate) fn server_config(tick_time_ms: u32) -> TestResult<(tempfile::TempDir, ServerConfig)> {
+    let (directory, mut config) = (tempfile::tempdir()?, ServerConfig::default().with_tick_time_ms(tick_time_ms));
+    (config.data_dir, config.data_log_dir) = (directory.path().into(), directory.path().into());
+    (config.client_address, config.pre_alloc_kb) = (Some("127.0.0.1:0".parse()?), 256);
+    Ok((directory, config))
 }
 
-/// Expires the client's session during a partition, so that the client receives no watch events for its own znodes.
-pub(crate) async fn expire_while_partitioned(service: &TestService, client: &Client, proxy: &FaultProxy) -> TestResult {
-    proxy.partition().await;
-    service.expire(client).await?;
-    proxy.heal();
-    Ok(())
+/// Returns a builder for a client of `hosts` whose session is too long to expire by accident.
+pub(crate) fn client_builder(hosts: impl AsRef<str>) -> ClientBuilder {
+    Client::builder().hosts(hosts).session_timeout(LONG_SESSION_TIMEOUT)
 }
 
-/// Waits until all faults injected into `proxy` have fired.
-///
-/// A `BeforeReply` fault fires when the proxy receives the request, which the server may not have applied yet. See
-/// [`wait_for_partition`].
-pub(crate) async fn wait_for_fault(proxy: &FaultProxy) -> TestResult {
-    eventually("the fault fires", async || Ok(proxy.is_armed()), |is_armed| !is_armed).await?;
-    Ok(())
+/// Returns an ACL that grants everyone `permissions`, a subset of `cdrwa`.
+pub(crate) fn world_acl(permissions: &str) -> TestResult<Vec<Acl>> {
+    Ok(vec![Acl::world(Perms::parse(permissions).ok_or("invalid permissions")?)])
 }
 
-/// Waits until the fault from `FaultProxy::inject_partition` has disconnected `client`. For a `BeforeReply` fault, the
-/// server has then answered the request, so a later write or session expiry cannot overtake it.
-pub(crate) async fn wait_for_partition(proxy: &FaultProxy, client: &Client) -> TestResult {
-    wait_for_fault(proxy).await?;
-    soon("the client is disconnected", client.states().wait_for(|state| !state.is_connected())).await?;
+/// Creates the persistent znode `name` under the test's parent znode, and returns its path.
+pub(crate) async fn create_znode(service: &TestService, name: &str) -> TestResult<String> {
+    let path = service.path(name);
+    service.create_znode(&path).await?;
+    Ok(path)
+}
+
+/// Like [`create_znode`], but for several names. Parents must precede their children.
+pub(crate) async fn create_znodes<const N: usize>(service: &TestService, names: [&str; N]) -> TestResult<[String; N]> {
+    for name in names {
+        create_znode(service, name).await?;
+    }
+    Ok(names.map(|name| service.path(name)))
+}
+
+/// Returns the paths of `root` and all its descendants, without the znodes that are deleted during the walk.
+pub(crate) async fn subtree_paths(client: &Client, root: &str) -> TestResult<Vec<String>> {
+    let (mut walk, mut found) = (client.walk(root), Vec::new());
+    while let Some(visited) = walk.next().await {
+        match visited {
+            Err(error) if error.is_no_node() => {}
+            visited => found.push(visited?.path),
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the children of a znode, or an empty list if it does not exist. Unlike `TestService::children`, this does
+/// not open and close a session, which costs two fsyncs.
+pub(crate) async fn children(client: &Client, path: &str) -> TestResult<Vec<String>> {
+    match client.get_children(path).await {
+        Err(error) if error.is_no_node() => Ok(Vec::new()),
+        names => Ok(names?),
+    }
+}
+
+/// Sends a four-letter word to the server at `address`, and returns its answer.
+pub(crate) async fn four_letter_word(address: &str, word: &str) -> TestResult<String> {
+    let (mut socket, mut answer) = (TcpStream::connect(address).await?, String::new());
+    socket.write_all(word.as_bytes()).await?;
+    soon("the server answers", socket.read_to_string(&mut answer)).await??;
+    Ok(answer)
+}
+
+/// Captures this thread's log events until the guard is dropped.
+pub(crate) fn capture_logs() -> (LogCapture, DefaultGuard) {
+    let lines = LogCapture::default();
+    (lines.clone(), set_subscriber(lines))
+}
+
+/// Waits for a log line that contains all of `parts`.
+pub(crate) async fn wait_for_log_line(lines: &LogCapture, parts: &[&str]) -> TestResult {
+    let matches = |line: &String| parts.iter().all(|part| line.contains(part));
+    let logged = async || Ok(lines.take());
+    eventually("the expected line is logged", logged, |logged| logged.iter().any(matches)).await?;
     Ok(())
 }
 
@@ -140,14 +214,10 @@ pub(crate) fn total_requests(proxy: &FaultProxy) -> usize {
 
 /// Waits until `path` has exactly `count` children, and returns their sorted names.
 pub(crate) async fn wait_for_children(service: &TestService, path: &str, count: usize) -> TestResult<Vec<String>> {
-    // `TestService::children` would open and close a session for each probe, which costs two fsyncs.
     let client = service.client().await?;
     let list = || async {
         client.sync(path).await?;
-        match client.get_children(path).await {
-            Err(error) if error.is_no_node() => Ok(Vec::new()),
-            names => TestResult::Ok(names?),
-        }
+        children(&client, path).await
     };
     let mut names = eventually(&format!("{path} has {count} children"), list, |names| names.len() == count).await?;
     names.sort_unstable();

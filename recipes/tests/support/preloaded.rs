@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
+use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
@@ -45,6 +46,11 @@ impl PreloadedZnode {
         PreloadedZnode { path, data: Bytes::new(), version: 0, creates }
     }
 
+    /// Describes the topic `/news`, to which `published` messages have been published.
+    pub(crate) fn news_topic(published: i32) -> [Self; 2] {
+        [PreloadedZnode::directory("/news", 0), PreloadedZnode::directory("/news/messages", published)]
+    }
+
     /// Starts a server that contains `znodes`. Parents must precede their children.
     pub(crate) async fn start(znodes: impl IntoIterator<Item = PreloadedZnode>) -> TestResult<PreloadedTestServer> {
         let directory = tempfile::tempdir()?;
@@ -76,6 +82,15 @@ impl PreloadedZnode {
         }
         txns
     }
+}
+
+/// Starts a server that contains `znodes`, and connects a client.
+pub(crate) async fn start_with_znodes(
+    znodes: impl IntoIterator<Item = PreloadedZnode>,
+) -> TestResult<(PreloadedTestServer, Client)> {
+    let preloaded = PreloadedZnode::start(znodes).await?;
+    let client = preloaded.service.client().await?;
+    Ok((preloaded, client))
 }
 
 fn write_snapshot(directory: &Path, txns: impl Iterator<Item = Txn>) -> TestResult {

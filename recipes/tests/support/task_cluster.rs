@@ -24,6 +24,9 @@ pub(crate) struct MasterWorkerFixture {
     handler_calls: Arc<AtomicUsize>,
 }
 
+pub(crate) type TestMaster = RunningTestMasterOrWorker<MasterEvent>;
+pub(crate) type TestWorker = RunningTestMasterOrWorker<WorkerEvent>;
+
 /// A running master or worker.
 pub(crate) struct RunningTestMasterOrWorker<E> {
     pub(crate) proxy: FaultProxy,
@@ -36,6 +39,20 @@ pub(crate) struct RunningTestMasterOrWorker<E> {
     shutdown: Option<oneshot::Sender<()>>,
 }
 
+/// Starts a cluster without a master or a worker, and connects a task client.
+pub(crate) async fn start_with_tasks() -> TestResult<(MasterWorkerFixture, TaskClient)> {
+    let cluster = MasterWorkerFixture::start().await?;
+    let tasks = cluster.tasks().await?;
+    Ok((cluster, tasks))
+}
+
+/// Starts a cluster with a task client, the master `m1` and the worker `w1`.
+pub(crate) async fn start_cluster() -> TestResult<(MasterWorkerFixture, TaskClient, TestMaster, TestWorker)> {
+    let (cluster, tasks) = start_with_tasks().await?;
+    let (master, worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    Ok((cluster, tasks, master, worker))
+}
+
 impl MasterWorkerFixture {
     pub(crate) async fn start() -> TestResult<Self> {
         Ok(MasterWorkerFixture::on(TestService::start().await?))
@@ -46,30 +63,20 @@ impl MasterWorkerFixture {
         MasterWorkerFixture { service, root, gate: Arc::new(Semaphore::new(0)), handler_calls: Arc::default() }
     }
 
-    pub(crate) async fn master(&self, name: &str) -> TestResult<RunningTestMasterOrWorker<MasterEvent>> {
+    pub(crate) async fn master(&self, name: &str) -> TestResult<TestMaster> {
         self.master_with(|master| master.name(name)).await
     }
 
-    pub(crate) async fn master_with(
-        &self,
-        configure: impl FnOnce(Master) -> Master,
-    ) -> TestResult<RunningTestMasterOrWorker<MasterEvent>> {
+    pub(crate) async fn master_with(&self, configure: impl FnOnce(Master) -> Master) -> TestResult<TestMaster> {
         let (client, proxy) = self.service.client_with_proxy().await?;
         let ((sender, events), (shutdown, requested)) = (mpsc::unbounded_channel(), oneshot::channel());
         let master = configure(Master::new().on(&client).root(&self.root));
         let run = tokio::spawn(master.on_event(move |event| drop(sender.send(event))).run_until(when_sent(requested)));
         let starts = mpsc::unbounded_channel().1;
-        Ok(RunningTestMasterOrWorker {
-            proxy,
-            session: client.session(),
-            run,
-            events,
-            starts,
-            shutdown: Some(shutdown),
-        })
+        Ok(TestMaster { proxy, session: client.session(), run, events, starts, shutdown: Some(shutdown) })
     }
 
-    pub(crate) async fn worker(&self, name: &str) -> TestResult<RunningTestMasterOrWorker<WorkerEvent>> {
+    pub(crate) async fn worker(&self, name: &str) -> TestResult<TestWorker> {
         self.worker_with(|worker| worker.name(name)).await
     }
 
@@ -78,10 +85,7 @@ impl MasterWorkerFixture {
     /// - `square` squares a number, once [`MasterWorkerFixture::allow_completions`] lets it.
     /// - `hang` never returns, and `echo` returns its input.
     /// - `long` returns `n` bytes for the input `n`, and fails permanently with an `n`-byte message for `-n`.
-    pub(crate) async fn worker_with(
-        &self,
-        configure: impl FnOnce(Worker) -> Worker,
-    ) -> TestResult<RunningTestMasterOrWorker<WorkerEvent>> {
+    pub(crate) async fn worker_with(&self, configure: impl FnOnce(Worker) -> Worker) -> TestResult<TestWorker> {
         let (client, proxy) = self.service.client_with_proxy().await?;
         let ((sender, events), (shutdown, requested)) = (mpsc::unbounded_channel(), oneshot::channel());
         let (started, starts) = mpsc::unbounded_channel();
@@ -108,14 +112,7 @@ impl MasterWorkerFixture {
             });
         let worker = configure(worker).on_event(move |event| drop(sender.send(event)));
         let run = tokio::spawn(worker.run_until(when_sent(requested)));
-        Ok(RunningTestMasterOrWorker {
-            proxy,
-            session: client.session(),
-            run,
-            events,
-            starts,
-            shutdown: Some(shutdown),
-        })
+        Ok(TestWorker { proxy, session: client.session(), run, events, starts, shutdown: Some(shutdown) })
     }
 
     /// Runs `worker` in this cluster as it is, without the standard test handlers and without a proxy.
@@ -143,6 +140,11 @@ impl MasterWorkerFixture {
 
     pub(crate) fn path(&self, relative_path: &str) -> String {
         format!("{}/{relative_path}", self.root).trim_end_matches('/').to_owned()
+    }
+
+    /// Returns the path of the task's znode.
+    pub(crate) fn task_path<O>(&self, task: &TaskHandle<O>) -> String {
+        self.path(&format!("tasks/{}", task.name()))
     }
 
     /// Sets the `world:anyone` permissions of a znode under the cluster root to `permissions`, a subset of `cdrwa`.
@@ -215,7 +217,7 @@ impl<E> RunningTestMasterOrWorker<E> {
     }
 }
 
-impl RunningTestMasterOrWorker<MasterEvent> {
+impl TestMaster {
     /// Waits for the next election of this master, and returns its epoch.
     pub(crate) async fn elected(&mut self) -> TestResult<i32> {
         let wanted = |event| if let MasterEvent::Elected { epoch } = event { Some(epoch) } else { None };
@@ -238,7 +240,7 @@ impl RunningTestMasterOrWorker<MasterEvent> {
     }
 }
 
-impl RunningTestMasterOrWorker<WorkerEvent> {
+impl TestWorker {
     pub(crate) async fn registered(&mut self) -> TestResult {
         self.wait_for("the worker registers", |event| (event == WorkerEvent::Registered).then_some(())).await
     }
@@ -275,6 +277,11 @@ pub(crate) async fn failure<O>(task: &TaskHandle<O>) -> TestResult<(u32, String)
         Err(Error::TaskFailed { attempts, message, .. }) => Ok((attempts, message)),
         other => Err(format!("expected a failure, not {:?}", other.err()).into()),
     }
+}
+
+/// Returns the error messages of all dead letters.
+pub(crate) async fn dead_letter_errors(tasks: &TaskClient) -> TestResult<Vec<String>> {
+    Ok(tasks.dead_letters().await?.into_iter().map(|letter| letter.error).collect())
 }
 
 pub(crate) fn number(input: &Bytes) -> Result<isize, HandlerError> {
