@@ -45,6 +45,11 @@ pub fn binary(profile: CargoProfile) -> io::Result<MenagerieBinary> {
     built.clone().map(MenagerieBinary::at).map_err(io::Error::other)
 }
 
+/// Returns a command without arguments that runs the `Dev` build of `menagerie`.
+pub fn command() -> io::Result<Command> {
+    Ok(binary(CargoProfile::Dev)?.command())
+}
+
 /// Returns the path of `menagerie-run` with the `dev` profile. Builds it unless Cargo did so for the running test.
 pub fn menagerie_run() -> io::Result<PathBuf> {
     if let Some(path) = std::env::var_os("CARGO_BIN_EXE_menagerie-run-under-test") {

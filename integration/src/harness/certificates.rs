@@ -90,6 +90,11 @@ impl CertificateAuthority {
         Ok(CertificateAndKey { certificate: signed.pem(), key: key.serialize_pem() })
     }
 
+    /// Issues a certificate with the common name `name` that is valid only for the IP address `address`.
+    pub fn sign_for_address(&self, name: &str, address: [u8; 4]) -> io::Result<CertificateAndKey> {
+        self.sign(name, |params| params.subject_alt_names = vec![SanType::IpAddress(address.into())])
+    }
+
     /// Issues a certificate as [`CertificateAuthority::sign`] does, writes it with its key to a PEM file, and returns
     /// the path.
     pub fn key_store(&self, name: &str) -> io::Result<PathBuf> {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use menagerie_core::client::{Client, ClientBuilder, Version};
 use menagerie_core::wire::CreateMode;
 
+use super::client;
 use crate::{LONG_SESSION, TestResult};
 
 /// Number of znodes that the client writes in rotation.
@@ -53,14 +54,10 @@ impl WellBehavedBackgroundClient {
     pub fn start_with(builder: ClientBuilder, name: &str, session_mode: HealthyClientSessionReuse) -> Self {
         let (stop, name) = (Arc::new(AtomicBool::new(false)), name.to_owned());
         let stopped = Arc::clone(&stop);
+        let builder = builder.session_timeout(LONG_SESSION).single_session();
         let thread = thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(write_and_verify(
-                builder.session_timeout(LONG_SESSION).single_session(),
-                session_mode,
-                &name,
-                &stopped,
-            ))
+            runtime.block_on(write_and_verify(builder, session_mode, &name, &stopped))
         });
         WellBehavedBackgroundClient { stop, thread }
     }
@@ -80,7 +77,7 @@ impl WellBehavedBackgroundClient {
 impl HealthyClientReport {
     /// Checks that every znode still has its last acknowledged value.
     pub async fn check(&self, hosts: &str) -> TestResult {
-        let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
+        let client = client::connect(hosts).await?;
         for (path, value) in &self.expected {
             let (data, _) = client
                 .get_data(path)

@@ -8,7 +8,6 @@ use serde_json::Value;
 
 use super::ensemble::{ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use super::server::ServerProcess;
-use super::software::ServerSoftware;
 use crate::port;
 
 pub use super::jaas::{SUPER_USER, super_user_setting};
@@ -35,13 +34,13 @@ pub fn server(extra_settings: &[(&str, &str)]) -> io::Result<(ServerProcess, Adm
     let mut settings: Vec<(&str, &str)> = defaults.iter().map(|(key, value)| (*key, value.as_str())).collect();
     settings.retain(|(key, _)| extra_settings.iter().all(|(given, _)| given != key));
     settings.extend(extra_settings);
-    Ok((ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?, http))
+    Ok((ServerProcess::menagerie(&settings)?, http))
 }
 
 /// Returns a builder for three Menagerie members with admin ports and the super user, and the ports in member order.
 pub fn three_members() -> io::Result<(ProcessEnsembleBuilder, [AdminHttpClient; 3])> {
     let ports = [AdminHttpClient(port::free()?), AdminHttpClient(port::free()?), AdminHttpClient(port::free()?)];
-    let mut builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?;
+    let mut builder = ProcessEnsembleBuilder::menagerie(3)?;
     for (http, id) in ports.iter().zip(1..) {
         builder = http.settings().iter().fold(builder, |builder, (key, value)| builder.set_for(id, key, value));
     }
@@ -67,6 +66,24 @@ impl AdminHttpClient {
         let head = String::from_utf8_lossy(&response[..end]).into_owned();
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok()).ok_or(io::ErrorKind::InvalidData)?;
         Ok(HttpResponse { status, head, body: response.split_off(end + 4) })
+    }
+
+    /// Sends `request` unchanged on a new connection, and returns the whole response as text.
+    pub fn exchange(self, request: &str) -> io::Result<String> {
+        let mut stream = self.connect()?;
+        stream.write_all(request.as_bytes())?;
+        io::read_to_string(stream)
+    }
+
+    /// Posts `form` to the console's login page, and returns the whole response as text.
+    pub fn console_login(self, form: &str) -> io::Result<String> {
+        let head = format!("Host: localhost\r\nOrigin: http://localhost\r\nContent-Length: {}", form.len());
+        self.exchange(&format!("POST /console/login HTTP/1.0\r\n{head}\r\n\r\n{form}"))
+    }
+
+    /// Repeats a GET request until the response has the status 200.
+    pub fn wait_until_ok(self, path: &str) -> io::Result<HttpResponse> {
+        self.wait(path, |response| response.status == 200)
     }
 
     /// Repeats a GET request until the response satisfies `is_wanted`. Fails after `WAIT_TIMEOUT`.

@@ -106,18 +106,15 @@ impl InteractiveProcess {
     /// Closes standard input and waits for the program to exit. Returns its exit status and all its output.
     pub fn finish(mut self) -> io::Result<(ExitStatus, String)> {
         self.stdin = None;
-        let deadline = Instant::now() + OUTPUT_TIMEOUT;
-        let mut output = self.shared.lock();
-        while output.closed_pipes < 2 {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                let message = format!("the program did not exit; its output:\n{}", output.text);
-                return Err(io::Error::new(io::ErrorKind::TimedOut, message));
-            }
-            output = self.shared.changed.wait_timeout(output, left).unwrap_or_else(PoisonError::into_inner).0;
-        }
+        let is_open = |output: &mut CapturedOutput| output.closed_pipes < 2;
+        let waited = self.shared.changed.wait_timeout_while(self.shared.lock(), OUTPUT_TIMEOUT, is_open);
+        let (output, waited) = waited.unwrap_or_else(PoisonError::into_inner);
         let text = output.text.clone();
         drop(output);
+        if waited.timed_out() {
+            let message = format!("the program did not exit; its output:\n{text}");
+            return Err(io::Error::new(io::ErrorKind::TimedOut, message));
+        }
         Ok((self.child.wait()?, text))
     }
 }

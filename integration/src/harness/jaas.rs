@@ -13,6 +13,9 @@ pub const JAAS_CONFIG_KEY: &str = "java.security.auth.login.config";
 /// The setting that enables the `sasl` ACL scheme.
 pub const SASL_PROVIDER: (&str, &str) =
     ("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
+/// The setting that requires clients to log in with SASL.
+pub const REQUIRE_SASL: (&str, &str) = ("sessionRequireClientSASLAuth", "true");
+
 /// The settings that require SASL between members.
 pub const QUORUM_SASL: &[(&str, &str)] = &[
     ("quorum.auth.enableSasl", "true"),
@@ -58,6 +61,11 @@ impl TempJaasFile {
         let path = folder.path().join("jaas.conf").display().to_string();
         fs::write(&path, text)?;
         Ok(TempJaasFile { path, _folder: folder })
+    }
+
+    /// Returns the settings that let clients log in as the users in this file, followed by `extra`.
+    pub fn settings<'a>(&'a self, extra: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
+        [&[(JAAS_CONFIG_KEY, self.path()), SASL_PROVIDER], extra].concat()
     }
 
     /// Returns the path of the file.

@@ -3,6 +3,7 @@
 pub mod binary;
 pub mod cargo;
 pub mod certificates;
+pub mod client;
 pub mod downtime;
 pub mod ensemble;
 pub mod four_letter;

@@ -18,9 +18,20 @@ pub struct OfflineToolRunResult {
     pub stderr: String,
 }
 
+impl OfflineToolRunResult {
+    /// Checks that the tool exited with `code`, and that its standard error contains `message`.
+    ///
+    /// # Panics
+    /// Panics otherwise.
+    #[track_caller]
+    pub fn assert_exit(&self, code: i32, message: &str) {
+        assert!(self.code == code && self.stderr.contains(message), "expected code {code} and `{message}`: {self:?}");
+    }
+}
+
 /// Runs `menagerie ARGS… FILES…`.
 pub fn run(args: &[&str], files: &[&Path]) -> io::Result<OfflineToolRunResult> {
-    let output = binary::binary(binary::CargoProfile::Dev)?.command().args(args).args(files).output()?;
+    let output = binary::command()?.args(args).args(files).output()?;
     Ok(OfflineToolRunResult {
         code: output.status.code().unwrap_or(-1),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),

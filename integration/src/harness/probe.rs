@@ -11,13 +11,13 @@ use menagerie_core::security::sasl::{DigestMd5Credentials, SaslServiceKind};
 use menagerie_core::wire::jute::{Decode, DecodeError, Encode};
 use menagerie_core::wire::proto::{
     AuthPacket, Create2Response, ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response,
-    GetChildrenResponse, GetDataResponse, GetEphemeralsResponse, MultiResponse, MultiResult, PathOnlyMessage,
-    PathVersionRequest, ReplyHeader, RequestHeader, SaslToken, StatResponse, WatchableReadRequest, WatcherEvent,
+    GetChildrenResponse, GetDataResponse, GetEphemeralsResponse, MultiOp, MultiRequest, MultiResponse, MultiResult,
+    PathOnlyMessage, PathVersionRequest, ReplyHeader, RequestHeader, SaslToken, StatResponse, WatcherEvent,
     WhoAmIResponse, xid,
 };
 use menagerie_core::wire::{ErrorCode, OpCode, Secret, Stat, WatchEventType};
 
-use super::raw::{self, EmptyBody, RawConnection, create_request, invalid, set_data_request};
+use super::raw::{self, EmptyBody, RawConnection, create_request, invalid, read_request, set_data_request};
 use super::server::ServerProcess;
 use super::software::ServerSoftware;
 use crate::TestResult;
@@ -256,7 +256,12 @@ impl RequestReplyRecorder {
 
     /// Sends `getData` without a watch.
     pub fn get(&mut self, path: &str) -> TestResult {
-        self.send(&format!("get {path}"), OpCode::GetData, &WatchableReadRequest { path: path.into(), watch: false })
+        self.send(&format!("get {path}"), OpCode::GetData, &read_request(path))
+    }
+
+    /// Sends a multi.
+    pub fn multi(&mut self, label: &str, ops: Vec<MultiOp>) -> TestResult {
+        self.send(label, OpCode::Multi, &MultiRequest { ops })
     }
 
     /// Sends `getACL`.

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::Duration;
 
 use super::{requirement, wait};
@@ -154,10 +154,24 @@ pub fn delay_fsyncs(pid: u32, delay: Duration) -> io::Result<Option<KillOnDrop>>
     Ok(Some(strace))
 }
 
+/// Runs a command to completion, and returns its standard output. If it fails, the error contains all its output.
+pub fn run(command: &mut Command) -> io::Result<String> {
+    let output = command.output()?;
+    if !output.status.success() {
+        let (program, printed) = (command.get_program().display(), output_text(&output));
+        return Err(io::Error::other(format!("{program} failed with {}: {}", output.status, printed.trim_end())));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
 /// Runs a command to completion, and returns its standard output followed by its standard error.
 pub fn combined_output(command: &mut Command) -> io::Result<String> {
-    let output = command.output()?;
-    Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    Ok(output_text(&command.output()?))
+}
+
+/// Returns the standard output of a finished process, followed by its standard error.
+pub fn output_text(output: &Output) -> String {
+    String::from_utf8_lossy(&[output.stdout.as_slice(), &output.stderr].concat()).into_owned()
 }
 
 /// Returns the resident memory of a process in KiB.

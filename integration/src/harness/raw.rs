@@ -10,9 +10,10 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use menagerie_core::wire::jute::{Decode, DecodeError, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    ConnectRequest, ConnectResponse, CreateRequest, ReplyHeader, RequestHeader, SetDataRequest,
+    ConnectRequest, ConnectResponse, CreateRequest, MultiOp, PathVersionRequest, ReplyHeader, RequestHeader,
+    SetDataRequest, WatchableReadRequest,
 };
-use menagerie_core::wire::{Acl, OpCode, frame};
+use menagerie_core::wire::{Acl, CreateMode, OpCode, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The default timeout for connecting, reading and writing.
@@ -49,9 +50,39 @@ pub fn create_request(path: &str, data: impl Into<Bytes>) -> CreateRequest {
     CreateRequest { path: path.to_owned(), data: Some(data.into()), acl: Acl::open(), flags: 0 }
 }
 
+/// Returns a request that creates an empty ephemeral znode with the open ACL.
+pub fn ephemeral_request(path: &str) -> CreateRequest {
+    CreateRequest { flags: CreateMode::Ephemeral.flags(), ..create_request(path, "") }
+}
+
+/// Returns the body of a read that sets no watch.
+pub fn read_request(path: &str) -> WatchableReadRequest {
+    WatchableReadRequest { path: path.to_owned(), watch: false }
+}
+
+/// Returns the body of a read that sets a watch.
+pub fn watch_request(path: &str) -> WatchableReadRequest {
+    WatchableReadRequest { path: path.to_owned(), watch: true }
+}
+
 /// Returns a `setData` request without a version check.
 pub fn set_data_request(path: &str, data: impl Into<Bytes>) -> SetDataRequest {
     SetDataRequest { path: path.to_owned(), data: Some(data.into()), version: -1 }
+}
+
+/// Returns a multi operation that creates a persistent znode with the open ACL.
+pub fn create_op(path: &str, data: impl Into<Bytes>) -> MultiOp {
+    MultiOp::Create(OpCode::Create, create_request(path, data))
+}
+
+/// Returns a multi operation that deletes a znode without a version check.
+pub fn delete_op(path: &str) -> MultiOp {
+    MultiOp::Delete(PathVersionRequest { path: path.to_owned(), version: -1 })
+}
+
+/// Returns a multi operation that checks a znode's version.
+pub fn check_op(path: &str, version: i32) -> MultiOp {
+    MultiOp::Check(PathVersionRequest { path: path.to_owned(), version })
 }
 
 /// Encodes a request as a frame.

@@ -7,10 +7,11 @@ use std::process::ExitStatus;
 use std::time::Duration;
 use std::{fs, io};
 
+use menagerie_core::client::{Client, Error};
 use tempfile::TempDir;
 
 use super::software::ServerSoftware;
-use super::{four_letter, process, wait};
+use super::{client, four_letter, process, wait};
 use crate::port;
 
 /// Time allowed for a server to start serving or to exit. It is generous because a JVM on a loaded machine needs
@@ -31,6 +32,11 @@ pub struct ServerProcess {
 }
 
 impl ServerProcess {
+    /// Starts Menagerie with the extra `zoo.cfg` `settings`, and waits until it serves.
+    pub fn menagerie(settings: &[(&str, &str)]) -> io::Result<Self> {
+        Self::start_with(ServerSoftware::menagerie()?, settings)
+    }
+
     /// Starts `software` on an empty directory with `tickTime=500`, and waits until it serves.
     pub fn start(software: ServerSoftware) -> io::Result<Self> {
         Self::start_with(software, &[])
@@ -62,6 +68,11 @@ impl ServerProcess {
         format!("127.0.0.1:{}", self.port)
     }
 
+    /// Connects a client whose session timeout is long enough to survive a restart.
+    pub async fn connect(&self) -> Result<Client, Error> {
+        client::connect(self.connect_string()).await
+    }
+
     /// Returns the client port.
     pub fn port(&self) -> u16 {
         self.port
@@ -70,6 +81,21 @@ impl ServerProcess {
     /// Returns the process id, or `None` if the server is not running.
     pub fn pid(&self) -> Option<u32> {
         self.process.pid()
+    }
+
+    /// Returns the process id, or an error if the server is not running.
+    pub fn running_pid(&self) -> io::Result<u32> {
+        self.pid().ok_or_else(|| io::Error::other("the server is not running"))
+    }
+
+    /// Sends a four-letter word and returns the response.
+    pub fn four_letter_word(&self, word: &str) -> io::Result<String> {
+        four_letter::send(self.port, word)
+    }
+
+    /// Returns the integer `zk_NAME` in `mntr`, which must be present.
+    pub fn counter(&self, name: &str) -> io::Result<u64> {
+        four_letter::counter(&self.four_letter_word("mntr")?, name)
     }
 
     /// Returns the software that the server runs.
@@ -140,6 +166,12 @@ impl ServerProcess {
             self.software.name(),
             self.log_tail()
         )))
+    }
+
+    /// Kills the process with `SIGKILL`, starts it again, and waits until it serves.
+    pub fn kill_and_restart(&mut self) -> io::Result<()> {
+        self.kill()?;
+        self.start_again()
     }
 
     /// Starts `software` on the same directory and port. Stop the server first.

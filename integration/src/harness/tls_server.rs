@@ -28,6 +28,11 @@ pub struct TlsTestServer {
 }
 
 impl TlsTestServer {
+    /// Starts Menagerie as [`TlsTestServer::start`] does.
+    pub fn menagerie(settings: &[(&str, &str)]) -> TestResult<Self> {
+        Self::start(ServerSoftware::menagerie()?, settings)
+    }
+
     /// Starts a server with P-256 keys and the extra `zoo.cfg` `settings`, and waits until it serves.
     pub fn start(software: ServerSoftware, settings: &[(&str, &str)]) -> TestResult<Self> {
         Self::start_with_key_type(software, settings, KeyAlgorithm::P256)
@@ -72,6 +77,11 @@ impl TlsTestServer {
     /// Opens a session on the TLS port.
     pub async fn connect(&self, tls: TlsConfig) -> Result<Client, Error> {
         Client::builder().hosts(self.hosts()).tls(tls).connect_timeout(Duration::from_secs(30)).connect().await
+    }
+
+    /// Opens a session on the TLS port with a new certificate for `name`.
+    pub async fn connect_as(&self, name: &str) -> TestResult<Client> {
+        Ok(self.connect(self.client_config(name)?).await?)
     }
 
     /// Checks that connecting with `tls` fails with a message that contains `expected`, and returns the message.

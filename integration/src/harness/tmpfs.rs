@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::process::Command;
 
-use super::requirement;
+use super::{process, requirement};
 
 /// A mounted tmpfs, which is unmounted on drop. Drop the servers that use it first.
 #[derive(Debug)]
@@ -50,6 +50,5 @@ impl Drop for SmallTmpfs {
 }
 
 fn mount(arguments: &[&str], at: &Path) -> io::Result<()> {
-    let output = Command::new("mount").args(arguments).arg(at).output()?;
-    if output.status.success() { Ok(()) } else { Err(io::Error::other(String::from_utf8_lossy(&output.stderr))) }
+    process::run(Command::new("mount").args(arguments).arg(at)).map(drop)
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::{Acl, Stat, path};
 
+use super::client::retry_while;
 use super::server::ServerProcess;
 use super::software::ServerSoftware;
 use crate::TestResult;
@@ -65,13 +66,8 @@ pub async fn restart_and_compare(
 ) -> TestResult {
     let (id, name) = (session.session_id(), software.name());
     tokio::task::block_in_place(|| server.start_again_as(software.clone()))?;
-    let found = loop {
-        match read_tree(session).await {
-            // The client may not have noticed the restart yet.
-            Err(error) if error.is_connection_loss() => {}
-            outcome => break outcome?,
-        }
-    };
+    // The client may not have noticed the restart yet.
+    let found = retry_while(Error::is_connection_loss, || read_tree(session)).await?;
     if let all @ [first, ..] = differences(expected, &found).as_slice() {
         return Err(format!("{name}: {} znodes differ\n{first}\n{}", all.len(), server.log_tail()).into());
     }

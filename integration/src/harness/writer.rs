@@ -11,6 +11,7 @@ use menagerie_core::client::{Client, Error, Version};
 use menagerie_core::wire::CreateMode;
 use tokio::task::JoinSet;
 
+use super::client;
 use super::downtime::WriteDowntimeMeter;
 use crate::TestResult;
 
@@ -57,8 +58,7 @@ struct SetDataOutcomeCounts {
 impl WriteVerifyingClient {
     /// Connects and creates the writer's znodes: `/NAME`, `/NAME/counter` and the ephemeral `/NAME/alive`.
     pub async fn connect(hosts: &str, name: &str) -> Result<Self, Error> {
-        Self::with_client(Client::builder().hosts(hosts).session_timeout(crate::LONG_SESSION).connect().await?, name)
-            .await
+        Self::with_client(client::connect(hosts).await?, name).await
     }
 
     /// Like `connect`, but uses an existing client.

@@ -4,6 +4,8 @@ use std::io;
 
 use super::member_spec::{MemberVotingRole, TestMemberSpec};
 use super::{MemberProcess, ProcessEnsemble, network};
+use crate::harness::certificates::CertificateAuthority;
+use crate::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, TempJaasFile};
 use crate::harness::software::ServerSoftware;
 
 /// A builder for an ensemble of members 1 to N. By default, all members vote and listen on loopback, with
@@ -41,6 +43,11 @@ impl ProcessEnsembleBuilder {
         Self::new(&vec![software.clone(); 3])
     }
 
+    /// Returns a builder for `members` members that run Menagerie.
+    pub fn menagerie(members: usize) -> io::Result<Self> {
+        Self::new(&vec![ServerSoftware::menagerie()?; members])
+    }
+
     /// Uses the `tickTime`, `initLimit` and `syncLimit` of ZooKeeper's sample configuration.
     pub fn default_ticks(self) -> Self {
         self.set("tickTime", "2000").set("initLimit", "10").set("syncLimit", "5")
@@ -61,6 +68,28 @@ impl ProcessEnsembleBuilder {
     pub fn set_for(mut self, id: i64, key: &str, value: &str) -> Self {
         self.settings.push((Some(id), key.to_owned(), value.to_string()));
         self
+    }
+
+    /// Enables TLS between the members, with one certificate from `authority` that all of them share.
+    pub fn quorum_tls(self, authority: &CertificateAuthority) -> io::Result<Self> {
+        self.set("sslQuorum", "true").tls_stores("ssl.quorum", authority, "member")
+    }
+
+    /// Sets the key store and the trust store whose keys start with `prefix`, using a new certificate for `name`.
+    pub fn tls_stores(self, prefix: &str, authority: &CertificateAuthority, name: &str) -> io::Result<Self> {
+        let builder = self.set(&format!("{prefix}.keyStore.location"), &authority.key_store(name)?.to_string_lossy());
+        Ok(builder.set(&format!("{prefix}.trustStore.location"), &authority.trust_store()?.to_string_lossy()))
+    }
+
+    /// Makes the members accept TLS clients on loopback. `ports` is in the order of the ids.
+    pub fn secure_client_ports(self, ports: &[u16]) -> Self {
+        let builder = self.set("secureClientPortAddress", "127.0.0.1");
+        (1..).zip(ports).fold(builder, |builder, (id, port)| builder.set_for(id, "secureClientPort", &port.to_string()))
+    }
+
+    /// Requires SASL between the members, with the credentials in `jaas`.
+    pub fn quorum_sasl(self, jaas: &TempJaasFile) -> Self {
+        self.set_all(QUORUM_SASL).set(JAAS_CONFIG_KEY, jaas.path())
     }
 
     /// Makes member `id` an observer.
@@ -95,8 +124,7 @@ impl ProcessEnsembleBuilder {
     /// Starts all members, and waits until they serve and have elected a leader.
     pub fn start(self) -> io::Result<ProcessEnsemble> {
         let mut ensemble = self.prepare()?;
-        ensemble.start_all()?;
-        ensemble.wait_until_all_serve()?;
+        ensemble.start_all_and_wait()?;
         Ok(ensemble)
     }
 

@@ -74,7 +74,7 @@ pub fn run(
         heal(&mut ensemble, target)?;
         let next = ensemble.wait_until_all_serve()?;
         let healed = workload.write_replies();
-        ensemble.wait("writes did not resume", |_| (workload.write_replies() > healed + 30).then_some(()))?;
+        ensemble.wait_until("writes did not resume", |_| workload.write_replies() > healed + 30)?;
         println!(
             "step {step:>2}: {fault:?} on member {target}; leader {leader} -> {next}; {during} write replies meanwhile"
         );

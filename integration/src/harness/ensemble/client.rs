@@ -4,7 +4,8 @@ use menagerie_core::client::{Client, Error, Version};
 use menagerie_core::wire::CreateMode;
 
 use super::ProcessEnsemble;
-use crate::{LONG_SESSION, TestResult};
+use crate::TestResult;
+use crate::harness::client;
 
 impl ProcessEnsemble {
     /// Connects a client to the ensemble, with a session timeout long enough to survive member restarts.
@@ -17,7 +18,7 @@ impl ProcessEnsemble {
 
     /// Like [`ProcessEnsemble::connect`], but uses only the members `ids`.
     pub async fn connect_to(&self, ids: &[i64]) -> Result<Client, Error> {
-        Client::builder().hosts(self.connect_string_of(ids)).session_timeout(LONG_SESSION).connect().await
+        client::connect(self.connect_string_of(ids)).await
     }
 }
 

@@ -103,9 +103,7 @@ impl FailoverTest {
         let operator = self.ensemble.connect().await?;
         operator.add_auth("digest", SUPER_USER).await?;
         let goal = self.meter.count() + 100;
-        block_in_place(|| {
-            self.ensemble.wait("the writers make no progress", |_| (self.meter.count() >= goal).then_some(()))
-        })?;
+        block_in_place(|| self.ensemble.wait_until("the writers make no progress", |_| self.meter.count() >= goal))?;
         sleep(after).await;
         let leader = self.ensemble.wait_for_leader()?;
         self.meter.reset_longest();

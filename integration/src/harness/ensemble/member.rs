@@ -131,6 +131,12 @@ impl MemberProcess {
         self.start()
     }
 
+    /// Kills the process with `SIGKILL` and starts it again, without waiting for it to serve.
+    pub fn kill_and_restart(&mut self) -> io::Result<()> {
+        self.kill9()?;
+        self.start()
+    }
+
     /// Returns the exit status if the process has exited since the last call.
     pub fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
         self.process.try_wait()
@@ -179,6 +185,11 @@ impl MemberProcess {
     pub fn digests(&self) -> io::Result<Vec<(String, String)>> {
         let answer = self.four_letter_word("hash")?;
         Ok(answer.lines().filter_map(|line| line.split_once(": ")).map(|(z, d)| (z.to_owned(), d.to_owned())).collect())
+    }
+
+    /// Returns the integer `zk_NAME` in `mntr`, or `None` if the member does not respond or does not report it.
+    pub fn counter(&self, name: &str) -> Option<u64> {
+        self.metric(name).ok()??.parse().ok()
     }
 
     /// Returns the value of `zk_NAME` in `mntr`.

@@ -5,8 +5,8 @@
 //! panicking, the directories are kept and their path is printed.
 //!
 //! ```no_run
-//! # use menagerie_integration::harness::{ensemble::ProcessEnsembleBuilder, software::ServerSoftware};
-//! let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set("snapCount", "1000").start()?;
+//! # use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
+//! let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.set("snapCount", "1000").start()?;
 //! let leader = ensemble.wait_for_leader()?;
 //! ensemble.member_mut(leader).kill9()?;
 //! # Ok::<(), std::io::Error>(())
@@ -72,6 +72,11 @@ impl ProcessEnsemble {
         self.members.iter().map(|member| member.spec().id).collect()
     }
 
+    /// Returns the ids of all members except `id`.
+    pub fn ids_except(&self, id: i64) -> Vec<i64> {
+        self.ids().into_iter().filter(|other| *other != id).collect()
+    }
+
     /// Returns member `id`.
     ///
     /// # Panics
@@ -108,6 +113,17 @@ impl ProcessEnsemble {
     /// Starts the members `ids`, without waiting for them to serve.
     pub fn start_members(&mut self, ids: &[i64]) -> io::Result<()> {
         ids.iter().try_for_each(|id| self.member_mut(*id).start())
+    }
+
+    /// Starts every member that is not running, and waits until all serve. Returns the leader's id.
+    pub fn start_all_and_wait(&mut self) -> io::Result<i64> {
+        self.start_and_wait(&self.ids())
+    }
+
+    /// Starts the members `ids`, and waits until all running members serve. Returns the leader's id.
+    pub fn start_and_wait(&mut self, ids: &[i64]) -> io::Result<i64> {
+        self.start_members(ids)?;
+        self.wait_until_all_serve()
     }
 
     /// Kills the members `ids` with `SIGKILL`.
@@ -183,6 +199,17 @@ impl ProcessEnsemble {
         self.wait(&format!("member {id} does not serve"), |ensemble| {
             ensemble.member(id).health().filter(|health| serves(&health.mode))
         })
+    }
+
+    /// Waits until member `id` is in read-only mode.
+    pub fn wait_until_read_only(&mut self, id: i64) -> io::Result<()> {
+        let is_read_only = |it: &Self| it.member(id).health().is_some_and(|health| health.mode == "read-only");
+        self.wait_until(&format!("member {id} did not enter read-only mode"), is_read_only)
+    }
+
+    /// Waits until the output of member `id` contains `text`.
+    pub fn wait_for_log(&mut self, id: i64, text: &str) -> io::Result<()> {
+        self.wait_until(&format!("member {id} did not log `{text}`"), |it| it.member(id).log().contains(text))
     }
 
     /// Waits until all running members have the same last zxid and znode count, and returns that zxid. Then checks that
@@ -287,6 +314,11 @@ impl ProcessEnsemble {
             }
             thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// Like [`ProcessEnsemble::wait`], for a condition that has no value.
+    pub fn wait_until(&mut self, failure: &str, condition: impl Fn(&ProcessEnsemble) -> bool) -> io::Result<()> {
+        self.wait(failure, |ensemble| condition(ensemble).then_some(()))
     }
 
     /// Returns the last lines of every member's log, for a failure message.

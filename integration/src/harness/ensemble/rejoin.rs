@@ -12,7 +12,6 @@ use menagerie_core::wire::{Acl, CreateMode};
 
 use super::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::TestResult;
-use crate::harness::software::ServerSoftware;
 
 /// The tree starts with this many large znodes, so that a snapshot does not fit into the socket buffers.
 const LARGE_ZNODES: usize = 16;
@@ -34,7 +33,7 @@ const ALARMS: [&str; 2] = ["digest mismatch", "digests differ"];
 /// rejoin by snapshot.
 pub async fn run(duration: Duration, min_rounds: usize, rest: Duration) -> TestResult<usize> {
     let settings = [("snapshotSizeFactor", "0"), ("snapCount", "1000")];
-    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(&settings).start()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.set_all(&settings).start()?;
     let client = ensemble.connect().await?;
     for n in 0..LARGE_ZNODES {
         client.create(&format!("/large{n}"), vec![0; LARGE_BYTES], CreateMode::Persistent).await?;
@@ -78,10 +77,9 @@ async fn rejoin(ensemble: &mut ProcessEnsemble, victim: i64, is_interrupted: boo
     change_small_znodes(&client).await?;
     ensemble.member(victim).resume()?;
     if is_interrupted {
-        ensemble.wait("no snapshot was installed", |ensemble| (installs(ensemble) > installed).then_some(()))?;
+        ensemble.wait_until("no snapshot was installed", |ensemble| installs(ensemble) > installed)?;
         tokio::time::sleep(Duration::from_millis(fastrand::u64(..100))).await;
-        ensemble.member_mut(victim).kill9()?;
-        ensemble.member_mut(victim).start()?;
+        ensemble.member_mut(victim).kill_and_restart()?;
     }
     ensemble.wait_until_serving(victim)?;
     change_small_znodes(&client).await?;

@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use super::requirement;
+use super::{process, requirement};
 
 pub(crate) use program::output_lines;
 
@@ -89,13 +89,7 @@ impl ZooKeeperInstall {
 
     /// Returns the output of ZooKeeper's `SnapshotFormatter` for a snapshot, with the data in base64.
     pub fn format_snapshot(&self, file: &Path) -> io::Result<String> {
-        let mut command = self.java();
-        command.args(["org.apache.zookeeper.server.SnapshotFormatter", "-d"]).arg(file);
-        let output = command.output()?;
-        if !output.status.success() {
-            return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned()));
-        }
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        process::run(self.java().args(["org.apache.zookeeper.server.SnapshotFormatter", "-d"]).arg(file))
     }
 
     /// Returns a `java` command with ZooKeeper's class path. The caller adds options, the main class and its arguments.

@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 
 use super::{JAR_DIR, ZooKeeperInstall};
+use crate::harness::process;
 
 /// A program that runs `multi` and `multiRead` through ZooKeeper's Java client, and prints one line per result.
 const MULTI_SESSION: &str = include_str!("MultiSession.java");
@@ -84,11 +85,5 @@ fn jar_paths(jars: &[&str]) -> Vec<String> {
 
 /// Runs a program and returns the lines of its standard output. If it fails, the error contains all its output.
 pub(crate) fn output_lines(program: &mut Command) -> io::Result<Vec<String>> {
-    let output = program.output()?;
-    let stdout = String::from_utf8_lossy(&output.stdout);
-    if !output.status.success() {
-        let message = format!("{}\n{stdout}{}", output.status, String::from_utf8_lossy(&output.stderr));
-        return Err(io::Error::other(message));
-    }
-    Ok(stdout.lines().map(str::to_owned).collect())
+    Ok(process::run(program)?.lines().map(str::to_owned).collect())
 }
