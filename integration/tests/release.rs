@@ -95,7 +95,7 @@ fn packages() -> TestResult<Vec<CargoPackage>> {
 }
 
 /// Runs cargo in the repository, and returns its standard output.
-fn cargo(arguments: &[&str]) -> TestResult<String> {
+pub(crate) fn cargo(arguments: &[&str]) -> TestResult<String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo).current_dir(workspace::root()).stdin(Stdio::null()).args(arguments).output()?;
     if !output.status.success() {

@@ -4,10 +4,11 @@
 use std::collections::{BTreeSet, HashSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use menagerie_integration::{TestResult, workspace};
 use regex_lite::Regex;
+
+use crate::release::cargo;
 
 /// Maximum number of lines in a source file.
 const MAX_FILE_LINES: usize = 1000;
@@ -401,14 +402,7 @@ fn example_programs() -> TestResult<BTreeSet<String>> {
 
 /// Returns the names of the packages that `cargo tree` lists for `arguments`, excluding dev- and build-dependencies.
 fn dependencies(arguments: &[&str]) -> TestResult<BTreeSet<String>> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    command.current_dir(workspace::root()).stdin(Stdio::null());
-    command.args(["tree", "--locked", "--prefix", "none", "--edges", "normal", "--format", "{p}"]).args(arguments);
-    let output = command.output()?;
-    if !output.status.success() {
-        return Err(String::from_utf8_lossy(&output.stderr).into());
-    }
-    let lines = String::from_utf8(output.stdout)?;
+    let tree = ["tree", "--locked", "--prefix", "none", "--edges", "normal", "--format", "{p}"];
+    let lines = cargo(&[&tree, arguments].concat())?;
     Ok(lines.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect())
 }

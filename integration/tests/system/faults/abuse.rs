@@ -6,17 +6,19 @@
 //! can run.
 
 use std::io::{Read, Write};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use menagerie_core::wire::proto::{AddWatchRequest, ConnectRequest, SetDataRequest, SetWatches2, WatchableReadRequest};
+use menagerie_core::wire::proto::{AddWatchRequest, ConnectRequest, SetDataRequest, SetWatches2};
 use menagerie_core::wire::{AddWatchMode, OpCode, frame};
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::hostile::{HostileInputOptions, HostileInputReport};
 use menagerie_integration::harness::healthy_client::WellBehavedBackgroundClient;
-use menagerie_integration::harness::raw::{RawConnection, create_request, request_frame, set_data_request};
+use menagerie_integration::harness::raw::{
+    RawConnection, create_request, read_request, request_frame, set_data_request,
+};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::{four_letter, process, wait};
+use menagerie_integration::harness::{process, wait};
 
 /// Maximum growth of the server's RSS that `check_memory` accepts, in KiB. For comparison, 100 stalled readers would
 /// need more than a gigabyte if the server buffered all their replies.
@@ -46,35 +48,26 @@ struct AbusiveClientFixture {
 impl AbusiveClientFixture {
     fn start(settings: &[(&str, &str)]) -> TestResult<Self> {
         let max_timeout = SILENT_SESSION_TIMEOUT_MS.to_string();
-        let settings: Vec<_> = [("maxSessionTimeout", max_timeout.as_str()), ("preAllocSize", "1024")]
-            .iter()
-            .chain(settings)
-            .copied()
-            .collect();
-        let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+        let defaults = [("maxSessionTimeout", max_timeout.as_str()), ("preAllocSize", "1024")];
+        let server = ServerProcess::menagerie(&[&defaults, settings].concat())?;
         let healthy = WellBehavedBackgroundClient::start(server.connect_string(), "healthy");
         // Take the baseline only once the healthy client is writing. It creates 50 znodes.
-        let is_writing = |mntr: String| four_letter::counter(&mntr, "znode_count").is_ok_and(|count| count > 50);
-        let has_started = || four_letter::send(server.port(), "mntr").is_ok_and(is_writing);
+        let has_started = || server.counter("znode_count").is_ok_and(|count| count > 50);
         assert!(wait::until(Duration::from_mins(1), has_started), "{}", server.log_tail());
-        let before_kib = process::rss_kib(server.pid().ok_or("the server is not running")?)?;
+        let before_kib = process::rss_kib(server.running_pid()?)?;
         Ok(Self { server, healthy, before_kib })
-    }
-
-    fn metric(&self, name: &str) -> TestResult<u64> {
-        Ok(four_letter::counter(&four_letter::send(self.server.port(), "mntr")?, name)?)
     }
 
     /// Waits up to a minute for the `mntr` metric `name` to satisfy the predicate, and returns its value.
     fn wait_for(&self, name: &str, predicate: impl Fn(u64) -> bool) -> TestResult<u64> {
-        let poll = || self.metric(name).map(|value| predicate(value).then_some(value));
+        let poll = || self.server.counter(name).map(|value| predicate(value).then_some(value));
         let value = wait::for_value(Duration::from_mins(1), poll)?;
-        value.ok_or_else(|| format!("{name} stays at {:?}", self.metric(name)).into())
+        value.ok_or_else(|| format!("{name} stays at {:?}", self.server.counter(name)).into())
     }
 
     /// Asserts that the server's RSS has grown by less than `MAX_RSS_GROWTH_KIB`.
     fn check_memory(&self, label: &str) -> TestResult {
-        let now_kib = process::rss_kib(self.server.pid().ok_or("the server is not running")?)?;
+        let now_kib = process::rss_kib(self.server.running_pid()?)?;
         println!("{label}: server memory {} KiB before, {now_kib} KiB now", self.before_kib);
         let grown = now_kib.saturating_sub(self.before_kib);
         assert!(grown < MAX_RSS_GROWTH_KIB, "{label}: memory grew by {grown} KiB");
@@ -97,7 +90,7 @@ fn clients_that_stop_reading_replies_use_bounded_memory() -> TestResult {
     let port = fixture.server.port();
     let mut first = RawConnection::with_session(port, 10_000)?;
     first.request(1, OpCode::Create, &create_request("/big", vec![7; VALUE_BYTES]))?;
-    let read = request_frame(2, OpCode::GetData, &WatchableReadRequest { path: "/big".to_owned(), watch: false });
+    let read = request_frame(2, OpCode::GetData, &read_request("/big"));
     let mut readers = Vec::new();
     for _ in 0..scaled(100) {
         let mut reader = RawConnection::with_session(port, SILENT_SESSION_TIMEOUT_MS)?;
@@ -131,7 +124,7 @@ fn clients_that_stop_reading_events_are_disconnected() -> TestResult {
     let set = SetDataRequest { path, data: None, version: -1 };
     let mut writes = 1;
     let reader_count = readers.len() as u64;
-    while fixture.metric("menagerie_slow_readers_closed")? < reader_count {
+    while fixture.server.counter("menagerie_slow_readers_closed")? < reader_count {
         for _ in 0..20 {
             writes += 1;
             writer.request(writes, OpCode::SetData, &set)?;
@@ -151,8 +144,8 @@ fn clients_that_stop_reading_events_are_disconnected() -> TestResult {
 #[test]
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 fn memory_of_a_departed_clients_watches_is_returned() -> TestResult {
-    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
-    let pid = server.pid().ok_or("the server is not running")?;
+    let server = ServerProcess::menagerie(&[])?;
+    let pid = server.running_pid()?;
     let mut watcher = RawConnection::with_session(server.port(), 60_000)?;
     let before_kib = process::rss_kib(pid)?;
     let growth_kib = || process::rss_kib(pid).map(|kib| kib.saturating_sub(before_kib));
@@ -171,7 +164,7 @@ fn memory_of_a_departed_clients_watches_is_returned() -> TestResult {
 #[test]
 fn connection_churn_leaks_nothing() -> TestResult {
     let fixture = AbusiveClientFixture::start(&[])?;
-    let (port, pid) = (fixture.server.port(), fixture.server.pid().ok_or("the server is not running")?);
+    let (port, pid) = (fixture.server.port(), fixture.server.running_pid()?);
     let files = process::open_files(pid)?;
     let connect_frame = frame::encode(&ConnectRequest { timeout_ms: 1000, ..ConnectRequest::default() });
     let all = scaled(10_000);
@@ -226,7 +219,7 @@ fn partial_frames_use_bounded_memory_and_sessionless_connections_expire() -> Tes
     for connection in without {
         connection.wait_for_hang_up()?;
     }
-    assert_eq!(fixture.metric("sessionless_connections_expired")?, closed);
+    assert_eq!(fixture.server.counter("sessionless_connections_expired")?, closed);
     // A connection that has a session can still complete its frame.
     if let Some(resumed) = with_session.first_mut() {
         resumed.send_bytes(large_frame.get(50_000..).ok_or("too short")?)?;
@@ -241,32 +234,24 @@ fn partial_frames_use_bounded_memory_and_sessionless_connections_expire() -> Tes
 /// rejection in `mntr`.
 #[test]
 fn connection_limit_and_session_throttle_are_enforced() -> TestResult {
-    let server = ServerProcess::start_with(
-        ServerSoftware::menagerie()?,
-        &[("maxClientCnxns", "5"), ("maxSessionTimeout", "60000")],
-    )?;
+    let server = ServerProcess::menagerie(&[("maxClientCnxns", "5"), ("maxSessionTimeout", "60000")])?;
     let mut five = (0..5).map(|_| RawConnection::with_session(server.port(), 60_000)).collect::<Result<Vec<_>, _>>()?;
     RawConnection::open(server.port())?.wait_for_hang_up()?;
     five.pop();
     // A four-letter word also counts towards `maxClientCnxns`, so retry until the dropped connection's slot is
     // released.
-    let deadline = Instant::now() + Duration::from_mins(1);
-    let rejected = loop {
-        match four_letter::send(server.port(), "mntr") {
-            Ok(answer) if !answer.is_empty() => break answer,
-            _ => assert!(Instant::now() < deadline, "the dropped connection's slot was not released"),
-        }
-    };
+    let mntr = || Ok(server.four_letter_word("mntr").unwrap_or_default());
+    let rejected = wait::for_match(Duration::from_mins(1), mntr, |answer| !answer.is_empty())?;
     assert!(rejected.lines().any(|line| line.starts_with("zk_connection_rejected\t") && !line.ends_with("\t0")));
 
     let tokens = [("connection_throttle_tokens", "2"), ("connection_throttle_fill_time", "1000000")];
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &tokens)?;
+    let server = ServerProcess::menagerie(&tokens)?;
     let _sessions =
         [RawConnection::with_session(server.port(), 10_000)?, RawConnection::with_session(server.port(), 10_000)?];
     let mut refused = RawConnection::open(server.port())?;
     refused.send_bytes(&frame::encode(&ConnectRequest { timeout_ms: 10_000, ..ConnectRequest::default() }))?;
     refused.wait_for_hang_up()?;
-    let monitor = four_letter::send(server.port(), "mntr")?;
+    let monitor = server.four_letter_word("mntr")?;
     for line in ["zk_connection_rejected\t1", "zk_connection_request_count\t3", "zk_max_connection_token_deficit\t2"] {
         assert!(monitor.lines().any(|given| given == line), "no {line} in {monitor}");
     }

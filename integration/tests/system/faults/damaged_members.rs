@@ -4,15 +4,15 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
+use menagerie_integration::harness::client::retry_while;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
 use menagerie_integration::harness::offline;
-use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tmpfs::SmallTmpfs;
 
 /// A number of transactions that exceeds the in-memory history from which a leader syncs learners with a DIFF.
@@ -20,8 +20,7 @@ pub(super) const BEYOND_DIFF_WINDOW: usize = 700;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_follower_resyncs() -> TestResult {
-    let (mut ensemble, client) = start_three().await?;
-    create_znodes(&client, 50).await?;
+    let (mut ensemble, client) = start_with_znodes(50).await?;
     let victim = kill_follower(&mut ensemble)?;
     ensemble.member(victim).wipe()?;
     create_znodes(&client, 50).await?;
@@ -40,8 +39,7 @@ async fn check_wiped_member_has_no_vote(builder: ProcessEnsembleBuilder) -> Test
     for member in ensemble.members() {
         fs::write(member.data_dir().join("initialize"), "")?;
     }
-    ensemble.start_all()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_all_and_wait()?;
     let client = connect(&ensemble).await?;
     create_znodes(&client, 50).await?;
     ensemble.member_mut(2).kill9()?;
@@ -52,8 +50,7 @@ async fn check_wiped_member_has_no_vote(builder: ProcessEnsembleBuilder) -> Test
     // Wait long enough for members 1 and 2 to elect a leader, if the wiped member could vote.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(ensemble.leader(), None);
-    ensemble.member_mut(3).start()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&[3])?;
     assert_eq!(count(&client).await?, 100);
     // A ZooKeeper leader reports a different zxid from its followers until the first transaction of its epoch.
     create_znodes(&client, 50).await?;
@@ -67,7 +64,7 @@ async fn check_wiped_member_has_no_vote(builder: ProcessEnsembleBuilder) -> Test
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_member_has_no_vote_until_it_has_synced() -> TestResult {
-    check_wiped_member_has_no_vote(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?).await
+    check_wiped_member_has_no_vote(ProcessEnsembleBuilder::menagerie(3)?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,8 +81,7 @@ async fn wiped_menagerie_member_syncs_from_a_zookeeper_leader() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_leader_resyncs() -> TestResult {
-    let (mut ensemble, client) = start_three().await?;
-    create_znodes(&client, 50).await?;
+    let (mut ensemble, client) = start_with_znodes(50).await?;
     let victim = ensemble.wait_for_leader()?;
     ensemble.member_mut(victim).kill9()?;
     ensemble.member(victim).wipe()?;
@@ -99,7 +95,7 @@ async fn wiped_leader_resyncs() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn briefly_absent_member_syncs_with_a_diff() -> TestResult {
-    let (mut ensemble, client) = start_three().await?;
+    let (mut ensemble, client) = start_with_znodes(0).await?;
     let victim = kill_follower(&mut ensemble)?;
     create_znodes(&client, 50).await?;
     restart_and_expect_plan(&mut ensemble, victim, "plan=Diff")?;
@@ -109,10 +105,9 @@ async fn briefly_absent_member_syncs_with_a_diff() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_behind_the_retained_logs_syncs_with_a_snapshot() -> TestResult {
-    let (mut ensemble, client) = start_three().await?;
-    create_znodes(&client, 50).await?;
+    let (mut ensemble, client) = start_with_znodes(50).await?;
     let victim = kill_follower(&mut ensemble)?;
-    let others: Vec<i64> = ensemble.ids().into_iter().filter(|id| *id != victim).collect();
+    let others = ensemble.ids_except(victim);
     let mut fills = 0;
     // No snapshot starts while another is being written, so the number of snapshots depends on the machine's speed.
     while fills < 3 || others.iter().any(|id| files(&ensemble, *id, "snapshot.").map_or(0, |found| found.len()) < 6) {
@@ -125,7 +120,7 @@ async fn member_behind_the_retained_logs_syncs_with_a_snapshot() -> TestResult {
         let oldest = files(&ensemble, id, "log.")?.into_iter().next().ok_or("no log")?;
         ensemble.member_mut(id).restart()?;
         ensemble.wait_until_serving(id)?;
-        ensemble.wait("the oldest log was not purged", |_| (!oldest.exists()).then_some(()))?;
+        ensemble.wait_until("the oldest log was not purged", |_| !oldest.exists())?;
     }
     restart_and_expect_plan(&mut ensemble, victim, "plan=Snap")?;
     assert_eq!(count(&client).await?, 50 + fills * BEYOND_DIFF_WINDOW);
@@ -134,8 +129,7 @@ async fn member_behind_the_retained_logs_syncs_with_a_snapshot() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_with_a_torn_log_catches_up() -> TestResult {
-    let (mut ensemble, client) = start_three().await?;
-    create_znodes(&client, 50).await?;
+    let (mut ensemble, client) = start_with_znodes(50).await?;
     wait_until_logged(&mut ensemble, 50)?;
     let victim = kill_follower(&mut ensemble)?;
     let log = newest_log(&ensemble, victim)?;
@@ -149,8 +143,7 @@ async fn member_with_a_torn_log_catches_up() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_with_a_corrupt_log_reports_file_and_offset_and_resyncs() -> TestResult {
-    let (mut ensemble, client) = start_three().await?;
-    create_znodes(&client, 50).await?;
+    let (mut ensemble, client) = start_with_znodes(50).await?;
     wait_until_logged(&mut ensemble, 50)?;
     let victim = kill_follower(&mut ensemble)?;
     let log = newest_log(&ensemble, victim)?;
@@ -161,12 +154,9 @@ async fn member_with_a_corrupt_log_reports_file_and_offset_and_resyncs() -> Test
     let before = ensemble.member(victim).log().len();
     create_znodes(&client, 50).await?;
     restart_and_sync(&mut ensemble, victim)?;
-    let log_output = ensemble.member(victim).log()[before..].to_owned();
+    let output = &ensemble.member(victim).log()[before..];
     let name = log.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    assert!(
-        log_output.contains(&name) && log_output.contains("byte "),
-        "the warning does not give the file and offset:\n{log_output}"
-    );
+    assert!(output.contains(&name) && output.contains("byte "), "the warning lacks the file or the offset:\n{output}");
     assert_eq!(count(&client).await?, 100);
     Ok(())
 }
@@ -174,14 +164,13 @@ async fn member_with_a_corrupt_log_reports_file_and_offset_and_resyncs() -> Test
 /// Regression test: damage that a member found at startup was only logged, so no alert could report it.
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_found_at_startup_is_reported_as_a_metric() -> TestResult {
-    let (mut ensemble, client) = start_three().await?;
-    create_znodes(&client, 10).await?;
+    let (mut ensemble, _client) = start_with_znodes(10).await?;
     let victim = kill_follower(&mut ensemble)?;
     fs::remove_file(ensemble.member(victim).version_dir().join("currentEpoch"))?;
     restart_and_sync(&mut ensemble, victim)?;
     for id in 1..=3 {
-        let expected = if id == victim { "1" } else { "0" };
-        assert_eq!(ensemble.member(id).metric("menagerie_startup_damage")?.as_deref(), Some(expected), "member {id}");
+        let damage = ensemble.member(id).counter("menagerie_startup_damage");
+        assert_eq!(damage, Some(u64::from(id == victim)), "member {id}");
     }
     Ok(())
 }
@@ -202,18 +191,13 @@ async fn check_full_disk(victim: i64) -> TestResult {
     // Disable the free-space check, as if another process filled the disk between two checks.
     let mut ensemble = ensemble_builder()?.set("minFreeDiskInKb", "0").prepare()?;
     std::os::unix::fs::symlink(disk.path(), ensemble.member(victim).version_dir())?;
-    fill_disk(&mut ensemble, &disk, victim).await
-}
-
-async fn fill_disk(ensemble: &mut ProcessEnsemble, disk: &SmallTmpfs, victim: i64) -> TestResult {
     // With empty data directories, the running member with the highest id wins the election. Start only members 1 and 3
     // at first, so that members 1 and 2 cannot form a quorum before member 3 is up.
     ensemble.start_members(&[1, 3])?;
     ensemble.wait_for_leader()?;
-    ensemble.start_all()?;
-    assert_eq!(ensemble.wait_until_all_serve()?, 3);
-    let client = connect(ensemble).await?;
-    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+    assert_eq!(ensemble.start_all_and_wait()?, 3);
+    let client = connect(&ensemble).await?;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let (mut acknowledged, mut requested) = (0, 0);
     let status = loop {
         let batch = 100;
@@ -222,11 +206,7 @@ async fn fill_disk(ensemble: &mut ProcessEnsemble, disk: &SmallTmpfs, victim: i6
         if let Some(status) = ensemble.member_mut(victim).try_wait()? {
             break status;
         }
-        assert!(
-            tokio::time::Instant::now() < deadline,
-            "the member keeps running on a full disk\n{}",
-            ensemble.log_tails()
-        );
+        assert!(Instant::now() < deadline, "the member keeps running on a full disk\n{}", ensemble.log_tails());
     };
     assert!(!status.success(), "{status}");
     let log_output = ensemble.member(victim).log();
@@ -235,7 +215,7 @@ async fn fill_disk(ensemble: &mut ProcessEnsemble, disk: &SmallTmpfs, victim: i6
     assert_ne!(others, victim);
     create_znodes(&client, 100).await?;
     disk.resize(64)?;
-    restart_and_sync(ensemble, victim)?;
+    restart_and_sync(&mut ensemble, victim)?;
     let znode_count = count(&client).await?;
     assert!(
         (acknowledged + 100..=requested + 100).contains(&znode_count),
@@ -245,15 +225,15 @@ async fn fill_disk(ensemble: &mut ProcessEnsemble, disk: &SmallTmpfs, victim: i6
 }
 
 fn ensemble_builder() -> TestResult<ProcessEnsembleBuilder> {
-    let menagerie = ServerSoftware::menagerie()?;
-    let builder = ProcessEnsembleBuilder::three(&menagerie)?.set("snapCount", "300").set("preAllocSize", "64");
+    let builder = ProcessEnsembleBuilder::menagerie(3)?.set("snapCount", "300").set("preAllocSize", "64");
     Ok(builder.set("autopurge.purgeInterval", "1").set("autopurge.snapRetainCount", "3"))
 }
 
-async fn start_three() -> TestResult<(ProcessEnsemble, Client)> {
-    let builder = ensemble_builder()?;
-    let ensemble = tokio::task::block_in_place(|| builder.start())?;
+/// Starts three members, and creates `znodes` znodes with [`create_znodes`].
+async fn start_with_znodes(znodes: usize) -> TestResult<(ProcessEnsemble, Client)> {
+    let ensemble = ensemble_builder()?.start()?;
     let client = connect(&ensemble).await?;
+    create_znodes(&client, znodes).await?;
     Ok((ensemble, client))
 }
 
@@ -269,9 +249,8 @@ fn wait_until_logged(ensemble: &mut ProcessEnsemble, znodes: u64) -> TestResult 
     let has_logged = |ensemble: &ProcessEnsemble, id| {
         newest_log(ensemble, id).and_then(|log| written_len(&log)).is_ok_and(|bytes| bytes > znodes * 1000)
     };
-    Ok(ensemble.wait("a member did not log the znodes", |it| {
-        it.ids().into_iter().all(|id| has_logged(it, id)).then_some(())
-    })?)
+    let all_have_logged = |it: &ProcessEnsemble| it.ids().into_iter().all(|id| has_logged(it, id));
+    Ok(ensemble.wait_until("a member did not log the znodes", all_have_logged)?)
 }
 
 /// Kills a follower and returns its id.
@@ -297,9 +276,8 @@ fn restart_and_expect_plan(ensemble: &mut ProcessEnsemble, victim: i64, plan: &s
     restart_and_sync(ensemble, victim)?;
     let learner = format!("learner={victim} ");
     let has_plan = |log: &str| log.lines().any(|line| line.contains(&learner) && line.contains(plan));
-    let is_logged =
-        |it: &ProcessEnsemble| offsets.iter().any(|&(id, start)| has_plan(&it.member(id).log()[start..])).then_some(());
-    Ok(ensemble.wait(&format!("the leader did not log {plan}"), is_logged)?)
+    let is_logged = |it: &ProcessEnsemble| offsets.iter().any(|&(id, start)| has_plan(&it.member(id).log()[start..]));
+    Ok(ensemble.wait_until(&format!("the leader did not log {plan}"), is_logged)?)
 }
 
 /// Adds `znodes` children of 1 kB each to `/all`, and repeats any creates that a connection loss prevented.
@@ -330,21 +308,11 @@ async fn write(client: &Client, znodes: usize) -> TestResult<usize> {
 
 /// Returns the number of children of `/all`, after a `sync` with the leader.
 pub(super) async fn count(client: &Client) -> TestResult<usize> {
-    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
-    loop {
-        let counted = async {
-            client.sync("/").await?;
-            client.get_children("/all").await
-        };
-        let counted: Result<Vec<String>, Error> = counted.await;
-        match counted {
-            Ok(names) => return Ok(names.len()),
-            Err(error) if error.is_connection_loss() && tokio::time::Instant::now() < deadline => {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
+    let list = || async {
+        client.sync("/").await?;
+        client.get_children("/all").await
+    };
+    Ok(tokio::time::timeout(WAIT_TIMEOUT, retry_while(Error::is_connection_loss, list)).await??.len())
 }
 
 /// Returns the member's data files whose names start with `prefix`, oldest first.

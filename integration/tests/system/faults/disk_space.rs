@@ -9,11 +9,12 @@ use menagerie_core::storage::RealDisk;
 use menagerie_core::storage::snapshot::{self, SnapshotCompression, SnapshotWriteOptions};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Zxid};
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::client::error_code;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::tmpfs::SmallTmpfs;
-use menagerie_integration::harness::{four_letter, offline, probe, server::ServerProcess, wait};
-use menagerie_integration::{LONG_SESSION, TestResult};
+use menagerie_integration::harness::{four_letter, offline, probe, wait};
 
 const DISK_MIB: u32 = 20;
 const ZNODE_BYTES: usize = 20_000;
@@ -31,9 +32,8 @@ async fn writes_continue_on_a_small_disk() -> TestResult {
     let client = connect(&server).await?;
     client.create("/node", "", CreateMode::Persistent).await?;
     write(&client, 3 * WRITES_TO_FILL).await?;
-    assert!(four_letter::counter(&four_letter::send(server.port(), "mntr")?, "menagerie_low_space_purges")? >= 2);
-    server.kill()?;
-    server.start_again()?;
+    assert!(server.counter("menagerie_low_space_purges")? >= 2);
+    server.kill_and_restart()?;
     assert_eq!(connect(&server).await?.get_data("/node").await?.1.version, 3 * WRITES_TO_FILL);
     Ok(())
 }
@@ -55,8 +55,7 @@ async fn writes_resume_if_the_queue_is_larger_than_the_disk() -> TestResult {
     // Queue 29 MB of writes. This exceeds both the disk size and the backlog at which a leader pauses its commits.
     let set = |client: &Client| client.set_data("/node", vec![1; 900_000], Version::Any);
     let calls: Vec<_> = clients.iter().map(set).collect();
-    let outstanding =
-        || four_letter::counter(&four_letter::send(server.port(), "mntr").ok()?, "outstanding_requests").ok();
+    let outstanding = || server.counter("outstanding_requests").ok();
     assert!(wait::until(3 * WRITE_TIMEOUT, || outstanding().is_some_and(|count| count >= 32)), "{:?}", outstanding());
     std::fs::remove_file(filler)?;
     for call in calls {
@@ -104,16 +103,16 @@ async fn write_with_compression(bytes: usize, compression: Option<SnapshotCompre
 async fn ensemble_keeps_writing_on_small_disks() -> TestResult {
     let disks = [SmallTmpfs::mount(DISK_MIB)?, SmallTmpfs::mount(DISK_MIB)?, SmallTmpfs::mount(DISK_MIB)?];
     let [Some(one), Some(two), Some(three)] = &disks else { return Ok(()) };
-    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.prepare()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.prepare()?;
     for (member, disk) in ensemble.members().iter().zip([one, two, three]) {
         std::os::unix::fs::symlink(disk.path(), member.version_dir())?;
     }
-    start(&mut ensemble)?;
+    ensemble.start_all_and_wait()?;
     let client = ensemble.connect().await?;
     client.create("/node", "", CreateMode::Persistent).await?;
     write(&client, 2 * WRITES_TO_FILL).await?;
     ensemble.kill_members(&[1, 2, 3])?;
-    start(&mut ensemble)?;
+    ensemble.start_all_and_wait()?;
     ensemble.wait_until_consistent()?;
     assert_eq!(ensemble.connect().await?.get_data("/node").await?.1.version, 2 * WRITES_TO_FILL);
     Ok(())
@@ -125,10 +124,9 @@ async fn ensemble_keeps_writing_on_small_disks() -> TestResult {
 async fn rejoining_member_makes_room_for_the_writes_that_it_lacks() -> TestResult {
     for is_restarted in [true, false] {
         let Some(disk) = SmallTmpfs::mount(DISK_MIB)? else { return Ok(()) };
-        let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.prepare()?;
+        let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.prepare()?;
         std::os::unix::fs::symlink(disk.path(), ensemble.member(1).version_dir())?;
-        ensemble.start_members(&[2, 3])?;
-        ensemble.wait_until_all_serve()?;
+        ensemble.start_and_wait(&[2, 3])?;
         let leader = ensemble.rejoin(1)?;
         let client = ensemble.connect_to(&[leader]).await?;
         client.create("/node", "", CreateMode::Persistent).await?;
@@ -136,14 +134,11 @@ async fn rejoining_member_makes_room_for_the_writes_that_it_lacks() -> TestResul
         write(&client, 650).await?;
         ensemble.wait_until_in_sync()?;
         ensemble.member(1).pause()?;
-        let is_dropped = |it: &ProcessEnsemble| {
-            it.member(leader).metric("synced_followers").is_ok_and(|count| count.as_deref() == Some("1"))
-        };
-        ensemble.wait("member 1 was not dropped", |it| is_dropped(it).then_some(()))?;
+        let is_dropped = |it: &ProcessEnsemble| it.member(leader).counter("synced_followers") == Some(1);
+        ensemble.wait_until("member 1 was not dropped", is_dropped)?;
         write(&client, 400).await?;
         if is_restarted {
-            ensemble.member_mut(1).kill9()?;
-            ensemble.member_mut(1).start()?;
+            ensemble.member_mut(1).kill_and_restart()?;
         } else {
             ensemble.member(1).resume()?;
         }
@@ -164,7 +159,7 @@ async fn full_disk_is_purged_only_once_purging_is_on() -> TestResult {
     let warnings = ["disk space is low, but purging is off", "the disk is almost full"];
     let has_warned = || warnings.iter().all(|warning| server.log().contains(warning));
     assert!(wait::until(3 * WRITE_TIMEOUT, has_warned), "{}", server.log_tail());
-    let applied = four_letter::SrvrStatus::parse(&four_letter::send(server.port(), "srvr")?).ok_or("no zxid")?.zxid;
+    let applied = four_letter::SrvrStatus::parse(&server.four_letter_word("srvr")?).ok_or("no zxid")?.zxid;
     writer.abort();
     server.kill()?;
     assert!(offline::files(disk.path(), "log.")?[0].ends_with("log.1"));
@@ -204,8 +199,7 @@ fn server_does_not_start_on_a_read_only_log_directory() -> TestResult {
     // Only `version-2` is read-only, as if another user owned it. Permissions would have no effect on root.
     let parent = tempfile::tempdir()?;
     std::os::unix::fs::symlink(logs.path(), parent.path().join("version-2"))?;
-    let log_dir = parent.path().display().to_string();
-    let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("dataLogDir", log_dir.as_str())])?;
+    let mut server = ServerProcess::menagerie(&[("dataLogDir", &parent.path().display().to_string())])?;
     server.stop()?;
     logs.make_read_only()?;
     assert!(server.start_again().is_err());
@@ -220,22 +214,20 @@ fn metrics_report_the_disk_that_is_almost_full() -> TestResult {
     let (Some(data), Some(logs)) = (SmallTmpfs::mount(DISK_MIB)?, SmallTmpfs::mount(1)?) else { return Ok(()) };
     std::fs::write(data.path().join("ballast"), vec![1_u8; 17 << 20])?;
     let server = start_on(&data, &[("dataLogDir", &logs.path().display().to_string())])?;
-    let mntr = four_letter::send(server.port(), "mntr")?;
-    assert_eq!(four_letter::counter(&mntr, "menagerie_disk_total_bytes")?, u64::from(DISK_MIB) << 20);
+    assert_eq!(server.counter("menagerie_disk_total_bytes")?, u64::from(DISK_MIB) << 20);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_size_limit_refuses_growth_through_any_member() -> TestResult {
-    let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set("dataSizeLimitInKb", "100");
-    let mut ensemble = builder.start()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.set("dataSizeLimitInKb", "100").start()?;
     let (leader, follower) = (ensemble.wait_for_leader()?, ensemble.follower()?);
     let client = ensemble.connect_to(&[follower]).await?;
     let create =
         |client: &Client, index| client.create(&format!("/{index}"), vec![1; ZNODE_BYTES], CreateMode::Persistent);
     let pipelined: Vec<_> = (0..20).map(|index| create(&client, index)).collect();
     for (index, call) in pipelined.into_iter().enumerate() {
-        assert_eq!(call.await.err().and_then(|error| error.code()), (index >= 5).then_some(ErrorCode::QuotaExceeded));
+        assert_eq!(error_code(call.await), (index >= 5).then_some(ErrorCode::QuotaExceeded));
     }
     let metric = |name| ensemble.member(leader).metric(name);
     assert_eq!(metric("menagerie_data_size_limit_refusals")?.as_deref(), Some("15"));
@@ -251,18 +243,11 @@ async fn data_size_limit_refuses_growth_through_any_member() -> TestResult {
 
 fn start_on(disk: &SmallTmpfs, settings: &[(&str, &str)]) -> TestResult<ServerProcess> {
     let data_dir = disk.path().display().to_string();
-    let settings = [&[("dataDir", data_dir.as_str())][..], settings].concat();
-    Ok(ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?)
-}
-
-fn start(ensemble: &mut ProcessEnsemble) -> TestResult {
-    ensemble.start_all()?;
-    Ok(ensemble.wait_until_all_serve().map(drop)?)
+    Ok(ServerProcess::menagerie(&[&[("dataDir", data_dir.as_str())], settings].concat())?)
 }
 
 async fn connect(server: &ServerProcess) -> TestResult<Client> {
-    let connect = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION).connect();
-    Ok(tokio::time::timeout(WRITE_TIMEOUT, connect).await.map_err(|_| "the server opens no session")??)
+    Ok(tokio::time::timeout(WRITE_TIMEOUT, server.connect()).await.map_err(|_| "the server opens no session")??)
 }
 
 /// Sets `/node` in pipelined batches of ten writes, `count` times in total (rounded up to a multiple of ten).

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use menagerie_core::client::Version;
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
@@ -52,7 +53,7 @@ async fn diverged_leader_steps_down_and_no_follower_copies_it() -> TestResult {
         assert_eq!(read(&ensemble, id).await?, "right", "member {id}");
     }
     assert_only_outvoted(&ensemble, Some(3));
-    ensemble.wait("a dispute remains", |ensemble| (!ensemble.running().any(is_disputed)).then_some(()))?;
+    ensemble.wait_until("a dispute remains", |ensemble| !ensemble.running().any(is_disputed))?;
     Ok(())
 }
 
@@ -84,19 +85,15 @@ async fn restarted_leader_syncs_a_disputing_follower_from_its_log() -> TestResul
     stop_with_complete_logs(&mut ensemble)?;
     [2, 3].into_iter().try_for_each(|id| corrupt(ensemble.member(id)))?;
     std::fs::write(ensemble.member(2).version_dir().join("unconfirmedCopy"), "")?;
-    ensemble.start_members(&[1, 3])?;
-    assert_eq!(ensemble.wait_until_all_serve()?, 3);
+    assert_eq!(ensemble.start_and_wait(&[1, 3])?, 3);
     ensemble.rejoin(2)?;
     assert!(wait::until(VERDICT_TIMEOUT, || is_disputed(ensemble.member(1))), "{}", ensemble.log_tails());
 
     ensemble.member(1).pause()?;
-    let learners = |ensemble: &ProcessEnsemble| ensemble.member(3).metric("learners").ok().flatten();
-    assert!(wait::until(VERDICT_TIMEOUT, || learners(&ensemble).as_deref() == Some("1")), "{}", ensemble.log_tails());
+    let has_one_learner = || ensemble.member(3).counter("learners") == Some(1);
+    assert!(wait::until(VERDICT_TIMEOUT, has_one_learner), "{}", ensemble.log_tails());
     let client = ensemble.connect_to(&[3]).await?;
-    let writes: Vec<_> = (0..2000).map(|_| client.set_data("/", "", Version::Any)).collect();
-    for write in writes {
-        write.await?;
-    }
+    try_join_all((0..2000).map(|_| client.set_data("/", "", Version::Any))).await?;
     client.close().await?;
     ensemble.kill_members(&[2, 3])?;
     ensemble.member_mut(3).start()?;
@@ -134,10 +131,10 @@ async fn start(builder: ProcessEnsembleBuilder) -> TestResult<ProcessEnsemble> {
     }
     client.close().await?;
     ensemble.wait_until_in_sync()?;
-    ensemble.wait("a copy was not confirmed", |ensemble| {
+    ensemble.wait_until("a copy was not confirmed", |ensemble| {
         let is_mixed = ensemble.members().iter().any(|it| matches!(it.software(), ServerSoftware::ZooKeeper(_)));
         let has_copy = ensemble.members().iter().any(|it| it.version_dir().join("unconfirmedCopy").exists());
-        (is_mixed || !has_copy).then_some(())
+        is_mixed || !has_copy
     })?;
     Ok(ensemble)
 }
@@ -146,8 +143,7 @@ async fn start(builder: ProcessEnsembleBuilder) -> TestResult<ProcessEnsemble> {
 async fn restart_with_diverged_leader(ensemble: &mut ProcessEnsemble) -> TestResult {
     stop_with_complete_logs(ensemble)?;
     corrupt(ensemble.member(3))?;
-    ensemble.start_members(&[1, 3])?;
-    assert_eq!(ensemble.wait_until_all_serve()?, 3);
+    assert_eq!(ensemble.start_and_wait(&[1, 3])?, 3);
     // `read` opens and closes a session, which commits transactions that carry the diverged leader's digests.
     assert_eq!(read(ensemble, 1).await?, "right");
     Ok(())
@@ -157,14 +153,14 @@ async fn restart_with_diverged_leader(ensemble: &mut ProcessEnsemble) -> TestRes
 fn stop_with_complete_logs(ensemble: &mut ProcessEnsemble) -> TestResult {
     // A member can apply a transaction before it has logged it, so wait until every log reaches the last zxid.
     let last = ensemble.wait_until_in_sync()?;
-    ensemble.wait("a log is incomplete", |ensemble| {
+    ensemble.wait_until("a log is incomplete", |ensemble| {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let has_all = |member: &MemberProcess| {
             let dir = member.version_dir();
             let state = storage::state_at(&disk, &dir, &dir, &StorageRecoveryOptions::default(), || last);
             state.is_ok_and(|state| state.tree.last_zxid() == last)
         };
-        ensemble.members().iter().all(has_all).then_some(())
+        ensemble.members().iter().all(has_all)
     })?;
     ensemble.members().iter().try_for_each(MemberProcess::pause)?;
     ensemble.kill_members(&[1, 2, 3])?;
@@ -190,7 +186,7 @@ async fn read(ensemble: &ProcessEnsemble, id: i64) -> TestResult<String> {
 }
 
 fn is_disputed(member: &MemberProcess) -> bool {
-    member.metric("menagerie_tree_disputed").ok().flatten().as_deref() == Some("1")
+    member.counter("menagerie_tree_disputed") == Some(1)
 }
 
 fn assert_only_outvoted(ensemble: &ProcessEnsemble, victim: Option<i64>) {
@@ -199,6 +195,6 @@ fn assert_only_outvoted(ensemble: &ProcessEnsemble, victim: Option<i64>) {
         assert_eq!(is_outvoted, Some(member.spec().id) == victim, "{}", ensemble.log_tails());
     }
     if let Some(victim) = victim {
-        assert_eq!(ensemble.member(victim).metric("menagerie_tree_outvoted").ok().flatten().as_deref(), Some("1"));
+        assert_eq!(ensemble.member(victim).counter("menagerie_tree_outvoted"), Some(1));
     }
 }

@@ -33,6 +33,6 @@ async fn fail_over(software: &ServerSoftware, changes: &[FailoverTrigger]) -> Te
         assert!(outcome.acknowledged >= 100, "{outcome:?}");
         println!("{outcome:?}");
     }
-    tokio::task::block_in_place(|| failover.ensemble.wait_until_consistent())?;
+    failover.ensemble.wait_until_consistent()?;
     Ok(())
 }

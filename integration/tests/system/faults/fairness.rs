@@ -5,16 +5,17 @@ use std::thread;
 use std::time::Duration;
 
 use menagerie_core::wire::OpCode;
-use menagerie_core::wire::proto::{MultiOp, MultiRequest, PathVersionRequest, WatchableReadRequest};
+use menagerie_core::wire::proto::MultiRequest;
 use menagerie_integration::TestResult;
 use menagerie_integration::bench::fairness::add_distance;
 use menagerie_integration::bench::fairness::clients::{
     self, GetChildrenBurst, PoliteClientLatencies, SESSION_TIMEOUT_MS,
 };
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
-use menagerie_integration::harness::raw::{RawConnection, create_request, request_frame, set_data_request};
+use menagerie_integration::harness::raw::{
+    RawConnection, check_op, create_request, read_request, request_frame, set_data_request,
+};
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{four_letter, wait};
 
 const SETTINGS: [(&str, &str); 1] = [("maxSessionTimeout", "600000")];
@@ -37,7 +38,7 @@ fn beside_a_polite_client<T>(port: u16, work: impl FnOnce() -> TestResult<T>) ->
 
 #[test]
 fn every_reader_of_a_herd_gets_the_whole_listing() -> TestResult {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &SETTINGS)?;
+    let server = ServerProcess::menagerie(&SETTINGS)?;
     clients::create_znodes(server.port(), 5_000)?;
     let herd = GetChildrenBurst::connect(server.port(), 100)?;
     let sizes = beside_a_polite_client(server.port(), || Ok(herd.list()?))?;
@@ -47,14 +48,13 @@ fn every_reader_of_a_herd_gets_the_whole_listing() -> TestResult {
 
 #[test]
 fn huge_writes_on_a_follower_are_delayed_for_a_client_of_the_leader_and_complete() -> TestResult {
-    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.start()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.start()?;
     let (leader, follower) = (ensemble.wait_for_leader()?, ensemble.follower()?);
     let (leader, follower) = (ensemble.member(leader), ensemble.member(follower));
     clients::create_znodes(leader.spec().client, 0)?;
     beside_a_polite_client(leader.spec().client, || {
         let mut greedy = RawConnection::with_session(follower.spec().client, SESSION_TIMEOUT_MS)?;
-        let check = MultiOp::Check(PathVersionRequest { path: "/".into(), version: -1 });
-        let multi = MultiRequest { ops: vec![check; 12_000] };
+        let multi = MultiRequest { ops: vec![check_op("/", -1); 12_000] };
         for xid in 1..100 {
             let code = greedy.request(xid, OpCode::Multi, &multi)?.0.err;
             if code != 0 {
@@ -72,7 +72,7 @@ fn huge_writes_on_a_follower_are_delayed_for_a_client_of_the_leader_and_complete
 /// write has made it large. The unexpectedly large replies must all arrive.
 #[test]
 fn pipelined_reads_through_a_distant_follower_survive_a_growing_znode() -> TestResult {
-    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.start()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.start()?;
     let leader = ensemble.wait_for_leader()?;
     let leader_port = ensemble.member(leader).spec().client;
     clients::create_znodes(leader_port, 0)?;
@@ -85,7 +85,7 @@ fn pipelined_reads_through_a_distant_follower_survive_a_growing_znode() -> TestR
     proxy.set_delay(Duration::from_millis(500));
     other.request(2, OpCode::SetData, &set_data_request("/growing", vec![7; 500_000]))?;
     let write = request_frame(1, OpCode::SetData, &set_data_request("/", ""));
-    let read = request_frame(2, OpCode::GetData, &WatchableReadRequest { path: "/growing".to_owned(), watch: false });
+    let read = request_frame(2, OpCode::GetData, &read_request("/growing"));
     client.send_bytes(&[write, read].concat().repeat(100))?;
     // The client reads nothing until the follower has 50 MB of replies, which is more than its queue may hold.
     let is_blocked = |mntr: String| four_letter::metric(&mntr, "menagerie_connections_write_blocked") == Some("1");

@@ -9,7 +9,6 @@ use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::process::{self, KillOnDrop};
-use menagerie_integration::harness::software::ServerSoftware;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -40,7 +39,7 @@ async fn killing_a_leader_that_holds_proposals_loses_no_acknowledged_write() -> 
     let acknowledged = load.stop().await?;
 
     ensemble.wait_until_all_serve()?;
-    for id in ensemble.ids().into_iter().filter(|id| *id != leader) {
+    for id in ensemble.ids_except(leader) {
         let reader = ensemble.connect_to(&[id]).await?;
         reader.sync("/").await?;
         let present: BTreeSet<String> = reader.get_children("/").await?.into_iter().collect();
@@ -65,8 +64,7 @@ async fn no_proposal_is_held_when_adaptive_commit_delay_is_off() -> TestResult {
 }
 
 fn builder() -> TestResult<ProcessEnsembleBuilder> {
-    let software = vec![ServerSoftware::menagerie()?; VOTERS.len() + 1];
-    Ok(ProcessEnsembleBuilder::new(&software)?.observer(OBSERVER))
+    Ok(ProcessEnsembleBuilder::menagerie(VOTERS.len() + 1)?.observer(OBSERVER))
 }
 
 /// Delays the voters' fsyncs until the result is dropped. Returns `None` if strace is unavailable.
@@ -79,7 +77,7 @@ fn delay_voter_fsyncs(ensemble: &ProcessEnsemble) -> TestResult<Option<Vec<KillO
 }
 
 fn held_proposals(member: &MemberProcess) -> Option<u64> {
-    member.metric("menagerie_held_proposals").ok()??.parse().ok()
+    member.counter("menagerie_held_proposals")
 }
 
 /// Clients, spread evenly over the members, that each create one znode at a time.
@@ -101,7 +99,7 @@ impl ClosedLoopWriters {
     fn wait_for_more_writes(&self, ensemble: &mut ProcessEnsemble, count: usize) -> TestResult {
         let total = || self.acknowledged.borrow().len();
         let target = total() + count;
-        Ok(ensemble.wait("too few writes were acknowledged", |_| (total() >= target).then_some(()))?)
+        Ok(ensemble.wait_until("too few writes were acknowledged", |_| total() >= target)?)
     }
 
     /// Returns the acknowledged names. Aborts the tasks, because the clients of a killed member cannot reconnect.

@@ -2,9 +2,8 @@
 //! sessions are accepted. ZooKeeper must pass the same test.
 
 use menagerie_core::wire::OpCode;
-use menagerie_core::wire::proto::WatchableReadRequest;
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::raw::RawConnection;
+use menagerie_integration::harness::raw::{RawConnection, read_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 
@@ -32,8 +31,7 @@ const MALFORMED_CONNECT: &[u8] = &[
 
 #[test]
 fn menagerie_closes_only_connections_that_send_hostile_frames() -> TestResult {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, SETTINGS)?;
-    check_hostile_frames(&server)
+    check_hostile_frames(&ServerProcess::menagerie(SETTINGS)?)
 }
 
 #[test]
@@ -44,7 +42,7 @@ fn zookeeper_closes_only_connections_that_send_hostile_frames() -> TestResult {
 
 #[test]
 fn menagerie_logs_the_address_of_a_hostile_client() -> TestResult {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, SETTINGS)?;
+    let server = ServerProcess::menagerie(SETTINGS)?;
     for (label, bytes) in HOSTILE_INPUTS {
         let mut hostile = RawConnection::with_session(server.port(), SESSION_TIMEOUT_MS)?;
         let port = hostile.stream().local_addr()?.port();
@@ -62,9 +60,8 @@ fn check_hostile_frames(server: &ServerProcess) -> TestResult {
     let mut xid = 0;
     let mut still_served = |label: &str| -> TestResult {
         xid += 1;
-        let root = WatchableReadRequest { path: "/".to_owned(), watch: false };
         let (header, _) = healthy
-            .request(xid, OpCode::Exists, &root)
+            .request(xid, OpCode::Exists, &read_request("/"))
             .map_err(|error| format!("healthy session failed after {label}: {error}"))?;
         assert_eq!((header.xid, header.err), (xid, 0), "healthy session failed after {label}");
         Ok(())

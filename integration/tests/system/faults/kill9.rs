@@ -8,15 +8,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
-use menagerie_core::wire::proto::CreateRequest;
 use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_integration::TestResult;
 use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
-use menagerie_integration::harness::raw::{RawConnection, create_request};
+use menagerie_integration::harness::raw::{RawConnection, ephemeral_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::writer::{BackgroundWriters, WriteVerifyingClient, expect_no_violations};
-use menagerie_integration::{LONG_SESSION, TestResult};
-use tokio::time::{Instant, sleep};
+use menagerie_integration::harness::{client, wait};
+use tokio::time::sleep;
 
 const WRITERS: usize = 4;
 /// Server settings. `snapCount` is low so that the server rolls logs and takes snapshots during the test.
@@ -55,7 +55,7 @@ fn harness_removes_only_zookeepers_unfinished_logs() -> TestResult {
 /// and all must be found.
 #[tokio::test(flavor = "multi_thread")]
 async fn checker_detects_planted_violations() -> TestResult {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, SETTINGS)?;
+    let server = ServerProcess::menagerie(SETTINGS)?;
     let mut writer = WriteVerifyingClient::connect(&server.connect_string(), "w").await?;
     let intruder = Client::connect(server.connect_string()).await?;
     writer.begin_round(0).await?;
@@ -86,7 +86,7 @@ async fn kill9(software: ServerSoftware, rounds: usize) -> TestResult {
     let mut server = ServerProcess::start_with(software, SETTINGS)?;
     let hosts = server.connect_string();
     let mut writers = BackgroundWriters::connect(&hosts, WRITERS).await?;
-    let reader = Client::builder().hosts(&hosts).session_timeout(LONG_SESSION).connect().await?;
+    let reader = client::connect(&hosts).await?;
     reader.create("/sessions", "", CreateMode::Persistent).await?;
 
     let mut abandoned = Vec::new();
@@ -99,7 +99,7 @@ async fn kill9(software: ServerSoftware, rounds: usize) -> TestResult {
         wait_for_load(&reader, before).await?;
         let abandoned_path = abandoned_session(server.port(), round)?;
         server.kill()?;
-        tokio::task::block_in_place(|| server.start_again()).map_err(|error| format!("round {round}: {error}"))?;
+        server.start_again().map_err(|error| format!("round {round}: {error}"))?;
         let written = writers.stop().await?;
         let mut violations = writers.check(&reader).await?;
         if reader.exists(&closed).await?.is_some() {
@@ -111,7 +111,8 @@ async fn kill9(software: ServerSoftware, rounds: usize) -> TestResult {
         println!("round {round}: {written} acknowledged writes, each present exactly once");
     }
     for abandoned_path in abandoned {
-        wait_until_gone(&reader, &abandoned_path).await?;
+        let is_gone = async || Ok(reader.exists(&abandoned_path).await?.is_none());
+        assert!(wait::until_async(Duration::from_mins(1), is_gone).await?, "{abandoned_path} outlived its session");
     }
     Ok(())
 }
@@ -124,13 +125,8 @@ async fn counter_version(reader: &Client) -> TestResult<i32> {
 /// Waits until the version of the first writer's counter znode is at least `before + 2`. This proves that a batch of
 /// writes was acknowledged, because the writer sends its second update only after that.
 async fn wait_for_load(reader: &Client, before: i32) -> TestResult {
-    let deadline = Instant::now() + Duration::from_mins(1);
-    while counter_version(reader).await? < before + 2 {
-        if Instant::now() > deadline {
-            return Err("nothing was written within a minute".into());
-        }
-        sleep(Duration::from_millis(10)).await;
-    }
+    let has_grown = async || Ok(counter_version(reader).await? >= before + 2);
+    assert!(wait::until_async(Duration::from_mins(1), has_grown).await?, "nothing was written within a minute");
     Ok(())
 }
 
@@ -149,19 +145,7 @@ fn abandoned_session(port: u16, round: usize) -> TestResult<String> {
     // The session timeout is long enough to create the znode on a slow machine.
     let mut connection = RawConnection::with_session(port, 20_000)?;
     let path = format!("/sessions/left-{round}");
-    let request = CreateRequest { flags: CreateMode::Ephemeral.flags(), ..create_request(&path, "") };
-    let (header, _) = connection.request(1, OpCode::Create, &request)?;
+    let (header, _) = connection.request(1, OpCode::Create, &ephemeral_request(&path))?;
     assert_eq!(header.err, 0, "create {path}");
     Ok(path)
-}
-
-async fn wait_until_gone(reader: &Client, path: &str) -> TestResult {
-    let deadline = Instant::now() + Duration::from_mins(1);
-    while reader.exists(path).await?.is_some() {
-        if Instant::now() > deadline {
-            return Err(format!("{path} outlived its expired session").into());
-        }
-        sleep(Duration::from_millis(50)).await;
-    }
-    Ok(())
 }

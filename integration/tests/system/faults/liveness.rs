@@ -5,15 +5,13 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::wire::OpCode;
 use menagerie_core::wire::jute::{Decode, Encode};
-use menagerie_core::wire::proto::{PathOnlyMessage, StatResponse, WatchableReadRequest};
-use menagerie_integration::TestResult;
+use menagerie_core::wire::proto::{PathOnlyMessage, StatResponse};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, TestMemberSpec};
 use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
 use menagerie_integration::harness::peer_proxy::QuorumPortProxy;
-use menagerie_integration::harness::raw::{self, RawConnection};
-use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::raw::{self, RawConnection, read_request};
 use menagerie_integration::harness::{http, process, wait};
-use menagerie_integration::port;
+use menagerie_integration::{TestResult, port};
 
 /// `syncLimit` in the tests of slow links, in ticks and as a duration.
 const SYNC_LIMIT: (&str, Duration) = ("8", Duration::from_secs(4));
@@ -21,14 +19,13 @@ const SYNC_LIMIT: (&str, Duration) = ("8", Duration::from_secs(4));
 const INIT_LIMIT: Duration = Duration::from_secs(30);
 
 pub(super) fn three() -> io::Result<ProcessEnsembleBuilder> {
-    ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)
+    ProcessEnsembleBuilder::menagerie(3)
 }
 
 /// Starts members 2 and 3 so that member 3 leads. Member 2 can win on a slow machine, so this tries up to five times.
 fn elect_3(ensemble: &mut ProcessEnsemble) -> TestResult {
     for _ in 0..5 {
-        ensemble.start_members(&[2, 3])?;
-        if ensemble.wait_until_all_serve()? == 3 {
+        if ensemble.start_and_wait(&[2, 3])? == 3 {
             return Ok(());
         }
         ensemble.kill_members(&[2, 3])?;
@@ -38,8 +35,7 @@ fn elect_3(ensemble: &mut ProcessEnsemble) -> TestResult {
 
 fn start_with_leader_3(ensemble: &mut ProcessEnsemble) -> TestResult {
     elect_3(ensemble)?;
-    ensemble.start_all()?;
-    assert_eq!(ensemble.wait_until_all_serve()?, 3);
+    assert_eq!(ensemble.start_all_and_wait()?, 3);
     Ok(())
 }
 
@@ -65,7 +61,7 @@ fn sync(client: &mut RawConnection) -> io::Result<()> {
 }
 
 fn read_version(client: &mut RawConnection) -> io::Result<usize> {
-    let reply = call(client, OpCode::Exists, &WatchableReadRequest { path: "/n".into(), watch: false })?;
+    let reply = call(client, OpCode::Exists, &read_request("/n"))?;
     Ok(StatResponse::from_bytes(&reply).map_err(raw::invalid)?.stat.version as usize)
 }
 
@@ -130,8 +126,7 @@ fn lagging_follower_stops_serving() -> TestResult {
 
 #[test]
 fn lagging_observer_stops_serving() -> TestResult {
-    let builder = ProcessEnsembleBuilder::new(&vec![ServerSoftware::menagerie()?; 4])?.observer(4);
-    check_bounded_staleness(builder, 4, || ())
+    check_bounded_staleness(ProcessEnsembleBuilder::menagerie(4)?.observer(4), 4, || ())
 }
 
 #[test]
@@ -151,8 +146,7 @@ fn lagging_zookeeper_follower_is_disconnected() -> TestResult {
     proxy.set_slow(true);
     let is_dropped = || {
         std::thread::sleep(Duration::from_millis(50));
-        write(&mut writer, 20_000).is_ok()
-            && ensemble.member(3).metric("synced_followers").is_ok_and(|count| count.as_deref() == Some("1"))
+        write(&mut writer, 20_000).is_ok() && ensemble.member(3).counter("synced_followers") == Some(1)
     };
     assert!(wait::until(INIT_LIMIT, is_dropped));
     Ok(())
@@ -285,8 +279,7 @@ fn new_leader_does_not_wait_for_its_dead_voter() -> TestResult {
     let proxy = QuorumPortProxy::insert(&ensemble, 1, 2)?;
     proxy.cut();
     ensemble.start_members(&[1, 2])?;
-    ensemble
-        .wait("member 2 did not win", |it| it.member(2).log().contains("election finished leader=2").then_some(()))?;
+    ensemble.wait_for_log(2, "election finished leader=2")?;
     ensemble.kill_members(&[1])?;
     // Member 3 has the higher id, so it prefers itself as leader and does not simply adopt member 2's winning vote.
     ensemble.start_members(&[3])?;

@@ -2,17 +2,19 @@
 //! session expires.
 
 use std::fs;
-use std::process::{Command, Stdio};
+use std::path::Path;
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::interactive::InteractiveProcess;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::{four_letter, wait};
+use menagerie_integration::harness::wait;
 
 const PROCESSES: usize = 8;
-const ROUNDS: usize = 50;
+/// Number of increments per process.
+pub(crate) const ROUNDS: usize = 50;
 
 #[test]
 fn lock_excludes_other_processes_on_menagerie() -> TestResult {
@@ -45,18 +47,18 @@ fn count_under_lock(software: ServerSoftware) -> TestResult {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("number");
     fs::write(&file, "0")?;
-    let mut workers = Vec::new();
-    for _ in 0..PROCESSES {
-        let mut command = worker();
-        command.args(["lock-worker", "count", &server.connect_string(), "/lock"]).arg(&file).arg(ROUNDS.to_string());
-        workers.push(command.stdin(Stdio::null()).spawn()?);
-    }
-    let mut failed = 0;
-    for mut worker in workers {
-        failed += usize::from(!worker.wait()?.success());
-    }
-    assert_eq!(failed, 0, "workers failed");
+    run_counting_workers(PROCESSES, &server.connect_string(), &file)?;
     assert_eq!(fs::read_to_string(&file)?, (PROCESSES * ROUNDS).to_string());
+    Ok(())
+}
+
+/// Runs `count` processes that each increment the number in `file` `ROUNDS` times under the lock `/lock`.
+pub(crate) fn run_counting_workers(count: usize, hosts: &str, file: &Path) -> TestResult {
+    let mut command = worker();
+    command.args(["lock-worker", "count", hosts, "/lock"]).arg(file).arg(ROUNDS.to_string()).stdin(Stdio::null());
+    let workers = (0..count).map(|_| command.spawn()).collect::<Result<Vec<_>, _>>()?;
+    let statuses = workers.into_iter().map(|mut worker| worker.wait()).collect::<Result<Vec<_>, _>>()?;
+    assert!(statuses.iter().all(ExitStatus::success), "workers failed: {statuses:?}");
     Ok(())
 }
 
@@ -71,8 +73,7 @@ fn kill_holder(software: ServerSoftware) -> TestResult {
     let mut holder = hold()?;
     holder.expect("held for session timeout 10000 ms\n")?;
     let mut next = hold()?;
-    let is_queued = |mntr: String| four_letter::metric(&mntr, "ephemerals_count") == Some("2");
-    assert!(wait::until(Duration::from_mins(1), || four_letter::send(server.port(), "mntr").is_ok_and(is_queued)));
+    assert!(wait::until(Duration::from_mins(1), || server.counter("ephemerals_count").is_ok_and(|count| count == 2)));
     // Give the second process time to print its line, if the lock were broken.
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(next.transcript(), "", "the second process must not acquire a held lock");

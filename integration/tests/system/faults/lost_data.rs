@@ -10,8 +10,7 @@ use menagerie_core::wire::{CreateMode, Zxid};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::{http, offline, requirement};
+use menagerie_integration::harness::{http, offline, process, requirement};
 
 use super::damaged_members::{BEYOND_DIFF_WINDOW, connect, count, create_znodes, written_len};
 use super::liveness::three;
@@ -118,7 +117,7 @@ async fn ensemble_without_a_safe_quorum_says_why_until_the_loss_is_accepted() ->
     fs::remove_dir_all(MemberDataFiles::of(&ensemble, 1)?.log_dir)?;
     ensemble.start_members(&[1, 2])?;
     wait_for_no_vote(&mut ensemble)?;
-    ensemble.wait("the reason was not logged", |it| it.member(2).log().contains("no safe quorum").then_some(()))?;
+    ensemble.wait_for_log(2, "no safe quorum")?;
     // Poll member 1: although member 2 has logged the reason, member 1 may not have opened its HTTP port or received
     // member 2's vote yet.
     admin.wait("/readyz", |reply| reply.text().contains("members [3] do not respond"))?;
@@ -130,12 +129,9 @@ async fn ensemble_without_a_safe_quorum_says_why_until_the_loss_is_accepted() ->
             assert!(text.contains(part), "{text}");
         }
     }
-    let refused = offline::run(&["accept-loss"], &[&ensemble.member(2).config_path()])?;
-    assert!(refused.code == 1 && refused.stderr.contains("no loss is recorded"), "{refused:?}");
-    let refused = offline::run(&["accept-loss"], &[&ensemble.member(1).config_path()])?;
-    assert!(refused.code == 1 && refused.stderr.contains("--empty"), "{refused:?}");
-    let accepted = offline::run(&["accept-loss", "--empty"], &[&ensemble.member(1).config_path()])?;
-    assert_eq!(accepted.code, 0, "{accepted:?}");
+    offline::run(&["accept-loss"], &[&ensemble.member(2).config_path()])?.assert_exit(1, "no loss is recorded");
+    offline::run(&["accept-loss"], &[&ensemble.member(1).config_path()])?.assert_exit(1, "--empty");
+    assert_eq!(offline::run(&["accept-loss", "--empty"], &[&ensemble.member(1).config_path()])?.code, 0);
     assert_eq!(ensemble.wait_until_all_serve()?, 2);
     let client = ensemble.connect_to(&[1, 2]).await?;
     create_znodes(&client, 1).await?;
@@ -150,8 +146,7 @@ async fn ensemble_without_a_safe_quorum_says_why_until_the_loss_is_accepted() ->
 #[tokio::test(flavor = "multi_thread")]
 async fn member_that_returns_after_an_accepted_loss_keeps_the_writes_and_says_so() -> TestResult {
     let (mut ensemble, client) = lagging_ensemble(three()?).await?;
-    ensemble.start_members(&[1, 3])?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&[1, 3])?;
     drop(client);
     // Stop member 3 gracefully so that its `committedZxid` file is up to date. When it restarts below, it needs that
     // file to detect that the new leader is missing committed writes.
@@ -164,7 +159,7 @@ async fn member_that_returns_after_an_accepted_loss_keeps_the_writes_and_says_so
     ensemble.wait_until_all_serve()?;
     let logs = MemberDataFiles::of(&ensemble, 3)?.logs;
     ensemble.start_members(&[3])?;
-    ensemble.wait("no refusal was reported", |it| srvr(it, 3).contains("refuses the leader").then_some(()))?;
+    ensemble.wait_until("no refusal was reported", |it| srvr(it, 3).contains("refuses the leader"))?;
     assert_eq!(MemberDataFiles::of(&ensemble, 3)?.logs, logs);
     Ok(())
 }
@@ -175,8 +170,7 @@ async fn member_that_returns_after_an_accepted_loss_keeps_the_writes_and_says_so
 async fn standalone_server_can_become_a_member_after_an_accepted_loss() -> TestResult {
     let mut ensemble = three()?.prepare()?;
     let (data_dir, dir) = (ensemble.member(1).data_dir(), ensemble.member(1).version_dir());
-    let setting = data_dir.display().to_string();
-    let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("dataDir", setting.as_str())])?;
+    let mut server = ServerProcess::menagerie(&[("dataDir", &data_dir.display().to_string())])?;
     Client::connect(server.connect_string()).await?.create("/lost", "", CreateMode::Persistent).await?;
     server.kill()?;
     ["acceptedEpoch", "currentEpoch"].iter().try_for_each(|name| fs::write(dir.join(name), "0"))?;
@@ -185,10 +179,8 @@ async fn standalone_server_can_become_a_member_after_an_accepted_loss() -> TestR
     assert_eq!(offline::run(&["accept-loss", "--empty"], &[&server.config_path()])?.code, 0);
     server.start_again()?;
     server.kill()?;
-    let copied = Command::new("cp").arg("-a").arg(&dir).arg(ensemble.member(2).data_dir()).status()?;
-    assert!(copied.success());
-    ensemble.start_members(&[1, 2])?;
-    ensemble.wait_until_all_serve()?;
+    process::run(Command::new("cp").arg("-a").arg(&dir).arg(ensemble.member(2).data_dir()))?;
+    ensemble.start_and_wait(&[1, 2])?;
     Ok(())
 }
 
@@ -199,12 +191,11 @@ async fn ensemble_recovers_once_its_log_directories_are_back() -> TestResult {
     dirs.iter().try_for_each(|dir| fs::rename(dir, dir.with_extension("unmounted")))?;
     ensemble.start_all()?;
     let is_down = |it: &ProcessEnsemble| srvr(it, 2).contains("members [1, 2, 3] may have lost");
-    ensemble.wait("no loss was reported", |it| (is_down(it) || it.leader().is_some()).then_some(()))?;
+    ensemble.wait_until("no loss was reported", |it| is_down(it) || it.leader().is_some())?;
     assert_eq!(ensemble.leader(), None);
     ensemble.kill_members(&[1, 2, 3])?;
     dirs.iter().try_for_each(|dir| fs::rename(dir.with_extension("unmounted"), dir))?;
-    ensemble.start_all()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_all_and_wait()?;
     assert_eq!(count(&client).await?, 4 * BATCH);
     Ok(())
 }
@@ -217,8 +208,7 @@ async fn torn_writes_on_all_members_need_no_operator() -> TestResult {
         let torn = 16..16 + 15 * usize::try_from(id)?;
         edit(MemberDataFiles::of(&ensemble, id)?.newest_log(), |bytes, end| bytes.copy_within(torn, end))?;
     }
-    ensemble.start_members(&[1, 2])?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&[1, 2])?;
     assert_eq!(count(&client).await?, 4 * BATCH);
     Ok(())
 }
@@ -226,8 +216,7 @@ async fn torn_writes_on_all_members_need_no_operator() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn member_that_first_starts_late_joins_and_votes() -> TestResult {
     let mut ensemble = three()?.prepare()?;
-    ensemble.start_members(&[1, 2])?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&[1, 2])?;
     let client = connect(&ensemble).await?;
     create_znodes(&client, BATCH).await?;
     ensemble.rejoin(3)?;
@@ -258,7 +247,7 @@ async fn leader_without_an_old_log_sends_no_incomplete_history() -> TestResult {
 async fn running_member_that_finds_damage_restarts_and_heals() -> TestResult {
     let mut ensemble = three()?.start()?;
     let leader = ensemble.wait_for_leader()?;
-    let others: Vec<i64> = ensemble.ids().into_iter().filter(|id| *id != leader).collect();
+    let others = ensemble.ids_except(leader);
     let client = ensemble.connect_to(&[leader]).await?;
     client.create("/all", "", CreateMode::Persistent).await?;
     create_znodes(&client, BATCH).await?;
@@ -272,17 +261,14 @@ async fn running_member_that_finds_damage_restarts_and_heals() -> TestResult {
     // Search the log for the znode's name. A larger file would prove nothing, because the leader may be logging earlier
     // writes that it has committed on its followers' ACKs.
     let has_proposal = |log: Vec<u8>| log.windows(12).any(|text| text == b"/uncommitted");
-    ensemble
-        .wait("the proposal was not logged", |_| fs::read(files.newest_log()).is_ok_and(has_proposal).then_some(()))?;
+    ensemble.wait_until("the proposal was not logged", |_| fs::read(files.newest_log()).is_ok_and(has_proposal))?;
     ensemble.kill_members(&[1, 2, 3])?;
-    ensemble.start_members(&others)?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&others)?;
     ensemble.kill_members(&others)?;
     ensemble.member_mut(leader).start()?;
-    ensemble.wait("the member did not start", |it| srvr(it, leader).contains("not currently").then_some(()))?;
+    ensemble.wait_until("the member did not start", |it| srvr(it, leader).contains("not currently"))?;
     files.snapshots.iter().try_for_each(fs::remove_file)?;
-    ensemble.start_members(&others)?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&others)?;
     assert!(ensemble.member(leader).log().contains("files are damaged; restarting"), "{}", ensemble.log_tails());
     assert_eq!(count(&ensemble.connect_to(&[leader]).await?).await?, BATCH);
     Ok(())
@@ -290,13 +276,12 @@ async fn running_member_that_finds_damage_restarts_and_heals() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn standalone_server_refuses_to_start_until_the_loss_is_accepted() -> TestResult {
-    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let mut server = ServerProcess::menagerie(&[])?;
     let client = Client::connect(server.connect_string()).await?;
     client.create("/all", "", CreateMode::Persistent).await?;
     for _ in 0..3 {
         create_znodes(&client, BATCH).await?;
-        server.kill()?;
-        server.start_again()?;
+        server.kill_and_restart()?;
     }
     let seen = client.exists("/all").await?.ok_or("no /all")?.pzxid;
     server.kill()?;
@@ -317,7 +302,7 @@ async fn recovery_fsyncs_the_log_and_its_directory() -> TestResult {
     if !Command::new("strace").arg("true").output().is_ok_and(|output| output.status.success()) {
         return Ok(requirement::skip_or_fail("strace", "strace is not installed or not permitted")?);
     }
-    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let mut server = ServerProcess::menagerie(&[])?;
     Client::connect(server.connect_string()).await?.create("/a", "", CreateMode::Persistent).await?;
     server.kill()?;
     // A member recovers and then exits, because its quorum port has an address that this machine does not have.
@@ -342,8 +327,7 @@ async fn lagging_ensemble(builder: ProcessEnsembleBuilder) -> TestResult<(Proces
     for member in ensemble.members() {
         member.set(&[("dataLogDir".to_owned(), member.home().join("logs").display().to_string())])?;
     }
-    ensemble.start_all()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_all_and_wait()?;
     let client = connect(&ensemble).await?;
     for next in [&[1, 2, 3][..], &[1, 2, 3], &[1, 3], &[]] {
         create_znodes(&client, BATCH).await?;
@@ -351,11 +335,10 @@ async fn lagging_ensemble(builder: ProcessEnsembleBuilder) -> TestResult<(Proces
         // A follower can apply a committed transaction before its own log has it, so wait for the logs.
         let is_logged =
             |it: &ProcessEnsemble, id| MemberDataFiles::of(it, id).is_ok_and(|files| files.has_logged(last));
-        ensemble.wait("not logged", |it| it.running().all(|member| is_logged(it, member.spec().id)).then_some(()))?;
+        ensemble.wait_until("not logged", |it| it.running().all(|member| is_logged(it, member.spec().id)))?;
         ensemble.kill_members(&[1, 2, 3])?;
         if !next.is_empty() {
-            ensemble.start_members(next)?;
-            ensemble.wait_until_all_serve()?;
+            ensemble.start_and_wait(next)?;
         }
     }
     Ok((ensemble, client))
@@ -363,13 +346,13 @@ async fn lagging_ensemble(builder: ProcessEnsembleBuilder) -> TestResult<(Proces
 
 /// Waits until member 2 reports that member 1 has no vote. Fails if they elect a leader instead.
 fn wait_for_no_vote(ensemble: &mut ProcessEnsemble) -> TestResult {
-    let is_decided = |it: &ProcessEnsemble| srvr(it, 2).contains(NO_VOTE) || it.leader().is_some();
-    ensemble.wait("no loss was reported", |it| is_decided(it).then_some(()))?;
+    ensemble.wait_until("no loss was reported", |it| srvr(it, 2).contains(NO_VOTE) || it.leader().is_some())?;
     assert_eq!(ensemble.leader(), None, "the damaged member voted");
     Ok(())
 }
 
-fn srvr(ensemble: &ProcessEnsemble, id: i64) -> String {
+/// Returns the member's response to `srvr`, which is empty if it does not respond.
+pub(super) fn srvr(ensemble: &ProcessEnsemble, id: i64) -> String {
     ensemble.member(id).four_letter_word("srvr").unwrap_or_default()
 }
 

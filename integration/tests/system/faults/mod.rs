@@ -11,7 +11,7 @@ mod group_commit;
 mod hostile_frames;
 mod kill9;
 mod liveness;
-mod locks;
+pub(crate) mod locks;
 mod lost_data;
 mod run_chaos;
 mod scrubbing;

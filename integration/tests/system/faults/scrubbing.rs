@@ -9,7 +9,6 @@ use std::time::Duration;
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tmpfs::SmallTmpfs;
 use menagerie_integration::harness::writer::BackgroundWriters;
 use menagerie_integration::harness::{offline, wait};
@@ -53,7 +52,7 @@ async fn damaged_snapshot_is_repaired_if_only_its_replacement_fits() -> TestResu
     // The first repair writes a snapshot at the last zxid, which the second one must overwrite.
     for repairs in [1, 2] {
         flip_bit(&files(&ensemble, "snapshot.")?.pop().ok_or("no snapshot")?, 40)?;
-        ensemble.wait("the snapshot was not repaired", |it| (metric(it, "repairs") == repairs).then_some(()))?;
+        ensemble.wait_until("the snapshot was not repaired", |it| metric(it, "repairs") == repairs)?;
     }
     Ok(())
 }
@@ -78,8 +77,7 @@ async fn deleted_log_of_an_earlier_epoch_is_repaired_without_a_leader_snapshot()
     for id in ensemble.ids() {
         ensemble.member_mut(id).terminate()?;
     }
-    ensemble.start_all()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_all_and_wait()?;
     ensemble.connect_to(&[1]).await?.close().await?;
     fs::remove_file(files(&ensemble, "log.")?.first().ok_or("no log")?)?;
     let before = ensemble.member(1).log().len();
@@ -101,8 +99,7 @@ async fn deleted_epoch_files_and_watermarks_are_rewritten() -> TestResult {
     paths.iter().try_for_each(fs::remove_file)?;
     assert!(wait::until(REPAIR_TIMEOUT, || paths.iter().all(|path| path.exists())), "{}", ensemble.log_tails());
     ensemble.kill_members(&[1, 2, 3])?;
-    ensemble.start_all()?;
-    Ok(wait_until_serving(&mut ensemble)?)
+    start_all(&mut ensemble)
 }
 
 /// Regression test: a graceful stop ignored damage that scrubbing had found but not repaired yet. It exited with status
@@ -114,15 +111,13 @@ async fn graceful_stop_repairs_the_damage_that_scrubbing_has_found() -> TestResu
     // No disk has this much free space, so the scrub thread cannot repair anything.
     let setting = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     ensemble.member(1).set(&[setting("minFreeDiskInKb", "1000000000000"), setting("autopurge.purgeInterval", "0")])?;
-    ensemble.start_all()?;
-    wait_until_serving(&mut ensemble)?;
+    start_all(&mut ensemble)?;
     flip_bit(&files(&ensemble, "log.")?.pop().ok_or("no log")?, 200)?;
-    ensemble.wait("the damage was not found", |it| (metric(it, "unrepaired") == 1).then_some(()))?;
+    ensemble.wait_until("the damage was not found", |it| metric(it, "unrepaired") == 1)?;
     let status = ensemble.member_mut(1).terminate()?;
     assert!(status.is_some_and(|status| status.success()), "{}", ensemble.log_tails());
     ensemble.member(1).set(&[setting("minFreeDiskInKb", "0")])?;
-    ensemble.start_all()?;
-    wait_until_serving(&mut ensemble)?;
+    start_all(&mut ensemble)?;
     assert_eq!(ensemble.connect_to(&[1]).await?.get_children("/").await?.len(), ZNODES + 1);
     Ok(())
 }
@@ -132,55 +127,48 @@ async fn concurrent_appends_snapshots_and_purges_are_not_damage() -> TestResult 
     let settings = [("scrub.interval", "1ms"), ("snapCount", "50"), ("autopurge.purgeInterval", "20ms")];
     // Raise the scrubber's read rate. At the default rate, a fast server purges the logs before a scrub pass over the
     // files has finished. An interrupted pass does not count towards the `passes` metric that this test waits for.
-    let mut ensemble = launch(builder(1)?.set_all(&settings).set("scrub.rateInKb", "1048576"))?;
+    let mut ensemble = builder(1)?.set_all(&settings).set("scrub.rateInKb", "1048576").prepare()?;
+    start_all(&mut ensemble)?;
     let mut writers = BackgroundWriters::connect(&ensemble.connect_string(), 1).await?;
     writers.start_round().await?;
-    ensemble.wait("too few passes and snapshots", |ensemble| {
+    ensemble.wait_until("too few passes and snapshots", |ensemble| {
         let snapshots = ensemble.member(1).log().matches("snapshot written").count();
-        (metric(ensemble, "passes") >= 30 && snapshots >= 20).then_some(())
+        metric(ensemble, "passes") >= 30 && snapshots >= 20
     })?;
     writers.stop().await?;
-    let damage_found =
-        ensemble.wait("no damage metric", |it| it.member(1).metric("menagerie_scrub_damage_found").ok().flatten())?;
-    assert_eq!(damage_found, "0", "{}", ensemble.log_tails());
+    let damage_found = ensemble.wait("no damage metric", |it| it.member(1).counter("menagerie_scrub_damage_found"))?;
+    assert_eq!(damage_found, 0, "{}", ensemble.log_tails());
     Ok(())
 }
 
 fn builder(members: usize) -> TestResult<ProcessEnsembleBuilder> {
-    let builder = ProcessEnsembleBuilder::new(&vec![ServerSoftware::menagerie()?; members])?;
+    let builder = ProcessEnsembleBuilder::menagerie(members)?;
     Ok(builder.set("scrub.interval", "50ms").set("preAllocSize", "64"))
 }
 
-fn launch(builder: ProcessEnsembleBuilder) -> TestResult<ProcessEnsemble> {
-    let mut ensemble = builder.prepare()?;
+/// Starts the stopped servers and waits until all serve. Unlike `start_all_and_wait`, it accepts a standalone server.
+fn start_all(ensemble: &mut ProcessEnsemble) -> TestResult {
     ensemble.start_all()?;
-    wait_until_serving(&mut ensemble)?;
-    Ok(ensemble)
-}
-
-fn wait_until_serving(ensemble: &mut ProcessEnsemble) -> std::io::Result<()> {
-    ensemble.wait("not all servers serve", |ensemble| ensemble.running().all(|it| it.health().is_some()).then_some(()))
+    Ok(ensemble.wait_until("not all servers serve", |it| it.running().all(|member| member.health().is_some()))?)
 }
 
 async fn start(members: usize) -> TestResult<ProcessEnsemble> {
-    let ensemble = launch(builder(members)?)?;
-    let client = ensemble.connect_to(&[1]).await?;
-    for n in 0..ZNODES {
-        client.create(&format!("/n{n}"), "data", CreateMode::Persistent).await?;
-    }
-    client.close().await?;
-    Ok(ensemble)
+    start_and_fill(builder(members)?.prepare()?, ZNODES, b"data").await
 }
 
 /// Starts a standalone server on `disk` with purging off, and creates `znodes` znodes of 550 kB each.
 async fn start_on(disk: &SmallTmpfs, znodes: usize) -> TestResult<ProcessEnsemble> {
-    let mut ensemble = builder(1)?.set("autopurge.purgeInterval", "0").prepare()?;
+    let ensemble = builder(1)?.set("autopurge.purgeInterval", "0").prepare()?;
     std::os::unix::fs::symlink(disk.path(), ensemble.member(1).version_dir())?;
-    ensemble.start_all()?;
-    wait_until_serving(&mut ensemble)?;
+    start_and_fill(ensemble, znodes, &vec![1; 550_000]).await
+}
+
+/// Starts all servers, and creates `znodes` znodes that contain `data`.
+async fn start_and_fill(mut ensemble: ProcessEnsemble, znodes: usize, data: &[u8]) -> TestResult<ProcessEnsemble> {
+    start_all(&mut ensemble)?;
     let client = ensemble.connect_to(&[1]).await?;
     for n in 0..znodes {
-        client.create(&format!("/n{n}"), vec![1; 550_000], CreateMode::Persistent).await?;
+        client.create(&format!("/n{n}"), data.to_vec(), CreateMode::Persistent).await?;
     }
     client.close().await?;
     Ok(ensemble)
@@ -190,8 +178,7 @@ async fn start_on(disk: &SmallTmpfs, znodes: usize) -> TestResult<ProcessEnsembl
 async fn restart_after_repair(ensemble: &mut ProcessEnsemble, repairs: u64) -> TestResult {
     let is_repaired = wait::until(REPAIR_TIMEOUT, || metric(ensemble, "repairs") == repairs);
     ensemble.member_mut(1).kill9()?;
-    ensemble.member_mut(1).start()?;
-    wait_until_serving(ensemble)?;
+    start_all(ensemble)?;
     let client = ensemble.connect_to(&[1]).await?;
     assert_eq!(client.get_children("/").await?.len(), ZNODES + 1);
     assert!(is_repaired, "{}", ensemble.log_tails());
@@ -200,8 +187,7 @@ async fn restart_after_repair(ensemble: &mut ProcessEnsemble, repairs: u64) -> T
 
 /// Returns `zk_menagerie_scrub_NAME` of server 1, or 0 if it is not reported.
 fn metric(ensemble: &ProcessEnsemble, name: &str) -> u64 {
-    let value = ensemble.member(1).metric(&format!("menagerie_scrub_{name}")).ok().flatten();
-    value.and_then(|value| value.parse().ok()).unwrap_or(0)
+    ensemble.member(1).counter(&format!("menagerie_scrub_{name}")).unwrap_or(0)
 }
 
 fn files(ensemble: &ProcessEnsemble, prefix: &str) -> std::io::Result<Vec<PathBuf>> {

@@ -69,13 +69,11 @@ fn each_interruption_allows_one_more_start() {
     for (starts, interrupted, is_violation) in [(4, "hanging", false), (5, "hanging", true), (4, "other", true)] {
         let mut ledger = TaskChaosJournalSummary::new(100);
         ledger.apply((0..starts).map(|pid| TaskChaosJournalEntry::Started(HANGING_TASK, pid)));
+        let timed_out = ChaosTaskOutcome::Failed { attempts: 3, message: "timed out".to_owned() };
         ledger.apply([
             TaskChaosJournalEntry::Interrupted(interrupted.to_owned()),
             TaskChaosJournalEntry::Submitted(HANGING_TASK, "hanging".to_owned()),
-            TaskChaosJournalEntry::Observed(
-                HANGING_TASK,
-                ChaosTaskOutcome::Failed { attempts: 3, message: "timed out".to_owned() },
-            ),
+            TaskChaosJournalEntry::Observed(HANGING_TASK, timed_out),
             TaskChaosJournalEntry::Collected(HANGING_TASK),
         ]);
         let violation = ledger.violations().into_iter().find(|it| it.starts_with(&format!("task {HANGING_TASK} ")));

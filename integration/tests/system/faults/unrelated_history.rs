@@ -4,14 +4,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use futures_util::future::try_join_all;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::CreateMode;
+use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
-use menagerie_integration::harness::offline;
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::{LONG_SESSION, TestResult};
+use menagerie_integration::harness::{offline, process};
+
+use super::lost_data::srvr;
 
 const REFUSAL: &str = "refusing a leader with an unrelated or older history";
 /// The number of znodes in the history that must survive.
@@ -74,8 +76,7 @@ async fn member_refuses_a_leader_that_was_rolled_back() -> TestResult {
     ensemble.wait_until_in_sync()?;
     ensemble.kill_members(&[1, 2, 3])?;
     copy(&ensemble.member(1).version_dir(), old.path())?;
-    ensemble.start_all()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_all_and_wait()?;
     create_znodes(&ensemble.connect().await?).await?;
     ensemble.wait_until_in_sync()?;
     ensemble.member_mut(1).terminate()?;
@@ -131,10 +132,9 @@ async fn truncated_proposal_is_moved_aside() -> TestResult {
     };
     ids[..2].iter().try_for_each(|id| ensemble.member(*id).pause())?;
     let _lost = client.create("/uncommitted", "", CreateMode::Persistent);
-    ensemble.wait("the leader did not log the proposal", |_| has_proposal(&version_dir).then_some(()))?;
+    ensemble.wait_until("the leader did not log the proposal", |_| has_proposal(&version_dir))?;
     ensemble.kill_members(&ids)?;
-    ensemble.start_members(&ids[..2])?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&ids[..2])?;
     ensemble.rejoin(ids[2])?;
     let aside: Vec<PathBuf> = fs::read_dir(&version_dir)?.flatten().map(|entry| entry.path()).collect();
     let aside = aside.iter().find(|dir| has_proposal(dir)).ok_or("the proposal was destroyed")?;
@@ -144,23 +144,21 @@ async fn truncated_proposal_is_moved_aside() -> TestResult {
 }
 
 fn three() -> TestResult<ProcessEnsembleBuilder> {
-    Ok(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set("preAllocSize", "64"))
+    Ok(ProcessEnsembleBuilder::menagerie(3)?.set("preAllocSize", "64"))
 }
 
 /// Fills the member's data directory by running a standalone server on it.
 async fn run_standalone(member: &MemberProcess) -> TestResult {
     let data_dir = member.data_dir().display().to_string();
     let settings = [("dataDir", data_dir.as_str()), ("preAllocSize", "64")];
-    let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
-    create_znodes(&Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION).connect().await?)
-        .await?;
+    let mut server = ServerProcess::menagerie(&settings)?;
+    create_znodes(&server.connect().await?).await?;
     Ok(server.kill()?)
 }
 
 /// Starts members 2 and 3, commits about `writes` transactions on them, and returns their leader.
 async fn start_unrelated(ensemble: &mut ProcessEnsemble, writes: usize) -> TestResult<i64> {
-    ensemble.start_members(&[2, 3])?;
-    let leader = ensemble.wait_until_all_serve()?;
+    let leader = ensemble.start_and_wait(&[2, 3])?;
     if writes > 0 {
         write(&ensemble.connect_to(&[2, 3]).await?, writes).await?;
     }
@@ -181,9 +179,7 @@ fn assert_refuses(ensemble: &mut ProcessEnsemble) -> TestResult {
     ensemble.wait_until_serving(2)?;
     assert_eq!(ensemble.member(1).health(), None);
     // The member logs the refusal before it publishes the reason that `status` reads.
-    ensemble.wait("member 1 does not report its refusal", |ensemble| {
-        ensemble.member(1).four_letter_word("srvr").ok().filter(|srvr| srvr.contains("refuses the leader"))
-    })?;
+    ensemble.wait_until("member 1 does not report its refusal", |it| srvr(it, 1).contains("refuses the leader"))?;
     let status = offline::run(&["status"], &[&ensemble.member(1).config_path()])?;
     assert!(status.stderr.contains("refuses the leader"), "{status:?}");
     Ok(())
@@ -196,8 +192,7 @@ async fn assert_copy_repairs(ensemble: &mut ProcessEnsemble) -> TestResult {
         ensemble.member(id).wipe()?;
         copy(&ensemble.member(1).version_dir(), &ensemble.member(id).data_dir())?;
     }
-    ensemble.start_all()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_all_and_wait()?;
     for id in ensemble.ids() {
         let client = ensemble.connect_to(&[id]).await?;
         assert_eq!(client.get_children("/old").await?.len(), ZNODES);
@@ -219,10 +214,7 @@ async fn write(client: &Client, count: usize) -> TestResult {
     if client.exists("/new").await?.is_none() {
         client.create("/new", "", CreateMode::Persistent).await?;
     }
-    let calls: Vec<_> = (0..count).map(|_| client.set_data("/new", "", Version::Any)).collect();
-    for call in calls {
-        call.await?;
-    }
+    try_join_all((0..count).map(|_| client.set_data("/new", "", Version::Any))).await?;
     Ok(())
 }
 
@@ -235,7 +227,7 @@ fn read_logs(dir: &Path) -> std::io::Result<Vec<(String, Vec<u8>)>> {
     Ok(logs)
 }
 
+/// Copies the directory `dir` into the directory `into`.
 fn copy(dir: &Path, into: &Path) -> TestResult {
-    let status = Command::new("cp").arg("-a").args([dir, into]).status()?;
-    if status.success() { Ok(()) } else { Err(format!("cp: {status}").into()) }
+    Ok(process::run(Command::new("cp").arg("-a").args([dir, into])).map(drop)?)
 }

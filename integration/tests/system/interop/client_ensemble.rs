@@ -6,6 +6,7 @@ use std::time::Duration;
 use menagerie_core::client::{Client, ReconfigBuilder, SessionState, WatchedEventKind};
 use menagerie_core::wire::{CreateMode, ErrorCode, digest_id};
 use menagerie_integration::TestResult;
+use menagerie_integration::harness::client::error_code;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::software::ServerSoftware;
 
@@ -62,11 +63,10 @@ async fn scenario(ensemble: &mut ProcessEnsemble) -> TestResult {
     let clients: Vec<u16> = members.members.values().filter_map(|member| Some(member.client.as_ref()?.port)).collect();
     assert_eq!(clients, ensemble.members().iter().map(|member| member.spec().client).collect::<Vec<_>>());
     let change = ReconfigBuilder::incremental().leave(3);
-    let refused = app.reconfigure(&change).await;
-    assert_eq!(refused.err().and_then(|error| error.code()), Some(ErrorCode::NoAuth));
+    assert_eq!(error_code(app.reconfigure(&change).await), Some(ErrorCode::NoAuth));
     client.add_auth("digest", "super:secret").await?;
     let stale = app.reconfigure(&change.clone().expect_version(members.version + 1)).await;
-    assert_eq!(stale.err().and_then(|error| error.code()), Some(ErrorCode::BadVersion));
+    assert_eq!(error_code(stale), Some(ErrorCode::BadVersion));
     let (fewer, changed) = app.reconfigure(&change.expect_version(members.version)).await?;
     assert_eq!(fewer.members.keys().copied().collect::<Vec<_>>(), [1, 2]);
     assert!(fewer.version > members.version && changed.mzxid > stat.mzxid);

@@ -9,7 +9,7 @@ use menagerie_core::client::{
 };
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Id, Perms, Zxid};
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::four_letter;
+use menagerie_integration::harness::client::error_code;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 
@@ -24,7 +24,7 @@ macro_rules! against_both {
     ($($menagerie:ident $zookeeper:ident $body:ident)*) => {$(
         #[tokio::test(flavor = "multi_thread")]
         async fn $menagerie() -> TestResult {
-            let server = ServerProcess::start_with(ServerSoftware::menagerie()?, SETTINGS)?;
+            let server = ServerProcess::menagerie(SETTINGS)?;
             tokio::time::timeout(TEST_TIMEOUT, $body(server)).await?
         }
 
@@ -57,7 +57,7 @@ async fn restart(server: &mut ServerProcess, clients: &[&Client]) -> TestResult 
     for client in clients {
         client.states().wait_for(|state| state == SessionState::Suspended).await;
     }
-    tokio::task::block_in_place(|| server.start_again())?;
+    server.start_again()?;
     Ok(())
 }
 
@@ -131,7 +131,7 @@ async fn credentials(mut server: ServerProcess) -> TestResult {
     );
 
     let eve = Client::builder().hosts(server.connect_string()).auth("digest", "eve:other").connect().await?;
-    assert_eq!(eve.get_data("/private").await.err().and_then(|error| error.code()), Some(ErrorCode::NoAuth));
+    assert_eq!(error_code(eve.get_data("/private").await), Some(ErrorCode::NoAuth));
     assert_eq!(eve.get_data("/shared").await?.0, "y");
     eve.close().await?;
 
@@ -170,7 +170,7 @@ async fn watches(mut server: ServerProcess) -> TestResult {
     assert_eq!(events.iter().filter(|kind| **kind == WatchedEventKind::Resynced).count(), 1, "{events:?}");
     drop(recursive);
     client.sync("/").await?;
-    let watched = tokio::task::block_in_place(|| four_letter::send(server.port(), "wchs"))?;
+    let watched = server.four_letter_word("wchs")?;
     assert!(watched.contains("Total watches:0"), "dropped watches must be removed from the server: {watched}");
     Ok(())
 }
@@ -224,7 +224,7 @@ async fn close_during_outage(mut server: ServerProcess) -> TestResult {
     let closed = client.close().await;
     assert!(closed.is_err_and(|error| error.is_connection_loss()), "`close` must fail while the server is down");
     drop(client);
-    tokio::task::block_in_place(|| server.start_again())?;
+    server.start_again()?;
     let other = connect(&server, "").await?;
     loop {
         let (stat, watch) = other.exists_and_watch("/here").await?;
@@ -255,10 +255,9 @@ async fn multi_and_reconfig_results(server: ServerProcess) -> TestResult {
     assert_eq!((members, app.config().await?.0), (EnsembleConfig::default(), EnsembleConfig::default()));
     drop(watch);
     let refused = client.reconfigure(&ReconfigBuilder::incremental().leave(3)).await;
-    assert_eq!(refused.err().and_then(|error| error.code()), Some(ErrorCode::ReconfigDisabled));
+    assert_eq!(error_code(refused), Some(ErrorCode::ReconfigDisabled));
     let acl = vec![Acl { perms: Perms::ALL, id: Id::new("nonsense", "x") }];
-    let invalid = client.set_acl("/a", acl, Version::Any).await;
-    assert_eq!(invalid.err().and_then(|error| error.code()), Some(ErrorCode::InvalidAcl));
+    assert_eq!(error_code(client.set_acl("/a", acl, Version::Any).await), Some(ErrorCode::InvalidAcl));
     let status = client.status();
     assert_eq!((status.state, status.outstanding, status.connections), (SessionState::Connected, 0, 1));
     assert_eq!(status.server.map(|server| server.port()), Some(server.port()));

@@ -5,11 +5,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use menagerie_core::wire::proto::WatchableReadRequest;
 use menagerie_core::wire::{OpCode, frame};
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::raw::{connect_request, create_request, request_frame};
-use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::raw::{connect_request, create_request, read_request, request_frame};
 use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 use menagerie_integration::interop::frameworks::KazooInstall;
@@ -70,9 +68,7 @@ fn each_message_starts_a_tls_record() -> TestResult {
         stream.write_all(&request_frame(1, OpCode::Create, &create_request("/large", vec![7_u8; 100_000])))?;
         receive_message(&mut stream)?;
         let paths = ["/", "/", "/large", "/", "/large", "/large", "/", "/"];
-        let read = |path: &str| {
-            request_frame(2, OpCode::GetData, &WatchableReadRequest { path: path.to_owned(), watch: false })
-        };
+        let read = |path: &str| request_frame(2, OpCode::GetData, &read_request(path));
         stream.write_all(&paths.map(read).concat())?;
         for path in paths {
             assert_eq!(receive_message(&mut stream)? > MAX_RECORD_BYTES, path == "/large");
@@ -83,7 +79,7 @@ fn each_message_starts_a_tls_record() -> TestResult {
 
 /// Starts a server whose latency does not depend on the disk.
 fn start() -> TestResult<TlsTestServer> {
-    TlsTestServer::start(ServerSoftware::menagerie()?, &[("forceSync", "no")])
+    TlsTestServer::menagerie(&[("forceSync", "no")])
 }
 
 fn assert_fast(transport: &str, lines: &[String]) -> TestResult {

@@ -1,5 +1,6 @@
 //! Tests that Menagerie and ZooKeeper can each start from the other's compressed snapshot and serve the same data.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -45,14 +46,14 @@ fn wait_for_snapshot(server: &ServerProcess, method: &str) -> TestResult<i64> {
     let deadline = Instant::now() + Duration::from_mins(1);
     let (mut newest, mut length) = (0, 0);
     while Instant::now() < deadline {
-        let found = snapshots(server, method)?.into_iter().max().unwrap_or_default();
+        let is_compressed = |(_, file): &(i64, PathBuf)| file.extension().is_some_and(|extension| extension == method);
+        let (zxid, file) = files(server, "snapshot.")?.into_iter().rfind(is_compressed).unwrap_or_default();
+        let found = (zxid, file.metadata().map_or(0, |metadata| metadata.len()));
         // ZooKeeper writes a snapshot under its final name. Treat it as complete once its length is stable and it
         // verifies.
-        if found == (newest, length) && newest > 0 {
-            let file = server.data_dir().join(format!("version-2/snapshot.{newest:x}.{method}"));
-            if offline::run(&["snapshot", "verify", "--replay"], &[&file])?.code == 0 {
-                return Ok(newest);
-            }
+        let is_stable = found == (newest, length) && newest > 0;
+        if is_stable && offline::run(&["snapshot", "verify", "--replay"], &[&file])?.code == 0 {
+            return Ok(newest);
         }
         (newest, length) = found;
         thread::sleep(Duration::from_secs(1));
@@ -60,38 +61,26 @@ fn wait_for_snapshot(server: &ServerProcess, method: &str) -> TestResult<i64> {
     Err(format!("no complete snapshot was written; server log:\n{}", server.log_tail()).into())
 }
 
-/// Returns the zxid and file length of each snapshot compressed with `method`.
-fn snapshots(server: &ServerProcess, method: &str) -> TestResult<Vec<(i64, u64)>> {
+/// Returns the zxid and path of each of the server's files whose name starts with `prefix`, oldest first.
+fn files(server: &ServerProcess, prefix: &str) -> TestResult<Vec<(i64, PathBuf)>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(server.data_dir().join("version-2"))? {
         let entry = entry?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let zxid = name.strip_prefix("snapshot.").and_then(|rest| rest.strip_suffix(&format!(".{method}")));
-        if let Some(zxid) = zxid {
-            found.push((i64::from_str_radix(zxid, 16)?, entry.metadata()?.len()));
+        if let Some(rest) = entry.file_name().to_string_lossy().strip_prefix(prefix) {
+            found.push((i64::from_str_radix(rest.split('.').next().unwrap_or_default(), 16)?, entry.path()));
         }
     }
+    found.sort();
     Ok(found)
 }
 
 /// Deletes all other snapshots and the logs that the snapshot `newest` does not need, so that recovery has to read that
 /// snapshot.
 fn purge_all_but(server: &ServerProcess, newest: i64) -> TestResult {
-    let folder = server.data_dir().join("version-2");
-    let mut logs = Vec::new();
-    for entry in fs::read_dir(&folder)? {
-        let path = entry?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let hexadecimal = |rest: &str| i64::from_str_radix(rest.split('.').next().unwrap_or_default(), 16);
-        if let Some(rest) = name.strip_prefix("snapshot.") {
-            if hexadecimal(rest)? != newest {
-                fs::remove_file(path)?;
-            }
-        } else if let Some(rest) = name.strip_prefix("log.") {
-            logs.push((hexadecimal(rest)?, path));
-        }
+    for (_, path) in files(server, "snapshot.")?.into_iter().filter(|(zxid, _)| *zxid != newest) {
+        fs::remove_file(path)?;
     }
-    logs.sort();
+    let logs = files(server, "log.")?;
     // The last log that starts at or before the snapshot's zxid may also contain later transactions.
     let first_needed = logs.iter().rposition(|(first, _)| *first <= newest).unwrap_or(0);
     for (_, path) in logs.into_iter().take(first_needed) {

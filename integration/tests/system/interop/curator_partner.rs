@@ -8,18 +8,16 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use menagerie_core::client::Client;
+use menagerie_integration::TestResult;
 use menagerie_integration::harness::interactive::InteractiveProcess;
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::{four_letter, wait};
+use menagerie_integration::harness::wait;
 use menagerie_integration::interop::frameworks::CuratorInstall;
-use menagerie_integration::{LONG_SESSION, TestResult};
 use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::election::ElectionNamingScheme;
 use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::{Barrier, Counter, DoubleBarrier, Election, Group, Lock, Queue, SharedValue, counter};
-use tokio::task::block_in_place;
 
 /// A Menagerie server with two clients: a Java process that runs Curator commands from its stdin, and a Menagerie
 /// `Client`.
@@ -34,10 +32,10 @@ impl CuratorFixture {
     async fn start() -> TestResult<Option<Self>> {
         let Some(curator) = CuratorInstall::find()? else { return Ok(None) };
         let settings = [("maxSessionTimeout", "600000"), ("extendedTypesEnabled", "true")];
-        let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+        let server = ServerProcess::menagerie(&settings)?;
         let mut command = curator.interactive_peer()?;
         command.arg(server.connect_string());
-        let client = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION).connect().await?;
+        let client = server.connect().await?;
         Ok(Some(CuratorFixture { client, java: InteractiveProcess::start(command)?, server }))
     }
 
@@ -48,10 +46,8 @@ impl CuratorFixture {
 
     /// Waits for the Curator process to print the result of the command that starts with `verb_and_path`.
     fn result(&mut self, verb_and_path: &str) -> TestResult<String> {
-        block_in_place(|| {
-            self.java.expect(&format!("{verb_and_path}: "))?;
-            Ok(self.java.expect("\n")?.trim_end().to_owned())
-        })
+        self.java.expect(&format!("{verb_and_path}: "))?;
+        Ok(self.java.expect("\n")?.trim_end().to_owned())
     }
 
     /// Runs a command in the Curator process and returns its result. A command is a verb, a path and the verb's
@@ -79,9 +75,8 @@ async fn barriers_block_both_sides() -> TestResult {
     let barrier = Barrier::at("/second").on(&fixture.client);
     barrier.raise().await?;
     fixture.begin("wait /second")?;
-    let port = fixture.server.port();
-    let is_watched = || four_letter::send(port, "wchp").is_ok_and(|paths| paths.contains("/second\n"));
-    assert!(block_in_place(|| wait::until(Duration::from_mins(1), is_watched)), "{}", fixture.java.transcript());
+    let is_watched = || fixture.server.four_letter_word("wchp").is_ok_and(|paths| paths.contains("/second\n"));
+    assert!(wait::until(Duration::from_mins(1), is_watched), "{}", fixture.java.transcript());
     // Replies arrive in order, so after this command Curator has also received the state of the second barrier.
     assert_eq!(fixture.run("raise /barrier")?, "done");
     assert!(!fixture.java.transcript().contains("wait /second: "), "Curator passed a raised barrier");
@@ -122,9 +117,8 @@ async fn group_members_and_ttl_znodes_are_compatible() -> TestResult {
     // Both libraries use the same layout for a TTL znode. Curator creates the `touch` child at its first refresh, after
     // half the TTL.
     assert_eq!(fixture.run("keep /theirs 1000 x")?, "true");
-    let node = PersistentNode::start("/ours", PersistentNodeKind::Ttl(Duration::from_secs(1)), "x")
-        .on(&fixture.client)
-        .await?;
+    let kind = PersistentNodeKind::Ttl(Duration::from_secs(1));
+    let node = PersistentNode::start("/ours", kind, "x").on(&fixture.client).await?;
     while fixture.client.exists("/theirs/touch").await?.is_none() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -141,13 +135,8 @@ async fn znode_layout(client: &Client, path: &str) -> TestResult<(Bytes, i64, Ve
     let children = client.get_children(path).await?;
     let mut kinds = Vec::new();
     for child in &children {
-        kinds.push(
-            client
-                .exists(&format!("{path}/{child}"))
-                .await?
-                .ok_or("the child was deleted concurrently")?
-                .ephemeral_owner,
-        );
+        let stat = client.exists(&format!("{path}/{child}")).await?;
+        kinds.push(stat.ok_or("the child was deleted concurrently")?.ephemeral_owner);
     }
     Ok((data, stat.ephemeral_owner, children, kinds))
 }

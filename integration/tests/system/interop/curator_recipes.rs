@@ -14,7 +14,6 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::frameworks::invariants::{self, InteropResourceHolder};
 use menagerie_integration::interop::frameworks::journal::{InteropJournalEvent, InteropJournalLine};
 use menagerie_integration::interop::frameworks::peers::InteropClientProcesses;
@@ -235,7 +234,7 @@ async fn contend(
 /// server, if any, and the connect string.
 async fn server() -> TestResult<(Option<ServerProcess>, String)> {
     let Ok(hosts) = std::env::var("MENAGERIE_TEST_CONNECT") else {
-        let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("maxSessionTimeout", "60000")])?;
+        let server = ServerProcess::menagerie(&[("maxSessionTimeout", "60000")])?;
         let hosts = server.connect_string();
         return Ok((Some(server), hosts));
     };

@@ -93,11 +93,8 @@ const COVERED_ERRORS: &[&str] = &[
 fn book_lists_every_intentional_difference() -> TestResult {
     let list = intentional::list()?;
     let book = workspace::read("book/src/reference/compatibility.md")?;
-    let missing: Vec<&str> = list
-        .iter()
-        .map(|difference| difference.name.as_str())
-        .filter(|name| !book.contains(&format!("| {name} |")))
-        .collect();
+    let names = list.iter().map(|difference| difference.name.as_str());
+    let missing: Vec<&str> = names.filter(|name| !book.contains(&format!("| {name} |"))).collect();
     assert!(missing.is_empty(), "compatibility.md has no row for {missing:?}");
 
     let mut marks = Vec::new();
@@ -105,22 +102,15 @@ fn book_lists_every_intentional_difference() -> TestResult {
         for mark in script.steps.iter().filter_map(|step| step.intentional_difference.clone()) {
             let known = list.iter().any(|difference| difference.name == mark && !difference.everywhere);
             if !known {
-                return Err(format!(
-                    "{}: !{mark} is not listed in {} as a per-step difference",
-                    file.display(),
-                    intentional::LIST_PATH
-                )
-                .into());
+                let (file, list) = (file.display(), intentional::LIST_PATH);
+                return Err(format!("{file}: !{mark} is not listed in {list} as a per-step difference").into());
             }
             marks.push(mark);
         }
         Ok(())
     })?;
-    let marked = list.iter().filter(|difference| !difference.everywhere);
-    let unseen: Vec<&str> = marked
-        .map(|difference| difference.name.as_str())
-        .filter(|name| !marks.iter().any(|mark| mark == name))
-        .collect();
+    let marked = list.iter().filter(|difference| !difference.everywhere).map(|difference| &difference.name);
+    let unseen: Vec<_> = marked.filter(|name| !marks.contains(name)).collect();
     assert!(unseen.is_empty(), "no step covers {unseen:?}");
     Ok(())
 }
@@ -128,16 +118,24 @@ fn book_lists_every_intentional_difference() -> TestResult {
 /// Calls `test` with every script, and panics with all the errors at the end.
 fn each_script(mut test: impl FnMut(&Path, &DifferentialScript) -> TestResult) -> TestResult {
     let mut failures = Vec::new();
-    let files: Vec<PathBuf> = workspace::files(SCRIPTS, "steps")?;
-    assert!(!files.is_empty());
-    for file in files {
-        let script = parse::script(&workspace::read(&file)?).map_err(|error| format!("{}: {error}", file.display()))?;
+    for (file, script) in scripts()? {
         if let Err(error) = test(&file, &script) {
             failures.push(error.to_string());
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
+}
+
+/// Returns every script with the path of its file.
+pub(super) fn scripts() -> TestResult<Vec<(PathBuf, DifferentialScript)>> {
+    let mut scripts = Vec::new();
+    for file in workspace::files(SCRIPTS, "steps")? {
+        let script = parse::script(&workspace::read(&file)?).map_err(|error| format!("{}: {error}", file.display()))?;
+        scripts.push((file, script));
+    }
+    assert!(!scripts.is_empty());
+    Ok(scripts)
 }
 
 fn recorded(file: &Path, script: &DifferentialScript) -> TestResult<transcript::DifferentialTranscriptPair> {
@@ -179,7 +177,8 @@ fn check_only_marked_steps_differ(
     report(failures)
 }
 
-fn report(failures: impl IntoIterator<Item = String>) -> TestResult {
+/// Fails with the first few of `failures`, unless there is none.
+pub(super) fn report(failures: impl IntoIterator<Item = String>) -> TestResult {
     let failures: Vec<String> = failures.into_iter().collect();
     if failures.is_empty() {
         return Ok(());

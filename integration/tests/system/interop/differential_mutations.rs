@@ -64,59 +64,38 @@ const MUTATIONS: &[FrameMutationTestCase] = &[
     FrameMutationTestCase {
         name: "one bit of the data",
         step: "a getData /x -",
-        mutate: |frame| {
-            if frame.get(BODY + 4..BODY + 8) == Some(b"more") && is_reply(frame) {
-                frame[BODY + 4] ^= 1;
-            }
-            true
-        },
+        mutate: |frame| flip_bit_if(frame.get(BODY + 4..BODY + 8) == Some(b"more") && is_reply(frame), frame, BODY + 4),
     },
     FrameMutationTestCase {
         name: "a version in a Stat",
         step: "a setData /x \"more\" any",
-        mutate: |frame| {
-            // In a `Stat`, `version` follows two zxids and two timestamps.
-            if frame.len() == BODY + 68 { replace_int(frame, BODY + 32, 1, 2) } else { true }
-        },
+        // In a `Stat`, `version` follows two zxids and two timestamps.
+        mutate: |frame| frame.len() != BODY + 68 || replace_int(frame, BODY + 32, 1, 2),
     },
     FrameMutationTestCase {
         name: "an owner in a Stat",
         step: "b exists /x/c -",
-        mutate: |frame| {
-            // `ephemeralOwner` follows `version`, `cversion` and `aversion`.
-            if frame.len() == BODY + 68 && frame[BODY + 44] != 0 {
-                frame[BODY + 51] ^= 1;
-            }
-            true
-        },
+        // `ephemeralOwner` follows `version`, `cversion` and `aversion`.
+        mutate: |frame| flip_bit_if(frame.len() == BODY + 68 && frame[BODY + 44] != 0, frame, BODY + 51),
     },
     FrameMutationTestCase {
         name: "a time in a Stat",
         step: "b getData /x watch",
-        mutate: |frame| {
-            // `ctime` follows the length-prefixed four bytes of data and two zxids.
-            if frame.len() == BODY + 8 + 68 {
-                frame[BODY + 8 + 16 + 7] ^= 1;
-            }
-            true
-        },
+        // `ctime` follows the length-prefixed four bytes of data and two zxids.
+        mutate: |frame| flip_bit_if(frame.len() == BODY + 8 + 68, frame, BODY + 8 + 16 + 7),
     },
     FrameMutationTestCase {
         name: "a child",
         step: "b getChildren2 /x watch",
         mutate: |frame| {
-            if frame.get(BODY..BODY + 8) == Some(&[0, 0, 0, 1, 0, 0, 0, 1]) && is_reply(frame) {
-                frame[BODY + 8] ^= 1;
-            }
-            true
+            let has_one_child = frame.get(BODY..BODY + 8) == Some(&[0, 0, 0, 1, 0, 0, 0, 1]);
+            flip_bit_if(has_one_child && is_reply(frame), frame, BODY + 8)
         },
     },
     FrameMutationTestCase {
         name: "the kind of an event",
         step: "a setData /x \"more\" any",
-        mutate: |frame| {
-            if is_reply(frame) { true } else { replace_int(frame, BODY, 3, 2) }
-        },
+        mutate: |frame| is_reply(frame) || replace_int(frame, BODY, 3, 2),
     },
     FrameMutationTestCase {
         name: "no event",
@@ -128,16 +107,13 @@ const MUTATIONS: &[FrameMutationTestCase] = &[
 #[test]
 fn each_mutation_is_detected_at_its_step() -> TestResult {
     let script = parse::script(SCRIPT)?;
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, compare::SETTINGS)?;
+    let server = ServerProcess::menagerie(compare::SETTINGS)?;
     let baseline = compare::play_on(&script, &[server.port()])?.swap_remove(0);
     for planted in MUTATIONS {
         let mutated = play_through_proxy(&script, in_place(planted.mutate))?;
         let mismatches = compare::mismatches(&script, &baseline, &mutated);
-        let steps: Vec<String> = mismatches
-            .iter()
-            .filter_map(|mismatch| script.steps.get(mismatch.index))
-            .map(ToString::to_string)
-            .collect();
+        let steps = mismatches.iter().filter_map(|mismatch| script.steps.get(mismatch.index));
+        let steps: Vec<String> = steps.map(ToString::to_string).collect();
         assert_eq!(steps.first().map(String::as_str), Some(planted.step), "{}: detected at {steps:?}", planted.name);
     }
     Ok(())
@@ -230,7 +206,7 @@ fn play_through_proxy(
     script: &DifferentialScript,
     mutate: Arc<FrameMutation>,
 ) -> std::io::Result<DifferentialTranscript> {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, compare::SETTINGS)?;
+    let server = ServerProcess::menagerie(compare::SETTINGS)?;
     let port = mutating_proxy::start(server.port(), mutate)?;
     Ok(compare::play_on(script, &[port])?.swap_remove(0))
 }
@@ -239,6 +215,14 @@ fn play_through_proxy(
 /// but starts with zero and so counts as a reply.
 fn is_reply(frame: &[u8]) -> bool {
     frame.get(XID..XID + 4) != Some(&(-1_i32).to_be_bytes()[..])
+}
+
+/// Flips the lowest bit of the byte at offset `at` if `condition` holds. Always returns `true`, which keeps the frame.
+fn flip_bit_if(condition: bool, frame: &mut [u8], at: usize) -> bool {
+    if condition {
+        frame[at] ^= 1;
+    }
+    true
 }
 
 /// Replaces the big-endian integer at offset `at` with `to` if it equals `from`. Always returns `true`, which keeps the

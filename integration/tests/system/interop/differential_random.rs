@@ -15,22 +15,18 @@ fn random_steps_find_no_difference() -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     let softwares = [zookeeper, ServerSoftware::menagerie()?];
     let servers = fuzz::servers(&softwares)?;
+    let ports = servers.each_ref().map(ServerProcess::port);
     for seed in SEEDS {
-        let outcome = fuzz::find_mismatch(servers.each_ref().map(ServerProcess::port), STEPS, seed, || {
-            fuzz::servers(&softwares)
-        })?;
+        let outcome = fuzz::find_mismatch(ports, STEPS, seed, || fuzz::servers(&softwares))?;
         if let Some(found) = outcome.counterexample {
             let text = compare::describe("found", &found.script, &found.mismatch, ["zookeeper", "menagerie"]);
             panic!("seed {seed}\n{text}\n{}", found.script);
         }
         assert_eq!(outcome.steps, STEPS);
+        let counts = &outcome.outcome_counts;
         // Check that the generated steps cover success, the common errors and a watch event.
         for result in ["OK", "NONODE", "NODEEXISTS", "NOTEMPTY", "BADVERSION", "NOAUTH", "NOWATCHER", "NodeDeleted"] {
-            assert!(
-                outcome.outcome_counts.contains_key(result),
-                "seed {seed}: no step resulted in {result}: {:?}",
-                outcome.outcome_counts
-            );
+            assert!(counts.contains_key(result), "seed {seed}: no step resulted in {result}: {counts:?}");
         }
     }
     Ok(())

@@ -1,18 +1,20 @@
 //! Tests that hard quotas count pending writes. ZooKeeper's do not, so these tests run on Menagerie only.
 
 use bytes::Bytes;
-use menagerie_core::wire::jute::Decode;
-use menagerie_core::wire::proto::{MultiOp, MultiRequest, MultiResponse, MultiResult, PathVersionRequest};
+use menagerie_core::wire::proto::{MultiOp, MultiResult};
 use menagerie_core::wire::{ErrorCode, OpCode};
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::raw::{RawConnection, create_request, request_frame, set_data_request};
-use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::raw::{
+    RawConnection, create_op, create_request, delete_op, request_frame, set_data_request,
+};
+
+use super::extensions::{multi, start};
+use super::quotas::ENFORCED;
 
 /// Regression test: a hard quota of 10 znodes admitted up to 1,000 pipelined creates.
 #[test]
 fn hard_quotas_are_exact_for_pipelined_writes() -> TestResult {
-    let (_server, mut connection) = start()?;
+    let (_server, mut connection) = start(ENFORCED)?;
     // The quota's own path counts as one znode.
     for (path, limits, admitted) in [("/count", "countHardLimit=10", 9), ("/bytes", "byteHardLimit=10", 5)] {
         let setup = quota_frames(path, limits);
@@ -31,29 +33,21 @@ fn hard_quotas_are_exact_for_pipelined_writes() -> TestResult {
 /// Regression test: each operation of a multi was checked against the usage before the multi.
 #[test]
 fn hard_quotas_are_exact_within_a_multi() -> TestResult {
-    let (_server, mut connection) = start()?;
+    let (_server, mut connection) = start(ENFORCED)?;
     pipeline(&mut connection, &quota_frames("/q", "countHardLimit=2"))?;
     let mut errors = |ops: Vec<MultiOp>| -> TestResult<Vec<ErrorCode>> {
-        let (_, body) = connection.request(1, OpCode::Multi, &MultiRequest { ops })?;
-        let results = MultiResponse::from_bytes(&body)?.results.into_iter();
-        let errors = results.filter_map(|result| match result {
+        let errors = multi(&mut connection, ops)?.into_iter().filter_map(|result| match result {
             MultiResult::Error { err } => Some(ErrorCode::from_i32(err)),
             _ => None,
         });
         Ok(errors.collect())
     };
-    let create = |path: &str| MultiOp::Create(OpCode::Create, create_request(path, ""));
+    let create = |path: &str| create_op(path, "");
     assert_eq!(errors(vec![create("/q/a"), create("/q/b")])?, [ErrorCode::Ok, ErrorCode::QuotaExceeded]);
     assert!(errors(vec![create("/q/a")])?.is_empty(), "a failed multi uses no quota");
-    let delete = MultiOp::Delete(PathVersionRequest { path: "/q/a".into(), version: -1 });
+    let delete = delete_op("/q/a");
     assert!(errors(vec![delete, create("/q/b")])?.is_empty(), "a delete makes room for a later operation");
     Ok(())
-}
-
-fn start() -> TestResult<(ServerProcess, RawConnection)> {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("enforceQuota", "true")])?;
-    let connection = RawConnection::with_session(server.port(), 40_000)?;
-    Ok((server, connection))
 }
 
 fn create_frame(path: &str, data: &'static str) -> Bytes {

@@ -4,19 +4,22 @@ use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    AuthPacket, ChildrenPageRequest, ChildrenPageResponse, CreateRequest, GetChildren2Response,
-    KEEPER_FEATURE_FLAGS_PATH, MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult, PathOnlyMessage,
-    PathVersionRequest, RemoveRecursiveRequest, WatchableReadRequest, xid,
+    AuthPacket, ChildrenPageRequest, ChildrenPageResponse, GetChildren2Response, KEEPER_FEATURE_FLAGS_PATH,
+    MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult, PathOnlyMessage, PathVersionRequest,
+    RemoveRecursiveRequest, xid,
 };
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms, Stat};
 use menagerie_integration::TestResult;
+use menagerie_integration::harness::client::error_code;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
-use menagerie_integration::harness::raw::{RawConnection, RawRequestBody, create_request};
+use menagerie_integration::harness::raw::{
+    RawConnection, RawRequestBody, create_op, create_request, delete_op, ephemeral_request, read_request,
+};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{process, requirement, wait};
@@ -31,7 +34,7 @@ fn clickhouse_scans_2000_rows_in_fewer_than_50_requests() -> TestResult {
         let reason = format!("{python} cannot import chdb (install chdb-core, and set MENAGERIE_CHDB_PYTHON)");
         return Ok(requirement::skip_or_fail("chdb", &reason)?);
     }
-    let (server, directory) = (ServerProcess::start_with(ServerSoftware::menagerie()?, FLAGS)?, tempfile::tempdir()?);
+    let (server, directory) = (ServerProcess::menagerie(FLAGS)?, tempfile::tempdir()?);
     let mut command = Command::new(&python);
     command.args(["-c", include_str!("keeper_map.py")]).arg(server.port().to_string()).current_dir(directory.path());
     let output = process::combined_output(&mut command)?;
@@ -45,28 +48,24 @@ fn clickhouse_scans_2000_rows_in_fewer_than_50_requests() -> TestResult {
 
 #[test]
 fn keeper_flags_need_the_key() -> TestResult {
-    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let server = ServerProcess::menagerie(&[])?;
     assert!(!has_flags(&mut RawConnection::with_session(server.port(), 40_000)?)?);
     Ok(())
 }
 
 #[test]
 fn keeper_reads_filter_children_and_fail_independently() -> TestResult {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, FLAGS)?;
-    let mut connection = RawConnection::with_session(server.port(), 40_000)?;
-    let ephemeral = MultiOp::Create(OpCode::Create, CreateRequest { flags: 1, ..create_request("/d/e", "") });
+    let (_server, mut connection) = start(FLAGS)?;
+    let ephemeral = MultiOp::Create(OpCode::Create, ephemeral_request("/d/e"));
     multi(&mut connection, vec![create("/d"), create("/d/p"), ephemeral])?;
     for (filter, expected) in [(0, &["p", "e"][..]), (1, &["p"][..]), (2, &["e"][..])] {
-        let mut record = BytesMut::from(&read("/d").to_bytes()[..]);
-        record.put_u8(filter);
-        let (_, body) = connection.request(1, OpCode::FilteredList, &RawRequestBody(&record))?;
-        assert_eq!(GetChildren2Response::from_bytes(&body)?.children, expected);
+        assert_eq!(filtered_list(&mut connection, "/d", filter)?, expected);
     }
 
     let mut record = BytesMut::new();
     for path in ["/missing", "/d"] {
         MultiHeader { op: OpCode::Exists.code(), done: false, err: -1 }.encode(&mut record);
-        read(path).encode(&mut record);
+        read_request(path).encode(&mut record);
     }
     MultiRequest::default().encode(&mut record);
     let record = RawRequestBody(&record);
@@ -85,8 +84,7 @@ fn keeper_reads_filter_children_and_fail_independently() -> TestResult {
 
 #[test]
 fn keeper_writes_work_through_every_member() -> TestResult {
-    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(FLAGS).start()?;
-    ensemble.wait_until_all_serve()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.set_all(FLAGS).start()?;
     for id in ensemble.ids() {
         let mut connection = connect(&ensemble, id)?;
         assert!(has_flags(&mut connection)?, "member {id}");
@@ -132,17 +130,13 @@ fn keeper_writes(connection: &mut RawConnection) -> TestResult {
 #[test]
 fn extensions_do_not_reveal_identity_records() -> TestResult {
     let settings = [FLAGS[0], ("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest")];
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
-    let mut connection = RawConnection::with_session(server.port(), 40_000)?;
+    let (_server, mut connection) = start(&settings)?;
     let auth = AuthPacket { kind: 0, scheme: "digest".to_owned(), auth: Some("alice:secret".into()) };
     connection.request(xid::AUTH, OpCode::Auth, &auth)?;
     // The server records the session's identity below `/zookeeper/sessions` before the session's first write.
     multi(&mut connection, vec![create("/d")])?;
 
-    let mut record = BytesMut::from(&read("/zookeeper").to_bytes()[..]);
-    record.put_u8(0);
-    let (_, body) = connection.request(1, OpCode::FilteredList, &RawRequestBody(&record))?;
-    let filtered = GetChildren2Response::from_bytes(&body)?.children;
+    let filtered = filtered_list(&mut connection, "/zookeeper", 0)?;
     let request = ChildrenPageRequest { path: "/zookeeper".into(), cursor: 0, limit: 10 };
     let (_, body) = connection.request(1, OpCode::GetChildrenPage, &request)?;
     let paged = ChildrenPageResponse::from_bytes(&body)?.children;
@@ -161,22 +155,20 @@ fn extensions_do_not_reveal_identity_records() -> TestResult {
 /// That used up its work budget, so deleting a small subtree failed with `NOTEMPTY`.
 #[test]
 fn recursive_delete_finds_uncommitted_children_of_many_parents() -> TestResult {
-    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
-    let mut connection = RawConnection::with_session(server.port(), 40_000)?;
+    let (_server, mut connection) = start(&[])?;
     multi(&mut connection, vec![create("/t"), create("/t/old")])?;
     let mut ops: Vec<MultiOp> =
         (0..1_000).flat_map(|index| [create(&format!("/t/{index}")), create(&format!("/t/{index}/a"))]).collect();
     ops.push(MultiOp::RemoveRecursive(RemoveRecursiveRequest { path: "/t".into(), limit: i32::MAX }));
     assert_eq!(multi(&mut connection, ops)?.last(), Some(&MultiResult::Deleted));
-    assert_eq!(connection.request(1, OpCode::Exists, &read("/t"))?.0.err, ErrorCode::NoNode.code());
+    assert_eq!(connection.request(1, OpCode::Exists, &read_request("/t"))?.0.err, ErrorCode::NoNode.code());
     Ok(())
 }
 
 #[test]
 fn extensions_are_not_announced_in_a_mixed_ensemble() -> TestResult {
     let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let mut ensemble = pair.builder("zoo")?.set_all(FLAGS).start()?;
-    ensemble.wait_until_all_serve()?;
+    let ensemble = pair.builder("zoo")?.set_all(FLAGS).start()?;
     for id in [2, 3] {
         let is_withdrawn =
             || connect(&ensemble, id).and_then(|mut connection| has_flags(&mut connection)).is_ok_and(|has| !has);
@@ -187,8 +179,7 @@ fn extensions_are_not_announced_in_a_mixed_ensemble() -> TestResult {
 
 #[test]
 fn pages_skip_no_child_while_others_are_deleted() -> TestResult {
-    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
-    let mut connection = RawConnection::with_session(server.port(), 40_000)?;
+    let (server, mut connection) = start(&[])?;
     multi(&mut connection, vec![create("/d")])?;
     multi(&mut connection, (0..100).map(|index| create(&format!("/d/{index}"))).collect())?;
     let page = |connection: &mut RawConnection, cursor: i64| -> TestResult<ChildrenPageResponse> {
@@ -201,7 +192,7 @@ fn pages_skip_no_child_while_others_are_deleted() -> TestResult {
 
     let (mut seen, mut cursor, mut deleted) = (first.children, first.cursor, 0);
     while cursor != 0 {
-        multi(&mut other, vec![MultiOp::Delete(PathVersionRequest { path: format!("/d/{deleted}"), version: -1 })])?;
+        multi(&mut other, vec![delete_op(&format!("/d/{deleted}"))])?;
         deleted += 1;
         let next = page(&mut connection, cursor)?;
         assert!(next.children.len() <= 10);
@@ -225,7 +216,7 @@ async fn client_lists_and_deletes_a_subtree_on_zookeeper() -> TestResult {
 
 async fn list_and_delete(software: ServerSoftware) -> TestResult {
     let server = ServerProcess::start(software)?;
-    let root = Client::builder().hosts(server.connect_string()).connect().await?;
+    let root = Client::connect(server.connect_string()).await?;
     root.create("/app", "", CreateMode::Persistent).await?;
     let client = root.chroot("/app")?;
     fill(&client, 2_500).await?;
@@ -237,7 +228,7 @@ async fn list_and_delete(software: ServerSoftware) -> TestResult {
 
     client.create("/d/7/kept", "", CreateMode::Persistent).await?;
     client.set_acl("/d/7", vec![Acl::world(Perms::READ.union(Perms::ADMIN))], Version::Any).await?;
-    assert_eq!(client.delete_recursive("/d").await.err().and_then(|error| error.code()), Some(ErrorCode::NoAuth));
+    assert_eq!(error_code(client.delete_recursive("/d").await), Some(ErrorCode::NoAuth));
     assert_eq!(client.get_all_children_number("/d").await?, 2_501, "a failed delete removes nothing");
     client.set_acl("/d/7", Acl::open(), Version::Any).await?;
     for _ in 0..2 {
@@ -252,8 +243,8 @@ async fn list_and_delete(software: ServerSoftware) -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "creates a million znodes, and must run alone because it measures the memory of the test process"]
 async fn a_million_children_are_listed_with_flat_client_memory() -> TestResult {
-    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
-    let client = Client::builder().hosts(server.connect_string()).connect().await?;
+    let server = ServerProcess::menagerie(&[])?;
+    let client = Client::connect(server.connect_string()).await?;
     fill(&client, 1_000_000).await?;
     process::reset_peak(std::process::id())?;
     let before_kib = process::rss_kib(std::process::id())?;
@@ -281,26 +272,37 @@ async fn fill(client: &Client, count: usize) -> TestResult {
     Ok(())
 }
 
+/// Starts a server with the extra `settings`, and opens a session on it.
+pub(super) fn start(settings: &[(&str, &str)]) -> TestResult<(ServerProcess, RawConnection)> {
+    let server = ServerProcess::menagerie(settings)?;
+    let connection = RawConnection::with_session(server.port(), 40_000)?;
+    Ok((server, connection))
+}
+
 fn connect(ensemble: &ProcessEnsemble, id: i64) -> TestResult<RawConnection> {
     let mut connection = RawConnection::connect(ensemble.member(id).connect_string().parse()?, Duration::from_mins(1))?;
     connection.open_session(40_000)?;
     Ok(connection)
 }
 
+/// Lists all (`filter` 0), the persistent (1) or the ephemeral (2) children of `path` with `FilteredList`.
+fn filtered_list(connection: &mut RawConnection, path: &str, filter: u8) -> TestResult<Vec<String>> {
+    let record = [&read_request(path).to_bytes()[..], &[filter]].concat();
+    let (_, body) = connection.request(1, OpCode::FilteredList, &RawRequestBody(&record))?;
+    Ok(GetChildren2Response::from_bytes(&body)?.children)
+}
+
 fn has_flags(connection: &mut RawConnection) -> TestResult<bool> {
-    let (header, body) = connection.request(1, OpCode::GetData, &read(KEEPER_FEATURE_FLAGS_PATH))?;
+    let (header, body) = connection.request(1, OpCode::GetData, &read_request(KEEPER_FEATURE_FLAGS_PATH))?;
     Ok(header.err == 0 && Option::<Bytes>::from_bytes(&body)?.is_some_and(|flags| flags.starts_with(&[0b1111_1000])))
 }
 
-fn read(path: &str) -> WatchableReadRequest {
-    WatchableReadRequest { path: path.into(), watch: false }
-}
-
 fn create(path: &str) -> MultiOp {
-    MultiOp::Create(OpCode::Create, create_request(path, ""))
+    create_op(path, "")
 }
 
-fn multi(connection: &mut RawConnection, ops: Vec<MultiOp>) -> TestResult<Vec<MultiResult>> {
+/// Sends a multi and returns its results.
+pub(super) fn multi(connection: &mut RawConnection, ops: Vec<MultiOp>) -> TestResult<Vec<MultiResult>> {
     let (_, body) = connection.request(1, OpCode::Multi, &MultiRequest { ops })?;
     Ok(MultiResponse::from_bytes(&body)?.results)
 }

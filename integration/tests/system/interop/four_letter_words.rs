@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use menagerie_core::wire::OpCode;
 use menagerie_core::wire::proto::{CreateRequest, WatchableReadRequest};
+use menagerie_integration::harness::process;
 use menagerie_integration::harness::raw::{EmptyBody, RawConnection, create_request, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::{four_letter, process};
 use menagerie_integration::{TestResult, workspace};
 use regex_lite::Regex;
 
@@ -96,13 +96,13 @@ fn every_word_matches_zookeeper() -> TestResult {
     for word in ["isro", "ruok", "wchs", "srvr", "stat", "cons", "wchp", "wchc", "dump", "conf", "dirs", "hash"] {
         assert_eq!(menagerie.normalized(word)?, zookeeper.normalized(word)?, "{word}");
     }
-    compare_envi(&zookeeper.send_word("envi")?, &menagerie.send_word("envi")?);
-    compare_mntr(&zookeeper.send_word("mntr")?, &menagerie.send_word("mntr")?);
+    compare_envi(&zookeeper.server.four_letter_word("envi")?, &menagerie.server.four_letter_word("envi")?);
+    compare_mntr(&zookeeper.server.four_letter_word("mntr")?, &menagerie.server.four_letter_word("mntr")?);
     for server in [&zookeeper, &menagerie] {
         server.check_open_file_limit()?;
     }
     for word in ["gtmk", "stmk\0\0\0\0\0\0\0M", "gtmk", "crst", "srst", "xxxx"] {
-        assert_eq!(menagerie.send_word(word)?, zookeeper.send_word(word)?, "{word}");
+        assert_eq!(menagerie.server.four_letter_word(word)?, zookeeper.server.four_letter_word(word)?, "{word}");
     }
     for word in ["cons", "srvr"] {
         assert_eq!(menagerie.normalized(word)?, zookeeper.normalized(word)?, "{word} after srst and crst");
@@ -114,14 +114,10 @@ fn every_word_matches_zookeeper() -> TestResult {
 fn word_outside_the_whitelist_is_refused_like_zookeeper() -> TestResult {
     let Some(zookeeper_software) = ServerSoftware::zookeeper()? else { return Ok(()) };
     let settings = [("4lw.commands.whitelist", "ruok, cons")];
-    let (zookeeper, menagerie) = (
-        ServerProcess::start_with(zookeeper_software, &settings)?,
-        ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?,
-    );
+    let zookeeper = ServerProcess::start_with(zookeeper_software, &settings)?;
+    let menagerie = ServerProcess::menagerie(&settings)?;
     for word in ["ruok", "dump", "mntr", "stmk\0\0\0\0\0\0\0M", "isro", "crst", "xxxx"] {
-        let (zookeeper, menagerie) =
-            (four_letter::send(zookeeper.port(), word)?, four_letter::send(menagerie.port(), word)?);
-        assert_eq!(menagerie, zookeeper, "{word}");
+        assert_eq!(menagerie.four_letter_word(word)?, zookeeper.four_letter_word(word)?, "{word}");
     }
     Ok(())
 }
@@ -146,7 +142,7 @@ impl FourLetterFixture {
         // The sessions must outlive the other server's startup, even on a slow machine.
         let server = ServerProcess::start_with(software, &[("maxSessionTimeout", &SESSION_MS.to_string())])?;
         // Reset the statistics, which include the harness's readiness polls.
-        four_letter::send(server.port(), "srst")?;
+        server.four_letter_word("srst")?;
         let [mut first, mut second] = [RawConnection::open(server.port())?, RawConnection::open(server.port())?];
         let ids = [first.open_session(SESSION_MS)?.session_id, second.open_session(SESSION_MS)?.session_id];
         let path = |path: &str, watch| WatchableReadRequest { path: path.to_owned(), watch };
@@ -172,15 +168,11 @@ impl FourLetterFixture {
         Ok(Self { server, sessions: [(first_id, first), (second_id, second)] })
     }
 
-    fn send_word(&self, word: &str) -> TestResult<String> {
-        Ok(four_letter::send(self.server.port(), word)?)
-    }
-
     /// Gives ZooKeeper time to update its counters of sent packets, which lag slightly. The number of queries is fixed
     /// so that both servers receive equally many.
     fn settle(&self) -> TestResult {
         for _ in 0..5 {
-            self.send_word("ruok")?;
+            self.server.four_letter_word("ruok")?;
             std::thread::sleep(std::time::Duration::from_millis(50));
         }
         Ok(())
@@ -188,21 +180,15 @@ impl FourLetterFixture {
 
     /// Checks that `mntr` reports the process's open-file limit.
     fn check_open_file_limit(&self) -> TestResult {
-        let answer = self.send_word("mntr")?;
-        let limit = process::max_open_files(self.server.pid().ok_or("the server is not running")?)?;
-        assert_eq!(
-            four_letter::metric(&answer, "max_file_descriptor_count"),
-            Some(limit.to_string().as_str()),
-            "{}",
-            self.server.software().name()
-        );
+        let limit = process::max_open_files(self.server.running_pid()?)?;
+        assert_eq!(self.server.counter("max_file_descriptor_count")?, limit, "{}", self.server.software().name());
         Ok(())
     }
 
     /// Returns the output of a four-letter word with times, ports, directories, session ids and hash-table order
     /// normalised.
     fn normalized(&self, word: &str) -> TestResult<Vec<String>> {
-        let mut text = self.send_word(word)?;
+        let mut text = self.server.four_letter_word(word)?;
         assert!(text.is_empty() || text.ends_with('\n') || ["isro", "ruok"].contains(&word), "{word}: {text:?}");
         for (number, (id, _)) in self.sessions.iter().enumerate() {
             text = text.replace(&format!("0x{id:x}"), &format!("<session {number}>"));

@@ -1,12 +1,13 @@
 //! Runs the recipes of Curator and Kazoo against Menagerie and checks that the results match ZooKeeper's.
 
 use std::fs;
-use std::process::{Command, Stdio};
 
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::frameworks::{CuratorInstall, KazooInstall};
+
+use crate::faults::locks::{ROUNDS, run_counting_workers};
 
 #[test]
 fn curator_behaves_the_same_on_both_servers() -> TestResult {
@@ -24,9 +25,8 @@ fn kazoo_behaves_the_same_on_both_servers() -> TestResult {
 /// same lock. No increment may be lost.
 #[test]
 fn curator_mutex_and_menagerie_lock_exclude_each_other() -> TestResult {
-    const ROUNDS: usize = 50;
     let Some(curator) = CuratorInstall::find()? else { return Ok(()) };
-    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let server = ServerProcess::menagerie(&[])?;
     let hosts = server.connect_string();
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("number");
@@ -35,15 +35,7 @@ fn curator_mutex_and_menagerie_lock_exclude_each_other() -> TestResult {
         let (curator, hosts, file) = (curator.clone(), hosts.clone(), file.clone());
         std::thread::spawn(move || curator.count(&hosts, "/lock", &file, ROUNDS))
     });
-    let mut menagerie_processes = Vec::new();
-    for _ in 0..2 {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
-        command.args(["lock-worker", "count", &hosts, "/lock"]).arg(&file).arg(ROUNDS.to_string());
-        menagerie_processes.push(command.stdin(Stdio::null()).spawn()?);
-    }
-    for mut process in menagerie_processes {
-        assert!(process.wait()?.success());
-    }
+    run_counting_workers(2, &hosts, &file)?;
     for thread in curator_threads {
         thread.join().map_err(|_| "the thread of a Java process panicked")??;
     }
@@ -58,7 +50,7 @@ fn same_on_both(last: &str, session: impl Fn(&str) -> std::io::Result<Vec<String
     let expected = session(&ServerProcess::start(zookeeper)?.connect_string())?;
     assert!(expected.iter().any(|line| line == last), "{expected:#?}");
     assert_eq!(expected.last().map(String::as_str), Some("closed"), "{expected:#?}");
-    let actual = session(&ServerProcess::start(ServerSoftware::menagerie()?)?.connect_string())?;
+    let actual = session(&ServerProcess::menagerie(&[])?.connect_string())?;
     assert_eq!(actual, expected);
     Ok(())
 }

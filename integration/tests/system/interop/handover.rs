@@ -7,7 +7,6 @@ use menagerie_integration::TestResult;
 use menagerie_integration::bench::handover::driver::LockBenchContendersProcess;
 use menagerie_integration::bench::handover::stats::LockHandoverStats;
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::frameworks::CuratorInstall;
 
 const CONTENDERS: usize = 12;
@@ -33,7 +32,7 @@ fn curator_lock_handover_fires_one_watch() -> TestResult {
 
 /// Runs a warm-up round and a second round, and returns the second round's measurements.
 fn measure_handovers(name: &'static str, program: Command, watches: usize) -> TestResult<LockHandoverStats> {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("tickTime", "10000")])?;
+    let server = ServerProcess::menagerie(&[("tickTime", "10000")])?;
     let mut contenders =
         LockBenchContendersProcess::start(name, program, &server.connect_string(), CONTENDERS, watches)?;
     contenders.round(&server, "/first")?;

@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{
-    ConnectRequest, ConnectResponse, CreateRequest, MultiOp, MultiRequest, MultiResponse, MultiResult, xid,
+    ConnectRequest, ConnectResponse, MultiOp, MultiRequest, MultiResponse, MultiResult, xid,
 };
 use menagerie_core::wire::{ErrorCode, OpCode};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, MixedEnsembleSoftware};
-use menagerie_integration::harness::raw::{EmptyBody, RawConnection, connect_request, create_request, request_frame};
-use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::raw::{
+    EmptyBody, RawConnection, connect_request, create_request, ephemeral_request, request_frame,
+};
 
 const SESSION_MS: i32 = 60_000;
 
@@ -21,7 +22,7 @@ const SESSION_MS: i32 = 60_000;
 #[test]
 fn local_sessions_work_on_leaders_followers_and_observers() -> TestResult {
     for upgrading in [true, false] {
-        let builder = ProcessEnsembleBuilder::new(&vec![ServerSoftware::menagerie()?; 4])?.observer(4);
+        let builder = ProcessEnsembleBuilder::menagerie(4)?.observer(4);
         check_every_member(&mut with_local_sessions(builder, upgrading).start()?, upgrading)?;
     }
     Ok(())
@@ -82,17 +83,17 @@ fn check_session_life_cycles(ensemble: &mut ProcessEnsemble, upgrading: bool) ->
         let session = connection.open_session(SESSION_MS)?;
         let persistent = create_request(&format!("/persistent-{id}"), "");
         assert_eq!(call(&mut connection, OpCode::Create, &persistent)?, ErrorCode::Ok, "member {id}");
-        assert_eq!(ensemble.member(id).metric("local_sessions")?.as_deref(), Some("2"), "member {id}");
+        assert_eq!(ensemble.member(id).counter("local_sessions"), Some(2), "member {id}");
         let dump = ensemble.member(id).four_letter_word("dump")?;
         assert!(dump.contains("Local Session Sets (") && dump.contains(&format!("\t0x{:x}\n", session.session_id)));
 
         assert!(resume(other_port, &session)?.is_none(), "a local session moved from member {id} to {other}");
         let mut connection = resume(port, &session)?.ok_or("a local session cannot resume on its own member")?;
-        let ephemeral = CreateRequest { flags: 1, ..create_request(&format!("/ephemeral-{id}"), "") };
+        let ephemeral = ephemeral_request(&format!("/ephemeral-{id}"));
         if upgrading {
             assert_eq!(call(&mut connection, OpCode::Create, &ephemeral)?, ErrorCode::Ok, "member {id}");
-            assert_eq!(ensemble.member(id).metric("local_sessions")?.as_deref(), Some("1"), "member {id}");
-            wait_for_ephemerals(ensemble, "1")?;
+            assert_eq!(ensemble.member(id).counter("local_sessions"), Some(1), "member {id}");
+            wait_for_ephemerals(ensemble, 1)?;
             connection = resume(other_port, &session)?.ok_or("an upgraded session cannot move")?;
         } else {
             let code = call(&mut connection, OpCode::Create, &ephemeral)?;
@@ -104,7 +105,7 @@ fn check_session_life_cycles(ensemble: &mut ProcessEnsemble, upgrading: bool) ->
         }
         connection.send_bytes(&request_frame(3, OpCode::CloseSession, &EmptyBody))?;
         connection.wait_for_hang_up()?;
-        wait_for_ephemerals(ensemble, "0")?;
+        wait_for_ephemerals(ensemble, 0)?;
         assert!(resume(port, &session)?.is_none(), "a closed session resumed on member {id}");
     }
     Ok(())
@@ -123,10 +124,7 @@ fn resume(port: u16, session: &ConnectResponse) -> TestResult<Option<RawConnecti
 }
 
 /// Waits until every member has `count` ephemeral znodes.
-fn wait_for_ephemerals(ensemble: &mut ProcessEnsemble, count: &str) -> TestResult {
-    ensemble.wait("the members have the wrong number of ephemeral znodes", |ensemble| {
-        let mut counts = ensemble.running().map(|member| member.metric("ephemerals_count").ok().flatten());
-        counts.all(|found| found.as_deref() == Some(count)).then_some(())
-    })?;
-    Ok(())
+fn wait_for_ephemerals(ensemble: &mut ProcessEnsemble, count: u64) -> TestResult {
+    let agree = |it: &ProcessEnsemble| it.running().all(|member| member.counter("ephemerals_count") == Some(count));
+    Ok(ensemble.wait_until("the members have the wrong number of ephemeral znodes", agree)?)
 }

@@ -17,89 +17,79 @@ use menagerie_core::storage::{Disk, RealDisk, TxnLog, TxnLogOptions};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
 use menagerie_core::wire::{Acl, CreateMode, Perms, Zxid};
-use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
+use menagerie_integration::harness::process::{self, output_text};
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::{four_letter, offline, process, wait};
-use menagerie_integration::{LONG_SESSION, TestResult, port};
-use tokio::task::{JoinSet, block_in_place};
+use menagerie_integration::harness::{binary, client, four_letter, offline, wait};
+use menagerie_integration::{TestResult, port};
+use tokio::task::JoinSet;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
     let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let host = block_in_place(|| ScriptManagedEnsemble::start(&pair))?;
+    let host = ScriptManagedEnsemble::start(&pair)?;
     let hosts = host.ensemble.connect_string();
-    let client = Client::builder().hosts(&hosts).session_timeout(LONG_SESSION).connect().await?;
+    let client = client::connect(&hosts).await?;
     let session = client.session_id();
     client.create("/held", "", CreateMode::Ephemeral).await?;
     for _ in 0..300 {
         client.set_data("/held", "x", Version::Any).await?;
     }
 
-    block_in_place(|| host.wait_until_responsive(3))?;
+    host.wait_until_responsive(3)?;
     let plan = host.migrate(&[])?;
-    assert_eq!(plan.status.code(), Some(0), "{}", text(&plan));
-    assert!(text(&plan).contains("Step 3 of 3") && text(&plan).contains("the leader, on"), "{}", text(&plan));
-    assert!(!text(&plan).contains("not ready for migration"), "{}", text(&plan));
+    let printed = output_text(&plan);
+    assert_eq!(plan.status.code(), Some(0), "{printed}");
+    assert!(printed.contains("Step 3 of 3") && printed.contains("the leader, on"), "{printed}");
+    assert!(!printed.contains("not ready for migration"), "{printed}");
 
     // The rollback below restarts ZooKeeper, and the stop script lacks the harness's workaround for ZOOKEEPER-2332.
     // Wait until no member needs that workaround.
-    block_in_place(|| host.wait_until("a member has no log", || host.ensemble.members().iter().all(has_log_header)))?;
+    host.wait_until("a member has no log", || host.ensemble.members().iter().all(has_log_header))?;
 
     // A failed start aborts the migration and prints a rollback command.
-    block_in_place(|| host.wait_until_responsive(3))?;
+    host.wait_until_responsive(3)?;
     let failed = host.migrate(&["--apply", "--start-menagerie", "false"])?;
-    assert_eq!(failed.status.code(), Some(1), "{}", text(&failed));
-    let printed = text(&failed);
+    let printed = output_text(&failed);
+    assert_eq!(failed.status.code(), Some(1), "{printed}");
     let rollback_command =
         printed.lines().rfind(|line| line.contains("start-zookeeper")).ok_or("no rollback command was printed")?;
-    assert_eq!(
-        host.srvr_outputs().iter().filter(|version| version.contains("Zookeeper version")).count(),
-        2,
-        "{printed}"
-    );
+    let answering = || host.srvr_outputs().iter().filter(|version| version.contains("Zookeeper version")).count();
+    assert_eq!(answering(), 2, "{printed}");
     // While one member is down, no other member may be stopped.
-    block_in_place(|| host.wait_until_responsive(2))?;
+    host.wait_until_responsive(2)?;
     let refused = host.migrate(&["--apply", "--any-order"])?;
-    assert!(text(&refused).contains("no further member was stopped"), "{}", text(&refused));
-    assert_eq!(host.srvr_outputs().iter().filter(|version| version.contains("Zookeeper version")).count(), 2);
+    assert!(output_text(&refused).contains("no further member was stopped"), "{}", output_text(&refused));
+    assert_eq!(answering(), 2);
     assert!(Command::new("sh").args(["-c", rollback_command.trim()]).status()?.success());
-    block_in_place(|| host.wait())?;
+    host.wait()?;
 
     // Members record the digest of every 128th transaction only, so without writes after a step there may be no digest
     // to compare.
     let mut writing = JoinSet::new();
-    writing.spawn(keep_writing(Client::builder().hosts(&hosts).session_timeout(LONG_SESSION).connect().await?));
+    writing.spawn(keep_writing(client::connect(&hosts).await?));
     for (args, runs_menagerie) in [(vec!["--apply", "--json"], true), (vec!["--apply", "--json", "--back"], false)] {
-        block_in_place(|| host.wait_until_responsive(3))?;
+        host.wait_until_responsive(3)?;
         // In the `--back` round, Menagerie gives this session a password that ZooKeeper cannot check. The session must
         // survive the migration anyway.
-        let recent = Client::builder().hosts(&hosts).session_timeout(LONG_SESSION).connect().await?;
+        let recent = client::connect(&hosts).await?;
         let recent_path = format!("/recent-{runs_menagerie}");
         recent.create(&recent_path, "", CreateMode::Ephemeral).await?;
         let recent_session = recent.session_id();
-        let done = block_in_place(|| host.migrate(&args))?;
-        assert_eq!(done.status.code(), Some(0), "{}", text(&done));
-        let events = String::from_utf8_lossy(&done.stdout)
-            .lines()
-            .map(serde_json::from_str)
-            .collect::<Result<Vec<serde_json::Value>, _>>()?;
+        let done = host.migrate(&args)?;
+        let printed = output_text(&done);
+        assert_eq!(done.status.code(), Some(0), "{printed}");
+        let events: Vec<serde_json::Value> =
+            String::from_utf8_lossy(&done.stdout).lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
         let count = |name: &str| events.iter().filter(|event| event["event"] == name).count();
-        assert_eq!((count("step"), count("healthy"), count("done")), (3, 3, 1), "{}", text(&done));
-        let mut healthy_events = events.iter().filter(|event| event["event"] == "healthy");
-        assert!(
-            healthy_events.all(|event| event["status"]["comparedAt"].as_u64() > Some(0)),
-            "not compared: {}",
-            text(&done)
-        );
-        assert!(
-            host.srvr_outputs().iter().all(|version| version.contains("menagerie") == runs_menagerie),
-            "{:?}",
-            host.srvr_outputs()
-        );
+        assert_eq!((count("step"), count("healthy"), count("done")), (3, 3, 1), "{printed}");
+        let mut healthy = events.iter().filter(|event| event["event"] == "healthy");
+        assert!(healthy.all(|event| event["status"]["comparedAt"].as_u64() > Some(0)), "not compared: {printed}");
+        let versions = host.srvr_outputs();
+        assert!(versions.iter().all(|version| version.contains("menagerie") == runs_menagerie), "{versions:?}");
         client.sync("/held").await?;
         let stat = client.exists("/held").await?.ok_or("the ephemeral znode has gone")?;
         assert_eq!((stat.version, stat.ephemeral_owner, client.session_id()), (300, session, session));
@@ -114,16 +104,14 @@ async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
 /// had been compared.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_member_is_stopped_if_trees_cannot_be_compared() -> TestResult {
-    let menagerie = ServerSoftware::menagerie()?;
-    let builder = ProcessEnsembleBuilder::three(&menagerie)?.set("4lw.commands.whitelist", "srvr");
-    let ensemble = block_in_place(|| builder.start())?;
+    let ensemble = ProcessEnsembleBuilder::menagerie(3)?.set("4lw.commands.whitelist", "srvr").start()?;
     let migrate = |args: &[&str]| -> TestResult<String> {
-        let mut command = binary::binary(CargoProfile::Dev)?.command();
+        let mut command = binary::command()?;
         command.arg("migrate").args(ensemble.members().iter().map(MemberProcess::config_path));
         command.args(["--apply", "--back", "--stop-menagerie", "echo it would stop >&2; false"]).args(args);
         let output = command.output()?;
-        assert_eq!(output.status.code(), Some(1), "{}", text(&output));
-        Ok(text(&output))
+        assert_eq!(output.status.code(), Some(1), "{}", output_text(&output));
+        Ok(output_text(&output))
     };
     let refused = migrate(&[])?;
     assert!(refused.contains("no further member was stopped") && !refused.contains("it would stop\n"), "{refused}");
@@ -199,8 +187,7 @@ struct ScriptManagedEnsemble {
 
 impl ScriptManagedEnsemble {
     fn start(pair: &MixedEnsembleSoftware) -> TestResult<Self> {
-        let builder = ProcessEnsembleBuilder::three(&pair.zookeeper)?;
-        let ensemble = builder.prepare()?;
+        let ensemble = ProcessEnsembleBuilder::three(&pair.zookeeper)?.prepare()?;
         let scripts = ensemble.members()[0].home().with_file_name("scripts");
         fs::create_dir(&scripts)?;
         write_start_script(&scripts.join("start-zookeeper"), &pair.zookeeper)?;
@@ -248,7 +235,7 @@ impl ScriptManagedEnsemble {
     }
 
     fn migrate(&self, args: &[&str]) -> TestResult<Output> {
-        let mut command = binary::binary(CargoProfile::Dev)?.command();
+        let mut command = binary::command()?;
         command.arg("migrate").args(self.ensemble.members().iter().map(MemberProcess::config_path));
         let script = |name: &str| format!("sh {} {{config}}", self.scripts.join(name).display());
         for (option, name) in [
@@ -289,8 +276,4 @@ fn write_start_script(file: &Path, software: &ServerSoftware) -> TestResult {
         args.join(" ")
     );
     Ok(fs::write(file, text)?)
-}
-
-fn text(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }

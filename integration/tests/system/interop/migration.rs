@@ -13,11 +13,7 @@ async fn rolling_migration_to_menagerie_and_back_under_load() -> TestResult {
     let mut rolling = RollingMigrationHarness::start(&zookeeper).await?;
     let forward = rolling.migrate_to(&menagerie).await?;
     assert_eq!(forward.len(), 3);
-    assert_eq!(
-        forward.last().map(|step| step.previous_mode.as_str()),
-        Some("leader"),
-        "the leader must be replaced last"
-    );
+    assert_eq!(forward[2].previous_mode, "leader", "the leader must be replaced last");
     let back = rolling.migrate_to(&zookeeper).await?;
     assert_eq!(back.len(), 3);
     assert!(forward.iter().chain(&back).all(|step| step.acknowledged > 0 && step.locks > 0));

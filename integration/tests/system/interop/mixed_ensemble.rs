@@ -7,16 +7,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::client;
 use menagerie_integration::harness::ensemble::ProcessEnsemble;
 use menagerie_integration::harness::ensemble::client::write_past_digest;
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, MixedEnsembleSoftware, letter};
 use menagerie_integration::interop::differential::compare::{self, DifferentialTranscript};
-use menagerie_integration::interop::differential::parse;
 use menagerie_integration::interop::differential::step::{DifferentialScript, DifferentialScriptStep};
-use menagerie_integration::{LONG_SESSION, TestResult, workspace};
 use tokio::task::{JoinSet, block_in_place};
 
-const SCRIPTS: &str = "integration/tests/differential";
+use super::differential;
 
 /// The scripts to skip, because they do not test request forwarding. They cover requests that a server answers locally,
 /// replies specific to a standalone server, intentional differences, or timers. The `mixed_sync` tests cover
@@ -130,10 +130,7 @@ fn compare_with_zookeeper_only(layout: &MixedEnsembleLayout, local_sessions: boo
         }
         let steps: usize = played.iter().map(Vec::len).sum();
         println!("{}: {steps} steps through member {entry_member}", layout.name());
-        if !failures.is_empty() {
-            let shown = failures.iter().take(10).cloned().collect::<Vec<_>>().join("\n");
-            return Err(format!("{}: {} differences; the first:\n{shown}", layout.name(), failures.len()).into());
-        }
+        differential::report(failures).map_err(|error| format!("{}: {error}", layout.name()))?;
         tokio::runtime::Handle::current().block_on(async {
             let client = ensemble.connect_to(&[entry_member]).await?;
             write_past_digest(&client).await?;
@@ -219,8 +216,7 @@ fn is_write(step: &DifferentialScriptStep) -> bool {
 /// Deletes every znode that the scripts left behind, including ephemeral znodes of open sessions. Authenticates as the
 /// super user to bypass ACLs.
 async fn delete_leftovers(hosts: &str) -> TestResult {
-    let client =
-        Client::builder().hosts(hosts).session_timeout(LONG_SESSION).auth("digest", "super:test").connect().await?;
+    let client = client::builder(hosts).auth("digest", "super:test").connect().await?;
     let mut paths = Vec::new();
     let mut walk = client.walk("/");
     while let Some(visited) = walk.next().await {
@@ -241,10 +237,5 @@ async fn delete_leftovers(hosts: &str) -> TestResult {
 fn scripts() -> TestResult<Vec<(PathBuf, DifferentialScript)>> {
     let is_skipped =
         |file: &Path| file.file_stem().is_some_and(|stem| SKIPPED_SCRIPTS.iter().any(|name| stem == *name));
-    let mut scripts = Vec::new();
-    for file in workspace::files(SCRIPTS, "steps")?.into_iter().filter(|file| !is_skipped(file)) {
-        let script = parse::script(&workspace::read(&file)?).map_err(|error| format!("{}: {error}", file.display()))?;
-        scripts.push((file, script));
-    }
-    Ok(scripts)
+    Ok(differential::scripts()?.into_iter().filter(|(file, _)| !is_skipped(file)).collect())
 }

@@ -5,17 +5,17 @@
 use std::fs;
 use std::time::Duration;
 
-use menagerie_core::client::{Client, CreateOptions, ReconfigBuilder, Version};
+use menagerie_core::client::{Client, CreateOptions, Error, ReconfigBuilder, Version};
 use menagerie_core::wire::CreateMode;
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::client::{self, retry_while};
 use menagerie_integration::harness::ensemble::logs::MergedEnsembleTxnLog;
 use menagerie_integration::harness::ensemble::{
     MemberProcess, MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder, TestMemberSpec, WAIT_TIMEOUT,
 };
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, MixedEnsembleSoftware, letter};
-use menagerie_integration::harness::offline;
-use menagerie_integration::{LONG_SESSION, TestResult};
-use tokio::sync::Semaphore;
-use tokio::task::block_in_place;
+use menagerie_integration::harness::{offline, wait};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Limits the tests in this module to three concurrent ensembles, because each one runs several processes.
 static ENSEMBLE_PERMITS: Semaphore = Semaphore::const_new(3);
@@ -61,9 +61,8 @@ async fn menagerie_leader_commits_with_acks_from_a_zookeeper_follower() -> TestR
 /// Checks that a mixed ensemble still commits after one follower is killed, when every commit needs an acknowledgement
 /// from the other implementation.
 async fn commits_with_one_follower(layout: &MixedEnsembleLayout) -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let _permit = ENSEMBLE_PERMITS.acquire().await?;
-    let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
+    let Some((pair, _permit)) = software_and_permit().await? else { return Ok(()) };
+    let mut ensemble = layout.start(layout.builder(&pair)?)?;
     let (leader, follower) = (ensemble.wait_for_leader()?, layout.client_member(&ensemble)?);
     let victim = ensemble.ids().into_iter().find(|id| ![leader, follower].contains(id)).ok_or("no third member")?;
     let client = ensemble.connect_to(&[follower]).await?;
@@ -78,24 +77,23 @@ async fn commits_with_one_follower(layout: &MixedEnsembleLayout) -> TestResult {
     let reader = ensemble.connect_to(&[leader]).await?;
     reader.sync("/").await?;
     assert_eq!(reader.get_data("/node").await?.1.version, 20, "{}", layout.name());
-    assert_eq!(block_in_place(|| ensemble.wait_until_all_serve())?, leader, "{}", layout.name());
+    assert_eq!(ensemble.wait_until_all_serve()?, leader, "{}", layout.name());
     // This check fails if two members' logs disagree about a transaction, or if the zxids have a gap.
-    block_in_place(|| MergedEnsembleTxnLog::default().finish(&mut ensemble))?;
+    MergedEnsembleTxnLog::default().finish(&mut ensemble)?;
     Ok(())
 }
 
 /// Checks that a learner gets a DIFF after a short absence, and a SNAP after its data directory was wiped.
 async fn check_diff_and_snap_sync(layout: &MixedEnsembleLayout) -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let _permit = ENSEMBLE_PERMITS.acquire().await?;
-    let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
+    let Some((pair, _permit)) = software_and_permit().await? else { return Ok(()) };
+    let mut ensemble = layout.start(layout.builder(&pair)?)?;
     let learner = layout.client_member(&ensemble)?;
     let client = ensemble.connect().await?;
     client.create("/node", "", CreateMode::Persistent).await?;
     write(&client, 10).await?;
     wait_until_node_is_logged(&mut ensemble, learner)?;
     for (wiped, expected) in [(false, LearnerSyncMode::Diff), (true, LearnerSyncMode::Snap)] {
-        block_in_place(|| ensemble.member_mut(learner).terminate())?;
+        ensemble.member_mut(learner).terminate()?;
         if wiped {
             ensemble.member(learner).wipe()?;
             // Write more transactions than a leader keeps in memory. Otherwise even an empty member would get a DIFF.
@@ -104,9 +102,7 @@ async fn check_diff_and_snap_sync(layout: &MixedEnsembleLayout) -> TestResult {
         write(&client, 10).await?;
         let sync_mode = restart_and_sync(&mut ensemble, learner)?;
         assert_eq!(sync_mode, expected, "{}, wiped: {wiped}", layout.name());
-        // Members record a digest every 128 transactions, so write past the next one.
-        write(&client, 130).await?;
-        block_in_place(|| ensemble.wait_until_consistent())?;
+        write_and_compare_digests(&mut ensemble, &client).await?;
     }
     Ok(())
 }
@@ -118,24 +114,19 @@ async fn check_diff_and_snap_sync(layout: &MixedEnsembleLayout) -> TestResult {
 /// its quorum.
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_follower_stays_connected_after_acking_an_earlier_epoch() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    let Some((pair, _permit)) = software_and_permit().await? else { return Ok(()) };
     let layout = &MIXED_LAYOUTS[0];
-    let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
+    let mut ensemble = layout.start(layout.builder(&pair)?)?;
     let learner = layout.client_member(&ensemble)?;
     let client = ensemble.connect().await?;
     client.create("/node", "", CreateMode::Persistent).await?;
     wait_until_node_is_logged(&mut ensemble, learner)?;
-    block_in_place(|| ensemble.member_mut(learner).terminate())?;
+    ensemble.member_mut(learner).terminate()?;
     write(&client, 50).await?;
-    let leader = block_in_place(|| ensemble.wait_for_leader())?;
-    block_in_place(|| ensemble.member_mut(leader).terminate())?;
-    ensemble.member_mut(leader).start()?;
-    assert_eq!(
-        block_in_place(|| ensemble.wait_until_all_serve())?,
-        leader,
-        "with equal histories, the member with the higher id must win"
-    );
+    let leader = ensemble.wait_for_leader()?;
+    ensemble.member_mut(leader).restart()?;
+    let elected = ensemble.wait_until_all_serve()?;
+    assert_eq!(elected, leader, "with equal histories, the member with the higher id must win");
     assert_eq!(restart_and_sync(&mut ensemble, learner)?, LearnerSyncMode::Diff);
     // Writes through this follower reach the leader after its ACKs for the DIFF.
     let via_member = ensemble.connect_to(&[learner]).await?;
@@ -149,35 +140,30 @@ async fn zookeeper_follower_stays_connected_after_acking_an_earlier_epoch() -> T
 /// keeps in memory, but too few to make a snapshot cheaper.
 #[tokio::test(flavor = "multi_thread")]
 async fn lagging_zookeeper_learner_syncs_from_the_on_disk_log() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    let Some((pair, _permit)) = software_and_permit().await? else { return Ok(()) };
     let layout = &MIXED_LAYOUTS[0];
-    let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?.set("snapshotSizeFactor", "100000")))?;
+    let mut ensemble = layout.start(layout.builder(&pair)?.set("snapshotSizeFactor", "100000"))?;
     let learner = layout.client_member(&ensemble)?;
-    let leader = block_in_place(|| ensemble.wait_for_leader())?;
+    let leader = ensemble.wait_for_leader()?;
     let client = ensemble.connect().await?;
     client.create("/node", "", CreateMode::Persistent).await?;
     write(&client, 10).await?;
     wait_until_node_is_logged(&mut ensemble, learner)?;
-    block_in_place(|| ensemble.member_mut(learner).terminate())?;
+    ensemble.member_mut(learner).terminate()?;
     write(&client, 2_000).await?;
     assert_eq!(restart_and_sync(&mut ensemble, learner)?, LearnerSyncMode::Diff);
     assert!(ensemble.member(leader).log().contains("syncing learner from the on-disk log"), "{}", ensemble.log_tails());
-    // Members record a digest every 128 transactions, so write past the next one.
-    write(&client, 130).await?;
-    block_in_place(|| ensemble.wait_until_consistent())?;
-    Ok(())
+    write_and_compare_digests(&mut ensemble, &client).await
 }
 
 /// Checks TRUNC sync. The leader logs a proposal that no follower receives, and is killed. After the others have
 /// elected a new leader, the old one must truncate that proposal.
 async fn check_trunc_sync(layout: &MixedEnsembleLayout) -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    let Some((pair, _permit)) = software_and_permit().await? else { return Ok(()) };
     // A long `syncLimit` keeps the leader from stepping down while its followers are paused.
-    let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?.set("syncLimit", "100")))?;
+    let mut ensemble = layout.start(layout.builder(&pair)?.set("syncLimit", "100"))?;
     let old = ensemble.wait_for_leader()?;
-    let followers: Vec<i64> = ensemble.ids().into_iter().filter(|id| *id != old).collect();
+    let followers = ensemble.ids_except(old);
     let client = ensemble.connect_to(&[old]).await?;
     client.create("/node", "", CreateMode::Persistent).await?;
     write(&client, 10).await?;
@@ -185,17 +171,14 @@ async fn check_trunc_sync(layout: &MixedEnsembleLayout) -> TestResult {
         ensemble.member(*id).pause()?;
     }
     let lost = client.create("/uncommitted", "", CreateMode::Persistent);
-    block_in_place(|| {
-        ensemble.wait("the leader did not log the proposal", |it| has_logged(it.member(old), "/uncommitted"))
-    })?;
+    ensemble.wait_until("the leader did not log the proposal", |it| has_logged(it.member(old), "/uncommitted"))?;
     ensemble.member_mut(old).kill9()?;
     for id in &followers {
         // Killing the paused follower discards its socket buffers, so it never reads the proposal.
-        ensemble.member_mut(*id).kill9()?;
-        ensemble.member_mut(*id).start()?;
+        ensemble.member_mut(*id).kill_and_restart()?;
     }
     drop(lost);
-    let new = block_in_place(|| ensemble.wait_until_all_serve())?;
+    let new = ensemble.wait_until_all_serve()?;
     assert_ne!(letter(ensemble.member(new)), letter(ensemble.member(old)), "{}", layout.name());
     if letter(ensemble.member(new)) == 'o' {
         // A Menagerie leader sends TRUNC and then the newer transactions. A ZooKeeper leader would send a snapshot once
@@ -207,50 +190,57 @@ async fn check_trunc_sync(layout: &MixedEnsembleLayout) -> TestResult {
     let via_member = ensemble.connect_to(&[old]).await?;
     via_member.sync("/").await?;
     assert_eq!(via_member.exists("/uncommitted").await?, None, "{}", layout.name());
-    write(&via_member, 130).await?;
-    block_in_place(|| ensemble.wait_until_consistent())?;
-    Ok(())
+    write_and_compare_digests(&mut ensemble, &via_member).await
+}
+
+/// Finds both servers, and waits for a permit to run an ensemble. Returns `None` if ZooKeeper is not installed.
+async fn software_and_permit() -> TestResult<Option<(MixedEnsembleSoftware, SemaphorePermit<'static>)>> {
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(None) };
+    Ok(Some((pair, ENSEMBLE_PERMITS.acquire().await?)))
+}
+
+/// Writes past the next digest, which members record every 128 transactions, and checks that all members agree.
+async fn write_and_compare_digests(ensemble: &mut ProcessEnsemble, client: &Client) -> TestResult {
+    write(client, 130).await?;
+    Ok(ensemble.wait_until_consistent().map(drop)?)
 }
 
 /// Waits until member `id` has logged the creation of `/node`. The other members can commit without it, and a learner
 /// that restarts with an empty log may get a SNAP instead of a DIFF.
 fn wait_until_node_is_logged(ensemble: &mut ProcessEnsemble, id: i64) -> TestResult {
-    Ok(block_in_place(|| ensemble.wait("the learner did not log /node", |it| has_logged(it.member(id), "/node")))?)
+    Ok(ensemble.wait_until("the learner did not log /node", |it| has_logged(it.member(id), "/node"))?)
 }
 
-fn has_logged(member: &MemberProcess, text: &str) -> Option<()> {
-    let files = offline::files(&member.data_dir(), "log.").ok()?;
+fn has_logged(member: &MemberProcess, text: &str) -> bool {
+    let files = offline::files(&member.data_dir(), "log.").unwrap_or_default();
     let mut logs = files.iter().filter_map(|file| fs::read(file).ok());
-    logs.any(|log| log.windows(text.len()).any(|window| window == text.as_bytes())).then_some(())
+    logs.any(|log| log.windows(text.len()).any(|window| window == text.as_bytes()))
 }
 
 /// Starts a member, waits until it serves, and returns how it was synced. The sync mode comes from the log output of
 /// the Menagerie member involved, which is either the learner or the leader.
 fn restart_and_sync(ensemble: &mut ProcessEnsemble, id: i64) -> TestResult<LearnerSyncMode> {
-    block_in_place(|| {
-        let leader = ensemble.wait_for_leader()?;
-        let menagerie_side = if letter(ensemble.member(id)) == 'o' { id } else { leader };
-        let before = ensemble.member(menagerie_side).log().len();
-        assert_eq!(ensemble.rejoin(id)?, leader, "the leader changed during the sync");
-        let log = ensemble.member(menagerie_side).log();
-        let log = log.get(before..).unwrap_or_default();
-        let logged = |messages: [&str; 2]| messages.iter().any(|messages| log.contains(messages));
-        if logged(["installing the leader's snapshot", "plan=Snap"]) {
-            Ok(LearnerSyncMode::Snap)
-        } else if logged(["truncating the transaction log to match the leader", "plan=Trunc"]) {
-            Ok(LearnerSyncMode::Trunc)
-        } else {
-            Ok(LearnerSyncMode::Diff)
-        }
-    })
+    let leader = ensemble.wait_for_leader()?;
+    let menagerie_side = if letter(ensemble.member(id)) == 'o' { id } else { leader };
+    let before = ensemble.member(menagerie_side).log().len();
+    assert_eq!(ensemble.rejoin(id)?, leader, "the leader changed during the sync");
+    let log = ensemble.member(menagerie_side).log();
+    let log = log.get(before..).unwrap_or_default();
+    let logged = |messages: [&str; 2]| messages.iter().any(|messages| log.contains(messages));
+    if logged(["installing the leader's snapshot", "plan=Snap"]) {
+        Ok(LearnerSyncMode::Snap)
+    } else if logged(["truncating the transaction log to match the leader", "plan=Trunc"]) {
+        Ok(LearnerSyncMode::Trunc)
+    } else {
+        Ok(LearnerSyncMode::Diff)
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn session_moves_between_implementations() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    let Some((pair, _permit)) = software_and_permit().await? else { return Ok(()) };
     for layout in [MIXED_LAYOUTS[0], MIXED_LAYOUTS[3]] {
-        let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
+        let mut ensemble = layout.start(layout.builder(&pair)?)?;
         let leader = ensemble.wait_for_leader()?;
         let follower = layout.client_member(&ensemble)?;
         for (from, to) in [(follower, leader), (leader, follower)] {
@@ -260,8 +250,7 @@ async fn session_moves_between_implementations() -> TestResult {
             first.create(&path, "", CreateMode::Ephemeral).await?;
             let credentials = first.detach().await?;
             let hosts = ensemble.connect_string_of(&[to]);
-            let second =
-                Client::builder().hosts(hosts).session_timeout(LONG_SESSION).resume(credentials).connect().await?;
+            let second = client::builder(hosts).resume(credentials).connect().await?;
             assert_eq!(second.session_id(), session, "{}: {from} to {to}", layout.name());
             let owner = second.exists(&path).await?.map(|stat| stat.ephemeral_owner);
             assert_eq!(owner, Some(session), "{}: {from} to {to}", layout.name());
@@ -280,24 +269,16 @@ async fn session_moves_between_implementations() -> TestResult {
 /// A session and its ephemeral znode survive the loss of a Menagerie leader or a ZooKeeper leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn session_survives_the_loss_of_either_kind_of_leader() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    let Some((pair, _permit)) = software_and_permit().await? else { return Ok(()) };
     for layout in [MIXED_LAYOUTS[2], MIXED_LAYOUTS[1]] {
-        let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
+        let mut ensemble = layout.start(layout.builder(&pair)?)?;
         let leader = ensemble.wait_for_leader()?;
         let client = ensemble.connect().await?;
         let session = client.session_id();
         client.create("/held", "", CreateMode::Ephemeral).await?;
         ensemble.member_mut(leader).kill9()?;
-        block_in_place(|| ensemble.wait_for_leader())?;
-        let held = async {
-            loop {
-                match client.exists("/held").await {
-                    Err(error) if error.is_connection_loss() => {}
-                    answer => return answer,
-                }
-            }
-        };
+        ensemble.wait_for_leader()?;
+        let held = retry_while(Error::is_connection_loss, || client.exists("/held"));
         let owner = tokio::time::timeout(WAIT_TIMEOUT, held).await??.map(|stat| stat.ephemeral_owner);
         assert_eq!((client.session_id(), owner), (session, Some(session)), "{}", layout.name());
         client.close().await?;
@@ -307,51 +288,43 @@ async fn session_survives_the_loss_of_either_kind_of_leader() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reconfig_replaces_zookeeper_members_with_menagerie() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let _permit = ENSEMBLE_PERMITS.acquire().await?;
-    let builder = ProcessEnsembleBuilder::three(&pair.zookeeper)?.dynamic();
-    let mut ensemble = block_in_place(|| builder.start())?;
+    let Some((pair, _permit)) = software_and_permit().await? else { return Ok(()) };
+    let mut ensemble = ProcessEnsembleBuilder::three(&pair.zookeeper)?.dynamic().start()?;
     let client = ensemble.connect().await?;
     client.create("/node", "kept", CreateMode::Persistent).await?;
-    for old in block_in_place(|| ensemble.ids_with_leader_last())? {
+    for old in ensemble.ids_with_leader_last()? {
         let new = ensemble.add(pair.menagerie.clone(), MemberVotingRole::Participant)?;
         ensemble.member_mut(new).start()?;
         let member = ensemble.member(new).spec().dynamic_value().parse()?;
         let running: Vec<i64> = ensemble.running().map(|it| it.spec().id).collect();
         let client = ensemble.connect_to(&running).await?;
         client.reconfigure(&ReconfigBuilder::incremental().join(new, member)).await?;
-        block_in_place(|| ensemble.wait_until_serving(new))?;
+        ensemble.wait_until_serving(new)?;
         tokio::time::timeout(WAIT_TIMEOUT, leave(&client, old)).await??;
-        block_in_place(|| ensemble.member_mut(old).terminate())?;
-        block_in_place(|| ensemble.wait_until_all_serve())?;
+        ensemble.member_mut(old).terminate()?;
+        ensemble.wait_until_all_serve()?;
         client.close().await?;
     }
     let menagerie_ids: Vec<i64> = ensemble.running().map(|it| it.spec().id).collect();
-    assert!(
-        menagerie_ids.iter().all(|id| letter(ensemble.member(*id)) == 'o') && menagerie_ids.len() == 3,
-        "{menagerie_ids:?}"
-    );
+    assert_eq!(ensemble.running().map(letter).collect::<String>(), "ooo", "{menagerie_ids:?}");
     let client = ensemble.connect_to(&menagerie_ids).await?;
     let (members, _) = client.config().await?;
     assert_eq!(members.members.keys().copied().collect::<Vec<_>>(), menagerie_ids);
     let (data, _) = client.get_data("/node").await?;
     assert_eq!(data.as_ref(), b"kept");
-    write(&client, 130).await?;
-    block_in_place(|| ensemble.wait_until_consistent())?;
-    Ok(())
+    write_and_compare_digests(&mut ensemble, &client).await
 }
 
 /// Checks reconfiguration and the reaping of container and TTL znodes under each kind of leader, with the client at a
 /// follower of the other implementation.
 #[tokio::test(flavor = "multi_thread")]
 async fn reconfig_and_reaping_work_through_a_mixed_follower() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    let Some((pair, _permit)) = software_and_permit().await? else { return Ok(()) };
     for layout in [MIXED_LAYOUTS[0], MIXED_LAYOUTS[3]] {
         let builder = layout.builder(&pair)?.dynamic().set("extendedTypesEnabled", "true");
         let builder = builder.set("znode.container.checkIntervalMs", "300");
-        let mut ensemble = block_in_place(|| layout.start(builder))?;
-        let leader = block_in_place(|| ensemble.wait_for_leader())?;
+        let mut ensemble = layout.start(builder)?;
+        let leader = ensemble.wait_for_leader()?;
         let client = ensemble.connect_to(&[layout.client_member(&ensemble)?]).await?;
         let at_leader = ensemble.connect_to(&[leader]).await?;
 
@@ -371,16 +344,11 @@ async fn reconfig_and_reaping_work_through_a_mixed_follower() -> TestResult {
         client.create("/short", "", short).await?;
         client.delete("/container/last", Version::Any).await?;
         for path in ["/container", "/short"] {
-            let gone = async {
-                // Poll the leader too: a ZooKeeper leader may apply a committed transaction only when the next request
-                // arrives.
-                while at_leader.exists(path).await?.is_some() || client.exists(path).await?.is_some() {
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                }
-                TestResult::Ok(())
-            };
-            let waited = tokio::time::timeout(WAIT_TIMEOUT, gone).await;
-            waited.map_err(|_| format!("{}: {path} was not reaped\n{}", layout.name(), ensemble.log_tails()))??;
+            // Poll the leader too: a ZooKeeper leader may apply a committed transaction only when the next request
+            // arrives.
+            let is_gone = async || Ok(at_leader.exists(path).await?.is_none() && client.exists(path).await?.is_none());
+            let is_reaped = wait::until_async(WAIT_TIMEOUT, is_gone).await?;
+            assert!(is_reaped, "{}: {path} was not reaped\n{}", layout.name(), ensemble.log_tails());
         }
     }
     Ok(())
@@ -391,7 +359,7 @@ async fn reconfig_and_reaping_work_through_a_mixed_follower() -> TestResult {
 async fn leave(client: &Client, old: i64) -> TestResult {
     loop {
         match client.reconfigure(&ReconfigBuilder::incremental().leave(old)).await {
-            Err(error) if error.is_connection_loss() || error.may_have_applied() => {}
+            Err(error) if is_interrupted(&error) => {}
             done => return Ok(done.map(drop)?),
         }
         let members = async {
@@ -409,11 +377,12 @@ async fn leave(client: &Client, old: i64) -> TestResult {
 /// Sets `/node` `count` times in sequence, retrying after connection losses caused by member restarts.
 async fn write(client: &Client, count: usize) -> TestResult {
     for _ in 0..count {
-        while let Err(error) = client.set_data("/node", "kept", Version::Any).await {
-            if !error.is_connection_loss() && !error.may_have_applied() {
-                return Err(error.into());
-            }
-        }
+        retry_while(is_interrupted, || client.set_data("/node", "kept", Version::Any)).await?;
     }
     Ok(())
+}
+
+/// Returns whether a call failed only because its connection or its reply was lost.
+fn is_interrupted(error: &Error) -> bool {
+    error.is_connection_loss() || error.may_have_applied()
 }

@@ -2,15 +2,16 @@
 //! a restart.
 
 use menagerie_core::wire::OpCode;
-use menagerie_core::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersionRequest, SetDataRequest};
+use menagerie_core::wire::proto::{CreateRequest, MultiOp, SetDataRequest};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::probe::{LONG_SESSIONS, RequestReplyRecorder, compare};
-use menagerie_integration::harness::raw::{create_request, set_data_request};
+use menagerie_integration::harness::raw::{check_op, create_op, create_request, ephemeral_request, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 
-const ENFORCED: &[(&str, &str)] = &[("enforceQuota", "true")];
+/// The setting that makes a server enforce hard quotas.
+pub(super) const ENFORCED: &[(&str, &str)] = &[("enforceQuota", "true")];
 
 /// Creates the quota znodes for a path in the same way as ZooKeeper's shell.
 fn set_quota(steps: &mut RequestReplyRecorder, path: &str, limits: &'static str) -> TestResult {
@@ -18,10 +19,6 @@ fn set_quota(steps: &mut RequestReplyRecorder, path: &str, limits: &'static str)
     steps.create(&format!("/zookeeper/quota{path}/zookeeper_limits"), limits)?;
     steps.create(&format!("/zookeeper/quota{path}/zookeeper_stats"), "count=-1,bytes=-1")?;
     steps.get(&format!("/zookeeper/quota{path}/zookeeper_stats"))
-}
-
-fn multi(steps: &mut RequestReplyRecorder, ops: Vec<MultiOp>) -> TestResult {
-    steps.send("multi", OpCode::Multi, &MultiRequest { ops })
 }
 
 fn exercise_quota(steps: &mut RequestReplyRecorder) -> TestResult {
@@ -41,21 +38,9 @@ fn exercise_quota(steps: &mut RequestReplyRecorder) -> TestResult {
     steps.set("/p", "now there are more bytes than twenty")?;
     steps.set("/p", "just few enough")?;
     steps.get(stats)?;
-    multi(
-        steps,
-        vec![
-            MultiOp::SetData(set_data_request("/p/a", "1")),
-            MultiOp::Create(OpCode::Create, create_request("/p/x", "x")),
-        ],
-    )?;
+    steps.multi("multi", vec![MultiOp::SetData(set_data_request("/p/a", "1")), create_op("/p/x", "x")])?;
     steps.get(stats)?;
-    multi(
-        steps,
-        vec![
-            MultiOp::Check(PathVersionRequest { path: "/p/x".into(), version: -1 }),
-            MultiOp::Create(OpCode::Create2, create_request("/p/z", "")),
-        ],
-    )?;
+    steps.multi("multi", vec![check_op("/p/x", -1), MultiOp::Create(OpCode::Create2, create_request("/p/z", ""))])?;
     steps.get(stats)
 }
 
@@ -87,8 +72,7 @@ fn error_precedence_matches_zookeeper() -> TestResult {
         let stale = SetDataRequest { version: 7, ..set_data_request("/p/a", "too long") };
         steps.send("stale", OpCode::SetData, &stale)?;
         steps.set("/p/none", "too long")?;
-        let ephemeral = CreateRequest { flags: 1, ..create_request("/p/e", "") };
-        steps.send("ephemeral", OpCode::Create, &ephemeral)?;
+        steps.send("ephemeral", OpCode::Create, &ephemeral_request("/p/e"))?;
         let container = CreateRequest { flags: 4, ..create_request("/p/c", "") };
         steps.send("container", OpCode::CreateContainer, &container)?;
         let sequential = CreateRequest { flags: 2, ..create_request("/p/s-", "") };
@@ -193,7 +177,7 @@ fn usage_is_correct_after_restarting_on_the_other_servers_data() -> TestResult {
 #[test]
 fn zookeeper_shell_sets_lists_and_deletes_quotas_on_menagerie() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[ENFORCED[0], LONG_SESSIONS])?;
+    let server = ServerProcess::menagerie(&[ENFORCED[0], LONG_SESSIONS])?;
     let shell = |words: &[&str]| zookeeper.java_command(&server.connect_string(), words);
     let mut steps = RequestReplyRecorder::new(&server)?;
     steps.create("/p", "123")?;

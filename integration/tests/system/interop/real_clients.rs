@@ -10,7 +10,7 @@ use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 #[test]
 fn java_shell_with_menagerie() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    java_shell_session(&zookeeper, &ServerProcess::start(ServerSoftware::menagerie()?)?)
+    java_shell_session(&zookeeper, &ServerProcess::menagerie(&[])?)
 }
 
 #[test]
@@ -22,7 +22,7 @@ fn java_shell_with_zookeeper() -> TestResult {
 #[test]
 fn c_shell_with_menagerie() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    c_shell_session(&zookeeper, &ServerProcess::start(ServerSoftware::menagerie()?)?)
+    c_shell_session(&zookeeper, &ServerProcess::menagerie(&[])?)
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn c_shell_with_zookeeper() -> TestResult {
 #[test]
 fn transactions_with_menagerie() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    check_multi_session(&zookeeper, &ServerProcess::start(ServerSoftware::menagerie()?)?)
+    check_multi_session(&zookeeper, &ServerProcess::menagerie(&[])?)
 }
 
 #[test]
@@ -67,19 +67,15 @@ fn java_shell_session(zookeeper: &ZooKeeperInstall, server: &ServerProcess) -> T
     shell.send_and_expect("set -v 0 /p third", "version No is not valid : /p\n")?;
     shell.send_and_expect("get /p", "second\n")?;
     shell.send_and_expect("get -w /p", "second\n")?;
-    shell.send_line("set /p fourth")?;
-    shell.expect("WatchedEvent state:SyncConnected type:NodeDataChanged path:/p\n")?;
-    shell.send_line("ls -w /p")?;
-    shell.expect("[es-0000000001, s-0000000000]\n")?;
+    shell.send_and_expect("set /p fourth", "WatchedEvent state:SyncConnected type:NodeDataChanged path:/p\n")?;
+    shell.send_and_expect("ls -w /p", "[es-0000000001, s-0000000000]\n")?;
     shell.send_line("create /p/late x")?;
     shell.expect_all(&["Created /p/late\n", "type:NodeChildrenChanged path:/p\n"])?;
 
     shell.send_and_expect("delete /p", "Node not empty: /p\n")?;
     shell.send_and_expect("delete -v 7 /p/late", "version No is not valid : /p/late\n")?;
-    shell.send_line("stat -w /p/late")?;
-    shell.expect("numChildren = 0\n")?;
-    shell.send_line("delete /p/late")?;
-    shell.expect("type:NodeDeleted path:/p/late\n")?;
+    shell.send_and_expect("stat -w /p/late", "numChildren = 0\n")?;
+    shell.send_and_expect("delete /p/late", "type:NodeDeleted path:/p/late\n")?;
     shell.send_line("deleteall /p")?;
     shell.send_and_expect("get /p", "Node does not exist: /p\n")?;
     shell.send_and_expect("sync /", "Sync is OK\n")?;

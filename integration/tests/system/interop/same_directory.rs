@@ -3,10 +3,10 @@
 
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::wire::{Acl, CreateMode, Id, Perms};
+use menagerie_integration::TestResult;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::walk::{read_tree, restart_and_compare};
-use menagerie_integration::{LONG_SESSION, TestResult};
 
 /// Server settings. A low `snapCount` produces snapshots and several log files in a small test, and TTL znodes must be
 /// enabled explicitly. `session.zookeeperPasswords` lets ZooKeeper resume the sessions that Menagerie opened.
@@ -32,7 +32,7 @@ async fn menagerie_serves_a_zookeeper_directory_and_hands_it_back() -> TestResul
 async fn alternate_servers(softwares: &[ServerSoftware]) -> TestResult {
     let [first, others @ ..] = softwares else { return Err("the list of servers is empty".into()) };
     let mut server = ServerProcess::start_with(first.clone(), SETTINGS)?;
-    let session = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION).connect().await?;
+    let session = server.connect().await?;
     session.create("/ephemeral", "of a session that lives on", CreateMode::Ephemeral).await?;
     write(&session, "turn-0").await?;
     let mut before = read_tree(&session).await?;

@@ -2,14 +2,17 @@
 //! Intentional differences are not tested here; the book's compatibility page lists them.
 
 use menagerie_core::wire::proto::{
-    CreateRequest, CreateTtlRequest, GetEphemeralsRequest, MultiOp, MultiRequest, PathOnlyMessage, PathVersionRequest,
-    ReconfigRequest, SaslToken, SetAclRequest, SetDataRequest, WatchableReadRequest,
+    CreateRequest, CreateTtlRequest, GetEphemeralsRequest, MultiOp, MultiRequest, PathOnlyMessage, ReconfigRequest,
+    SaslToken, SetAclRequest, SetDataRequest,
 };
 use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::offline;
 use menagerie_integration::harness::probe::{RequestReplyRecorder, compare};
-use menagerie_integration::harness::raw::{EmptyBody, RawRequestBody, create_request, set_data_request};
+use menagerie_integration::harness::raw::{
+    EmptyBody, RawRequestBody, check_op, create_op, create_request, delete_op, ephemeral_request, read_request,
+    set_data_request,
+};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 
@@ -38,11 +41,8 @@ fn unsupported_requests_are_rejected_like_zookeeper() -> TestResult {
             }
             let auth = OpCode::Auth.code();
             steps.send_expecting_close("auth cut short", auth, &RawRequestBody(&[0, 0]))?;
-            steps.send_expecting_close(
-                "auth without data",
-                auth,
-                &RawRequestBody(b"\0\0\0\0\0\0\0\x06digest\xff\xff\xff\xff"),
-            )
+            let without_data = RawRequestBody(b"\0\0\0\0\0\0\0\x06digest\xff\xff\xff\xff");
+            steps.send_expecting_close("auth without data", auth, &without_data)
         })?;
         let refusal = if reconfig_enabled == "true" { "Unimplemented" } else { "ReconfigDisabled" };
         assert_eq!(lines[0], format!("reconfig: 2 {refusal}"));
@@ -104,7 +104,7 @@ fn send_create_multis(steps: &mut RequestReplyRecorder) -> TestResult {
         vec![create(OpCode::Create, "/mz", 7)],
     ];
     for (number, ops) in multis.into_iter().enumerate() {
-        steps.send(&format!("multi {number}"), OpCode::Multi, &MultiRequest { ops })?;
+        steps.multi(&format!("multi {number}"), ops)?;
     }
     Ok(())
 }
@@ -189,7 +189,7 @@ fn enforced_auth_rejects_unauthenticated_clients() -> TestResult {
     let settings =
         [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest"), ("session.bindIdentity", "false")];
     let lines = compare(&settings, |steps| {
-        let get = WatchableReadRequest { path: "/".into(), watch: false };
+        let get = read_request("/");
         for (label, op) in [("get", OpCode::GetData), ("create", OpCode::Create), ("whoAmI", OpCode::WhoAmI)] {
             steps.send_expecting_close(label, op.code(), &get)?;
         }
@@ -254,10 +254,9 @@ fn every_op_requires_the_same_permission_as_on_zookeeper() -> TestResult {
 }
 
 fn run_every_op(steps: &mut RequestReplyRecorder, path: &str) -> TestResult {
-    let read = WatchableReadRequest { path: path.into(), watch: false };
+    let read = read_request(path);
     let only = PathOnlyMessage { path: path.into() };
     let (child, none, created) = (format!("{path}/child"), format!("{path}/none"), format!("{path}/made"));
-    let at = |path: &str, version| PathVersionRequest { path: path.into(), version };
     steps.get(path)?;
     steps.get_acl(path)?;
     steps.send(&format!("children {path}"), OpCode::GetChildren, &read)?;
@@ -265,11 +264,8 @@ fn run_every_op(steps: &mut RequestReplyRecorder, path: &str) -> TestResult {
     steps.send(&format!("number {path}"), OpCode::GetAllChildrenNumber, &only)?;
     steps.send(&format!("sync {path}"), OpCode::Sync, &only)?;
     steps.set(path, "new")?;
-    steps.send(
-        &format!("stale set {path}"),
-        OpCode::SetData,
-        &SetDataRequest { version: 77, ..set_data_request(path, "") },
-    )?;
+    let stale = SetDataRequest { version: 77, ..set_data_request(path, "") };
+    steps.send(&format!("stale set {path}"), OpCode::SetData, &stale)?;
     steps.create(&child, "")?;
     steps.create(&created, "")?;
     steps.delete(&created)?;
@@ -277,11 +273,11 @@ fn run_every_op(steps: &mut RequestReplyRecorder, path: &str) -> TestResult {
     let set_acl = SetAclRequest { path: path.into(), acl: Acl::open(), version: 99 };
     steps.send(&format!("stale setACL {path}"), OpCode::SetAcl, &set_acl)?;
     for ops in [
-        vec![MultiOp::Check(at(path, -1)), MultiOp::SetData(set_data_request(path, "newer"))],
-        vec![MultiOp::Create(OpCode::Create, create_request(&created, "")), MultiOp::Delete(at(&created, -1))],
-        vec![MultiOp::Check(at(path, 99))],
+        vec![check_op(path, -1), MultiOp::SetData(set_data_request(path, "newer"))],
+        vec![create_op(&created, ""), delete_op(&created)],
+        vec![check_op(path, 99)],
     ] {
-        steps.send(&format!("multi {path}"), OpCode::Multi, &MultiRequest { ops })?;
+        steps.multi(&format!("multi {path}"), ops)?;
     }
     let ops = vec![MultiOp::GetData(read.clone()), MultiOp::GetChildren(read)];
     steps.send(&format!("multiRead {path}"), OpCode::MultiRead, &MultiRequest { ops })
@@ -300,8 +296,7 @@ fn transaction_logs_have_the_same_size_as_zookeepers() -> TestResult {
             let mut server = ServerProcess::start_with(software, &[setting, ("session.zookeeperPasswords", "true")])?;
             let mut steps = RequestReplyRecorder::new(&server)?;
             steps.create("/a", "some data")?;
-            let ephemeral = CreateRequest { flags: 1, ..create_request("/a/ephemeral", "") };
-            steps.send("ephemeral", OpCode::Create, &ephemeral)?;
+            steps.send("ephemeral", OpCode::Create, &ephemeral_request("/a/ephemeral"))?;
             steps.set("/none", "")?;
             steps.set("/a", "other data")?;
             steps.send_expecting_close("close", OpCode::CloseSession.code(), &EmptyBody)?;

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::process::Command;
 
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::binary::{self, CargoProfile};
+use menagerie_integration::harness::binary;
 use menagerie_integration::harness::interactive::InteractiveProcess;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -181,8 +181,7 @@ const SCRIPT: &[ShellParityTestStep] = &[
 #[test]
 fn shells_print_the_same_against_zookeeper() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    let software = ServerSoftware::ZooKeeper(zookeeper.clone());
-    compare(&zookeeper, &software)
+    compare(&zookeeper, &ServerSoftware::ZooKeeper(zookeeper.clone()))
 }
 
 #[test]
@@ -195,10 +194,10 @@ fn shells_print_the_same_against_menagerie() -> TestResult {
 #[test]
 fn shells_agree_on_the_exit_status_of_a_single_command() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let server = ServerProcess::menagerie(&[])?;
     for args in [&["ls", "/"][..], &["get", "/none"], &["frobnicate"], &["set", "/none"]] {
         let java = zookeeper.java_shell_command(&server.connect_string()).args(args).output()?;
-        let mut menagerie = binary::binary(CargoProfile::Dev)?.command();
+        let mut menagerie = binary::command()?;
         let menagerie = menagerie.args(["cli", "-server", &server.connect_string()]).args(args).output()?;
         assert_eq!(java.status.success(), menagerie.status.success(), "{args:?}: {java:?} {menagerie:?}");
     }
@@ -213,7 +212,7 @@ fn compare(zookeeper: &ZooKeeperInstall, software: &ServerSoftware) -> TestResul
         Ok(command)
     })?;
     let menagerie = run_script(software, |hosts| {
-        let mut command = binary::binary(CargoProfile::Dev)?.command();
+        let mut command = binary::command()?;
         command.args(["cli", "-server", hosts]);
         Ok(command)
     })?;

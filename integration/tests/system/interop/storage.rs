@@ -11,11 +11,11 @@ use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::wire::{Acl, CreateMode, Id, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::offline::{files, run, run_json};
+use menagerie_integration::harness::process;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::walk::{read_tree, restart_and_compare};
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
-use menagerie_integration::harness::{four_letter, process};
 use serde_json::Value;
 
 /// Session timeout, long enough to walk the large tree twice in a debug build.
@@ -72,8 +72,7 @@ async fn each_server_recovers_the_same_tree_from_the_others_files() -> TestResul
     server.kill()?;
     check_files(&server.data_dir(), count)?;
     restart_and_compare(&mut server, &zookeeper, &session, &after).await?;
-    let mntr = four_letter::send(server.port(), "mntr")?;
-    assert!(mntr.contains("zk_digest_mismatches_count\t0\n"), "{}", server.log_tail());
+    assert_eq!(server.counter("digest_mismatches_count")?, 0, "{}", server.log_tail());
     assert!(!server.log().contains("not matching"), "{}", server.log_tail());
     session.close().await?;
     Ok(())
@@ -146,7 +145,7 @@ fn wait_for_complete_snapshots(server: &ServerProcess, older: Option<&Path>) -> 
         let newest = now.last().map(|(_, file)| file.clone()).ok_or("no snapshot")?;
         // ZooKeeper's snapshot thread may be running before its file exists. The file list must also be unchanged since
         // the last poll.
-        let is_writing = process::has_thread(server.pid().ok_or("the server is not running")?, "Snapshot Thread")?;
+        let is_writing = process::has_thread(server.running_pid()?, "Snapshot Thread")?;
         // Replay the log too: a delete during the snapshot can show in the tree but not yet in the snapshot's digest.
         let output = run(&["snapshot", "verify", "--replay"], &[&newest])?;
         if now == before && output.code == 0 && !is_writing && older != Some(newest.as_path()) {
@@ -219,6 +218,7 @@ async fn write(client: &Client, top: &str, count: usize) -> TestResult {
     let owner = Id::new("digest", "amos:V8mWYo1CX8UFWzfOSIlfhCpyo0k=");
     let restricted_acl =
         vec![Acl { perms: Perms::ALL, id: owner }, Acl { perms: Perms::READ, id: Id::new("ip", "10.0.0.0/8") }];
+    let restricted = CreateOptions::from(CreateMode::PersistentSequential).acl(restricted_acl.clone());
     for batch in 0..count / BATCH {
         let folder = format!("{top}/{batch:05}");
         let mut multi = client.multi().create(&folder, "", CreateMode::Persistent);
@@ -226,11 +226,7 @@ async fn write(client: &Client, top: &str, count: usize) -> TestResult {
             let data = vec![number as u8; number % 40];
             let path = format!("{folder}/z-");
             multi = match number % 50 {
-                0 => multi.create(
-                    &path,
-                    data,
-                    CreateOptions::from(CreateMode::PersistentSequential).acl(restricted_acl.clone()),
-                ),
+                0 => multi.create(&path, data, restricted.clone()),
                 1 => multi.create(&path, data, CreateMode::EphemeralSequential),
                 _ => multi.create(&path, data, CreateMode::PersistentSequential),
             };

@@ -5,16 +5,15 @@
 //! tests do not cover several watch modes on one path, or `checkWatches` for them.
 
 use menagerie_core::wire::proto::{
-    AddWatchRequest, CheckOrRemoveWatchesRequest, MultiOp, MultiRequest, PathVersionRequest, SetAclRequest, SetWatches,
-    SetWatches2, WatchableReadRequest,
+    AddWatchRequest, CheckOrRemoveWatchesRequest, MultiOp, SetAclRequest, SetWatches, SetWatches2,
 };
 use menagerie_core::wire::{Acl, OpCode, Zxid};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::probe::{RequestReplyRecorder, compare};
-use menagerie_integration::harness::raw::{create_request, set_data_request};
+use menagerie_integration::harness::raw::{check_op, create_op, delete_op, set_data_request, watch_request};
 
 fn read(steps: &mut RequestReplyRecorder, op: OpCode, path: &str) -> TestResult {
-    steps.send(&format!("{op:?} {path}"), op, &WatchableReadRequest { path: path.into(), watch: true })
+    steps.send(&format!("{op:?} {path}"), op, &watch_request(path))
 }
 
 fn add_watch(steps: &mut RequestReplyRecorder, path: &str, mode: i32) -> TestResult {
@@ -88,16 +87,14 @@ fn every_write_triggers_the_same_events_as_on_zookeeper() -> TestResult {
 fn multi_triggers_events_in_order_and_failed_multi_triggers_none() -> TestResult {
     let lines = compare(&[], |steps| {
         add_watch(steps, "/", 1)?;
-        let gone = |path: &str| MultiOp::Delete(PathVersionRequest { path: path.into(), version: -1 });
-        let made = |path: &str| MultiOp::Create(OpCode::Create, create_request(path, ""));
+        let made = |path: &str| create_op(path, "");
         let set = |path: &str| MultiOp::SetData(set_data_request(path, "x"));
-        let stale = MultiOp::Check(PathVersionRequest { path: "/m".into(), version: 9 });
         for ops in [
-            vec![made("/m"), set("/m"), made("/m/x"), gone("/m/x"), gone("/m")],
-            vec![made("/m"), set("/m"), stale],
-            vec![made("/m"), gone("/m"), made("/m")],
+            vec![made("/m"), set("/m"), made("/m/x"), delete_op("/m/x"), delete_op("/m")],
+            vec![made("/m"), set("/m"), check_op("/m", 9)],
+            vec![made("/m"), delete_op("/m"), made("/m")],
         ] {
-            steps.send("multi", OpCode::Multi, &MultiRequest { ops })?;
+            steps.multi("multi", ops)?;
             steps.record_events()?;
         }
         Ok(())

@@ -3,20 +3,21 @@
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, SessionState};
-use menagerie_core::wire::proto::{OperatorAction, OperatorActionResponse, WatchableReadRequest, xid};
+use menagerie_core::wire::proto::{OperatorAction, OperatorActionResponse, xid};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
-use menagerie_integration::harness::binary::{self, CargoProfile};
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::client::{self, error_code};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, WAIT_TIMEOUT};
 use menagerie_integration::harness::http::{self, SUPER_USER};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::mixed::{MixedEnsembleLayout, MixedEnsembleSoftware};
-use menagerie_integration::harness::raw::{EmptyBody, RawConnection, request_frame};
-use menagerie_integration::harness::{process, wait};
-use menagerie_integration::{LONG_SESSION, TestResult};
+use menagerie_integration::harness::raw::{EmptyBody, RawConnection, read_request, request_frame};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::{binary, process, wait};
 use tokio::time::timeout;
 
 async fn log_in(hosts: &str, user: &'static str) -> TestResult<Client> {
-    Ok(Client::builder().hosts(hosts).session_timeout(LONG_SESSION).auth("digest", user).connect().await?)
+    Ok(client::builder(hosts).auth("digest", user).connect().await?)
 }
 
 /// Performs `action` as the super user on the server at `hosts`.
@@ -29,6 +30,12 @@ async fn message(ensemble: &ProcessEnsemble, via: i64, action: OperatorAction) -
     Ok(act(&ensemble.connect_string_of(&[via]), action).await?.message)
 }
 
+/// Waits for an audit record of `operation`, and returns the server's log with spaces between the fields.
+fn wait_for_audit(server: &ServerProcess, operation: &str) -> TestResult<String> {
+    let log = || Ok(server.log().replace('\t', " "));
+    wait::for_match(WAIT_TIMEOUT, log, |log| log.contains(&format!("operation={operation}")))
+}
+
 fn limit(identity: &str, per_second: u32) -> OperatorAction {
     OperatorAction::SetRateLimit { identity: identity.to_owned(), per_second }
 }
@@ -37,7 +44,7 @@ fn limit(identity: &str, per_second: u32) -> OperatorAction {
 /// checks that the session and the znode are gone.
 async fn end_session(ensemble: &ProcessEnsemble, on: i64, via: i64) -> TestResult {
     let hosts = ensemble.connect_string_of(&[on]);
-    let holder = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).single_session().connect().await?;
+    let holder = client::builder(hosts).single_session().connect().await?;
     holder.create("/lock", "", CreateMode::Ephemeral).await?;
     let (action, operator) =
         (OperatorAction::EndSession { session: holder.session_id() }, ensemble.connect_to(&[via]).await?);
@@ -68,7 +75,6 @@ async fn move_leader(ensemble: &mut ProcessEnsemble, via: i64, to: i64) -> TestR
 #[tokio::test(flavor = "multi_thread")]
 async fn members_without_digests_recognize_each_other() -> TestResult {
     let mut ensemble = http::three_members()?.0.set("digest.enabled", "false").start()?;
-    ensemble.wait_until_all_serve()?;
     let follower = ensemble.follower()?;
     let response = act(&ensemble.connect_string_of(&[follower]), limit("sasl:app", 5)).await?;
     assert_eq!(response.err, 0, "{}", response.message);
@@ -198,8 +204,7 @@ async fn limit_holds_on_other_members_and_after_a_restart() -> TestResult {
         call.await?;
     }
     assert!(started.elapsed() > Duration::from_millis(1_800), "{:?}", started.elapsed());
-    let forged = bystander.set_data("/zookeeper/limits/digest:app", "9", -1).await;
-    assert_eq!(forged.err().and_then(|error| error.code()), Some(ErrorCode::NoAuth));
+    assert_eq!(error_code(bystander.set_data("/zookeeper/limits/digest:app", "9", -1).await), Some(ErrorCode::NoAuth));
     // Removing the rate limit must also speed up the queued calls. Under the limit, they would exceed `WAIT_TIMEOUT`.
     message(&ensemble, leader, OperatorAction::RemoveRateLimit { identity: "digest:app".into() }).await?;
     timeout(WAIT_TIMEOUT, calls.next_back().ok_or("no calls")?).await??;
@@ -208,8 +213,7 @@ async fn limit_holds_on_other_members_and_after_a_restart() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_message_names_the_member() -> TestResult {
-    let mut ensemble = http::three_members()?.0.start()?;
-    ensemble.wait_until_all_serve()?;
+    let ensemble = http::three_members()?.0.start()?;
     let answer = message(&ensemble, 2, OperatorAction::TakeSnapshot).await?;
     assert!(answer.starts_with("Member 2 wrote "), "{answer}");
     Ok(())
@@ -218,12 +222,12 @@ async fn snapshot_message_names_the_member() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn pings_and_close_pass_a_limit() -> TestResult {
     let (server, _) = http::server(&[])?;
-    let anonymous = Client::builder().hosts(server.connect_string()).connect().await?;
+    let anonymous = Client::connect(server.connect_string()).await?;
     let squatted = anonymous.create("/zookeeper/limits", "", CreateMode::Persistent).await;
-    assert_eq!(squatted.err().and_then(|error| error.code()), Some(ErrorCode::NoAuth));
+    assert_eq!(error_code(squatted), Some(ErrorCode::NoAuth));
     assert_eq!(act(&server.connect_string(), limit("ip:127.0.0.1", 1)).await?.err, 0);
     let mut raw = RawConnection::with_session(server.port(), 30_000)?;
-    let exists = WatchableReadRequest { path: "/".into(), watch: false };
+    let exists = read_request("/");
     let backlog: Vec<u8> = (1..=1_000).flat_map(|xid| request_frame(xid, OpCode::Exists, &exists)).collect();
     raw.send_bytes(&[&backlog[..], &request_frame(xid::PING, OpCode::Ping, &EmptyBody)].concat())?;
     let mut answered = 0;
@@ -270,8 +274,7 @@ async fn actions_and_refusals_are_audited_on_both_ports() -> TestResult {
     }
     let listed = http.send("GET", "/commands/rate_limits", Some(SUPER_USER), &[])?.json();
     assert_eq!(listed["rate_limits"], serde_json::json!({ "sasl:app": 5 }));
-    assert!(wait::until(WAIT_TIMEOUT, || server.log().contains("operation=listRateLimits")));
-    let log = server.log().replace('\t', " ");
+    let log = wait_for_audit(&server, "listRateLimits")?;
     for record in [
         &format!("user=127.0.0.1 ip=127.0.0.1 operation=endSession arguments=0x{session:x} result=failure")[..],
         "user=super,127.0.0.1 ip=127.0.0.1 operation=takeSnapshot result=success",
@@ -289,17 +292,14 @@ async fn actions_and_refusals_are_audited_on_both_ports() -> TestResult {
 fn audit_record_names_the_restore_step() -> TestResult {
     let (server, http) = http::server(&[("audit.enable", "true")])?;
     assert_eq!(http.send("POST", "/commands/restore?step=abort", Some(SUPER_USER), &[])?.status, 200);
-    assert!(wait::until(WAIT_TIMEOUT, || server.log().contains("operation=restore")));
-    let log = server.log().replace('\t', " ");
-    assert!(log.contains("operation=restore arguments=abort result=success"), "{log}");
-    Ok(())
+    wait_for_audit(&server, "restore arguments=abort result=success").map(drop)
 }
 
 /// Regression test: a snapshot or restore that was refused before it ran left no audit record.
 #[test]
 fn refused_snapshots_and_restores_are_audited() -> TestResult {
     let (server, http) = http::server(&[("audit.enable", "true"), ("admin.snapshot.minIntervalSeconds", "3600")])?;
-    http.wait("/readyz", |reply| reply.status == 200)?;
+    http.wait_until_ok("/readyz")?;
     let user = Some(SUPER_USER);
     for (method, command, user, status, record) in [
         ("GET", "snapshot", None, 401, "snapshot result=failure error=NOAUTH"),
@@ -309,8 +309,7 @@ fn refused_snapshots_and_restores_are_audited() -> TestResult {
         ("POST", "restore?step=undo", user, 400, "restore arguments=undo result=failure error=BADARGUMENTS"),
     ] {
         assert_eq!(http.send(method, &format!("/commands/{command}"), user, &[])?.status, status, "{record}");
-        let is_logged = || server.log().replace('\t', " ").contains(&format!("operation={record}"));
-        assert!(wait::until(WAIT_TIMEOUT, is_logged), "{record}\n{}", server.log());
+        wait_for_audit(&server, record)?;
     }
     Ok(())
 }
@@ -328,7 +327,7 @@ fn shell_logs_in_with_a_password_from_a_file_or_the_environment() -> TestResult 
         ("--login digest:super dellimit ip:10.0.0.7", "error: Only the super user may do this. "),
         ("--login sasl:ann dellimit ip:10.0.0.7", "ip:10.0.0.7 is no longer limited.\n"),
     ] {
-        let mut shell = binary::binary(CargoProfile::Dev)?.command();
+        let mut shell = binary::command()?;
         shell.current_dir(&directory).env("MENAGERIE_PASSWORD", "ann-secret");
         shell.args(["cli", "--server", &server.connect_string()]).args(arguments.split(' '));
         let output = process::combined_output(&mut shell)?;
@@ -342,7 +341,7 @@ fn shell_logs_in_with_a_password_from_a_file_or_the_environment() -> TestResult 
 #[test]
 fn http_actions_reject_a_body_and_unknown_parameters() -> TestResult {
     let (_server, http) = http::server(&[])?;
-    http.wait("/readyz", |reply| reply.status == 200)?;
+    http.wait_until_ok("/readyz")?;
     for (command, body, expected) in [
         ("move_leader", "to=3", "takes no request body"),
         ("move_leader?too=3", "", "unknown parameter `too`"),

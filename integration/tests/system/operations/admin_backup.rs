@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use menagerie_core::client::{Client, ReconfigBuilder};
 use menagerie_core::storage::{self, RealDisk};
 use menagerie_core::wire::CreateMode;
+use menagerie_integration::TestResult;
 use menagerie_integration::harness::certificates::CertificateAuthority;
-use menagerie_integration::harness::ensemble::MemberProcess;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
+use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble};
 use menagerie_integration::harness::http::{self, AdminHttpClient, HttpResponse, SUPER_USER};
 use menagerie_integration::harness::offline::{self, OfflineToolRunResult};
-use menagerie_integration::harness::{binary, process};
-use menagerie_integration::{LONG_SESSION, TestResult};
+use menagerie_integration::harness::{binary, client, process};
 use tokio::task::JoinSet;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -47,8 +47,7 @@ async fn backup_under_load_is_consistent_and_its_restore_survives_kill_9() -> Te
         assert_eq!(restore(&backups[1].file, member, &[])?.code, 0);
     }
     for phase in ["restored", "after kill -9"] {
-        new.start_all()?;
-        new.wait_until_all_serve()?;
+        new.start_all_and_wait()?;
         for http in ports {
             assert_eq!(backup(http, &home)?.digest, backups[1].digest, "{phase}");
         }
@@ -62,15 +61,12 @@ async fn backup_under_load_is_consistent_and_its_restore_survives_kill_9() -> Te
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_never_mixes_two_histories() -> TestResult {
     let (home, (source, http)) = (tempfile::tempdir()?, http::server(&[])?);
-    let client = connect(&source.connect_string()).await?;
+    let client = source.connect().await?;
     client.create("/ephemeral", "", CreateMode::Ephemeral).await?;
     let first = backup(http, &home)?;
     create_with_retry(&client, "/later").await?;
     let second = backup(http, &home)?;
-    let refused = |output: OfflineToolRunResult, message: &str| {
-        assert!(output.code == 1 && output.stderr.contains(message), "{output:?}");
-    };
-    refused(offline::run(&["restore"], &[&first.file, &source.config_path()])?, "Stop that server first");
+    offline::run(&["restore"], &[&first.file, &source.config_path()])?.assert_exit(1, "Stop that server first");
 
     // A member restored from the wrong backup must refuse the majority, whichever backup has the higher zxid.
     for (right, wrong, znodes) in [(&first, &second, 6), (&second, &first, 7)] {
@@ -79,18 +75,14 @@ async fn restore_never_mixes_two_histories() -> TestResult {
         for id in [1, 2] {
             assert_eq!(restore(&right.file, ensemble.member(id), &["--without-ephemerals"])?.code, 0);
         }
-        refused(restore(&wrong.file, ensemble.member(1), &[])?, "already contains data");
-        ensemble.start_members(&[1, 2])?;
-        ensemble.wait_until_all_serve()?;
+        restore(&wrong.file, ensemble.member(1), &[])?.assert_exit(1, "already contains data");
+        ensemble.start_and_wait(&[1, 2])?;
         create_with_retry(&ensemble.connect_to(&[1, 2]).await?, "/new").await?;
-        refused(restore(&wrong.file, ensemble.member(3), &[])?, "server.1 is running");
-        assert_eq!(
-            restore(&wrong.file, ensemble.member(3), &["--without-ephemerals", "--ignore-running-members"])?.code,
-            0
-        );
+        restore(&wrong.file, ensemble.member(3), &[])?.assert_exit(1, "server.1 is running");
+        let forced = restore(&wrong.file, ensemble.member(3), &["--without-ephemerals", "--ignore-running-members"])?;
+        assert_eq!(forced.code, 0);
         ensemble.start_all()?;
-        ensemble
-            .wait("member 3 does not refuse", |all| all.member(3).log().contains("refusing a leader").then_some(()))?;
+        ensemble.wait_for_log(3, "refusing a leader")?;
         assert_eq!(ensemble.member(3).health(), None);
         ensemble.member_mut(3).kill9()?;
         ensemble.member(3).wipe()?;
@@ -105,7 +97,7 @@ async fn restore_never_mixes_two_histories() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn http_restore_is_durable_when_it_returns() -> TestResult {
     let (mut server, http) = http::server(&[])?;
-    create_with_retry(&connect(&server.connect_string()).await?, "/before").await?;
+    create_with_retry(&server.connect().await?, "/before").await?;
     let file = snapshot(http, "")?.body;
     for (user, body, status) in
         [(None, &file[..], 401), (Some("ann:pw"), &file, 403), (Some(SUPER_USER), &file[..file.len() / 2], 400)]
@@ -113,13 +105,12 @@ async fn http_restore_is_durable_when_it_returns() -> TestResult {
         assert_eq!(http.send("POST", "/commands/restore", user, body)?.status, status);
     }
     for is_killed in [true, false] {
-        create_with_retry(&connect(&server.connect_string()).await?, "/after").await?;
+        create_with_retry(&server.connect().await?, "/after").await?;
         assert_eq!(upload(http, "", &file)?.status, 200);
         if is_killed {
-            server.kill()?;
-            server.start_again()?;
+            server.kill_and_restart()?;
         }
-        http.wait("/readyz", |reply| reply.status == 200)?;
+        http.wait_until_ok("/readyz")?;
         assert_eq!(znodes(&server.connect_string()).await?, ["before", "zookeeper"]);
     }
     let folders = std::fs::read_dir(server.data_dir().join("version-2"))?.flatten();
@@ -134,7 +125,7 @@ async fn running_backup_does_not_block_the_commit_of_a_restore() -> TestResult {
     let (server, http) = http::server(&[])?;
     let file = snapshot(http, "")?.body;
     // The download must exceed the socket buffers, so that it stalls while nothing reads it.
-    let client = connect(&server.connect_string()).await?;
+    let client = server.connect().await?;
     for _ in 0..32 {
         client.create("/large-", vec![7; 1_000_000], CreateMode::PersistentSequential).await?;
     }
@@ -147,7 +138,7 @@ async fn running_backup_does_not_block_the_commit_of_a_restore() -> TestResult {
     )?;
     download.read_exact(&mut [0; 1])?;
     assert_eq!(upload(http, &format!("?step=commit&zxid={zxid}"), &[])?.status, 200);
-    http.wait("/readyz", |reply| reply.status == 200)?;
+    http.wait_until_ok("/readyz")?;
     assert_eq!(znodes(&server.connect_string()).await?, ["zookeeper"]);
     Ok(())
 }
@@ -197,8 +188,7 @@ async fn one_command_restores_a_running_ensemble_from_50_mb() -> TestResult {
             assert!(member.log().contains("before-restore.") && !member.log().contains("leader's snapshot"));
         }
         ensemble.kill_members(&[1, 2, 3])?;
-        ensemble.start_all()?;
-        ensemble.wait_until_all_serve()?;
+        ensemble.start_all_and_wait()?;
     }
     assert_eq!(backup(ports[2], &home)?.digest, saved.digest);
     Ok(())
@@ -234,8 +224,7 @@ async fn concurrent_restores_do_not_restore_only_some_members() -> TestResult {
         }
         std::io::Result::Ok(())
     });
-    let output = restore_running(&file, &urls, &[])?;
-    assert!(output.code == 1 && output.stderr.contains("Nothing was changed"), "{output:?}");
+    restore_running(&file, &urls, &[])?.assert_exit(1, "Nothing was changed");
     for port in ports {
         let status = upload(port, "?step=status", &[])?.json();
         assert!(status["zxid"].as_i64() < zxid.as_i64(), "{status}");
@@ -258,8 +247,7 @@ async fn restore_of_some_members_is_refused_or_visible() -> TestResult {
         (&ports[..1], &["--allow-missing-members"], "do not form a quorum"),
         (&[ports[0], ports[1], ports[1]], &[], "the same member"),
     ] {
-        let output = restore_running(&file, ports, options)?;
-        assert!(output.code == 1 && output.stderr.contains(message), "{output:?}");
+        restore_running(&file, ports, options)?.assert_exit(1, message);
     }
 
     // Simulate a `menagerie restore` that is killed after it has committed the restore on only one member. The old and
@@ -267,7 +255,7 @@ async fn restore_of_some_members_is_refused_or_visible() -> TestResult {
     ensemble.wait_until_in_sync()?;
     let zxid = &upload(ports[0], "?step=stage", &bytes)?.json()["new_zxid"];
     assert_eq!(upload(ports[0], &format!("?step=commit&zxid={zxid}"), &[])?.status, 200);
-    ensemble.wait("member 1 does not refuse", |all| all.member(1).log().contains("refusing a leader").then_some(()))?;
+    ensemble.wait_for_log(1, "refusing a leader")?;
     assert_eq!(ensemble.member(1).health(), None);
     assert_eq!(znodes(&ensemble.connect_string_of(&[2, 3])).await?, ["after", "before", "zookeeper"]);
 
@@ -308,13 +296,12 @@ async fn restored_data_keeps_the_reconfigured_members() -> TestResult {
         let mut ensemble = builder.dynamic().prepare()?;
         let zoo_cfg = |member: &MemberProcess| std::fs::read_to_string(member.config_path());
         let originals = ensemble.members().iter().map(zoo_cfg).collect::<Result<Vec<_>, _>>()?;
-        ensemble.start_all()?;
-        ensemble.wait_until_all_serve()?;
+        ensemble.start_all_and_wait()?;
         let change = ReconfigBuilder::incremental().join(4, "127.0.0.1:1:2:observer;3".parse()?);
         let (members, _) = ensemble.connect().await?.reconfigure(&change).await?;
         let suffix = format!(".dynamic.{:x}", members.version);
         let is_saved = |member: &MemberProcess| zoo_cfg(member).is_ok_and(|text| text.contains(&suffix));
-        ensemble.wait("the new list is not saved", |all| all.members().iter().all(is_saved).then_some(()))?;
+        ensemble.wait_until("the new list is not saved", |all| all.members().iter().all(is_saved))?;
         ensemble.wait_until_in_sync()?;
 
         let file = backup(ports[0], &home)?.file;
@@ -336,19 +323,16 @@ async fn restored_data_keeps_the_reconfigured_members() -> TestResult {
                 // from its peers.
                 std::fs::write(ensemble.members()[0].config_path(), &originals[0])?;
             }
-            ensemble.start_all()?;
-            ensemble.wait_until_all_serve()?;
-            ensemble.wait("no snapshot has the list", |all| {
-                all.members().iter().all(has_member_4_in_a_snapshot).then_some(())
-            })?;
+            ensemble.start_all_and_wait()?;
+            let have_list = |it: &ProcessEnsemble| it.members().iter().all(has_member_4_in_a_snapshot);
+            ensemble.wait_until("no snapshot has the list", have_list)?;
         }
 
         ensemble.kill_members(&[1, 2, 3])?;
         for (member, text) in ensemble.members().iter().zip(originals) {
             std::fs::write(member.config_path(), text)?;
         }
-        ensemble.start_all()?;
-        ensemble.wait_until_all_serve()?;
+        ensemble.start_all_and_wait()?;
         assert_eq!(ensemble.connect().await?.config().await?.0, members, "online: {is_online}");
     }
     Ok(())
@@ -365,7 +349,7 @@ fn has_member_4_in_a_snapshot(member: &MemberProcess) -> bool {
 #[test]
 fn interrupted_backup_leaves_no_file() -> TestResult {
     let (home, listener) = (tempfile::tempdir()?, TcpListener::bind("127.0.0.1:0")?);
-    let mut command = binary::binary(binary::CargoProfile::Dev)?.command();
+    let mut command = binary::command()?;
     command.args(["backup", "--server", &listener.local_addr()?.to_string()]).arg(home.path().join("zk.backup"));
     let mut child = process::KillOnDrop(command.spawn()?);
     let (mut stream, _) = listener.accept()?;
@@ -386,8 +370,7 @@ fn snapshots_are_rate_limited_and_a_failed_backup_keeps_the_old_file() -> TestRe
     let file = PathBuf::from(kept.json()["file"].as_str().ok_or("no file")?);
     assert_eq!((snapshot(http, "")?.status, upload(http, "", &[])?.status), (429, 503));
     assert_eq!(http.get("/metrics")?.sample("snapshot_rate_limited_count"), Some(1.0));
-    let output = offline::run(&["backup", "--server", &format!("127.0.0.1:{}", http.0)], &[&file])?;
-    assert!(output.code == 1 && output.stderr.contains("--auth-file"), "{output:?}");
+    offline::run(&["backup", "--server", &format!("127.0.0.1:{}", http.0)], &[&file])?.assert_exit(1, "--auth-file");
     assert!(kept.head.contains(&format!("snapshot_size: {}\r", file.metadata()?.len())), "{}", kept.head);
     Ok(())
 }
@@ -429,12 +412,8 @@ fn upload(http: AdminHttpClient, query: &str, file: &[u8]) -> std::io::Result<Ht
     http.send("POST", &format!("/commands/restore{query}"), Some(SUPER_USER), file)
 }
 
-async fn connect(hosts: &str) -> TestResult<Client> {
-    Ok(Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?)
-}
-
 async fn znodes(hosts: &str) -> TestResult<Vec<String>> {
-    let mut names = connect(hosts).await?.get_children("/").await?;
+    let mut names = client::connect(hosts).await?.get_children("/").await?;
     names.sort();
     Ok(names)
 }
@@ -458,8 +437,7 @@ async fn backup_that_does_not_fit_is_refused() -> TestResult {
     let (builder, ports) = http::three_members()?;
     let mut ensemble = builder.set("autopurge.purgeInterval", "0").prepare()?;
     std::os::unix::fs::symlink(disk.path(), ensemble.member(1).version_dir())?;
-    ensemble.start_all()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_all_and_wait()?;
     let client = ensemble.connect_to(&[1]).await?;
     for n in 0..4 {
         client.create(&format!("/n{n}"), vec![1; 550_000], CreateMode::Persistent).await?;

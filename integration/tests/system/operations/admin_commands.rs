@@ -1,10 +1,9 @@
 //! Compares `/commands/…` with replies recorded from ZooKeeper 3.9.5, and checks that the commands leak no private
 //! data.
 
-use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::harness::http::{self, SUPER_USER};
-use menagerie_integration::{LONG_SESSION, TestResult, workspace};
+use menagerie_integration::{TestResult, workspace};
 use serde_json::{Value, json};
 
 /// ZooKeeper's replies, recorded from a leader with one observer. One client had created and watched the ephemeral
@@ -65,7 +64,7 @@ async fn only_the_super_user_sees_sessions_and_paths_and_passwords_are_hidden() 
         ("ssl.keyStore.password", "hush"),
         ("ssl.keyStore.pasword", "hush"),
     ])?;
-    let client = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION).connect().await?;
+    let client = server.connect().await?;
     client.create("/mine", "", CreateMode::Ephemeral).await?;
     let (_, stat, _watch) = client.get_data_and_watch("/mine").await?;
     let (index, page) = (http.get("/commands")?.text(), workspace::read("book/src/reference/http.md")?);
@@ -105,12 +104,9 @@ fn shape(name: &str, value: &Value) -> Value {
 
 #[test]
 fn listing_sessions_without_a_login_requires_a_known_host_header() -> TestResult {
-    use std::io::{Read, Write};
     let (_server, http) = http::server(&[("4lw.commands.whitelist", "*"), ("console.hosts", "zk.example")])?;
     for (host, status) in [("zk.example", "200"), ("other.example", "401")] {
-        let (mut stream, mut reply) = (http.connect()?, String::new());
-        write!(stream, "GET /commands/connections HTTP/1.0\r\nHost: {host}\r\n\r\n")?;
-        stream.read_to_string(&mut reply)?;
+        let reply = http.exchange(&format!("GET /commands/connections HTTP/1.0\r\nHost: {host}\r\n\r\n"))?;
         assert_eq!(reply.split(' ').nth(1), Some(status), "{reply}");
     }
     Ok(())

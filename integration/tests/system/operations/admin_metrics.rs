@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
-use menagerie_core::wire::proto::WatchableReadRequest;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::http::{self, AdminHttpClient, HttpResponse};
-use menagerie_integration::harness::raw::RawConnection;
+use menagerie_integration::harness::raw::{RawConnection, watch_request};
 use menagerie_integration::harness::{process, requirement};
 use menagerie_integration::{TestResult, port, workspace};
 
@@ -17,11 +16,8 @@ use menagerie_integration::{TestResult, port, workspace};
 /// returns nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_prometheus_query_in_the_book_returns_a_value() -> TestResult {
-    if Command::new("prometheus").arg("--version").output().is_err() {
-        return Ok(requirement::skip_or_fail(
-            "prometheus",
-            "`prometheus` is not installed (Debian package `prometheus`)",
-        )?);
+    if !is_installed(&["prometheus"])? {
+        return Ok(());
     }
     let (builder, ports) = http::three_members()?;
     let mut ensemble = builder.start()?;
@@ -32,8 +28,7 @@ async fn every_prometheus_query_in_the_book_returns_a_value() -> TestResult {
     ensemble.member_mut(leader).kill9()?;
     prometheus.values("count(up == 0) == 1")?;
     prometheus.values("count(increase(election_time_count[10m]) > 0) >= 2")?;
-    ensemble.start_all()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_all_and_wait()?;
     let client = ensemble.connect().await?;
     prometheus.values("count(menagerie_has_leader == 1) == 3")?;
     for znode in 0..50 {
@@ -77,7 +72,7 @@ fn a_scrape_every_second_uses_under_one_percent_cpu_with_10_000_sessions() -> Te
     let mut sessions = Vec::new();
     for session in 0..SESSIONS {
         let mut connection = RawConnection::with_session(leader.spec().client, 3_600_000)?;
-        connection.request(1, OpCode::Exists, &WatchableReadRequest { path: format!("/{session}"), watch: true })?;
+        connection.request(1, OpCode::Exists, &watch_request(&format!("/{session}")))?;
         sessions.push(connection);
     }
     let pid = leader.pid().ok_or("the leader has exited")?;
@@ -93,6 +88,16 @@ fn a_scrape_every_second_uses_under_one_percent_cpu_with_10_000_sessions() -> Te
     println!("the leader used {percent:.2} % of a core with {SESSIONS} idle sessions and one scrape per second");
     assert!(percent < 1.0);
     Ok(())
+}
+
+/// Returns whether these programs of the Debian package `prometheus` exist. Reports the missing requirement if not.
+pub(super) fn is_installed(programs: &[&str]) -> TestResult<bool> {
+    let missing = programs.iter().find(|program| Command::new(program).arg("--version").output().is_err());
+    if let Some(program) = missing {
+        let reason = format!("`{program}` is not installed (Debian package `prometheus`)");
+        requirement::skip_or_fail("prometheus", &reason)?;
+    }
+    Ok(missing.is_none())
 }
 
 pub(super) struct PrometheusProcess {
@@ -122,13 +127,10 @@ impl PrometheusProcess {
         let numbers = |reply: &HttpResponse| -> Vec<f64> {
             let json = reply.json();
             let series = json["data"]["result"].as_array().into_iter().flatten();
-            series
-                .filter_map(|one| one["value"][1].as_str()?.parse().ok())
-                .filter(|value: &f64| value.is_finite())
-                .collect()
+            let values = series.filter_map(|one| one["value"][1].as_str()?.parse::<f64>().ok());
+            values.filter(|value| value.is_finite()).collect()
         };
-        Ok(numbers(
-            &self.http.wait(&path, |reply| !numbers(reply).is_empty()).map_err(|error| format!("{query}: {error}"))?,
-        ))
+        let reply = self.http.wait(&path, |reply| !numbers(reply).is_empty());
+        Ok(numbers(&reply.map_err(|error| format!("{query}: {error}"))?))
     }
 }

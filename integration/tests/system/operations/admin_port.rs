@@ -17,13 +17,10 @@ fn member_without_a_quorum_is_live_but_not_ready() -> TestResult {
     let (builder, [http, ..]) = http::three_members()?;
     let mut ensemble = builder.prepare()?;
     ensemble.member_mut(1).start()?;
-    assert_eq!(http.wait("/livez", |reply| reply.status == 200)?.text(), "ok\n");
+    assert_eq!(http.wait_until_ok("/livez")?.text(), "ok\n");
     let ready = http.get("/readyz")?;
-    assert!(
-        ready.status == 503 && ready.text().contains("[-]serving failed: this member has no leader"),
-        "{}",
-        ready.text()
-    );
+    assert_eq!(ready.status, 503);
+    assert!(ready.text().contains("[-]serving failed: this member has no leader"), "{}", ready.text());
     // Regression test: `ruok` answered 503, so a StatefulSet that probes it never got its second pod.
     let ruok = http.get("/commands/ruok")?;
     assert!(ruok.status == 200 && ruok.json()["error"].is_string(), "{}", ruok.text());
@@ -36,7 +33,7 @@ fn member_without_a_quorum_is_live_but_not_ready() -> TestResult {
     assert_eq!(http.send("GET", "/commands/snapshot", Some(http::SUPER_USER), &[])?.status, 503);
 
     ensemble.member_mut(2).start()?;
-    let ready = http.wait("/readyz?verbose", |reply| reply.status == 200)?.text();
+    let ready = http.wait_until_ok("/readyz?verbose")?.text();
     assert!(ready.contains("[+]serving ok\n") && ready.ends_with("readyz check passed\n"), "{ready}");
     assert_eq!(http.get("/commands/ruok")?.status, 200);
     Ok(())
@@ -46,14 +43,13 @@ fn member_without_a_quorum_is_live_but_not_ready() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn stuck_server_fails_livez_but_still_serves_metrics() -> TestResult {
     let home = tempfile::tempdir()?;
-    let server = Server::start(config(&home, 0).with_tick_time_ms(20)).await?;
-    let http = AdminHttpClient(server.admin_address().ok_or("no HTTP port")?.port());
+    let (server, http) = start(config(&home, 0).with_tick_time_ms(20)).await?;
     let pause_guard = server.pause();
     http.wait("/livez", |reply| reply.status == 503 && reply.text().contains("[-]event-loop failed"))?;
     assert_eq!(http.get("/metrics")?.sample("znode_count"), Some(5.0));
     http.wait("/metrics", |reply| reply.sample("menagerie_iteration_in_progress_seconds") > Some(0.2))?;
     drop(pause_guard);
-    http.wait("/livez", |reply| reply.status == 200)?;
+    http.wait_until_ok("/livez")?;
     let _idle = http.connect()?;
     server.stop().await;
     Ok(())
@@ -64,8 +60,7 @@ async fn stuck_server_fails_livez_but_still_serves_metrics() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_thread_stuck_outside_a_log_write_fails_livez() -> TestResult {
     let home = tempfile::tempdir()?;
-    let server = Server::start(config(&home, 0).with_tick_time_ms(20)).await?;
-    let http = AdminHttpClient(server.admin_address().ok_or("no HTTP port")?.port());
+    let (server, http) = start(config(&home, 0).with_tick_time_ms(20)).await?;
     // The check reads this file once per second. Opening a FIFO for reading blocks until it has a writer.
     let fifo = home.path().join("version-2/committedZxid");
     assert!(Command::new("mkfifo").arg(&fifo).status()?.success());
@@ -77,7 +72,7 @@ async fn disk_thread_stuck_outside_a_log_write_fails_livez() -> TestResult {
     fs::remove_file(&fifo)?;
     stuck?;
     timed?;
-    http.wait("/livez", |reply| reply.status == 200)?;
+    http.wait_until_ok("/livez")?;
     server.stop().await;
     Ok(())
 }
@@ -86,8 +81,8 @@ async fn disk_thread_stuck_outside_a_log_write_fails_livez() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn closed_slow_readers_are_exported_as_a_counter() -> TestResult {
     let home = tempfile::tempdir()?;
-    let server = Server::start(config(&home, 0)).await?;
-    let metrics = AdminHttpClient(server.admin_address().ok_or("no HTTP port")?.port()).get("/metrics")?.text();
+    let (server, http) = start(config(&home, 0)).await?;
+    let metrics = http.get("/metrics")?.text();
     assert!(metrics.contains("# TYPE menagerie_slow_readers_closed_total counter\n"), "{metrics}");
     server.stop().await;
     Ok(())
@@ -169,7 +164,7 @@ fn open_sockets(pid: u32) -> usize {
 #[test]
 fn client_that_stops_sending_or_reading_is_disconnected() -> TestResult {
     let (server, http) = http::server(&[("admin.idleTimeout", "300")])?;
-    let pid = server.pid().ok_or("not running")?;
+    let pid = server.running_pid()?;
     let idle_sockets = open_sockets(pid);
     let upload = format!(
         "POST /commands/restore HTTP/1.1\r\nAuthorization: digest {}\r\nContent-Length: 9\r\n\r\n",
@@ -209,14 +204,20 @@ fn https_authenticates_the_super_user_by_certificate() -> TestResult {
         assert_eq!(http.get("/metrics").is_ok(), has_plain);
         for (user, code, message) in [(Some("root"), 0, ""), (Some("ann"), 1, "403"), (None, 1, "no answer")] {
             let (properties, url) = (authority.java_properties(user)?, format!("https://127.0.0.1:{}", http.0));
-            let output = offline::run(
-                &["backup", "--server", &url, "--client-configuration"],
-                &[&properties, &home.path().join("backup")],
-            )?;
+            let backup = home.path().join("backup");
+            let output =
+                offline::run(&["backup", "--server", &url, "--client-configuration"], &[&properties, &backup])?;
             assert!(output.code == code && output.stderr.contains(message), "{user:?}: {output:?}");
         }
     }
     Ok(())
+}
+
+/// Starts a server in this process, and returns it with a client of its HTTP port.
+async fn start(config: ServerConfig) -> TestResult<(Server, AdminHttpClient)> {
+    let server = Server::start(config).await?;
+    let port = server.admin_address().ok_or("no HTTP port")?.port();
+    Ok((server, AdminHttpClient(port)))
 }
 
 fn config(home: &tempfile::TempDir, http_port: u16) -> ServerConfig {

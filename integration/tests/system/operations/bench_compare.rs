@@ -4,13 +4,13 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use clap::Args;
 use menagerie_core::embedded::Server;
 use menagerie_integration::bench::compare::BenchCompareOptions;
-use menagerie_integration::harness::{four_letter, wait};
+use menagerie_integration::harness::{four_letter, process, wait};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -33,8 +33,18 @@ fn is_empty(directory: &Path) -> bool {
     fs::read_dir(directory).unwrap().next().is_none()
 }
 
-fn stderr(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
+/// Runs `command`, which must succeed, and parses its output as JSON.
+fn run_json(command: &mut Command) -> Value {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+/// Runs `command`, which must exit with `code` and print each of `messages` to its standard error.
+fn assert_fails(command: &mut Command, code: i32, messages: &[&str]) {
+    let output = command.output().unwrap();
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    assert!(messages.iter().all(|message| String::from_utf8_lossy(&output.stderr).contains(message)), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,13 +52,8 @@ async fn a_started_and_a_running_server_are_compared() {
     let (running, directory) = (Server::start().await.unwrap(), TempDir::new().unwrap());
     // Both loads have a fixed number of operations. A timed load has no metrics if a stall covers its measurement.
     let loads = ["--json", "--", "--connections 1", "--sessions 3", "--znodes", "70"];
-    let output = compare(&menagerie_command(), &running.connect_string(), &directory)
-        .args(["--c", &menagerie_command()])
-        .args(loads)
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{output:?}");
-    let table: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let mut command = compare(&menagerie_command(), &running.connect_string(), &directory);
+    let table = run_json(command.args(["--c", &menagerie_command()]).args(loads));
     let [sessions, fill] = [0, 1].map(|load| table["loads"][load]["metrics"].as_array().unwrap());
     let names: Vec<&str> = sessions.iter().map(|row| row["metric"].as_str().unwrap()).collect();
     // Process metrics (memory, CPU time) are omitted, because `compare` did not start server `b` and knows only its
@@ -71,16 +76,13 @@ fn ensembles_are_started_and_restarted() {
     let directory = TempDir::new().unwrap();
     let ensemble = format!("{MENAGERIE} server {{config}}");
     let loads = ["--members", "3", "--json", "--", "--connections 6 --znodes 300"];
-    let output = compare(&ensemble, &ensemble, &directory).args(loads).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    let table: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let table = run_json(compare(&ensemble, &ensemble, &directory).args(loads));
     let metrics = table["loads"][0]["metrics"].as_array().unwrap();
     assert!(metrics.iter().any(|row| row["metric"] == "restart_seconds"), "{table}");
     assert!(is_empty(directory.path()), "data directories were left behind");
-    let output =
-        compare(&menagerie_command(), &ensemble, &directory).args(["--members", "3", "--", "get"]).output().unwrap();
-    assert_eq!(output.status.code(), Some(2), "{output:?}");
-    assert!(stderr(&output).contains("--a: a command for 3 members must contain {config}"), "{output:?}");
+    let mut command = compare(&menagerie_command(), &ensemble, &directory);
+    command.args(["--members", "3", "--", "get"]);
+    assert_fails(&mut command, 2, &["--a: a command for 3 members must contain {config}"]);
 }
 
 /// With `--kill-leader`, `harness compare` reports the failover pause, and requests lost in the failover do not fail
@@ -93,22 +95,14 @@ fn kill_leader_measures_the_failover_pause() {
         ["--rounds", "1", "--members", "3", "--json", "--", "set --connections 3 --depth 1 --kill-leader --seconds 6"];
     let mut command = Command::new(HARNESS);
     command.args(["compare", "--a", &ensemble, "--b", &ensemble, "--dir"]).arg(directory.path()).args(load);
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    let table: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let table = run_json(&mut command);
     let metrics = table["loads"][0]["metrics"].as_array().unwrap();
     assert!(metrics.iter().any(|row| row["metric"] == "failover_pause_ms"), "{table}");
-    let output = compare(&menagerie_command(), &menagerie_command(), &directory)
-        .args(["--", "set --kill-leader --seconds 1"])
-        .output()
-        .unwrap();
-    assert_eq!(output.status.code(), Some(2), "{output:?}");
-    assert!(stderr(&output).contains("no member is the leader"), "{output:?}");
+    let mut command = compare(&menagerie_command(), &menagerie_command(), &directory);
+    assert_fails(command.args(["--", "set --kill-leader --seconds 1"]), 2, &["no member is the leader"]);
     // `compare` cannot kill a server that it did not start, and would misreport any pause as a failover.
-    let output =
-        compare("127.0.0.1:1", &menagerie_command(), &directory).args(["--", "set --kill-leader"]).output().unwrap();
-    assert_eq!(output.status.code(), Some(2), "{output:?}");
-    assert!(stderr(&output).contains("--kill-leader: 127.0.0.1:1 is already running"), "{output:?}");
+    let mut command = compare("127.0.0.1:1", &menagerie_command(), &directory);
+    assert_fails(command.args(["--", "set --kill-leader"]), 2, &["--kill-leader: 127.0.0.1:1 is already running"]);
 }
 
 #[test]
@@ -161,7 +155,7 @@ fn interrupt(load: &str, is_ready: fn(&str) -> bool) {
     let process = Path::new("/proc").join(server);
     assert!(process.exists());
     assert!(wait::until(WAIT_TIMEOUT, || is_ready(port)));
-    assert!(Command::new("sh").args(["-c", &format!("kill -TERM {}", bench.id())]).status().unwrap().success());
+    process::signal(bench.id(), "TERM").unwrap();
     let output = bench.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(130), "{output:?}");
     let has_exited = || fs::read_to_string(process.join("stat")).map_or(true, |stat| stat.contains(") Z "));
@@ -173,12 +167,10 @@ fn interrupt(load: &str, is_ready: fn(&str) -> bool) {
 fn failed_server_start_reports_the_cause() {
     let directory = TempDir::new().unwrap();
     let broken = "sh -c 'echo no room here; exit 7' {port} {data}";
-    let output = compare(broken, &menagerie_command(), &directory).args(["--", "get"]).output().unwrap();
-    assert_eq!(output.status.code(), Some(3), "{output:?}");
-    assert!(stderr(&output).contains("no room here") && stderr(&output).contains("exit status: 7"), "{output:?}");
-    let output = compare("menagerie server", &menagerie_command(), &directory).args(["--", "get"]).output().unwrap();
-    assert_eq!(output.status.code(), Some(2), "{output:?}");
-    assert!(stderr(&output).contains("--a: a command must contain {port} and {data}"), "{output:?}");
+    let mut command = compare(broken, &menagerie_command(), &directory);
+    assert_fails(command.args(["--", "get"]), 3, &["no room here", "exit status: 7"]);
+    let mut command = compare("menagerie server", &menagerie_command(), &directory);
+    assert_fails(command.args(["--", "get"]), 2, &["--a: a command must contain {port} and {data}"]);
 }
 
 #[test]

@@ -3,27 +3,20 @@
 use std::fs;
 use std::time::Duration;
 
-use menagerie_core::wire::proto::WatchableReadRequest;
 use menagerie_core::wire::{Acl, ErrorCode, Id, OpCode, Perms};
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
-use menagerie_integration::harness::raw::{RawConnection, create_request, set_data_request};
+use menagerie_integration::harness::raw::{RawConnection, create_request, set_data_request, watch_request};
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::{process, wait};
+use menagerie_integration::harness::{binary, process, wait};
 use rcgen::ExtendedKeyUsagePurpose;
 
 const SESSION_TIMEOUT_MS: i32 = 10_000;
 
-fn start(settings: &[(&str, &str)]) -> TestResult<ServerProcess> {
-    Ok(ServerProcess::start_with(ServerSoftware::menagerie()?, settings)?)
-}
-
 #[test]
 fn values_that_zookeeper_accepts_start_the_server() -> TestResult {
-    let server = start(&[
+    let server = ServerProcess::menagerie(&[
         ("maxClientCnxns", "-1"),
         ("maxCnxns", "-1"),
         ("clientPortListenBacklog", "0"),
@@ -50,13 +43,13 @@ fn values_that_zookeeper_accepts_start_the_server() -> TestResult {
 fn observer_master_and_oracle_stop_the_server_and_block_a_migration() -> TestResult {
     for (key, value) in [("observerMasterPort", "2191"), ("oraclePath", "/oracle")] {
         let refusal = format!("{key}={value} is not allowed");
-        let error = start(&[(key, value)]).err().ok_or("the server started")?.to_string();
+        let error = ServerProcess::menagerie(&[(key, value)]).err().ok_or("the server started")?.to_string();
         assert!(error.contains(&refusal), "{error}");
 
         let home = tempfile::tempdir()?;
         let file = home.path().join("zoo.cfg");
         fs::write(&file, format!("dataDir={}\n{key}={value}\n", home.path().display()))?;
-        let report = process::combined_output(binary::binary(CargoProfile::Dev)?.command().arg("migrate").arg(&file))?;
+        let report = process::combined_output(binary::command()?.arg("migrate").arg(&file))?;
         assert!(report.contains("would not start") && report.contains(&refusal), "{report}");
     }
     Ok(())
@@ -64,7 +57,7 @@ fn observer_master_and_oracle_stop_the_server_and_block_a_migration() -> TestRes
 
 #[test]
 fn client_tcp_keep_alive_starts_the_keepalive_timer() -> TestResult {
-    let server = start(&[("clientTcpKeepAlive", "true")])?;
+    let server = ServerProcess::menagerie(&[("clientTcpKeepAlive", "true")])?;
     let client = RawConnection::with_session(server.port(), SESSION_TIMEOUT_MS)?;
     let ends = format!(":{:04X} 0100007F:{:04X} ", server.port(), client.stream().local_addr()?.port());
     // The sixth column starts with the kind of the socket's pending timer, and 2 is the keepalive timer.
@@ -77,7 +70,7 @@ fn client_tcp_keep_alive_starts_the_keepalive_timer() -> TestResult {
 
 #[test]
 fn eager_acl_check_rejects_a_write_without_a_transaction() -> TestResult {
-    let server = start(&[("enableEagerACLCheck", "true")])?;
+    let server = ServerProcess::menagerie(&[("enableEagerACLCheck", "true")])?;
     let mut client = RawConnection::with_session(server.port(), SESSION_TIMEOUT_MS)?;
     let mut read_only = create_request("/locked", "");
     read_only.acl = vec![Acl { perms: Perms::READ, id: Id::new("world", "anyone") }];
@@ -98,17 +91,13 @@ fn clients_behind_a_proxy_have_their_own_watch_budgets() -> TestResult {
     for (proxies, expected) in [(None, [3, 3]), (Some("127.0.0.1"), [3, 3]), (Some("none"), [3, 0])] {
         let mut settings = vec![("clientWatchLimitInKb", "1")];
         settings.extend(proxies.map(|proxies| ("proxyAddresses", proxies)));
-        let server = start(&settings)?;
+        let server = ServerProcess::menagerie(&settings)?;
         let connect = || RawConnection::with_session(server.port(), SESSION_TIMEOUT_MS);
         let mut clients = [connect()?, connect()?];
         for (client, expected) in clients.iter_mut().zip(expected) {
             let mut watches = 0;
             for xid in 1..=5 {
-                let (reply, _) = client.request(
-                    xid,
-                    OpCode::Exists,
-                    &WatchableReadRequest { path: format!("/{xid}"), watch: true },
-                )?;
+                let (reply, _) = client.request(xid, OpCode::Exists, &watch_request(&format!("/{xid}")))?;
                 watches += usize::from(reply.err == ErrorCode::NoNode.code());
             }
             assert_eq!(watches, expected, "proxyAddresses={proxies:?}");
@@ -120,7 +109,7 @@ fn clients_behind_a_proxy_have_their_own_watch_budgets() -> TestResult {
 /// The TLS server role and the TLS client role each have their own CA, and a certificate valid only for that role.
 #[test]
 fn members_connect_with_a_separate_client_certificate() -> TestResult {
-    let mut builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set("sslQuorum", "true");
+    let mut builder = ProcessEnsembleBuilder::menagerie(3)?.set("sslQuorum", "true");
     let authorities = [CertificateAuthority::new()?, CertificateAuthority::new()?];
     let roles = [
         (ExtendedKeyUsagePurpose::ServerAuth, "keyStore", "trustStore"),
@@ -134,7 +123,7 @@ fn members_connect_with_a_separate_client_certificate() -> TestResult {
             builder = builder.set(&format!("ssl.quorum.{store}.location"), &file.display().to_string());
         }
     }
-    builder.start()?.wait_until_all_serve()?;
+    builder.start()?;
     Ok(())
 }
 
@@ -142,11 +131,11 @@ fn members_connect_with_a_separate_client_certificate() -> TestResult {
 fn hostname_verification_off_also_accepts_connecting_members() -> TestResult {
     let authority = CertificateAuthority::new()?;
     let nameless = authority.sign("member", |params| params.subject_alt_names.clear())?;
-    let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?
+    let builder = ProcessEnsembleBuilder::menagerie(3)?
         .set("sslQuorum", "true")
         .set("ssl.quorum.hostnameVerification", "false")
         .set("ssl.quorum.keyStore.location", &authority.write("member.pem", &nameless.pem())?.display().to_string())
         .set("ssl.quorum.trustStore.location", &authority.trust_store()?.display().to_string());
-    builder.start()?.wait_until_all_serve()?;
+    builder.start()?;
     Ok(())
 }

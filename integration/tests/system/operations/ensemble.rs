@@ -43,8 +43,7 @@ async fn lose_and_recover_members(software: &ServerSoftware) -> TestResult {
     let follower = (1..=3).find(|id| Some(*id) != ensemble.leader()).ok_or("the ensemble has no follower")?;
     assert!(ensemble.member_mut(follower).terminate()?.is_some());
     ensemble.member(follower).wipe()?;
-    ensemble.member_mut(follower).start()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&[follower])?;
     if !matches!(software, ServerSoftware::Menagerie(_)) {
         read_until_converged(&mut ensemble).await?;
     }

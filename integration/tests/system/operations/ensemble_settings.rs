@@ -3,32 +3,26 @@
 
 use std::fs;
 use std::io::ErrorKind;
-use std::time::Duration;
 
-use menagerie_core::client::{Client, ReconfigBuilder, SessionState};
-use menagerie_core::wire::{CreateMode, ErrorCode};
+use menagerie_core::client::{ReconfigBuilder, SessionState};
+use menagerie_core::wire::CreateMode;
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::client::{self, retry_while};
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::ensemble::{MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::ensemble::{MemberVotingRole, ProcessEnsembleBuilder};
 use menagerie_integration::harness::raw::RawConnection;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::{LONG_SESSION, TestResult};
-use tokio::task::block_in_place;
 
-fn menagerie_builder(members: usize) -> TestResult<ProcessEnsembleBuilder> {
-    Ok(ProcessEnsembleBuilder::new(&vec![ServerSoftware::menagerie()?; members])?)
-}
+use super::new_voters::lacks_quorum;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_serves_read_only_clients_until_there_is_a_leader() -> TestResult {
-    let builder = menagerie_builder(3)?.set("readonlymode.enabled", "true");
-    let mut ensemble = block_in_place(|| builder.start())?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.set("readonlymode.enabled", "true").start()?;
     create_with_retry(&ensemble.connect().await?, "/there").await?;
-    block_in_place(|| ensemble.wait_until_consistent())?;
+    ensemble.wait_until_consistent()?;
     ensemble.kill_members(&[2, 3])?;
-    let is_read_only = |it: &ProcessEnsemble| it.member(1).health().filter(|health| health.mode == "read-only");
-    block_in_place(|| ensemble.wait("member 1 did not enter read-only mode", is_read_only))?;
-    let reader = Client::builder().hosts(ensemble.connect_string()).session_timeout(LONG_SESSION);
-    let reader = reader.allow_read_only(true).connect().await?;
+    ensemble.wait_until_read_only(1)?;
+    let reader = client::builder(ensemble.connect_string()).allow_read_only(true).connect().await?;
     assert_eq!(reader.state(), SessionState::ConnectedReadOnly);
     assert!(reader.exists("/there").await?.is_some());
     let refused = reader.create("/refused", "", CreateMode::Persistent).await;
@@ -41,11 +35,10 @@ async fn member_serves_read_only_clients_until_there_is_a_leader() -> TestResult
 /// Regression test: `stat` lacked the line that ZooKeeper prints after the version in read-only mode.
 #[test]
 fn stat_and_srvr_announce_read_only_mode() -> TestResult {
-    let mut ensemble = menagerie_builder(3)?.set("readonlymode.enabled", "true").start()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.set("readonlymode.enabled", "true").start()?;
     ensemble.wait_until_consistent()?;
     ensemble.kill_members(&[2, 3])?;
-    let is_read_only = |it: &ProcessEnsemble| it.member(1).health().filter(|health| health.mode == "read-only");
-    ensemble.wait("member 1 did not enter read-only mode", is_read_only)?;
+    ensemble.wait_until_read_only(1)?;
     for word in ["srvr", "stat"] {
         let answer = ensemble.member(1).four_letter_word(word)?;
         assert_eq!(answer.lines().nth(1), Some("READ-ONLY mode; serving only read-only clients"), "{word}: {answer}");
@@ -55,8 +48,7 @@ fn stat_and_srvr_announce_read_only_mode() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_member_grows_to_three_and_survives_losing_the_first() -> TestResult {
-    let builder = menagerie_builder(1)?.dynamic().set("standaloneEnabled", "false");
-    let mut ensemble = block_in_place(|| builder.start())?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(1)?.dynamic().set("standaloneEnabled", "false").start()?;
     let client = ensemble.connect().await?;
     create_with_retry(&client, "/from-the-first").await?;
     for _ in 0..2 {
@@ -64,13 +56,8 @@ async fn single_member_grows_to_three_and_survives_losing_the_first() -> TestRes
         ensemble.member_mut(new).start()?;
         let join = ReconfigBuilder::incremental().join(new, ensemble.member(new).spec().dynamic_value().parse()?);
         // `reconfig` fails until a quorum of the new configuration has synced with the leader.
-        while let Err(error) = client.reconfigure(&join).await {
-            if error.code() != Some(ErrorCode::NewConfigNoQuorum) {
-                return Err(error.into());
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        block_in_place(|| ensemble.wait_until_serving(new))?;
+        retry_while(lacks_quorum, || client.reconfigure(&join)).await?;
+        ensemble.wait_until_serving(new)?;
     }
     assert_eq!(client.config().await?.0.participant_count(), 3);
     // Until the followers know that the last reconfig is committed, an election also needs a quorum of members 1 and 2.
@@ -81,7 +68,7 @@ async fn single_member_grows_to_three_and_survives_losing_the_first() -> TestRes
         follower.close().await?;
     }
     ensemble.member_mut(1).kill9()?;
-    block_in_place(|| ensemble.wait_until_all_serve())?;
+    ensemble.wait_until_all_serve()?;
     let client = ensemble.connect().await?;
     assert!(client.exists("/from-the-first").await?.is_some());
     create_with_retry(&client, "/without-it").await
@@ -89,13 +76,12 @@ async fn single_member_grows_to_three_and_survives_losing_the_first() -> TestRes
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_rejects_clients_when_leader_serves_is_off() -> TestResult {
-    let builder = menagerie_builder(3)?.set("leaderServes", "no");
-    let mut ensemble = block_in_place(|| builder.start())?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.set("leaderServes", "no").start()?;
     let client = ensemble.connect().await?;
     for path in ["/first", "/second"] {
-        let leader = block_in_place(|| ensemble.wait_until_all_serve())?;
+        let leader = ensemble.wait_until_all_serve()?;
         let port = ensemble.member(leader).spec().client;
-        let refused = block_in_place(|| RawConnection::open(port)?.open_session(10_000));
+        let refused = RawConnection::open(port).and_then(|mut connection| connection.open_session(10_000));
         let refused = refused.map_err(|error| error.kind());
         assert!(matches!(refused, Err(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)), "{refused:?}");
         create_with_retry(&client, path).await?;
@@ -109,7 +95,7 @@ async fn leader_rejects_clients_when_leader_serves_is_off() -> TestResult {
 /// each member lists itself at 127.0.0.1 and its peers at 127.0.0.2.
 #[tokio::test(flavor = "multi_thread")]
 async fn listen_on_all_ips_accepts_peers_at_unlisted_addresses() -> TestResult {
-    let mut ensemble = menagerie_builder(3)?.set("quorumListenOnAllIPs", "true").prepare()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.set("quorumListenOnAllIPs", "true").prepare()?;
     for member in ensemble.members() {
         let own = format!("server.{}=", member.spec().id);
         let elsewhere = |line: &str| match line.strip_prefix("server.") {
@@ -119,8 +105,7 @@ async fn listen_on_all_ips_accepts_peers_at_unlisted_addresses() -> TestResult {
         let text: String = fs::read_to_string(member.config_path())?.lines().map(elsewhere).collect();
         fs::write(member.config_path(), text)?;
     }
-    ensemble.start_all()?;
-    block_in_place(|| ensemble.wait_until_all_serve())?;
+    ensemble.start_all_and_wait()?;
     create_with_retry(&ensemble.connect().await?, "/reached").await
 }
 
@@ -129,19 +114,17 @@ async fn listen_on_all_ips_accepts_peers_at_unlisted_addresses() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_accept_proposals_from_a_leader_with_a_larger_limit() -> TestResult {
     const LARGE: usize = 8 << 20;
-    let builder = menagerie_builder(3)?.set_for(3, "jute.maxbuffer", &LARGE.to_string());
-    let mut ensemble = block_in_place(|| builder.start())?;
-    while let other @ (1 | 2) = block_in_place(|| ensemble.wait_for_leader())? {
+    let mut ensemble =
+        ProcessEnsembleBuilder::menagerie(3)?.set_for(3, "jute.maxbuffer", &LARGE.to_string()).start()?;
+    while let other @ (1 | 2) = ensemble.wait_for_leader()? {
         ensemble.member_mut(other).restart()?;
     }
-    let client = Client::builder().hosts(ensemble.connect_string_of(&[3])).session_timeout(LONG_SESSION);
-    let client = client.max_request_bytes(LARGE).connect().await?;
+    let client = client::builder(ensemble.connect_string_of(&[3])).max_request_bytes(LARGE).connect().await?;
     client.create("/large", vec![7; 3 << 20], CreateMode::Persistent).await?;
-    block_in_place(|| ensemble.wait_until_consistent())?;
-    ensemble.member_mut(1).kill9()?;
-    ensemble.member_mut(1).start()?;
-    block_in_place(|| ensemble.wait_until_all_serve())?;
-    block_in_place(|| ensemble.wait_until_consistent())?;
+    ensemble.wait_until_consistent()?;
+    ensemble.member_mut(1).kill_and_restart()?;
+    ensemble.wait_until_all_serve()?;
+    ensemble.wait_until_consistent()?;
     Ok(())
 }
 
@@ -149,7 +132,7 @@ async fn followers_accept_proposals_from_a_leader_with_a_larger_limit() -> TestR
 /// file of the one before.
 #[tokio::test(flavor = "multi_thread")]
 async fn earlier_dynamic_configuration_files_are_kept() -> TestResult {
-    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.dynamic().start()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.dynamic().start()?;
     let leader = ensemble.wait_for_leader()?;
     let (client, home) = (ensemble.connect_to(&[leader]).await?, ensemble.member(leader).home().clone());
     let (members, _) = client.reconfigure(&ReconfigBuilder::incremental().leave(ensemble.follower()?)).await?;

@@ -19,19 +19,17 @@ async fn check_weighted_quorum(letters: &str) -> TestResult {
     ensemble.kill_members(&[2, 3])?;
     ensemble.wait("member 1 does not lead alone", |it| it.leader().filter(|id| *id == 1))?;
     create_with_retry(&client, "/alone").await?;
-    ensemble.start_members(&[2, 3])?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&[2, 3])?;
     ensemble.wait_until_consistent()?;
 
     ensemble.member_mut(1).kill9()?;
-    ensemble.wait("members 2 and 3 are still serving", |it| {
-        [2, 3].iter().all(|id| it.member(*id).health().is_none()).then_some(())
+    ensemble.wait_until("members 2 and 3 are still serving", |it| {
+        [2, 3].iter().all(|id| it.member(*id).health().is_none())
     })?;
     // Wait long enough for members 2 and 3 to elect a leader, if they had a quorum.
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     assert_eq!(ensemble.leader(), None);
-    ensemble.member_mut(1).start()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&[1])?;
     assert!(client.exists("/alone").await?.is_some());
     Ok(())
 }
@@ -51,21 +49,18 @@ async fn weighted_quorum_with_a_heavy_zookeeper_member() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn hierarchical_quorum_needs_majorities_in_a_majority_of_groups() -> TestResult {
     let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let builder = pair.builder("ototoo")?.set("group.1", "1:2:3").set("group.2", "4:5:6");
-    let mut ensemble = builder.start()?;
+    let mut ensemble = pair.builder("ototoo")?.set("group.1", "1:2:3").set("group.2", "4:5:6").start()?;
     let client = ensemble.connect().await?;
     ensemble.kill_members(&[1, 4])?;
     ensemble.wait_until_all_serve()?;
     create_with_retry(&client, "/four").await?;
     // Four of six members will be running, which is a simple majority, but group 1 will have lost two of its three.
-    ensemble.member_mut(4).start()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&[4])?;
     ensemble.member_mut(2).kill9()?;
-    ensemble.wait("members are still serving without a quorum", |it| {
-        [3, 4, 5, 6].iter().all(|id| it.member(*id).health().is_none()).then_some(())
+    ensemble.wait_until("members are still serving without a quorum", |it| {
+        [3, 4, 5, 6].iter().all(|id| it.member(*id).health().is_none())
     })?;
-    ensemble.member_mut(1).start()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&[1])?;
     create_with_retry(&client, "/five").await?;
     Ok(())
 }
@@ -88,8 +83,7 @@ async fn members_and_clients_connect_over_ipv6() -> TestResult {
     ensemble.member_mut(first).kill9()?;
     ensemble.wait_until_all_serve()?;
     create_with_retry(&client, "/still").await?;
-    ensemble.member_mut(first).start()?;
-    ensemble.wait_until_all_serve()?;
+    ensemble.start_and_wait(&[first])?;
     ensemble.wait_until_consistent()?;
     Ok(())
 }

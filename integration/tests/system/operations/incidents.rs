@@ -6,14 +6,10 @@ use std::time::{Duration, Instant};
 use menagerie_core::wire::{Acl, CreateMode};
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::incident::{InjectedSlowdownKind, SlowEnsembleFixture};
-use menagerie_integration::harness::binary::{CargoProfile, binary};
 use menagerie_integration::harness::ensemble::{ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
-use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::{http, offline};
+use menagerie_integration::harness::{binary, http, offline, wait};
 use serde_json::Value;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the document that `menagerie top --json` prints.
 fn top_json(mut top: Command) -> TestResult<Value> {
@@ -22,22 +18,9 @@ fn top_json(mut top: Command) -> TestResult<Value> {
 }
 
 fn anonymous_top(server: &str) -> TestResult<Value> {
-    let mut top = binary(CargoProfile::Dev)?.command();
+    let mut top = binary::command()?;
     top.args(["top", "--server", server]);
     top_json(top)
-}
-
-/// Repeats `fetch` until its result satisfies `is_wanted`.
-fn wait_for<T: std::fmt::Display>(fetch: impl Fn() -> TestResult<T>, is_wanted: impl Fn(&T) -> bool) -> TestResult<T> {
-    let began = Instant::now();
-    loop {
-        let result = fetch()?;
-        if is_wanted(&result) {
-            return Ok(result);
-        }
-        assert!(began.elapsed() < WAIT_TIMEOUT, "timed out; the last result was {result}");
-        std::thread::sleep(POLL_INTERVAL);
-    }
 }
 
 /// Returns the field `name` of each element of `list`.
@@ -69,9 +52,10 @@ fn check_incident(incident: InjectedSlowdownKind, kind: &str, title: &str, detai
     let (top_time, console_time) = std::thread::scope(|threads| {
         let page = threads.spawn(|| {
             let fetch = || Ok(console.get("/console/activity")?.text());
-            wait_for(fetch, |page| page.contains(title) && names_culprit(page)).map(|_| onset.elapsed())
+            wait::for_match(WAIT_TIMEOUT, fetch, |page| page.contains(title) && names_culprit(page))
+                .map(|_| onset.elapsed())
         });
-        (wait_for(|| top_json(scene.top()?), in_top).map(|_| onset.elapsed()), page.join())
+        (wait::for_match(WAIT_TIMEOUT, || top_json(scene.top()?), in_top).map(|_| onset.elapsed()), page.join())
     });
     println!("{title}: top {:.1?}, console {:.1?}", top_time?, console_time.map_err(|_| "the console timed out")??);
     Ok(())
@@ -79,12 +63,8 @@ fn check_incident(incident: InjectedSlowdownKind, kind: &str, title: &str, detai
 
 #[test]
 fn polling_client_is_named() -> TestResult {
-    check_incident(
-        InjectedSlowdownKind::PollingClient,
-        "polling_client",
-        "Polling client",
-        &["digest:billing", " getData/s"],
-    )
+    let details = ["digest:billing", " getData/s"];
+    check_incident(InjectedSlowdownKind::PollingClient, "polling_client", "Polling client", &details)
 }
 
 #[test]
@@ -117,15 +97,16 @@ async fn stuck_lock_is_hidden_from_a_caller_who_may_not_read_it() -> TestResult 
         }
         clients.push(client);
     }
-    let top = wait_for(|| anonymous_top(&server.connect_string()), |top| !column(&top["locks"], "path").is_empty())?;
+    let fetch_top = || anonymous_top(&server.connect_string());
+    let top = wait::for_match(WAIT_TIMEOUT, fetch_top, |top| !column(&top["locks"], "path").is_empty())?;
     assert!(column(&top["locks"], "path") == ["/visible"] && !top.to_string().contains("/hidden"), "{top}");
     clients[1].close().await?;
-    wait_for(|| anonymous_top(&server.connect_string()), |top| column(&top["locks"], "path").is_empty()).map(drop)
+    wait::for_match(WAIT_TIMEOUT, fetch_top, |top| column(&top["locks"], "path").is_empty()).map(drop)
 }
 
 #[test]
 fn top_and_status_report_a_dead_member_and_a_lost_quorum() -> TestResult {
-    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.dynamic().start()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.dynamic().start()?;
     let [first, second, leader] = ensemble.ids_with_leader_last()?[..] else { return Err("not three members".into()) };
     let (server, config) = (ensemble.connect_string_of(&[leader]), ensemble.member(leader).config_path());
     let status = offline::run(&["status", "--timeout", "60000", "--connect", &server], &[])?;
@@ -141,7 +122,7 @@ fn top_and_status_report_a_dead_member_and_a_lost_quorum() -> TestResult {
     }
 
     ensemble.kill_members(&[second])?;
-    wait_for(|| anonymous_top(&server), |top| top["findings"][0]["kind"] == "no_leader")?;
+    wait::for_match(WAIT_TIMEOUT, || anonymous_top(&server), |top| top["findings"][0]["kind"] == "no_leader")?;
     let status = offline::run(&["status", "--json", "--timeout", "60000"], &[&config])?;
     let document: Value = serde_json::from_str(&status.stdout)?;
     let mut roles = column(&document["members"], "role");
@@ -153,8 +134,7 @@ fn top_and_status_report_a_dead_member_and_a_lost_quorum() -> TestResult {
 #[test]
 fn top_finds_the_members_through_a_zookeeper_member() -> TestResult {
     let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let software = [pair.zookeeper, pair.menagerie.clone(), pair.menagerie];
-    let ensemble = ProcessEnsembleBuilder::new(&software)?.dynamic().start()?;
+    let ensemble = pair.builder("too")?.dynamic().start()?;
     let top = anonymous_top(&ensemble.connect_string_of(&[1]))?;
     let products: Vec<_> = column(&top["members"], "version").iter().filter_map(|it| it.split(' ').next()).collect();
     assert_eq!(products, ["ZooKeeper", "Menagerie", "Menagerie"], "{top}");

@@ -14,7 +14,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use menagerie_core::wire::OpCode;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
+use menagerie_integration::harness::jaas::TempJaasFile;
 use menagerie_integration::harness::probe::LONG_SESSIONS;
 use menagerie_integration::harness::process::KillOnDrop;
 use menagerie_integration::harness::server::ServerProcess;
@@ -59,8 +59,8 @@ fn check_script(hosts: &str, script: &str, expected: &str) -> TestResult {
 
 /// Runs `script` against a new server, whose process id is in `$SERVER`, and checks its standard output.
 fn check(script: &str, expected: &str) -> TestResult {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
-    let pid = server.pid().ok_or("the server is not running")?;
+    let server = ServerProcess::menagerie(&[LONG_SESSIONS])?;
+    let pid = server.running_pid()?;
     check_script(&server.connect_string(), &format!("SERVER={pid}{HELPERS}{script}"), expected)
 }
 
@@ -99,7 +99,7 @@ fn book_transcripts_print_the_same_on_zookeeper() -> TestResult {
 
 #[test]
 fn each_failure_gives_one_line_and_its_exit_code() -> TestResult {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
+    let server = ServerProcess::menagerie(&[LONG_SESSIONS])?;
     let table: [(&[&str], i32, &str); 29] = [
         (&[], 125, "requires a subcommand"),
         (&["lcok"], 125, "unrecognized subcommand 'lcok'"),
@@ -190,7 +190,7 @@ fn cron_continues_if_its_warnings_cannot_be_written() -> TestResult {
 /// Regression test: `watch` compared only zxids, so it missed the new data of a rebuilt ensemble that repeated one.
 #[test]
 fn watch_runs_for_new_data_with_a_repeated_zxid() -> TestResult {
-    let start = || ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS]);
+    let start = || ServerProcess::menagerie(&[LONG_SESSIONS]);
     let servers = [start()?, start()?];
     let [one, two] = servers.each_ref().map(ServerProcess::connect_string);
     let [pid_one, pid_two] = servers.each_ref().map(|server| server.pid().unwrap_or_default());
@@ -214,7 +214,7 @@ fn watch_runs_for_new_data_with_a_repeated_zxid() -> TestResult {
 /// started anyway and never got the signal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cron_exits_if_sigterm_arrives_while_it_records_a_start() -> TestResult {
-    let (server, work) = (ServerProcess::start(ServerSoftware::menagerie()?)?, tempfile::tempdir()?);
+    let (server, work) = (ServerProcess::menagerie(&[])?, tempfile::tempdir()?);
     let proxy = FaultProxy::start(&server.connect_string()).await?;
     let mut command = Command::new(MENAGERIE_RUN);
     command.env("MENAGERIE_CONNECT", proxy.hosts()).current_dir(work.path()).stderr(Stdio::null());
@@ -268,8 +268,8 @@ fn cron_timeout_does_not_fail_a_command_that_has_exited() -> TestResult {
 /// appended. If a slow machine extends the pause, `menagerie-run` may discard the result, so the script retries with
 /// longer timeouts. `start` must use the znode `/$seconds`, which differs for each attempt.
 fn check_after_pause(start: &str, verdict: &str) -> TestResult {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("maxSessionTimeout", "32000")])?;
-    let pid = server.pid().ok_or("the server is not running")?;
+    let server = ServerProcess::menagerie(&[("maxSessionTimeout", "32000")])?;
+    let pid = server.running_pid()?;
     // `menagerie-run` must notice the command's exit while its session is unconfirmed. Pause the server until the
     // command is reaped, or the reply to a periodic `sync` could confirm the session first.
     let script = format!(
@@ -816,7 +816,7 @@ fn worker_outage_that_the_session_survives_uses_no_attempt() -> TestResult {
         await "$FLAGS/restarted"
         menagerie-run result $task
         kill $(jobs -p); wait"#;
-    let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("maxSessionTimeout", "20000")])?;
+    let mut server = ServerProcess::menagerie(&[("maxSessionTimeout", "20000")])?;
     let (flags, hosts) = (tempfile::tempdir()?, server.connect_string());
     let script = format!("FLAGS='{}'{HELPERS}{script}", flags.path().display());
     let wait_for = |name: &str| wait::until(SCRIPT_TIMEOUT, || flags.path().join(name).exists());
@@ -864,7 +864,7 @@ fn signal_from_before_the_start_is_not_forwarded() -> TestResult {
 
 #[test]
 fn tls_and_sasl_work_as_in_the_shell() -> TestResult {
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
+    let secured = TlsTestServer::menagerie(&[LONG_SESSIONS])?;
     let properties = secured.authority.java_properties(Some("alice"))?;
     // An ACL with the `auth` scheme requires an authenticated client, so this checks that the certificate is used.
     let script = format!(
@@ -874,8 +874,7 @@ fn tls_and_sasl_work_as_in_the_shell() -> TestResult {
     check_script(&secured.hosts(), &script, "tls\n")?;
 
     let (right, wrong) = (TempJaasFile::new("bob", "bob-secret")?, TempJaasFile::new("bob", "wrong")?);
-    let settings = [(JAAS_CONFIG_KEY, right.path()), SASL_PROVIDER, LONG_SESSIONS];
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+    let server = ServerProcess::menagerie(&right.settings(&[LONG_SESSIONS]))?;
     let script =
         [&right, &wrong].map(|file| format!("menagerie-run --jaas '{}' lock /x -- true; echo $?\n", file.path()));
     check_script(&server.connect_string(), &script.concat(), "0\n125\n")
@@ -917,8 +916,7 @@ fn acl_protects_locks_tasks_dead_letters_and_requeued_tasks() -> TestResult {
         kill $(jobs -p); wait
         menagerie cli getAcl /tasks/$(menagerie-run --jaas "$JAAS" requeue $task)"#;
     let jaas = TempJaasFile::new("bob", "bob-secret")?;
-    let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, LONG_SESSIONS];
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+    let server = ServerProcess::menagerie(&jaas.settings(&[LONG_SESSIONS]))?;
     let expected = "'sasl,'bob\n: cdrwa\n'world,'anyone\n: r\n".repeat(4);
     check_script(&server.connect_string(), &format!("JAAS='{}'{script}", jaas.path()), &expected)
 }

@@ -7,24 +7,22 @@ use std::time::Duration;
 use menagerie_core::client::{Client, Error, Version};
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::{http, requirement};
+use menagerie_integration::harness::{http, process};
 use menagerie_integration::{TestResult, workspace};
 use regex_lite::Regex;
 use serde_json::Value;
-use tokio::task::block_in_place;
 
-use super::admin_metrics::PrometheusProcess;
+use super::admin_metrics::{PrometheusProcess, is_installed};
 
 const FOLDER: &str = "core/packaging/monitoring";
 
 #[test]
 fn every_alert_rule_is_valid_and_passes_its_unit_test() -> TestResult {
-    if !has_prometheus()? {
+    if !is_installed(&["prometheus", "promtool"])? {
         return Ok(());
     }
     for args in [["check", "rules", "alerts.yml"], ["test", "rules", "alerts.test.yml"]] {
-        let output = Command::new("promtool").args(args).current_dir(workspace::root().join(FOLDER)).output()?;
-        assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+        process::run(Command::new("promtool").args(args).current_dir(workspace::root().join(FOLDER)))?;
     }
     let (tests, page) = (read("alerts.test.yml")?, workspace::read("book/src/operating/monitoring.md")?);
     for alert in rule_fields("- alert: ")? {
@@ -36,18 +34,14 @@ fn every_alert_rule_is_valid_and_passes_its_unit_test() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ensemble_exports_every_metric_of_the_rules_and_fills_every_panel() -> TestResult {
-    if !has_prometheus()? {
+    if !is_installed(&["prometheus", "promtool"])? {
         return Ok(());
     }
     // Only a server with TLS exports the expiry of its certificates.
     let authority = CertificateAuthority::new()?;
     let (builder, ports) = http::three_members()?;
-    let builder = builder
-        .set("sslQuorum", "true")
-        .set("ssl.quorum.keyStore.location", &authority.key_store("member")?.display().to_string())
-        .set("ssl.quorum.trustStore.location", &authority.trust_store()?.display().to_string());
     let prometheus = PrometheusProcess::start(ports)?;
-    let ensemble = block_in_place(|| builder.start())?;
+    let ensemble = builder.quorum_tls(&authority)?.start()?;
     let client = ensemble.connect().await?;
     create_with_retry(&client, "/app").await?;
     let traffic = tokio::spawn(async move {
@@ -64,7 +58,7 @@ async fn ensemble_exports_every_metric_of_the_rules_and_fills_every_panel() -> T
     let queries: Vec<String> = targets.filter_map(|target| target["expr"].as_str()).map(expand).collect();
     let names = metric_names(&[rule_fields("expr: ")?, queries.clone()].concat().join(" "))?;
     assert!(queries.len() > 25 && names.len() > 35, "{names:?}");
-    block_in_place(|| names.iter().chain(&queries).try_for_each(|query| prometheus.values(query).map(drop)))?;
+    names.iter().chain(&queries).try_for_each(|query| prometheus.values(query).map(drop))?;
     traffic.abort();
     Ok(())
 }
@@ -92,13 +86,4 @@ fn rule_fields(key: &str) -> TestResult<Vec<String>> {
 
 fn read(name: &str) -> TestResult<String> {
     Ok(workspace::read(format!("{FOLDER}/{name}"))?)
-}
-
-fn has_prometheus() -> TestResult<bool> {
-    let is_installed =
-        ["prometheus", "promtool"].iter().all(|tool| Command::new(tool).arg("--version").output().is_ok());
-    if !is_installed {
-        requirement::skip_or_fail("prometheus", "`prometheus` or `promtool` is missing (Debian package `prometheus`)")?;
-    }
-    Ok(is_installed)
 }

@@ -30,12 +30,8 @@ async fn check_truncate(software: ServerSoftware) -> TestResult {
     let (to, dir) = (good.to_string(), server.data_dir());
     let args = ["log", "truncate", "--to", &to];
     let refused = run(&args, &[&dir])?;
-    let pid = server.pid().ok_or("the server is not running")?.to_string();
-    assert_eq!(refused.code, 3, "{refused:?}");
-    assert!(
-        refused.stderr.contains(&format!("process {pid} ")) && refused.stderr.contains("stop the server"),
-        "{refused:?}"
-    );
+    refused.assert_exit(3, &format!("process {} ", server.running_pid()?));
+    assert!(refused.stderr.contains("stop the server"), "{refused:?}");
     assert_eq!(client.get_data("/kept").await?.0, "wrong");
     drop(client);
     server.stop()?;

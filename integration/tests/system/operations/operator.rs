@@ -8,17 +8,16 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::{binary, offline};
+use menagerie_integration::harness::{binary, offline, process};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_stops_the_server_cleanly_with_clients_connected() -> TestResult {
-    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let mut server = ServerProcess::menagerie(&[])?;
     let client = Client::connect(server.connect_string()).await?;
     client.create("/kept", "x", CreateMode::Persistent).await?;
-    let status = tokio::task::block_in_place(|| server.stop())?;
+    let status = server.stop()?;
     assert_eq!(status.and_then(|status| status.code()), Some(0), "{}", server.log_tail());
-    tokio::task::block_in_place(|| server.start_again())?;
+    server.start_again()?;
     let again = Client::connect(server.connect_string()).await?;
     assert!(again.exists("/kept").await?.is_some());
     Ok(())
@@ -30,7 +29,7 @@ fn bad_configuration_error_names_key_and_line() -> TestResult {
     let file = folder.path().join("zoo.cfg");
     fs::write(&file, format!("dataDir={}\n# a comment\ntickTime=soon\nclientPort=1\n", folder.path().display()))?;
     let output = binary::binary(binary::CargoProfile::Dev)?.server(&file).stdout(Stdio::piped()).output()?;
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    let printed = process::output_text(&output);
     assert!(!output.status.success(), "{printed}");
     for part in ["tickTime", "soon", "zoo.cfg:3"] {
         assert!(printed.contains(part), "no `{part}` in: {printed}");
@@ -40,7 +39,7 @@ fn bad_configuration_error_names_key_and_line() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_log_error_names_file_and_offset() -> TestResult {
-    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let mut server = ServerProcess::menagerie(&[])?;
     let client = Client::connect(server.connect_string()).await?;
     for number in 0..50 {
         client.create(&format!("/n{number}"), "some data", CreateMode::Persistent).await?;
@@ -55,7 +54,7 @@ async fn corrupt_log_error_names_file_and_offset() -> TestResult {
     bytes[at] ^= 1;
     fs::write(&log, bytes)?;
     let damaged = log.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let refused = tokio::task::block_in_place(|| server.start_again());
+    let refused = server.start_again();
     let message = refused.err().ok_or("the server started on a corrupt log")?.to_string();
     assert!(message.contains(&damaged) && message.contains("damaged at byte "), "{message}");
     Ok(())

@@ -7,11 +7,10 @@ use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use menagerie_integration::harness::ensemble::WAIT_TIMEOUT;
 use menagerie_integration::harness::interactive::InteractiveProcess;
+use menagerie_integration::harness::wait;
 use menagerie_integration::{LONG_SESSION, TestResult, port, workspace};
 
 const PROGRAMS: [(&str, &str); 2] = [
@@ -130,15 +129,8 @@ impl QuickstartShell {
     }
 
     fn until(&mut self, step: &QuickstartStep, read: impl Fn(&mut Self) -> TestResult<String>) -> TestResult<String> {
-        let deadline = Instant::now() + WAIT_TIMEOUT;
-        loop {
-            let printed = read(self)?;
-            if step.matches(&printed) {
-                return Ok(printed);
-            }
-            assert!(Instant::now() < deadline, "expected\n{}\nin\n{}", step.output, self.0.transcript());
-            thread::sleep(Duration::from_millis(200));
-        }
+        let printed = wait::for_match(WAIT_TIMEOUT, || read(self), |printed| step.matches(printed));
+        Ok(printed.map_err(|error| format!("{error}\nexpected\n{}\nin\n{}", step.output, self.0.transcript()))?)
     }
 
     /// Returns the fencing tokens that lock holders have printed.

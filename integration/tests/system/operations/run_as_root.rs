@@ -10,7 +10,6 @@ use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::offline;
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
 
 /// The user id and group id of the service in these tests.
 const SERVICE_ID: u32 = 65_534;
@@ -23,7 +22,7 @@ async fn files_written_by_root_belong_to_the_owner_of_the_data_directory() -> Te
         println!("skipped: not running as root");
         return Ok(());
     }
-    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let mut server = ServerProcess::menagerie(&[])?;
     let client = Client::connect(server.connect_string()).await?;
     let kept = client.create("/kept", "", CreateMode::Persistent).await?.stat.czxid.to_string();
     client.create("/mistake", "", CreateMode::Persistent).await?;

@@ -12,7 +12,6 @@ use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::http::{self, SUPER_USER};
 use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
-use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{four_letter, process};
 
 const ANN: &str = "ann:secret";
@@ -106,7 +105,7 @@ async fn report_and_metrics_hide_paths_and_clients_from_callers_without_permissi
     load().await?;
     let is_other = |metrics: &http::HttpResponse| metrics.text().contains(r#"read_per_namespace_count{key="_other"}"#);
     http.wait("/metrics", |metrics| is_other(metrics) && !metrics.text().contains("team"))?;
-    assert!(!four_letter::send(server.port(), "mntr")?.contains("team"));
+    assert!(!server.four_letter_word("mntr")?.contains("team"));
     Ok(())
 }
 
@@ -114,7 +113,7 @@ async fn report_and_metrics_hide_paths_and_clients_from_callers_without_permissi
 #[tokio::test(flavor = "multi_thread")]
 async fn report_lists_the_members_only_to_readers_of_the_configuration() -> TestResult {
     let (key, digest) = http::super_user_setting();
-    let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(LONG_TIMEOUTS);
+    let builder = ProcessEnsembleBuilder::menagerie(3)?.set_all(LONG_TIMEOUTS);
     let mut ensemble = builder.set(key, &digest).start()?;
     let leader = ensemble.wait_until_all_serve()?;
     let hosts = ensemble.connect_string_of(&[leader]);
@@ -128,7 +127,7 @@ async fn report_lists_the_members_only_to_readers_of_the_configuration() -> Test
 async fn paused_members_show_as_lag_and_in_the_split_of_a_slow_write() -> TestResult {
     let mut ensemble = three()?;
     let leader = ensemble.wait_until_all_serve()?;
-    let followers: Vec<i64> = ensemble.ids().into_iter().filter(|id| *id != leader).collect();
+    let followers = ensemble.ids_except(leader);
     let (here, there) = (ensemble.connect_string_of(&[leader]), ensemble.connect_string_of(&followers[..1]));
     let (writer, observer) = (connect(&here, None).await?, connect(&here, None).await?);
     let (remote_writer, remote_observer) = (connect(&there, None).await?, connect(&there, None).await?);
@@ -162,7 +161,7 @@ async fn slow_fsync_is_reported_while_it_runs_and_logged_afterwards() -> TestRes
     let (server, _) = http::server(&[("forceSync", "yes"), ("maxSessionTimeout", "300000")])?;
     let (writer, observer) =
         (connect(&server.connect_string(), None).await?, connect(&server.connect_string(), None).await?);
-    let pid = server.pid().ok_or("the server has exited")?;
+    let pid = server.running_pid()?;
     let Some(_strace) = process::delay_fsyncs(pid, Duration::from_millis(1500))? else { return Ok(()) };
     let mut paths = (0..).map(|index| format!("/slow{index}"));
     // The server may run the first slow fsync on the thread that also serves the `observer` client, so retry until a
@@ -206,8 +205,7 @@ async fn report_has_rates_but_no_rankings_if_tracking_is_off() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn in_a_mixed_ensemble_only_zookeeper_refuses_the_report_and_keeps_the_connection() -> TestResult {
     let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let mut ensemble = pair.builder("zoo")?.set_all(LONG_TIMEOUTS).start()?;
-    ensemble.wait_until_all_serve()?;
+    let ensemble = pair.builder("zoo")?.set_all(LONG_TIMEOUTS).start()?;
     assert_eq!(report(&connect(&ensemble.connect_string_of(&[2]), None).await?).await?.id, Some(2));
     let client = connect(&ensemble.connect_string_of(&[1]), None).await?;
     let connections = client.status().connections;
@@ -219,7 +217,7 @@ async fn in_a_mixed_ensemble_only_zookeeper_refuses_the_report_and_keeps_the_con
 }
 
 fn three() -> TestResult<ProcessEnsemble> {
-    Ok(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(LONG_TIMEOUTS).start()?)
+    Ok(ProcessEnsembleBuilder::menagerie(3)?.set_all(LONG_TIMEOUTS).start()?)
 }
 
 async fn connect(hosts: &str, user: Option<&'static str>) -> TestResult<Client> {
@@ -266,9 +264,7 @@ async fn slow_split(client: &Client, path: &str) -> TestResult<LatencyBreakdown>
     let find = |report: &MemberReport| report.slow_requests.iter().find(|it| it.path.as_deref() == Some(path)).cloned();
     let slow = find(&report_when(client, idle, |report| find(report).is_some()).await?).unwrap_or_default();
     let split = slow.split.ok_or("the request has no split")?;
-    assert_eq!(
-        (slow.op.as_str(), split.queue_ms + split.fsync_ms + split.quorum_ms + split.apply_ms),
-        ("create", slow.total_ms)
-    );
+    assert_eq!(slow.op, "create");
+    assert_eq!(split.queue_ms + split.fsync_ms + split.quorum_ms + split.apply_ms, slow.total_ms);
     Ok(split)
 }

@@ -8,14 +8,12 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::security::tls::TlsConfig;
 use menagerie_core::storage::{self, RealDisk};
 use menagerie_core::wire::{Acl, CreateMode, Perms};
-use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::process::combined_output;
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsTestServer;
-use menagerie_integration::harness::{four_letter, offline};
+use menagerie_integration::harness::{binary, offline, wait};
 use menagerie_integration::{TestResult, workspace};
 
 /// Maximum time to wait for expected output.
@@ -23,11 +21,11 @@ const OUTPUT_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn four_letter_word_output_matches_the_book() -> TestResult {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("4lw.commands.whitelist", "srvr, cons")])?;
+    let server = ServerProcess::menagerie(&[("4lw.commands.whitelist", "srvr, cons")])?;
     let client = Client::connect(server.connect_string()).await?;
     client.get_children("/").await?;
     for (word, beginning) in [("ruok", "ruok is not"), ("srvr", "Zookeeper version"), ("cons", " /127.0.0.1")] {
-        let answer = four_letter::send(server.port(), word)?;
+        let answer = server.four_letter_word(word)?;
         check_quote("reference/four-letter-words.md", beginning, || answer.clone())?;
     }
     Ok(())
@@ -35,8 +33,7 @@ async fn four_letter_word_output_matches_the_book() -> TestResult {
 
 #[test]
 fn leaderless_member_output_matches_the_book() -> TestResult {
-    let menagerie = ServerSoftware::menagerie()?;
-    let mut ensemble = ProcessEnsembleBuilder::new(&[menagerie.clone(), menagerie])?.start()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(2)?.start()?;
     let leader = ensemble.wait_for_leader()?;
     ensemble.member_mut(leader).kill9()?;
     let follower = ensemble.member(3 - leader);
@@ -48,7 +45,7 @@ fn leaderless_member_output_matches_the_book() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_log_lines_match_the_book() -> TestResult {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("audit.enable", "true")])?;
+    let server = ServerProcess::menagerie(&[("audit.enable", "true")])?;
     let (ann, anonymous) =
         (Client::connect(server.connect_string()).await?, Client::connect(server.connect_string()).await?);
     ann.add_auth("digest", "ann:secret").await?;
@@ -63,8 +60,7 @@ async fn audit_log_lines_match_the_book() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_handshake_errors_match_the_book() -> TestResult {
-    let (secured, unknown_ca) =
-        (TlsTestServer::start(ServerSoftware::menagerie()?, &[])?, CertificateAuthority::new()?);
+    let (secured, unknown_ca) = (TlsTestServer::menagerie(&[])?, CertificateAuthority::new()?);
     let untrusted = TlsConfig::trusting(unknown_ca.trust_store()?);
     let error = secured.expect_connect_error(untrusted, "trustStore").await?.replace("localhost", "zk1");
     check_quote("operating/encryption.md", "no session within", || error.clone())?;
@@ -74,7 +70,7 @@ async fn tls_handshake_errors_match_the_book() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn torn_and_corrupt_log_messages_match_the_book() -> TestResult {
-    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let mut server = ServerProcess::menagerie(&[])?;
     let client = Client::connect(server.connect_string()).await?;
     for (path, data) in [("/first", "in the middle"), ("/second", ""), ("/third", "at the end")] {
         client.create(path, data, CreateMode::Persistent).await?;
@@ -105,7 +101,7 @@ async fn torn_and_corrupt_log_messages_match_the_book() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn znode_json_matches_the_book() -> TestResult {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("snapCount", "2")])?;
+    let server = ServerProcess::menagerie(&[("snapCount", "2")])?;
     let client = Client::connect(server.connect_string()).await?;
     client.create("/container", "", CreateMode::Container).await?;
     client.create("/container/child", "c", CreateMode::Persistent).await?;
@@ -128,7 +124,7 @@ fn quote_matching_ignores_numbers_but_not_words() {
 
 /// Runs `menagerie` with `args` in the server's data directory and returns its output.
 fn run_tool(server: &ServerProcess, args: &[&str]) -> TestResult<String> {
-    Ok(combined_output(binary::binary(CargoProfile::Dev)?.command().current_dir(server.data_dir()).args(args))?)
+    Ok(combined_output(binary::command()?.current_dir(server.data_dir()).args(args))?)
 }
 
 fn newest_as_json(server: &ServerProcess) -> TestResult<String> {
@@ -144,17 +140,9 @@ fn check_quote(page: &str, beginning: &str, output: impl Fn() -> String) -> Test
     let block = blocks
         .find(|block| block.starts_with(beginning))
         .ok_or(format!("{page} has no block that starts with `{beginning}`"))?;
-    let deadline = Instant::now() + OUTPUT_TIMEOUT;
-    loop {
-        let actual = output();
-        match block.lines().find(|line| !contains_quote(line, &actual)) {
-            None => return Ok(()),
-            Some(line) if Instant::now() > deadline => {
-                return Err(format!("{page} shows\n{line}\nbut the output is\n{actual}").into());
-            }
-            Some(_) => std::thread::sleep(Duration::from_millis(50)),
-        }
-    }
+    let has_every_line = |actual: &String| block.lines().all(|line| contains_quote(line, actual));
+    let matched = wait::for_match(OUTPUT_TIMEOUT, || Ok(output()), has_every_line);
+    Ok(matched.map(drop).map_err(|error| format!("{page} shows\n{block}\n{error}"))?)
 }
 
 fn contains_quote(shown: &str, output: &str) -> bool {

@@ -2,19 +2,20 @@
 //! no secrets.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use menagerie_core::client::Client;
 use menagerie_core::security::tls::TlsConfig;
-use menagerie_core::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersionRequest, SetAclRequest};
+use menagerie_core::wire::proto::{CreateRequest, SetAclRequest};
 use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
+use menagerie_integration::harness::jaas::TempJaasFile;
 use menagerie_integration::harness::probe::RequestReplyRecorder;
-use menagerie_integration::harness::raw::{EmptyBody, create_request};
+use menagerie_integration::harness::raw::{EmptyBody, create_op, create_request, delete_op, ephemeral_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsTestServer;
+use menagerie_integration::harness::wait;
 use serde_json::Value;
 
 /// Maximum time to wait for an audit entry to be written.
@@ -27,39 +28,28 @@ fn send_audited_requests(steps: &mut RequestReplyRecorder) -> TestResult {
     steps.create("/app", "private data")?;
     let sequential = CreateRequest { flags: 2, ..create_request("/app/s-", "private data") };
     steps.send("sequential", OpCode::Create, &sequential)?;
-    steps.send("ephemeral", OpCode::Create, &CreateRequest { flags: 1, ..create_request("/app/e", "") })?;
+    steps.send("ephemeral", OpCode::Create, &ephemeral_request("/app/e"))?;
     steps.set("/app", "private data")?;
     steps.get("/app")?;
     steps.delete("/none")?;
     let acl = vec![Acl::new(Perms::READ, "world", "anyone"), Acl::new(Perms::ALL, "auth", "")];
     steps.send("setACL", OpCode::SetAcl, &SetAclRequest { path: "/app/e".into(), acl, version: -1 })?;
-    let delete = |path: &str| MultiOp::Delete(PathVersionRequest { path: path.into(), version: -1 });
-    let made = || MultiOp::Create(OpCode::Create, create_request("/made", "private data"));
-    steps.send("multi", OpCode::Multi, &MultiRequest { ops: vec![made(), delete("/made")] })?;
-    steps.send("failing multi", OpCode::Multi, &MultiRequest { ops: vec![made(), delete("/none")] })?;
+    let made = || create_op("/made", "private data");
+    steps.multi("multi", vec![made(), delete_op("/made")])?;
+    steps.multi("failing multi", vec![made(), delete_op("/none")])?;
     steps.send_expecting_close("close", OpCode::CloseSession.code(), &EmptyBody)
 }
 
 /// Waits for an audit entry that contains `last`, then returns all entries without their timestamps and session ids.
 fn lines(server: &ServerProcess, last: &str) -> TestResult<Vec<String>> {
-    let deadline = Instant::now() + LOG_TIMEOUT;
-    loop {
-        let log = server.log();
-        let audited = log.lines().filter_map(|line| line.split_once("Slf4jAuditLogger").map(|(_, fields)| fields));
-        let lines: Vec<String> = audited
-            .map(|fields| {
-                let fields = fields.trim_start_matches([':', ' ', '-']).split('\t');
-                fields.filter(|field| !field.starts_with("session=")).collect::<Vec<_>>().join(" ")
-            })
-            .collect();
-        if lines.iter().any(|line| line.contains(last)) {
-            return Ok(lines);
-        }
-        if Instant::now() > deadline {
-            return Err(format!("no line with {last}: {lines:#?}\n{}", server.log_tail()).into());
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let entry = |line: &str| {
+        let fields = line.split_once("Slf4jAuditLogger")?.1.trim_start_matches([':', ' ', '-']).split('\t');
+        Some(fields.filter(|field| !field.starts_with("session=")).collect::<Vec<_>>().join(" "))
+    };
+    let entries = |log: &str| log.lines().filter_map(entry).collect::<Vec<_>>();
+    let has_last = |log: &String| entries(log).iter().any(|line| line.contains(last));
+    let log = wait::for_match(LOG_TIMEOUT, || Ok(server.log()), has_last);
+    Ok(entries(&log.map_err(|error| format!("no line with {last}: {error}"))?))
 }
 
 /// Compares Menagerie's audit entries with ZooKeeper's, allowing for four differences. ZooKeeper does not audit logins,
@@ -76,10 +66,8 @@ fn audit_entries_for_changes_match_zookeeper() -> TestResult {
     let menagerie_lines = written(ServerSoftware::menagerie()?)?;
     let login = "user=bob,127.0.0.1 ip=127.0.0.1 operation=login identity=digest:bob result=success";
     assert!(menagerie_lines.iter().any(|line| line == login), "{menagerie_lines:#?}");
-    assert!(
-        menagerie_lines.iter().any(|line| line.ends_with("operation=delete znode=/none result=failure error=NONODE")),
-        "{menagerie_lines:#?}"
-    );
+    let failure = "operation=delete znode=/none result=failure error=NONODE";
+    assert!(menagerie_lines.iter().any(|line| line.ends_with(failure)), "{menagerie_lines:#?}");
     let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     let zookeeper_lines = written(zookeeper)?;
     let comparable = |line: &String| {
@@ -101,19 +89,19 @@ fn audit_entries_for_changes_match_zookeeper() -> TestResult {
 fn wrong_ensemble_name_is_audited_as_a_failed_login() -> TestResult {
     let provider = ("authProvider.1", "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider");
     let settings = [("audit.enable", "true"), provider, ("ensembleAuthName", "ours")];
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+    let server = ServerProcess::menagerie(&settings)?;
     RequestReplyRecorder::new(&server)?.authenticate("ensemble", "theirs")?;
     lines(&server, "operation=login identity=ensemble:theirs result=failure error=AUTHFAILED").map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn present_and_missing_certificates_are_audited_as_logins() -> TestResult {
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("audit.enable", "true")])?;
+    let secured = TlsTestServer::menagerie(&[("audit.enable", "true")])?;
     secured.expect_connect_error(TlsConfig::trusting(secured.authority.trust_store()?), "keyStore").await?;
-    let _alice = secured.connect(secured.client_config("alice")?).await?;
+    let _alice = secured.connect_as("alice").await?;
     for login in ["identity=x509: result=failure error=AUTHFAILED", "identity=x509:CN=alice,O=Menagerie result=success"]
     {
-        tokio::task::block_in_place(|| lines(&secured.server, &format!("ip=127.0.0.1 operation=login {login}")))?;
+        lines(&secured.server, &format!("ip=127.0.0.1 operation=login {login}"))?;
     }
     Ok(())
 }
@@ -123,21 +111,14 @@ async fn json_audit_file_records_logins_and_failures() -> TestResult {
     let (jaas, folder) = (TempJaasFile::new("bob", "")?, tempfile::tempdir()?);
     let file = folder.path().join("audit.log");
     let name = file.display().to_string();
-    let settings = [
-        (JAAS_CONFIG_KEY, jaas.path()),
-        SASL_PROVIDER,
-        ("audit.enable", "true"),
-        ("audit.file", &name),
-        ("audit.format", "json"),
-    ];
-    let mut server =
-        tokio::task::block_in_place(|| ServerProcess::start_with(ServerSoftware::menagerie()?, &settings))?;
+    let settings = jaas.settings(&[("audit.enable", "true"), ("audit.file", &name), ("audit.format", "json")]);
+    let mut server = ServerProcess::menagerie(&settings)?;
     let builder = Client::builder().hosts(server.connect_string());
     assert!(builder.clone().sasl("ann", "guessed").connect().await.is_err());
     let ann = builder.sasl("ann", "ann-secret").connect().await?;
     ann.create("/hers", "", menagerie_core::wire::CreateMode::Persistent).await?;
     ann.close().await?;
-    tokio::task::block_in_place(|| server.stop())?;
+    server.stop()?;
     // The server flushes all pending entries before it exits.
     let text = fs::read_to_string(&file)?;
     let lines = text.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use menagerie_integration::harness::certificates::CertificateAuthority;
-use menagerie_integration::harness::{four_letter, http, wait};
+use menagerie_integration::harness::{http, wait};
 use menagerie_integration::{TestResult, port};
 
 const METRIC: &str = "menagerie_certificate_expiry_timestamp_seconds";
@@ -25,10 +25,7 @@ fn expiry_is_exported_and_logged_thirty_days_ahead() -> TestResult {
         ("ssl.keyStore.location", &issue(later_s)?.display().to_string()),
         ("ssl.trustStore.location", &authority.trust_store()?.display().to_string()),
     ])?;
-    let reports = |expected_s: u64| {
-        let mntr = four_letter::send(server.port(), "mntr");
-        mntr.and_then(|mntr| four_letter::counter(&mntr, METRIC)).is_ok_and(|found_s| found_s == expected_s)
-    };
+    let reports = |expected_s: u64| server.counter(METRIC).is_ok_and(|found_s| found_s == expected_s);
     assert!(wait::until(Duration::from_mins(1), || reports(later_s)), "{}", server.log_tail());
     assert!(http.get("/metrics")?.text().contains(&format!("{METRIC} {later_s}\n")));
     assert!(!server.log().contains(WARNING), "{}", server.log_tail());

@@ -14,7 +14,7 @@ use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::http::AdminHttpClient;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, SASL_PROVIDER, TempJaasFile};
+use menagerie_integration::harness::jaas::{QUORUM_SASL, REQUIRE_SASL, TempJaasFile};
 use menagerie_integration::harness::raw::{RawConnection, connect_request, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -22,7 +22,7 @@ use menagerie_integration::harness::{four_letter, process, wait};
 use menagerie_integration::{TestResult, port};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpSocket;
-use tokio::task::{JoinSet, block_in_place};
+use tokio::task::JoinSet;
 
 /// The servers' limit on open files. It is low so that the tests need few connections to exceed it.
 const OPEN_FILES: u64 = 512;
@@ -37,21 +37,10 @@ const SETUP_TIMEOUT: Duration = Duration::from_mins(1);
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_ensemble_fails_over_while_every_port_is_flooded() -> TestResult {
     let authority = CertificateAuthority::new()?;
-    let key_store = authority.key_store("member")?.display().to_string();
-    let trust = authority.trust_store()?.display().to_string();
-    let mut builder = ProcessEnsembleBuilder::three(&limited_server(OPEN_FILES, OPEN_FILES)?)?.set_all(&[
-        ("sslQuorum", "true"),
-        ("secureClientPortAddress", "127.0.0.1"),
-        ("ssl.keyStore.location", &key_store),
-        ("ssl.trustStore.location", &trust),
-        ("ssl.quorum.keyStore.location", &key_store),
-        ("ssl.quorum.trustStore.location", &trust),
-    ]);
     let secure_ports = [port::free()?, port::free()?, port::free()?];
-    for (port, id) in secure_ports.iter().zip(1..) {
-        builder = builder.set_for(id, "secureClientPort", &port.to_string());
-    }
-    let tls = TlsConfig::trusting(&trust).identity(authority.key_store("alice")?);
+    let builder = ProcessEnsembleBuilder::three(&limited_server(OPEN_FILES, OPEN_FILES)?)?.quorum_tls(&authority)?;
+    let builder = builder.tls_stores("ssl", &authority, "member")?.secure_client_ports(&secure_ports);
+    let tls = TlsConfig::trusting(authority.trust_store()?).identity(authority.key_store("alice")?);
     let mut flooded = ConnectionFloodFixture::start(builder)?;
     for id in flooded.survivors.clone() {
         // The first byte of a TLS handshake.
@@ -65,9 +54,7 @@ async fn tls_ensemble_fails_over_while_every_port_is_flooded() -> TestResult {
 async fn sasl_ensemble_fails_over_while_every_port_is_flooded() -> TestResult {
     let jaas = TempJaasFile::new("bob", "bob-secret")?;
     let builder = ProcessEnsembleBuilder::three(&limited_server(OPEN_FILES, OPEN_FILES)?)?.set_all(QUORUM_SASL);
-    let builder =
-        builder.set_all(&[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")]);
-    let flooded = ConnectionFloodFixture::start(builder)?;
+    let flooded = ConnectionFloodFixture::start(builder.set_all(&jaas.settings(&[REQUIRE_SASL])))?;
     let client = Client::builder().hosts(flooded.ensemble.connect_string_of(&flooded.survivors));
     // Half of the connections to the client port open a session, and never log in.
     flooded.fail_over("SASL", &frame::encode(&connect_request(60_000)), client.sasl("bob", "bob-secret")).await
@@ -86,7 +73,7 @@ fn clients_cannot_take_the_descriptors_of_files_and_probes() -> TestResult {
         let (reply, _) = sessions[0].request(xid, OpCode::SetData, &set_data_request("/", "x"))?;
         assert_eq!(reply.err, 0);
     }
-    assert_eq!(four_letter::send(server.port(), "ruok")?, "imok");
+    assert_eq!(server.four_letter_word("ruok")?, "imok");
     server.wait_for_log("the limit on open files allows no more clients")?;
     Ok(())
 }
@@ -94,7 +81,7 @@ fn clients_cannot_take_the_descriptors_of_files_and_probes() -> TestResult {
 #[test]
 fn server_raises_its_soft_limit_on_open_files() -> TestResult {
     let server = ServerProcess::start(limited_server(256, 1000)?)?;
-    assert_eq!(process::max_open_files(server.pid().ok_or("not running")?)?, 1000);
+    assert_eq!(process::max_open_files(server.running_pid()?)?, 1000);
     Ok(())
 }
 
@@ -104,7 +91,7 @@ fn server_raises_its_soft_limit_on_open_files() -> TestResult {
 fn idle_connections_give_way_at_the_configured_limits() -> TestResult {
     for key in ["maxCnxns", "maxClientCnxns"] {
         let settings = [(key, "5"), ("nio.sessionlessCnxnTimeout", "600000"), ("maxSessionTimeout", "600000")];
-        let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+        let server = ServerProcess::menagerie(&settings)?;
         let mut first = RawConnection::with_session(server.port(), 600_000)?;
         let _idle = (0..20).map(|_| RawConnection::open(server.port())).collect::<io::Result<Vec<_>>>()?;
         RawConnection::with_session(server.port(), 600_000)?;
@@ -117,16 +104,8 @@ fn idle_connections_give_way_at_the_configured_limits() -> TestResult {
 #[test]
 fn large_frame_is_refused_before_a_required_login() -> TestResult {
     let jaas = TempJaasFile::new("bob", "bob-secret")?;
-    let server = ServerProcess::start_with(
-        ServerSoftware::menagerie()?,
-        &[
-            (JAAS_CONFIG_KEY, jaas.path()),
-            SASL_PROVIDER,
-            ("sessionRequireClientSASLAuth", "true"),
-            ("nio.sessionlessCnxnTimeout", "600000"),
-            ("maxSessionTimeout", "600000"),
-        ],
-    )?;
+    let settings = [REQUIRE_SASL, ("nio.sessionlessCnxnTimeout", "600000"), ("maxSessionTimeout", "600000")];
+    let server = ServerProcess::menagerie(&jaas.settings(&settings))?;
     for mut connection in [RawConnection::open(server.port())?, RawConnection::with_session(server.port(), 600_000)?] {
         connection.send_bytes(&500_000_u32.to_be_bytes())?;
         connection.wait_for_hang_up()?;
@@ -173,9 +152,9 @@ impl ConnectionFloodFixture {
             builder = builder.set_for(id, "metricsProvider.httpPort", &metrics.to_string());
             http_ports.push([admin, metrics]);
         }
-        let mut ensemble = block_in_place(|| builder.start())?;
-        let leader = block_in_place(|| ensemble.wait_for_leader())?;
-        let survivors = ensemble.ids().into_iter().filter(|id| *id != leader).collect();
+        let mut ensemble = builder.start()?;
+        let leader = ensemble.wait_for_leader()?;
+        let survivors = ensemble.ids_except(leader);
         let (flood, connected) = (JoinSet::new(), Arc::default());
         Ok(ConnectionFloodFixture { ensemble, leader, survivors, http_ports, flood, connected })
     }
@@ -216,17 +195,14 @@ impl ConnectionFloodFixture {
             self.flood(spec.client, to_client_port);
             self.flood(spec.client, to_client_port);
         }
-        let killed = block_in_place(|| -> TestResult<Instant> {
-            let is_flooded = || self.connected.load(Ordering::Relaxed) == self.flood.len();
-            assert!(wait::until(SETUP_TIMEOUT, is_flooded), "{}", self.ensemble.log_tails());
-            self.probe()?;
-            let killed = Instant::now();
-            self.ensemble.member_mut(self.leader).kill9()?;
-            let has_failed_over =
-                || self.ensemble.leader().is_some() && self.ensemble.running().all(|member| member.health().is_some());
-            assert!(wait::until(FAILOVER_TIMEOUT, has_failed_over), "{}", self.ensemble.log_tails());
-            Ok(killed)
-        })?;
+        let is_flooded = || self.connected.load(Ordering::Relaxed) == self.flood.len();
+        assert!(wait::until(SETUP_TIMEOUT, is_flooded), "{}", self.ensemble.log_tails());
+        self.probe()?;
+        let killed = Instant::now();
+        self.ensemble.member_mut(self.leader).kill9()?;
+        let has_failed_over =
+            || self.ensemble.leader().is_some() && self.ensemble.running().all(|member| member.health().is_some());
+        assert!(wait::until(FAILOVER_TIMEOUT, has_failed_over), "{}", self.ensemble.log_tails());
         let serving_after = killed.elapsed();
         let client = client.connect_timeout(FAILOVER_TIMEOUT).connect().await?;
         client.create("/after", "", CreateMode::Persistent).await?;
@@ -236,11 +212,9 @@ impl ConnectionFloodFixture {
             self.flood.len(),
             killed.elapsed()
         );
-        block_in_place(|| -> TestResult {
-            self.probe()?;
-            self.ensemble.rejoin(self.leader)?;
-            self.probe()
-        })
+        self.probe()?;
+        self.ensemble.rejoin(self.leader)?;
+        self.probe()
     }
 
     /// Sends `ruok` and the HTTP health and metrics requests to both surviving members, without retries.

@@ -1,9 +1,6 @@
 //! Tests that the HTTP port gives an anonymous peer no more than the client ports do.
 
-use std::io::{Read, Write};
-
 use menagerie_integration::harness::http::{self, AdminHttpClient, SUPER_USER};
-use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::{TestResult, port};
 
@@ -18,8 +15,8 @@ fn console_on_the_network_is_closed_if_the_client_ports_are() -> TestResult {
     let http = AdminHttpClient(port::free()?);
     let port = http.0.to_string();
     let settings = [("admin.enableServer", "true"), ("admin.serverPort", port.as_str()), HTTP_ON_NETWORK, ANONYMOUS];
-    let _secured = TlsTestServer::start(ServerSoftware::menagerie()?, &settings)?;
-    http.wait("/livez", |response| response.status == 200)?;
+    let _secured = TlsTestServer::menagerie(&settings)?;
+    http.wait_until_ok("/livez")?;
     assert_eq!(http.get(ROOT_PAGE)?.status, 403);
     assert_eq!(http.get("/commands/wchp")?.status, 401);
     Ok(())
@@ -31,7 +28,7 @@ fn console_on_the_network_needs_a_login_or_an_opt_in() -> TestResult {
     for (anonymous, status) in [("false", 403), ("true", 200)] {
         let settings = [HTTP_ON_NETWORK, ("clientPortAddress", "0.0.0.0"), (ANONYMOUS.0, anonymous)];
         let (_server, http) = http::server(&settings)?;
-        http.wait("/livez", |response| response.status == 200)?;
+        http.wait_until_ok("/livez")?;
         assert_eq!(http.get(ROOT_PAGE)?.status, status, "console.anonymous={anonymous}");
     }
     Ok(())
@@ -41,7 +38,7 @@ fn console_on_the_network_needs_a_login_or_an_opt_in() -> TestResult {
 #[test]
 fn commands_that_change_state_need_the_whitelist_or_the_super_user() -> TestResult {
     let (_server, http) = http::server(&[("4lw.commands.whitelist", "crst")])?;
-    http.wait("/livez", |response| response.status == 200)?;
+    http.wait_until_ok("/livez")?;
     assert_eq!(http.get("/commands/crst")?.status, 200);
     for path in ["/commands/srst", "/commands/stmk?traceMask=3"] {
         assert_eq!(http.get(path)?.status, 401, "{path}");
@@ -55,12 +52,8 @@ fn commands_that_change_state_need_the_whitelist_or_the_super_user() -> TestResu
 #[test]
 fn login_that_gives_no_access_is_a_failure() -> TestResult {
     let (mut server, http) = http::server(&[HTTP_ON_NETWORK, ("audit.enable", "true")])?;
-    http.wait("/livez", |response| response.status == 200)?;
-    let form = "scheme=digest&user=joe&password=x";
-    let head = format!("Host: localhost\r\nOrigin: http://localhost\r\nContent-Length: {}", form.len());
-    let (mut stream, mut response) = (http.connect()?, String::new());
-    write!(stream, "POST /console/login HTTP/1.0\r\n{head}\r\n\r\n{form}")?;
-    stream.read_to_string(&mut response)?;
+    http.wait_until_ok("/livez")?;
+    let response = http.console_login("scheme=digest&user=joe&password=x")?;
     assert!(response.starts_with("HTTP/1.0 403"), "{response}");
     server.stop()?;
     let log = server.log();

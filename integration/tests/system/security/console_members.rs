@@ -1,7 +1,6 @@
 //! Tests that one member's console shows the activity of all members, as far as the user's ACLs allow.
 
-use std::io::{Read, Write};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::security::tls::TlsConfig;
@@ -9,11 +8,11 @@ use menagerie_core::wire::{Acl, CreateMode, Id, Perms};
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::{ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::http::{AdminHttpClient, SUPER_USER};
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, SASL_PROVIDER, TempJaasFile};
+use menagerie_integration::harness::jaas::{SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::wait;
 use menagerie_integration::{TestResult, port};
 use regex_lite::Regex;
-use tokio::task::block_in_place;
 
 /// A browser that has logged in to a console.
 struct LoggedInConsoleClient {
@@ -23,37 +22,27 @@ struct LoggedInConsoleClient {
 
 impl LoggedInConsoleClient {
     fn log_in(http: AdminHttpClient, form: &str) -> TestResult<Self> {
-        let mut user = LoggedInConsoleClient { http, cookie: String::new() };
-        let response = user.send("POST", "login", form)?;
+        let response = http.console_login(form)?;
         let cookie = response.split_once("set-cookie: ").and_then(|(_, rest)| rest.split(';').next());
-        cookie.ok_or_else(|| format!("the login failed: {response}"))?.clone_into(&mut user.cookie);
-        Ok(user)
+        Ok(Self { http, cookie: cookie.ok_or_else(|| format!("the login failed: {response}"))?.to_owned() })
     }
 
-    fn send(&self, method: &str, page: &str, body: &str) -> TestResult<String> {
-        let (cookie, length) = (&self.cookie, body.len());
-        let head =
-            format!("Host: localhost\r\nOrigin: http://localhost\r\nCookie: {cookie}\r\nContent-Length: {length}");
-        let (mut stream, mut response) = (self.http.connect()?, String::new());
-        write!(stream, "{method} /console/{page} HTTP/1.0\r\n{head}\r\n\r\n{body}")?;
-        stream.read_to_string(&mut response)?;
-        Ok(response)
+    /// Returns the whole response to a request for `page`.
+    fn get(&self, page: &str) -> TestResult<String> {
+        let head = format!("Host: localhost\r\nOrigin: http://localhost\r\nCookie: {}", self.cookie);
+        Ok(self.http.exchange(&format!("GET /console/{page} HTTP/1.0\r\n{head}\r\n\r\n"))?)
     }
 
     /// Reloads `page` until its text matches all `patterns`, and returns its HTML.
     fn wait_for(&self, page: &str, patterns: &[&str]) -> TestResult<String> {
         let patterns = patterns.iter().map(|pattern| Regex::new(pattern)).collect::<Result<Vec<_>, _>>()?;
-        let began = Instant::now();
-        loop {
-            let html = self.send("GET", page, "")?;
+        let matches_all = |html: &String| {
             let texts = html.split('<').filter_map(|tag| Some(tag.split_once('>')?.1));
             let text = texts.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
-            let Some(missing) = patterns.iter().find(|pattern| !pattern.is_match(&text)) else { return Ok(html) };
-            if began.elapsed() > WAIT_TIMEOUT {
-                return Err(format!("`{missing}` is not in: {text}").into());
-            }
-            std::thread::sleep(Duration::from_millis(250));
-        }
+            patterns.iter().all(|pattern| pattern.is_match(&text))
+        };
+        let html = wait::for_match(WAIT_TIMEOUT, || self.get(page), matches_all);
+        Ok(html.map_err(|error| format!("{patterns:?}: {error}"))?)
     }
 }
 
@@ -68,22 +57,9 @@ fn with_console(builder: ProcessEnsembleBuilder, http: AdminHttpClient) -> Proce
 async fn console_shows_members_that_accept_only_tls_and_hides_unreadable_paths() -> TestResult {
     let (authority, jaas) = (CertificateAuthority::new()?, TempJaasFile::new("bob", "bob-secret")?);
     let (http, secure) = (AdminHttpClient(port::free()?), [port::free()?, port::free()?, port::free()?]);
-    let (keys, trust) = (authority.key_store("member")?, authority.trust_store()?);
-    let (keys_text, trust_text) = (keys.display().to_string(), trust.display().to_string());
-    let mut builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(QUORUM_SASL).set_all(&[
-        ("4lw.commands.whitelist", "srvr"),
-        ("secureClientPortAddress", "127.0.0.1"),
-        ("ssl.keyStore.location", &keys_text),
-        ("ssl.trustStore.location", &trust_text),
-        ("sslQuorum", "true"),
-        ("ssl.quorum.keyStore.location", &keys_text),
-        ("ssl.quorum.trustStore.location", &trust_text),
-        (JAAS_CONFIG_KEY, jaas.path()),
-        SASL_PROVIDER,
-    ]);
-    for (port, id) in secure.iter().zip(1..) {
-        builder = builder.set_for(id, "secureClientPort", &port.to_string());
-    }
+    let builder = ProcessEnsembleBuilder::menagerie(3)?.quorum_sasl(&jaas).quorum_tls(&authority)?;
+    let builder = builder.tls_stores("ssl", &authority, "member")?.secure_client_ports(&secure);
+    let builder = builder.set_all(&[SASL_PROVIDER, ("4lw.commands.whitelist", "srvr")]);
     let mut ensemble = with_console(builder, http).prepare()?;
     for member in ensemble.members() {
         let config = std::fs::read_to_string(member.config_path())?;
@@ -92,7 +68,7 @@ async fn console_shows_members_that_accept_only_tls_and_hides_unreadable_paths()
     }
     ensemble.start_all()?;
 
-    let tls = TlsConfig::trusting(trust).identity(authority.key_store("app")?);
+    let tls = TlsConfig::trusting(authority.trust_store()?).identity(authority.key_store("app")?);
     let builder = Client::builder().hosts(format!("localhost:{}", secure[1])).tls(tls).auth("digest", "app:secret");
     let client = builder.connect_timeout(WAIT_TIMEOUT).wait_for_servers().connect().await?;
     client.create("/tenants", "", CreateMode::Persistent).await?;
@@ -108,27 +84,23 @@ async fn console_shows_members_that_accept_only_tls_and_hides_unreadable_paths()
         }
     });
 
-    block_in_place(|| -> TestResult {
-        http.wait("/readyz", |response| response.status == 200)?;
-        assert_eq!(http.get("/console/activity")?.status, 403, "clients need a certificate");
-        let operator = LoggedInConsoleClient::log_in(http, "scheme=digest&user=super&password=open+sesame")?;
-        let roles =
-            [1, 2, 3].map(|id| format!(r"server\.{id} (this one )?(leader|follower) \S+ 0x\w+ \d+ \d+ Menagerie"));
-        operator.wait_for("", &roles.each_ref().map(String::as_str))?;
-        operator
-            .wait_for("activity", &[r"CN=app\S* server\.2 .*getData /tenants/merger", "Paths .* /tenants/merger"])?;
-        operator.wait_for("sessions", &[&format!(r"{session} \S+ at member 2 [1-9]")])?;
+    http.wait_until_ok("/readyz")?;
+    assert_eq!(http.get("/console/activity")?.status, 403, "clients need a certificate");
+    let operator = LoggedInConsoleClient::log_in(http, "scheme=digest&user=super&password=open+sesame")?;
+    let roles = [1, 2, 3].map(|id| format!(r"server\.{id} (this one )?(leader|follower) \S+ 0x\w+ \d+ \d+ Menagerie"));
+    operator.wait_for("", &roles.each_ref().map(String::as_str))?;
+    operator.wait_for("activity", &[r"CN=app\S* server\.2 .*getData /tenants/merger", "Paths .* /tenants/merger"])?;
+    operator.wait_for("sessions", &[&format!(r"{session} \S+ at member 2 [1-9]")])?;
 
-        let bob = LoggedInConsoleClient::log_in(http, "scheme=sasl&user=bob&password=bob-secret")?;
-        for page in ["activity", "activity?window=long"] {
-            let html = bob.wait_for(page, &["Paths .* /tenants and below"])?;
-            for secret in ["merger", "digest:app", "CN=app", session.as_str()] {
-                assert!(!html.contains(secret), "{page} shows {secret}");
-            }
+    let bob = LoggedInConsoleClient::log_in(http, "scheme=sasl&user=bob&password=bob-secret")?;
+    for page in ["activity", "activity?window=long"] {
+        let html = bob.wait_for(page, &["Paths .* /tenants and below"])?;
+        for secret in ["merger", "digest:app", "CN=app", session.as_str()] {
+            assert!(!html.contains(secret), "{page} shows {secret}");
         }
-        ensemble.member_mut(3).kill9()?;
-        operator.wait_for("", &["Member 3 does not answer", r"server\.3 no answer"]).map(drop)
-    })?;
+    }
+    ensemble.member_mut(3).kill9()?;
+    operator.wait_for("", &["Member 3 does not answer", r"server\.3 no answer"])?;
     polling.abort();
     Ok(())
 }

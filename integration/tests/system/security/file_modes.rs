@@ -10,7 +10,6 @@ use menagerie_core::wire::ensemble::ConfiguredMember;
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::raw::RawConnection;
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::{TestResult, port};
 
 fn mode(path: &Path) -> TestResult<u32> {
@@ -30,7 +29,7 @@ fn data_and_audit_files_are_closed_to_other_users_but_not_to_the_group() -> Test
     let expected = mode(&probe.path().join("file"))? & 0o660;
     let file = audit.path().join("audit.log").display().to_string();
     for settings in [vec![], vec![("audit.enable", "true"), ("audit.file", file.as_str())]] {
-        let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+        let mut server = ServerProcess::menagerie(&settings)?;
         RawConnection::with_session(server.port(), 10_000)?;
         server.stop()?;
         let files = [files_in(&server.data_dir().join("version-2"))?, files_in(audit.path())?].concat();
@@ -46,7 +45,7 @@ fn data_and_audit_files_are_closed_to_other_users_but_not_to_the_group() -> Test
 /// Regression test: `reconfig` turned a `zoo.cfg` with mode 600 into one with mode 644.
 #[tokio::test(flavor = "multi_thread")]
 async fn reconfig_keeps_the_mode_of_the_configuration() -> TestResult {
-    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.dynamic().start()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.dynamic().start()?;
     let (leader, moving) = (ensemble.wait_for_leader()?, ensemble.follower()?);
     let client = ensemble.connect_to(&[leader]).await?;
     let config = ensemble.member(leader).config_path();

@@ -10,15 +10,11 @@ use menagerie_core::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::{MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, TempJaasFile};
+use menagerie_integration::harness::jaas::TempJaasFile;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::wait;
-use rcgen::SanType;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::task::block_in_place;
-
-use super::tls_members::with_quorum_tls;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -32,9 +28,7 @@ async fn tls_observer_replicates_only_while_it_is_listed() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn sasl_observer_replicates_only_while_it_is_listed() -> TestResult {
     let jaas = TempJaasFile::new("bob", "bob-secret")?;
-    let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(QUORUM_SASL);
-    let builder = builder.set(JAAS_CONFIG_KEY, jaas.path());
-    observer_replicates_only_while_listed(builder).await
+    observer_replicates_only_while_listed(ProcessEnsembleBuilder::menagerie(3)?.quorum_sasl(&jaas)).await
 }
 
 /// Regression test: a certificate for the peer's own address, such as a client's, was enough to act as any member. The
@@ -42,13 +36,10 @@ async fn sasl_observer_replicates_only_while_it_is_listed() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_answers_only_a_listed_id_with_the_certificate_of_its_host() -> TestResult {
     let authority = CertificateAuthority::new()?;
-    let builder = three_with_tls(&authority)?.set("quorum.allowedObservers", "4:127.0.0.4");
-    let mut ensemble = block_in_place(|| builder.start())?;
-    let leader = block_in_place(|| ensemble.wait_for_leader())?;
+    let mut ensemble = three_with_tls(&authority)?.set("quorum.allowedObservers", "4:127.0.0.4").start()?;
+    let leader = ensemble.wait_for_leader()?;
     let client = authority.sign("client", |_| {})?;
-    let observer = authority.sign("observer", |params| {
-        params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 4].into())];
-    })?;
+    let observer = authority.sign_for_address("observer", [127, 0, 0, 4])?;
     for (certificate, server_id, is_answered) in
         [(&client, 9, false), (&client, 4, false), (&observer, 9, false), (&observer, 4, true)]
     {
@@ -62,8 +53,7 @@ async fn leader_answers_only_a_listed_id_with_the_certificate_of_its_host() -> T
         let answer = tokio::time::timeout(TIMEOUT, stream.read_u8()).await?;
         assert_eq!(answer.is_ok(), is_answered, "server {server_id}: {}", ensemble.log_tails());
     }
-    ensemble
-        .wait("no refusal was logged", |it| it.member(leader).log().contains("claims to be server 4").then_some(()))?;
+    ensemble.wait_for_log(leader, "claims to be server 4")?;
     Ok(())
 }
 
@@ -72,11 +62,7 @@ async fn leader_answers_only_a_listed_id_with_the_certificate_of_its_host() -> T
 #[test]
 fn tls_only_server_logs_its_port_once() -> TestResult {
     let authority = CertificateAuthority::new()?;
-    let mut ensemble = three_with_tls(&authority)?
-        .set("ssl.keyStore.location", &authority.key_store("server")?.display().to_string())
-        .set("ssl.trustStore.location", &authority.trust_store()?.display().to_string())
-        .dynamic()
-        .prepare()?;
+    let mut ensemble = three_with_tls(&authority)?.tls_stores("ssl", &authority, "server")?.dynamic().prepare()?;
     let member = ensemble.member_mut(1);
     member.set(&[("secureClientPort".to_owned(), member.spec().client.to_string())])?;
     member.start()?;
@@ -87,31 +73,31 @@ fn tls_only_server_logs_its_port_once() -> TestResult {
 }
 
 fn three_with_tls(authority: &CertificateAuthority) -> TestResult<ProcessEnsembleBuilder> {
-    with_quorum_tls(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?, authority)
+    Ok(ProcessEnsembleBuilder::menagerie(3)?.quorum_tls(authority)?)
 }
 
 /// Starts an unlisted observer, adds it with `reconfig` as the book describes, and removes it again.
 async fn observer_replicates_only_while_listed(builder: ProcessEnsembleBuilder) -> TestResult {
-    let mut ensemble = block_in_place(|| builder.dynamic().start())?;
+    let mut ensemble = builder.dynamic().start()?;
     let client = ensemble.connect().await?;
     let joiner = ensemble.add(ServerSoftware::menagerie()?, MemberVotingRole::Observer)?;
     ensemble.member_mut(joiner).start()?;
     let is_refused = |ensemble: &ProcessEnsemble| {
         ensemble.member(1).log().contains("is not a member") && ensemble.member(joiner).health().is_none()
     };
-    assert!(block_in_place(|| wait::until(TIMEOUT, || is_refused(&ensemble))), "{}", ensemble.log_tails());
+    assert!(wait::until(TIMEOUT, || is_refused(&ensemble)), "{}", ensemble.log_tails());
     // Regression check: the refused server's own log named no cause.
     let knows_why = || ensemble.member(joiner).log().contains("its member list probably lacks this server");
-    assert!(block_in_place(|| wait::until(TIMEOUT, knows_why)), "{}", ensemble.log_tails());
+    assert!(wait::until(TIMEOUT, knows_why), "{}", ensemble.log_tails());
 
     // Regression check: `reconfig` rejected a `server.N` line without a client port, which a TLS-only member needs.
     let member = ensemble.member(joiner).spec().server_value().parse()?;
     client.reconfigure(&ReconfigBuilder::incremental().join(joiner, member)).await?;
-    block_in_place(|| ensemble.wait_until_serving(joiner))?;
+    ensemble.wait_until_serving(joiner)?;
 
     client.reconfigure(&ReconfigBuilder::incremental().leave(joiner)).await?;
     // Any server may stop serving briefly after a `reconfig`, so wait until the removed one could have reconnected.
     tokio::time::sleep(Duration::from_secs(2)).await;
-    assert!(block_in_place(|| wait::until(TIMEOUT, || is_refused(&ensemble))), "{}", ensemble.log_tails());
+    assert!(wait::until(TIMEOUT, || is_refused(&ensemble)), "{}", ensemble.log_tails());
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::interactive::InteractiveProcess;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, SASL_PROVIDER, TempJaasFile};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, REQUIRE_SASL, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::kdc::Kdc;
 use menagerie_integration::harness::process::combined_output;
 use menagerie_integration::harness::server::ServerProcess;
@@ -27,12 +27,8 @@ fn server(kdc: &Kdc, software: ServerSoftware, settings: &[(&str, &str)]) -> Tes
     let jaas = page.split("```text\n").nth(1).and_then(|block| block.split("```").next()).ok_or("no JAAS file")?;
     let jaas = jaas.replace("/etc/menagerie/zookeeper.keytab", &kdc.file("server.keytab"));
     let jaas = kdc.write("server.conf", &jaas.replace("zk1.example.org@EXAMPLE.ORG", "localhost@TEST.ORG"))?;
-    let kerberos_settings = [
-        (JAAS_CONFIG_KEY, jaas.as_str()),
-        (KRB5_CONF, &kdc.file("krb5.conf")),
-        SASL_PROVIDER,
-        ("sessionRequireClientSASLAuth", "true"),
-    ];
+    let kerberos_settings =
+        [(JAAS_CONFIG_KEY, jaas.as_str()), (KRB5_CONF, &kdc.file("krb5.conf")), SASL_PROVIDER, REQUIRE_SASL];
     Ok(ServerProcess::start_with(software, &[&kerberos_settings, settings].concat())?)
 }
 
@@ -45,6 +41,11 @@ fn shell(kdc: &Kdc, server: &ServerProcess, jaas: &str, more: &str) -> TestResul
     shell.args(["cli", "--wait", "--server", &format!("localhost:{}", server.port())]);
     shell.args(["--client-configuration", &kdc.write("client.properties", &properties)?]);
     Ok(shell)
+}
+
+/// Starts a `menagerie cli` that logs in as `principal` with `keytab`.
+fn start_shell(kdc: &Kdc, server: &ServerProcess, keytab: &str, principal: &str) -> TestResult<InteractiveProcess> {
+    Ok(InteractiveProcess::start(shell(kdc, server, &kdc.jaas_section("Client", keytab, principal), "")?)?)
 }
 
 #[test]
@@ -61,12 +62,7 @@ fn client_gets_the_same_identity_on_both_servers() -> TestResult {
         {
             let server = server(&kdc, software.clone(), settings)?;
             for ((keytab, principal), id) in [("alice", "alice"), ("kafka", "kafka/broker1")].into_iter().zip(ids) {
-                let mut shell = InteractiveProcess::start(shell(
-                    &kdc,
-                    &server,
-                    &kdc.jaas_section("Client", keytab, principal),
-                    "",
-                )?)?;
+                let mut shell = start_shell(&kdc, &server, keytab, principal)?;
                 shell.send_and_expect("whoami", &format!("sasl: {id}\n"))?;
             }
         }
@@ -84,9 +80,8 @@ fn java_clients_log_in() -> TestResult {
         kdc.file("krb5.conf")
     );
     for java in [zookeeper.version_3_9()?, Some(zookeeper)].into_iter().flatten() {
-        let printed = combined_output(
-            java.java_shell_command(&server.connect_string()).env("JDK_JAVA_OPTIONS", &options).arg("whoami"),
-        )?;
+        let mut shell = java.java_shell_command(&server.connect_string());
+        let printed = combined_output(shell.env("JDK_JAVA_OPTIONS", &options).arg("whoami"))?;
         assert!(printed.contains("sasl: alice@TEST.ORG"), "{printed}\n{}", server.log_tail());
     }
     Ok(())
@@ -99,8 +94,7 @@ fn client_uses_the_kinit_ticket_cache() -> TestResult {
     let cache = kdc.file("tickets");
     let jaas = format!("Client {{ Krb5LoginModule required useTicketCache=true ticketCache=\"{cache}\"; }};");
     let mut shell = InteractiveProcess::start(shell(&kdc, &server, &jaas, "")?)?;
-    shell.send_line("whoami")?;
-    shell.expect("run kinit")?;
+    shell.send_and_expect("whoami", "run kinit")?;
     let mut kinit = Command::new("kinit");
     kinit.env("KRB5_CONFIG", kdc.file("krb5.conf")).args(["-c", &cache, "-kt", &kdc.file("alice.keytab"), "alice"]);
     assert!(kinit.status()?.success());
@@ -113,17 +107,13 @@ fn client_waits_for_the_kdc_and_reconnects_without_it() -> TestResult {
     let Some(mut kdc) = Kdc::find()? else { return Ok(()) };
     kdc.kill()?;
     let mut server = server(&kdc, menagerie_with_kerberos(&kdc), &[("maxSessionTimeout", "60000")])?;
-    let mut shell =
-        InteractiveProcess::start(shell(&kdc, &server, &kdc.jaas_section("Client", "alice", "alice"), "")?)?;
-    shell.send_line("create /hers private sasl:alice@TEST.ORG:r")?;
-    shell.expect("no Kerberos")?;
+    let mut shell = start_shell(&kdc, &server, "alice", "alice")?;
+    shell.send_and_expect("create /hers private sasl:alice@TEST.ORG:r", "no Kerberos")?;
     kdc.start()?;
     shell.expect("Created /hers")?;
     kdc.kill()?;
-    server.kill()?;
-    server.start_again()?;
-    shell.send_line("get /hers")?;
-    shell.expect("private")?;
+    server.kill_and_restart()?;
+    shell.send_and_expect("get /hers", "private")?;
     Ok(())
 }
 
@@ -133,8 +123,7 @@ fn client_retries_while_the_server_cannot_read_its_keytab() -> TestResult {
     let Some(kdc) = Kdc::find()? else { return Ok(()) };
     let server = server(&kdc, menagerie_with_kerberos(&kdc), &[])?;
     std::fs::rename(kdc.file("server.keytab"), kdc.file("moved.keytab"))?;
-    let mut shell =
-        InteractiveProcess::start(shell(&kdc, &server, &kdc.jaas_section("Client", "alice", "alice"), "")?)?;
+    let mut shell = start_shell(&kdc, &server, "alice", "alice")?;
     shell.send_line("whoami")?;
     server.wait_for_log("no Kerberos credentials")?;
     std::fs::rename(kdc.file("moved.keytab"), kdc.file("server.keytab"))?;
@@ -146,10 +135,8 @@ fn client_retries_while_the_server_cannot_read_its_keytab() -> TestResult {
 fn rejection_names_the_setting_on_both_ends() -> TestResult {
     let Some(kdc) = Kdc::find()? else { return Ok(()) };
     let server = server(&kdc, menagerie_with_kerberos(&kdc), &[])?;
-    let (ticket, password) = (
-        kdc.jaas_section("Client", "alice", "alice"),
-        std::fs::read_to_string(TempJaasFile::new("alice", "x")?.path())?,
-    );
+    let ticket = kdc.jaas_section("Client", "alice", "alice");
+    let password = std::fs::read_to_string(TempJaasFile::new("alice", "x")?.path())?;
     for (jaas, more, client_message, server_message) in [
         (&ticket, "zookeeper.sasl.client.username=nobody", "zookeeper.server.principal", ""),
         // The server's keytab also has this principal's key, but the server is configured as a different principal.
@@ -197,7 +184,7 @@ fn mixed_members_authenticate_each_other() -> TestResult {
     for members in [[menagerie_with_kerberos(&kdc), zookeeper.clone()], [zookeeper, menagerie_with_kerberos(&kdc)]] {
         let builder =
             ensemble_builder(&kdc, &members)?.set("quorum.auth.kerberos.servicePrincipal", "member/127.0.0.1");
-        builder.start()?.wait_until_all_serve()?;
+        builder.start()?;
     }
     Ok(())
 }
@@ -229,7 +216,7 @@ fn member_names_the_kdc_if_its_login_times_out() -> TestResult {
 #[test]
 fn principal_of_an_unlisted_host_cannot_join() -> TestResult {
     let Some(kdc) = Kdc::find()? else { return Ok(()) };
-    let members = [menagerie_with_kerberos(&kdc), menagerie_with_kerberos(&kdc), menagerie_with_kerberos(&kdc)];
+    let members = vec![menagerie_with_kerberos(&kdc); 3];
     let builder = ensemble_builder(&kdc, &members)?.set("quorum.auth.kerberos.servicePrincipal", "member/_HOST");
     let mut ensemble = builder.set_for(3, JAAS_CONFIG_KEY, &member_jaas(&kdc, "elsewhere")?).prepare()?;
     ensemble.start_all()?;

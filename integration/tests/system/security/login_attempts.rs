@@ -13,11 +13,10 @@ use menagerie_core::wire::{Acl, OpCode, Perms, Secret};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::http;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, SASL_PROVIDER, TempJaasFile};
+use menagerie_integration::harness::jaas::TempJaasFile;
 use menagerie_integration::harness::probe::RequestReplyRecorder;
 use menagerie_integration::harness::raw::RawConnection;
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::harness::software::ServerSoftware;
 
 const AUDIT: (&str, &str) = ("audit.enable", "true");
 const GUESSES: usize = 10;
@@ -65,16 +64,13 @@ fn writes_after_a_wrong_super_password_are_not_audited_as_the_super_user() -> Te
 #[test]
 fn wrong_passwords_on_the_http_port_are_slowed_and_logged() -> TestResult {
     let (server, http) = http::server(&[])?;
-    http.wait("/livez", |response| response.status == 200)?;
+    http.wait_until_ok("/livez")?;
     assert_slowed(|| {
         assert_eq!(http.send("GET", "/commands/sysp", Some("super:guess"), &[])?.status, 403);
         Ok(())
     })?;
-    let form = "scheme=digest&user=super&password=guess";
-    let head = format!("Host: localhost\r\nOrigin: http://localhost\r\nContent-Length: {}", form.len());
-    let (mut stream, mut response, began) = (http.connect()?, String::new(), Instant::now());
-    write!(stream, "POST /console/login HTTP/1.0\r\n{head}\r\n\r\n{form}")?;
-    stream.read_to_string(&mut response)?;
+    let began = Instant::now();
+    let response = http.console_login("scheme=digest&user=super&password=guess")?;
     assert!(response.starts_with("HTTP/1.0 403") && began.elapsed() >= Duration::from_millis(350), "{response}");
     let log = final_log(server)?;
     assert!(log.contains("admin command login failed") && log.contains("console login failed"), "{log}");
@@ -85,7 +81,7 @@ fn wrong_passwords_on_the_http_port_are_slowed_and_logged() -> TestResult {
 #[test]
 fn failed_http_command_login_is_audited() -> TestResult {
     let (server, http) = http::server(&[AUDIT])?;
-    http.wait("/livez", |response| response.status == 200)?;
+    http.wait_until_ok("/livez")?;
     for credentials in ["super:hush", "hush", http::SUPER_USER] {
         http.send("GET", "/commands/ruok", Some(credentials), &[])?;
     }
@@ -99,8 +95,7 @@ fn failed_http_command_login_is_audited() -> TestResult {
 #[test]
 fn wrong_sasl_passwords_are_slowed_without_locking_the_user_out() -> TestResult {
     let jaas = TempJaasFile::new("bob", "")?;
-    let server =
-        ServerProcess::start_with(ServerSoftware::menagerie()?, &[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER])?;
+    let server = ServerProcess::menagerie(&jaas.settings(&[]))?;
     let mut steps = RequestReplyRecorder::new(&server)?;
     assert_slowed(|| steps.sasl_login("bob", "guess"))?;
     steps.sasl_login("bob", "bob-secret")?;
@@ -125,9 +120,7 @@ fn exchange(stream: &mut TcpStream, token: Secret) -> TestResult<QuorumAuthPacke
 #[test]
 fn wrong_member_passwords_are_slowed() -> TestResult {
     let jaas = TempJaasFile::new("bob", "")?;
-    let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(QUORUM_SASL);
-    let builder = builder.set(JAAS_CONFIG_KEY, jaas.path());
-    let mut ensemble = builder.start()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.quorum_sasl(&jaas).start()?;
     let leader = ensemble.wait_for_leader()?;
     let port = ensemble.member(leader).spec().quorum;
     assert_slowed(|| {
@@ -145,7 +138,7 @@ fn wrong_member_passwords_are_slowed() -> TestResult {
 fn text_from_a_peer_cannot_start_a_log_line() -> TestResult {
     let provider = ("authProvider.1", "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider");
     let settings = [AUDIT, provider, ("ensembleAuthName", "ours")];
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+    let server = ServerProcess::menagerie(&settings)?;
     RequestReplyRecorder::new(&server)?.authenticate("ensemble", "theirs\nsecond line")?;
     let log = final_log(server)?;
     assert!(log.contains(r"theirs\nsecond line") && !log.contains("\nsecond line"), "{log}");
@@ -156,7 +149,7 @@ fn text_from_a_peer_cannot_start_a_log_line() -> TestResult {
 /// part of the ACL.
 #[test]
 fn misplaced_passwords_are_not_audited() -> TestResult {
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[AUDIT])?;
+    let server = ServerProcess::menagerie(&[AUDIT])?;
     let mut steps = RequestReplyRecorder::new(&server)?;
     steps.authenticate("digest", "hunter2")?;
     steps.create("/app", "")?;
@@ -170,7 +163,7 @@ fn misplaced_passwords_are_not_audited() -> TestResult {
 /// Regression test: every refused connection wrote a line, so an anonymous peer could flood the log.
 #[test]
 fn repeated_refusals_are_rate_limited_in_the_log() -> TestResult {
-    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let server = ServerProcess::menagerie(&[])?;
     for _ in 0..300 {
         let mut connection = RawConnection::open(server.port())?;
         connection.send_frame(&[0])?;

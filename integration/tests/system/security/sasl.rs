@@ -6,20 +6,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use menagerie_core::client::{Client, CreateOptions, SessionState, Version};
-use menagerie_core::wire::proto::{CreateRequest, WatchableReadRequest};
+use menagerie_core::wire::proto::CreateRequest;
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
+use menagerie_integration::harness::client::{self, error_code};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, SASL_PROVIDER, TempJaasFile};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, REQUIRE_SASL, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleSoftware};
 use menagerie_integration::harness::probe::{RequestReplyRecorder, compare};
 use menagerie_integration::harness::process::combined_output;
-use menagerie_integration::harness::raw::{EmptyBody, create_request};
+use menagerie_integration::harness::raw::{EmptyBody, create_request, read_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::writer::WriteVerifyingClient;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
-use menagerie_integration::{LONG_SESSION, TestResult, workspace};
-use tokio::task::block_in_place;
+use menagerie_integration::{TestResult, workspace};
 
 const BOB: (&str, &str) = ("bob", "bob-secret");
 const ANN: (&str, &str) = ("ann", "ann-secret");
@@ -31,10 +31,7 @@ fn compare_with(
 ) -> TestResult<Vec<String>> {
     let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     // Turn `session.bindIdentity` off: it adds a transaction, so the zxids would differ from ZooKeeper's.
-    compare(
-        &[&[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("session.bindIdentity", "false")], settings].concat(),
-        script,
-    )
+    compare(&jaas.settings(&[&[("session.bindIdentity", "false")], settings].concat()), script)
 }
 
 fn create_with_acl(steps: &mut RequestReplyRecorder, path: &str, scheme: &str, id: &str) -> TestResult {
@@ -69,7 +66,7 @@ fn sasl_replies_match_zookeeper() -> TestResult {
 #[test]
 fn required_sasl_rejects_unauthenticated_clients() -> TestResult {
     let script = |steps: &mut RequestReplyRecorder| {
-        let get = WatchableReadRequest { path: "/".into(), watch: false };
+        let get = read_request("/");
         for (label, op) in
             [("get", OpCode::GetData), ("whoAmI", OpCode::WhoAmI), ("closeSession", OpCode::CloseSession)]
         {
@@ -80,7 +77,7 @@ fn required_sasl_rejects_unauthenticated_clients() -> TestResult {
         steps.sasl_login(BOB.0, BOB.1)?;
         steps.get("/")
     };
-    let lines = compare_with(&[("sessionRequireClientSASLAuth", "true")], script)?;
+    let lines = compare_with(&[REQUIRE_SASL], script)?;
     assert_eq!(lines.iter().filter(|line| line.contains("SessionClosedRequireSaslAuth")).count(), 5, "{lines:#?}");
     // Enforced authentication overrides `allowSaslFailedClients`.
     let strict =
@@ -111,10 +108,8 @@ fn failed_logins_can_be_allowed_and_the_super_user_bypasses_acls() -> TestResult
         steps.get("/other")
     })?;
     let last = lines.last().map_or("", String::as_str);
-    assert!(
-        lines[0].ends_with("Ok b\"null\"") && last.starts_with("get /other: ") && last.contains(" Ok "),
-        "{lines:#?}"
-    );
+    assert!(lines[0].ends_with("Ok b\"null\""), "{lines:#?}");
+    assert!(last.starts_with("get /other: ") && last.contains(" Ok "), "{lines:#?}");
     Ok(())
 }
 
@@ -122,8 +117,7 @@ fn failed_logins_can_be_allowed_and_the_super_user_bypasses_acls() -> TestResult
 #[test]
 fn failed_logins_per_connection_are_limited() -> TestResult {
     let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
-    let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("allowSaslFailedClients", "true")];
-    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+    let server = ServerProcess::menagerie(&jaas.settings(&[("allowSaslFailedClients", "true")]))?;
     let mut steps = RequestReplyRecorder::new(&server)?;
     for _ in 0..9 {
         steps.sasl_login(BOB.0, "wrong")?;
@@ -164,7 +158,7 @@ fn java_client_logs_in_with_its_jaas_file() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
     let (jaas, wrong) = (TempJaasFile::new(BOB.0, BOB.1)?, TempJaasFile::new(BOB.0, "wrong")?);
     for software in [ServerSoftware::menagerie()?, ServerSoftware::ZooKeeper(zookeeper.clone())] {
-        let server = ServerProcess::start_with(software.clone(), &[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER])?;
+        let server = ServerProcess::start_with(software.clone(), &jaas.settings(&[]))?;
         let printed = java_shell(&zookeeper, &server, &jaas, "whoami")?;
         assert!(printed.contains("state:SaslAuthenticated") && printed.contains("sasl: bob"), "{printed}");
         let printed = java_shell(&zookeeper, &server, &wrong, "ls /")?;
@@ -181,8 +175,7 @@ fn java_client_logs_in_with_its_jaas_file() -> TestResult {
 async fn client_logs_in_again_after_reconnecting() -> TestResult {
     let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     for software in [Some(ServerSoftware::menagerie()?), ServerSoftware::zookeeper()?].into_iter().flatten() {
-        let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")];
-        let mut server = block_in_place(|| ServerProcess::start_with(software, &settings))?;
+        let mut server = ServerProcess::start_with(software, &jaas.settings(&[REQUIRE_SASL]))?;
         let hosts = server.connect_string();
         let bob = Client::builder().hosts(&hosts).sasl(BOB.0, BOB.1).connect().await?;
         let creator_only = CreateOptions::from(CreateMode::Persistent).acl(Acl::creator_all());
@@ -190,13 +183,13 @@ async fn client_logs_in_again_after_reconnecting() -> TestResult {
         server.kill()?;
         // A write fails if the client has not yet noticed that its connection is closed.
         bob.states().wait_for(|state| state == SessionState::Suspended).await;
-        block_in_place(|| server.start_again())?;
+        server.start_again()?;
         bob.set_data("/mine", "2", Version::Any).await?;
         assert!(bob.status().connections > 1);
 
         let ann = Client::builder().hosts(&hosts).sasl(ANN.0, ANN.1).connect().await?;
-        let refused = ann.get_data("/mine").await.err().and_then(|error| error.code());
-        assert_eq!(refused, Some(ErrorCode::NoAuth));
+        let refused = ann.get_data("/mine").await;
+        assert_eq!(error_code(refused), Some(ErrorCode::NoAuth));
         let wrong = Client::builder().hosts(&hosts).sasl(BOB.0, "wrong").connect().await;
         assert!(wrong.is_err_and(|error| error.is_auth_failed()));
         bob.close().await?;
@@ -211,17 +204,15 @@ async fn mixed_members_authenticate_each_other() -> TestResult {
     let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     for layout in &MIXED_LAYOUTS[..4] {
-        let builder = layout.builder(&pair)?.set_all(QUORUM_SASL);
-        let builder = builder.set(JAAS_CONFIG_KEY, jaas.path()).set(SASL_PROVIDER.0, SASL_PROVIDER.1);
-        let ensemble = block_in_place(|| layout.start(builder))?;
+        let ensemble = layout.start(layout.builder(&pair)?.quorum_sasl(&jaas).set_all(&[SASL_PROVIDER]))?;
         let follower_hosts = ensemble.member(layout.client_member(&ensemble)?).connect_string();
         let bob = Client::builder().hosts(&follower_hosts).sasl(BOB.0, BOB.1).connect().await?;
         let creator_only = CreateOptions::from(CreateMode::Persistent).acl(Acl::creator_all());
         bob.create("/mine", "1", creator_only).await?;
         bob.set_data("/mine", "2", Version::Any).await?;
-        let anonymous = Client::builder().hosts(&follower_hosts).connect().await?;
-        let refused = anonymous.set_data("/mine", "3", Version::Any).await.err().and_then(|error| error.code());
-        assert_eq!(refused, Some(ErrorCode::NoAuth), "{}", layout.name());
+        let anonymous = Client::connect(&follower_hosts).await?;
+        let refused = anonymous.set_data("/mine", "3", Version::Any).await;
+        assert_eq!(error_code(refused), Some(ErrorCode::NoAuth), "{}", layout.name());
         assert_eq!(bob.state(), SessionState::Connected);
     }
     Ok(())
@@ -239,16 +230,11 @@ async fn rolling_reconfigure(
     let stop = Arc::new(AtomicBool::new(false));
     let stop_flag = Arc::clone(&stop);
     let writing = tokio::spawn(async move { writer.write_until(&stop_flag).await.map(|()| writer) });
-    let restarted = block_in_place(|| -> TestResult {
-        for id in ensemble.ids_with_leader_last()? {
-            let member = ensemble.member_mut(id);
-            member.terminate()?;
-            let file = member.config_path();
-            fs::write(&file, fs::read_to_string(&file)? + lines)?;
-            member.start()?;
-            ensemble.wait_until_all_serve()?;
-        }
-        Ok(())
+    let restarted = ensemble.ids_with_leader_last()?.into_iter().try_for_each(|id| {
+        let member = ensemble.member_mut(id);
+        member.terminate()?;
+        fs::write(member.config_path(), fs::read_to_string(member.config_path())? + lines)?;
+        ensemble.start_and_wait(&[id]).map(drop)
     });
     stop.store(true, Ordering::Relaxed);
     restarted.map_err(|error| format!("with {lines}: {error}"))?;
@@ -276,14 +262,14 @@ async fn rolling_sasl_upgrade_from_the_book_works() -> TestResult {
     // Include one ZooKeeper member if ZooKeeper is installed.
     let menagerie = ServerSoftware::menagerie()?;
     let other = ServerSoftware::zookeeper()?.unwrap_or_else(|| menagerie.clone());
-    let mut ensemble = block_in_place(|| ProcessEnsembleBuilder::new(&[other, menagerie.clone(), menagerie])?.start())?;
+    let mut ensemble = ProcessEnsembleBuilder::new(&[other, menagerie.clone(), menagerie])?.start()?;
     let hosts = ensemble.connect_string();
     let mut plain = WriteVerifyingClient::connect(&hosts, "plain").await?;
     let steps = std::iter::once(clients.as_str()).chain(members.split_inclusive('\n'));
     for (round, lines) in steps.enumerate() {
         plain = rolling_reconfigure(&mut ensemble, plain, round, lines).await?;
     }
-    let builder = Client::builder().hosts(&hosts).session_timeout(LONG_SESSION);
+    let builder = client::builder(&hosts);
     let ann = builder.clone().sasl("ann", "ann-secret").connect().await?;
     rolling_reconfigure(&mut ensemble, WriteVerifyingClient::with_client(ann, "known").await?, 0, required).await?;
     let anonymous = builder.connect().await?;
@@ -294,10 +280,7 @@ async fn rolling_sasl_upgrade_from_the_book_works() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn rejection_names_the_setting_on_both_ends() -> TestResult {
     let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
-    let server = ServerProcess::start_with(
-        ServerSoftware::menagerie()?,
-        &[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")],
-    )?;
+    let server = ServerProcess::menagerie(&jaas.settings(&[REQUIRE_SASL]))?;
     let builder = Client::builder().hosts(server.connect_string());
     for (builder, setting) in
         [(builder.clone().sasl(BOB.0, "not-his-secret"), "JAAS file"), (builder, "enforce.auth.schemes")]

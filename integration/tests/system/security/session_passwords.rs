@@ -4,22 +4,20 @@
 use std::fs;
 use std::time::Duration;
 
-use menagerie_core::client::Client;
 use menagerie_core::state::session::password;
-use menagerie_core::wire::proto::{ConnectResponse, CreateRequest};
+use menagerie_core::wire::proto::ConnectResponse;
 use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::ensemble::{
     MemberProcess, MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder,
 };
 use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
-use menagerie_integration::harness::raw::{RawConnection, create_request};
+use menagerie_integration::harness::raw::{RawConnection, create_request, ephemeral_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::walk::read_tree;
-use menagerie_integration::harness::{four_letter, offline, wait};
-use menagerie_integration::{LONG_SESSION, TestResult};
-use tokio::task::block_in_place;
+use menagerie_integration::harness::{offline, wait};
 
 use super::session_ownership::{LONG_SESSIONS, TIMEOUT_MS, is_served, resume};
 
@@ -61,7 +59,7 @@ fn replace(ensemble: &mut ProcessEnsemble, id: i64, software: &ServerSoftware) -
 /// Regression test: by default, a session's password could be computed from its id.
 #[test]
 fn standalone_server_refuses_the_guessable_password_across_restarts() -> TestResult {
-    let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS, ("snapCount", "10")])?;
+    let mut server = ServerProcess::menagerie(&[LONG_SESSIONS, ("snapCount", "10")])?;
     let (mut writer, in_snapshot) = open(server.port())?;
     assert_protected(server.port(), &open(server.port())?.1)?;
     for xid in 1..=30 {
@@ -70,15 +68,14 @@ fn standalone_server_refuses_the_guessable_password_across_restarts() -> TestRes
     let has_snapshot = || offline::files(&server.data_dir(), "snapshot.").is_ok_and(|files| files.len() > 1);
     assert!(wait::until(Duration::from_mins(1), has_snapshot));
     let (_, in_log) = open(server.port())?;
-    server.kill()?;
-    server.start_again()?;
+    server.kill_and_restart()?;
     assert_protected(server.port(), &in_snapshot)?;
     assert_protected(server.port(), &in_log)
 }
 
 #[test]
 fn ensemble_refuses_the_guessable_password_also_while_a_member_is_down() -> TestResult {
-    let builder = ProcessEnsembleBuilder::new(&vec![ServerSoftware::menagerie()?; 4])?.observer(4);
+    let builder = ProcessEnsembleBuilder::menagerie(4)?.observer(4);
     let mut ensemble = builder.set("digest.enabled", "false").set("forceSnapshotSync", "true").start()?;
     let (_, first) = open(port(&ensemble, 4))?;
     let leader = ensemble.wait_for_leader()?;
@@ -96,15 +93,15 @@ fn ensemble_refuses_the_guessable_password_also_while_a_member_is_down() -> Test
 #[test]
 fn local_session_is_protected_before_and_after_its_upgrade() -> TestResult {
     let settings = [("localSessionsEnabled", "true"), ("localSessionsUpgradingEnabled", "true")];
-    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(&settings).start()?;
+    let mut ensemble = ProcessEnsembleBuilder::menagerie(3)?.set_all(&settings).start()?;
     // The ensemble's first transaction enables unguessable passwords, so wait until every member has applied it.
     let has_transaction = |member: &MemberProcess| member.health().is_some_and(|health| health.zxid.counter() > 0);
-    ensemble.wait("protection does not start", |ensemble| ensemble.running().all(has_transaction).then_some(()))?;
+    ensemble.wait_until("protection does not start", |ensemble| ensemble.running().all(has_transaction))?;
     for id in ensemble.ids() {
         let (_, opened) = open(port(&ensemble, id))?;
         assert_protected(port(&ensemble, id), &opened)?;
         let (mut owner, _) = resume(port(&ensemble, id), opened.session_id, issued(&opened))?;
-        let ephemeral = CreateRequest { flags: 1, ..create_request(&format!("/{id}"), "") };
+        let ephemeral = ephemeral_request(&format!("/{id}"));
         assert_eq!(owner.request(1, OpCode::Create, &ephemeral)?.0.err, 0);
         ensemble.wait_until_in_sync()?;
         for other in ensemble.ids() {
@@ -128,7 +125,7 @@ fn protection_starts_when_the_last_zookeeper_member_is_replaced() -> TestResult 
     for id in ensemble.ids() {
         assert_protected(port(&ensemble, id), &later)?;
         assert_eq!(resume(port(&ensemble, id), mixed.session_id, issued(&mixed))?.1.session_id, mixed.session_id);
-        assert_eq!(ensemble.member(id).metric("menagerie_guessable_sessions")?.as_deref(), Some("2"));
+        assert_eq!(ensemble.member(id).counter("menagerie_guessable_sessions"), Some(2));
     }
     Ok(())
 }
@@ -136,16 +133,16 @@ fn protection_starts_when_the_last_zookeeper_member_is_replaced() -> TestResult 
 #[tokio::test(flavor = "multi_thread")]
 async fn protected_sessions_survive_a_rollback_to_zookeeper() -> TestResult {
     let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
-    let mut ensemble = block_in_place(|| pair.builder("ooo")?.start())?;
+    let mut ensemble = pair.builder("ooo")?.start()?;
     let mut clients = Vec::new();
     for number in 0..6 {
-        let client = Client::builder().hosts(ensemble.connect_string()).session_timeout(LONG_SESSION).connect().await?;
+        let client = ensemble.connect().await?;
         client.create(&format!("/{number}"), "", CreateMode::Ephemeral).await?;
         clients.push((client.session_id(), client));
     }
-    assert_eq!(ensemble.member(1).metric("menagerie_guessable_sessions")?.as_deref(), Some("0"));
-    for id in block_in_place(|| ensemble.ids_with_leader_last())? {
-        block_in_place(|| replace(&mut ensemble, id, &pair.zookeeper))?;
+    assert_eq!(ensemble.member(1).counter("menagerie_guessable_sessions"), Some(0));
+    for id in ensemble.ids_with_leader_last()? {
+        replace(&mut ensemble, id, &pair.zookeeper)?;
     }
     for (number, (session, client)) in clients.iter().enumerate() {
         create_with_retry(client, &format!("/after-{number}")).await?;
@@ -163,11 +160,8 @@ fn new_zookeeper_server_joins_only_after_clients_have_its_passwords() -> TestRes
     assert!(!is_guessable(&opened));
     let added = ensemble.add(pair.zookeeper.clone(), MemberVotingRole::Observer)?;
     ensemble.member_mut(added).start()?;
-    let is_released = |ensemble: &ProcessEnsemble| {
-        let count = ensemble.member(follower).metric("menagerie_guessable_sessions").ok()??;
-        (count == "1").then_some(())
-    };
-    ensemble.wait("the session was not released", is_released)?;
+    let is_released = |it: &ProcessEnsemble| it.member(follower).counter("menagerie_guessable_sessions") == Some(1);
+    ensemble.wait_until("the session was not released", is_released)?;
     owner.wait_for_hang_up()?;
     assert!(!wait::until(Duration::from_secs(2), || ensemble.member(added).health().is_some()), "ZooKeeper serves");
     let (_, resumed) = resume(port(&ensemble, follower), opened.session_id, issued(&opened))?;
@@ -192,8 +186,7 @@ fn follower_of_a_zookeeper_leader_returns_to_its_passwords() -> TestResult {
     // Member 3 has the whole history and the higher id, so it wins the election.
     ensemble.member_mut(3).set_software(pair.zookeeper.clone());
     ensemble.member(3).set(&[("digest.enabled".to_owned(), "true".to_owned())])?;
-    ensemble.start_members(&[1, 3])?;
-    assert_eq!(ensemble.wait_until_all_serve()?, 3);
+    assert_eq!(ensemble.start_and_wait(&[1, 3])?, 3);
     let renewed = ensemble.wait("the session keeps its password", |ensemble| {
         resume(port(ensemble, 1), opened.session_id, issued(&opened)).ok().map(|it| it.1).filter(is_guessable)
     })?;
@@ -223,16 +216,16 @@ fn one_key_lets_zookeeper_take_over_the_sessions_of_a_standalone_server() -> Tes
 
 #[tokio::test(flavor = "multi_thread")]
 async fn passwords_are_not_in_the_tree_or_in_any_report() -> TestResult {
-    let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS, ("skipACL", "yes")])?;
+    let mut server = ServerProcess::menagerie(&[LONG_SESSIONS, ("skipACL", "yes")])?;
     let (_owner, opened) = open(server.port())?;
-    let client = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION).connect().await?;
+    let client = server.connect().await?;
     let tree = read_tree(&client).await?;
     assert!(tree.keys().eq(["/", "/zookeeper", "/zookeeper/config", "/zookeeper/quota"]));
     assert!(tree.values().all(|znode| znode.data.is_empty() && znode.acl.len() == 1));
     assert_eq!(client.get_all_children_number("/").await?, 3);
     let mut reports = String::new();
     for word in ["conf", "cons", "dump", "envi", "mntr", "stat"] {
-        reports += &four_letter::send(server.port(), word)?;
+        reports += &server.four_letter_word(word)?;
     }
     server.stop()?;
     let dump = offline::run(&["log", "dump"], &[&server.data_dir().join("version-2/log.1")])?;

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use ExpectedCertVerdict::{Accepted, Refused, RefusedByMenagerie};
 use menagerie_core::client::{Client, ConnectFailure, SessionState};
-use menagerie_core::security::tls::{TlsConfig, TlsHandshakeFailureReason};
+use menagerie_core::security::tls::TlsConfig;
+use menagerie_core::security::tls::TlsHandshakeFailureReason::{
+    self, OutOfDate, Revoked, UnknownIssuer, WrongName, WrongPurpose,
+};
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_integration::harness::certificates::{CertificateAndKey, CertificateAuthority, subject_params};
 use menagerie_integration::harness::server::ServerProcess;
@@ -22,7 +25,6 @@ use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio::task::block_in_place;
 
 /// The expected result of validating a certificate.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -51,32 +53,32 @@ const REVOKED_SERIAL: u64 = 666;
 #[rustfmt::skip]
 const COMMON_CASES: &[(&str, EditCertParamsFn, ExpectedCertVerdict)] = &[
     ("signed by the CA", |_| {}, Accepted),
-    ("expired", |params| params.not_after = date_time_ymd(2020, 1, 1), Refused(TlsHandshakeFailureReason::OutOfDate)),
-    ("not valid yet", |params| params.not_before = date_time_ymd(2100, 1, 1), Refused(TlsHandshakeFailureReason::OutOfDate)),
+    ("expired", |params| params.not_after = date_time_ymd(2020, 1, 1), Refused(OutOfDate)),
+    ("not valid yet", |params| params.not_before = date_time_ymd(2100, 1, 1), Refused(OutOfDate)),
     ("for server and client auth", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth], Accepted),
-    ("for code signing only", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::CodeSigning], Refused(TlsHandshakeFailureReason::WrongPurpose)),
-    ("key usage excludes signing", |params| params.key_usages = vec![KeyUsagePurpose::KeyEncipherment], Refused(TlsHandshakeFailureReason::WrongPurpose)),
-    ("revoked by a CRL file", |params| params.serial_number = Some(REVOKED_SERIAL.into()), RefusedByMenagerie(TlsHandshakeFailureReason::Revoked)),
-    ("CA certificate used as a leaf", |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained), RefusedByMenagerie(TlsHandshakeFailureReason::UnknownIssuer)),
+    ("for code signing only", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::CodeSigning], Refused(WrongPurpose)),
+    ("key usage excludes signing", |params| params.key_usages = vec![KeyUsagePurpose::KeyEncipherment], Refused(WrongPurpose)),
+    ("revoked by a CRL file", |params| params.serial_number = Some(REVOKED_SERIAL.into()), RefusedByMenagerie(Revoked)),
+    ("CA certificate used as a leaf", |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained), RefusedByMenagerie(UnknownIssuer)),
 ];
 
 /// Test cases for server certificates only. The client connects to 127.0.0.1.
 #[rustfmt::skip]
 const SERVER_CASES: &[(&str, EditCertParamsFn, ExpectedCertVerdict)] = &[
     ("for the address alone", |params| params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())], Accepted),
-    ("for another address", |params| params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 9].into())], Refused(TlsHandshakeFailureReason::WrongName)),
-    ("for another host", |params| params.subject_alt_names = vec![dns("zk9.example.org")], Refused(TlsHandshakeFailureReason::WrongName)),
+    ("for another address", |params| params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 9].into())], Refused(WrongName)),
+    ("for another host", |params| params.subject_alt_names = vec![dns("zk9.example.org")], Refused(WrongName)),
     ("no SAN, and the CN is the address", |params| {
         *params = subject_params("127.0.0.1");
     }, Accepted),
     ("no SAN, and the CN is another host", |params| {
         *params = subject_params("zk9.example.org");
-    }, Refused(TlsHandshakeFailureReason::WrongName)),
+    }, Refused(WrongName)),
     ("the CN is the address, but the SAN is another host", |params| {
         *params = subject_params("127.0.0.1");
         params.subject_alt_names = vec![dns("zk9.example.org")];
-    }, Refused(TlsHandshakeFailureReason::WrongName)),
-    ("for clients", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth], Refused(TlsHandshakeFailureReason::WrongPurpose)),
+    }, Refused(WrongName)),
+    ("for clients", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth], Refused(WrongPurpose)),
 ];
 
 /// Creates a self-signed certificate, as `openssl req -x509` does.
@@ -100,32 +102,19 @@ fn build_cases(
     }
     cases.extend(chains(authority)?);
     let v1_file = |name| workspace::read(format!("core/tests/tls_stores/version1/{name}"));
-    cases.push((
-        "X.509 version 1",
-        CertificateAndKey { certificate: v1_file("leaf.crt")?, key: v1_file("leaf.key")? },
-        Accepted,
-    ));
+    let v1 = CertificateAndKey { certificate: v1_file("leaf.crt")?, key: v1_file("leaf.key")? };
+    cases.push(("X.509 version 1", v1, Accepted));
     // Java distinguishes trusted certificates by subject, so the two self-signed certificates need different names.
     let (self_signed_ca, peer) = (self_signed("authority", true)?, self_signed("peer", false)?);
     let trusted =
         format!("{}{}{}{}", authority.pem(), v1_file("authority.crt")?, self_signed_ca.certificate, peer.certificate);
-    cases.push(("self-signed CA certificate in the trust store", self_signed_ca, Accepted));
-    cases.push(("self-signed and in the trust store", peer, Accepted));
-    cases.push((
-        "self-signed and not trusted",
-        self_signed("stranger", false)?,
-        Refused(TlsHandshakeFailureReason::UnknownIssuer),
-    ));
-    cases.push((
-        "self-signed CA certificate that is not trusted",
-        self_signed("stranger", true)?,
-        Refused(TlsHandshakeFailureReason::UnknownIssuer),
-    ));
-    cases.push((
-        "signed by an unknown CA",
-        CertificateAuthority::new()?.sign("peer", |_| {})?,
-        Refused(TlsHandshakeFailureReason::UnknownIssuer),
-    ));
+    cases.extend([
+        ("self-signed CA certificate in the trust store", self_signed_ca, Accepted),
+        ("self-signed and in the trust store", peer, Accepted),
+        ("self-signed and not trusted", self_signed("stranger", false)?, Refused(UnknownIssuer)),
+        ("self-signed CA certificate that is not trusted", self_signed("stranger", true)?, Refused(UnknownIssuer)),
+        ("signed by an unknown CA", CertificateAuthority::new()?.sign("peer", |_| {})?, Refused(UnknownIssuer)),
+    ]);
     Ok((cases, trusted))
 }
 
@@ -133,19 +122,9 @@ fn build_cases(
 fn chains(authority: &CertificateAuthority) -> TestResult<Vec<CertTestCase>> {
     let table: [(&str, EditCertParamsFn, bool, ExpectedCertVerdict); 4] = [
         ("complete chain", |_| {}, true, Accepted),
-        ("incomplete chain", |_| {}, false, Refused(TlsHandshakeFailureReason::UnknownIssuer)),
-        (
-            "expired issuer",
-            |params| params.not_after = date_time_ymd(2020, 1, 1),
-            true,
-            Refused(TlsHandshakeFailureReason::OutOfDate),
-        ),
-        (
-            "issuer is not a CA",
-            |params| params.is_ca = IsCa::ExplicitNoCa,
-            true,
-            Refused(TlsHandshakeFailureReason::UnknownIssuer),
-        ),
+        ("incomplete chain", |_| {}, false, Refused(UnknownIssuer)),
+        ("expired issuer", |params| params.not_after = date_time_ymd(2020, 1, 1), true, Refused(OutOfDate)),
+        ("issuer is not a CA", |params| params.is_ca = IsCa::ExplicitNoCa, true, Refused(UnknownIssuer)),
     ];
     let cases = table.into_iter().map(|(name, change, includes_issuer, verdict)| {
         let issuer = authority.intermediate(name, change)?;
@@ -201,24 +180,19 @@ async fn server_certificates_are_validated_like_zookeeper() -> TestResult {
     }
     let tls =
         TlsConfig { revoked: Some(authority.revoke(REVOKED_SERIAL)?), ..TlsConfig::trusting_pem(trusted.clone()) };
-    let address = |server: &Server| server.address();
     for ((name, _, verdict), (server, _)) in cases.iter().zip(&servers) {
-        let hosts = address(server).to_string();
+        let hosts = server.address().to_string();
         let actual = outcome(&hosts, tls.clone()).await?;
         assert_eq!(actual, expected_failure(*verdict), "{name}");
         // Disabling hostname verification must leave the other checks in place.
         let no_hostname_check = TlsConfig { verify_server_names: false, ..tls.clone() };
         let actual = outcome(&hosts, no_hostname_check).await?;
-        assert_eq!(
-            actual,
-            expected_failure(*verdict).filter(|failure| *failure != TlsHandshakeFailureReason::WrongName),
-            "{name}"
-        );
+        assert_eq!(actual, expected_failure(*verdict).filter(|failure| *failure != WrongName), "{name}");
     }
     if let Some(zookeeper) = ZooKeeperInstall::find()? {
         let trust = authority.write("trusted.pem", &trusted)?;
-        let ports: Vec<u16> = servers.iter().map(|(server, _)| address(server).port()).collect();
-        let verdicts = block_in_place(|| zookeeper.tls_verdicts(&trust, &ports))?;
+        let ports: Vec<u16> = servers.iter().map(|(server, _)| server.address().port()).collect();
+        let verdicts = zookeeper.tls_verdicts(&trust, &ports)?;
         assert_eq!(verdicts.len(), cases.len(), "{verdicts:#?}");
         for ((name, _, verdict), zookeeper_verdict) in cases.iter().zip(verdicts) {
             println!("{name}: {verdict:?}; ZooKeeper: {}", zookeeper_verdict.split(':').next().unwrap_or_default());
@@ -234,7 +208,7 @@ async fn client_certificates_are_validated_like_zookeeper() -> TestResult {
     let for_servers: &[(&str, EditCertParamsFn, ExpectedCertVerdict)] = &[(
         "for servers",
         |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth],
-        Refused(TlsHandshakeFailureReason::WrongPurpose),
+        Refused(WrongPurpose),
     )];
     let (cases, trusted) = build_cases(&authority, &[COMMON_CASES, for_servers])?;
     let (identity, trust) = (authority.key_store("server")?, authority.write("trusted.pem", &trusted)?);
@@ -249,7 +223,7 @@ async fn client_certificates_are_validated_like_zookeeper() -> TestResult {
             ("ssl.crlFile", &authority.revoke(REVOKED_SERIAL)?.display().to_string()),
         ];
         let is_menagerie = matches!(software, ServerSoftware::Menagerie(_));
-        let server = block_in_place(|| ServerProcess::start_with(software, &settings))?;
+        let server = ServerProcess::start_with(software, &settings)?;
         for (name, identity, verdict) in &cases {
             let tls = TlsConfig::trusting_pem(trusted.clone()).identity_pem(identity.pem());
             let is_refused = outcome(&format!("127.0.0.1:{number}"), tls).await?.is_some();
@@ -266,7 +240,7 @@ async fn client_certificates_are_validated_like_zookeeper() -> TestResult {
 fn version_1_certificate_requires_its_private_key() -> TestResult {
     let v1_file = |name| workspace::root().join("core/tests/tls_stores/version1").join(name);
     let trust = v1_file("authority.crt").display().to_string();
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("ssl.trustStore.location", &trust)])?;
+    let secured = TlsTestServer::menagerie(&[("ssl.trustStore.location", &trust)])?;
     for version in rustls::ALL_VERSIONS {
         for (key, is_served) in [(v1_file("leaf.key"), true), (secured.authority.key_store("other")?, false)] {
             let key = any_supported_type(&PrivateKeyDer::from_pem_file(key)?)?;

@@ -11,16 +11,15 @@ use menagerie_core::wire::{Acl, CreateMode, HostPort, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::hostile::HostileInputOptions;
 use menagerie_integration::harness::certificates::CertificateAuthority;
-use menagerie_integration::harness::four_letter;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
+use menagerie_integration::harness::jaas::{REQUIRE_SASL, TempJaasFile};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsTestServer;
+use menagerie_integration::harness::{four_letter, wait};
 use menagerie_integration::interop::frameworks::KazooInstall;
 use menagerie_recipes::Lock;
 use rcgen::{DnType, SanType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
-use tokio::task::block_in_place;
 
 async fn names(client: &Client) -> Result<Vec<String>, Error> {
     let mut names: Vec<_> =
@@ -42,7 +41,7 @@ async fn client_identity_is_the_certificate_subject_on_zookeeper() -> TestResult
 
 async fn check_identities(software: ServerSoftware) -> TestResult {
     let secured = TlsTestServer::start(software, &[("X509AuthenticationProvider.superUser", "CN=root,O=Menagerie")])?;
-    let alice = secured.connect(secured.client_config("alice")?).await?;
+    let alice = secured.connect_as("alice").await?;
     assert_eq!(names(&alice).await?, ["ip:127.0.0.1", "x509:CN=alice,O=Menagerie"]);
     // Regression test: an `auth` request for `x509` failed and closed the connection. Its credentials are ignored.
     alice.add_auth("x509", "CN=bob,O=Menagerie").await?;
@@ -51,9 +50,9 @@ async fn check_identities(software: ServerSoftware) -> TestResult {
     alice.create("/hers", "x", own).await?;
     let (acl, _) = alice.get_acl("/hers").await?;
     assert_eq!(acl, [Acl::new(Perms::ALL, "x509", "CN=alice,O=Menagerie")]);
-    let bob = secured.connect(secured.client_config("bob")?).await?;
+    let bob = secured.connect_as("bob").await?;
     assert!(bob.get_data("/hers").await.is_err_and(|error| error.to_string().contains("NOAUTH")));
-    let root = secured.connect(secured.client_config("root")?).await?;
+    let root = secured.connect_as("root").await?;
     assert_eq!(root.get_data("/hers").await?.0, "x");
     // Special characters in a subject are escaped as Java escapes them.
     let odd = secured.authority.sign("odd", |params| {
@@ -68,8 +67,7 @@ async fn check_identities(software: ServerSoftware) -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_identity_can_be_the_certificate_uri() -> TestResult {
-    let secured =
-        TlsTestServer::start(ServerSoftware::menagerie()?, &[("X509AuthenticationProvider.identity", "uri")])?;
+    let secured = TlsTestServer::menagerie(&[("X509AuthenticationProvider.identity", "uri")])?;
     let id = "spiffe://example.org/app";
     let own = secured.authority.sign("app", |params| {
         params.subject_alt_names.extend(id.try_into().map(SanType::URI));
@@ -87,11 +85,11 @@ async fn client_identity_can_be_the_certificate_uri() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn client_certificate_is_optional_unless_required() -> TestResult {
     for client_auth in ["none", "want"] {
-        let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("ssl.clientAuth", client_auth)])?;
+        let secured = TlsTestServer::menagerie(&[("ssl.clientAuth", client_auth)])?;
         let anonymous = secured.connect(TlsConfig::trusting(secured.authority.trust_store()?)).await?;
         assert_eq!(names(&anonymous).await?, ["ip:127.0.0.1"]);
         assert!(anonymous.add_auth("x509", "CN=alice,O=Menagerie").await.is_err());
-        let alice = secured.connect(secured.client_config("alice")?).await?;
+        let alice = secured.connect_as("alice").await?;
         assert_eq!(names(&alice).await?.len(), if client_auth == "want" { 2 } else { 1 });
     }
     Ok(())
@@ -100,25 +98,22 @@ async fn client_certificate_is_optional_unless_required() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_works_with_tls_and_sasl() -> TestResult {
     let jaas = TempJaasFile::new("bob", "")?;
-    let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")];
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &settings)?;
+    let secured = TlsTestServer::menagerie(&jaas.settings(&[REQUIRE_SASL]))?;
     let builder = Client::builder().hosts(secured.hosts()).tls(secured.client_config("alice")?);
     let ann = builder.clone().sasl("ann", "ann-secret").connect().await?;
     let guard = Lock::acquire("/lock").on(&ann).await?;
     assert!(ann.exists(guard.path()).await?.is_some());
     guard.release().await?;
-    assert!(
-        Lock::acquire("/lock").on(&builder.connect().await?).await.is_err(),
-        "a client without a SASL login must be rejected"
-    );
+    let anonymous = builder.connect().await?;
+    assert!(Lock::acquire("/lock").on(&anonymous).await.is_err(), "a client without a SASL login must be rejected");
     Ok(())
 }
 
 /// Sends and receives data that is much larger than one TLS record.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_values_survive_tls() -> TestResult {
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
-    let client = secured.connect(secured.client_config("alice")?).await?;
+    let secured = TlsTestServer::menagerie(&[])?;
+    let client = secured.connect_as("alice").await?;
     let data: Vec<u8> = (0..1_000_000_u32).map(|n| (n % 251) as u8).collect();
     client.create("/long", data.clone(), CreateMode::Persistent).await?;
     let reads: Vec<_> = (0..20).map(|_| client.get_data("/long")).collect();
@@ -130,15 +125,15 @@ async fn large_values_survive_tls() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn port_unification_accepts_tls_and_plaintext() -> TestResult {
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("client.portUnification", "true")])?;
+    let secured = TlsTestServer::menagerie(&[("client.portUnification", "true")])?;
     let (plain, hosts) = (secured.server.port(), secured.server.connect_string());
-    assert!(block_in_place(|| four_letter::send(plain, "srvr"))?.contains("Mode: standalone"));
+    assert!(four_letter::send(plain, "srvr")?.contains("Mode: standalone"));
     let plaintext_client = Client::connect(&hosts).await?;
     plaintext_client.create("/a", "x", CreateMode::Persistent).await?;
     let builder = Client::builder().hosts(&hosts).tls(secured.client_config("alice")?);
     let alice = builder.connect().await?;
     assert_eq!((alice.get_data("/a").await?.0, names(&alice).await?.len()), ("x".into(), 2));
-    let conf = block_in_place(|| four_letter::send(plain, "conf"))?;
+    let conf = four_letter::send(plain, "conf")?;
     assert!(conf.contains(&format!("secureClientPort={}\n", secured.port)), "{conf}");
     Ok(())
 }
@@ -146,15 +141,15 @@ async fn port_unification_accepts_tls_and_plaintext() -> TestResult {
 /// Regression test: a server kept presenting its old certificate until it was restarted.
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_are_reloaded_without_a_restart() -> TestResult {
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
-    let client = secured.connect(secured.client_config("alice")?).await?;
+    let secured = TlsTestServer::menagerie(&[])?;
+    let client = secured.connect_as("alice").await?;
     client.create("/a", "", CreateMode::Persistent).await?;
     // Switch to a different CA one file at a time. While the files are invalid, the server keeps its previous
     // certificates.
     let next = CertificateAuthority::new()?;
     secured.authority.write("server.pem", "half written")?;
     tokio::time::sleep(Duration::from_millis(1500)).await;
-    secured.connect(secured.client_config("alice")?).await?;
+    secured.connect_as("alice").await?;
     secured.server.wait_for_log("cannot reload changed TLS certificates")?;
     secured.authority.write("trust.pem", &next.pem())?;
     secured.authority.write("server.pem", &next.sign("server", |_| {})?.pem())?;
@@ -168,9 +163,9 @@ async fn certificates_are_reloaded_without_a_restart() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn kazoo_recipes_work_over_tls() -> TestResult {
     let Some(kazoo) = KazooInstall::find()? else { return Ok(()) };
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
+    let secured = TlsTestServer::menagerie(&[])?;
     let (trust, own) = (secured.authority.trust_store()?, secured.authority.key_store("alice")?);
-    let lines = block_in_place(|| kazoo.run_recipes_over_tls(&secured.hosts(), &[&trust, &own]))?;
+    let lines = kazoo.run_recipes_over_tls(&secured.hosts(), &[&trust, &own])?;
     assert_eq!(lines.last().map(String::as_str), Some("closed"), "{lines:#?}");
     Ok(())
 }
@@ -194,7 +189,7 @@ impl Connect for SourceAddressConnector {
 /// Starts a server that allows four concurrent handshakes, and opens `count` connections that never finish theirs.
 async fn start_with_stalled_handshakes(count: usize, timeout_ms: &str) -> TestResult<(TlsTestServer, Vec<TcpStream>)> {
     let settings = [("netty.server.outstandingHandshake.limit", "4"), ("nio.sessionlessCnxnTimeout", timeout_ms)];
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &settings)?;
+    let secured = TlsTestServer::menagerie(&settings)?;
     let address = secured.address();
     let mut stalled_connections = Vec::new();
     for number in 0..count {
@@ -215,7 +210,7 @@ async fn start_with_stalled_handshakes(count: usize, timeout_ms: &str) -> TestRe
 async fn handshake_is_skipped_if_its_client_has_given_up() -> TestResult {
     use menagerie_integration::harness::process;
 
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
+    let secured = TlsTestServer::menagerie(&[])?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
@@ -224,7 +219,7 @@ async fn handshake_is_skipped_if_its_client_has_given_up() -> TestResult {
     rustls::ClientConnection::new(Arc::new(config.with_no_client_auth()), "localhost".try_into()?)?
         .write_tls(&mut hello)?;
     // The server must not see the `ClientHello` before the EOF, so pause it. `TCP_CORK` sends both in one segment.
-    let pid = secured.server.pid().ok_or("the server has exited")?;
+    let pid = secured.server.running_pid()?;
     process::pause(pid)?;
     let mut stream = TcpStream::connect(secured.address()).await?;
     socket2::SockRef::from(&stream).set_tcp_cork(true)?;
@@ -244,7 +239,7 @@ async fn stalled_handshakes_do_not_block_other_addresses() -> TestResult {
     // The server preempts a handshake after two seconds. A client that queued behind all 250 partial handshakes would
     // wait two minutes, which exceeds its connect timeout.
     let (secured, _stalled_connections) = start_with_stalled_handshakes(500, "600000").await?;
-    block_in_place(|| secured.server.wait_for_log("too many TLS handshakes are in progress"))?;
+    secured.server.wait_for_log("too many TLS handshakes are in progress")?;
     let from = Arc::new(SourceAddressConnector(SocketAddr::from(([127, 0, 0, 2], 0))));
     let builder = Client::builder().hosts(secured.hosts()).tls(secured.client_config("alice")?).connector(from);
     let client = builder.connect_timeout(Duration::from_mins(1)).connect().await?;
@@ -258,31 +253,24 @@ async fn stalled_handshakes_time_out_and_release_their_permits() -> TestResult {
     for mut stranger in stalled_connections {
         let _ = stranger.read_to_end(&mut Vec::new()).await;
     }
-    secured.connect(secured.client_config("bob")?).await?;
-    let mntr = block_in_place(|| four_letter::send(secured.server.port(), "mntr"))?;
-    assert!(mntr.contains("zk_outstanding_tls_handshake\t0\n"), "{mntr}");
+    secured.connect_as("bob").await?;
+    assert_eq!(secured.server.counter("outstanding_tls_handshake")?, 0);
     Ok(())
 }
 
 /// Regression test: neither the client's error nor the server's log said which setting was wrong.
 #[tokio::test(flavor = "multi_thread")]
 async fn rejection_names_the_setting_on_both_ends() -> TestResult {
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("ssl.enabledProtocols", "TLSv1.3")])?;
+    let secured = TlsTestServer::menagerie(&[("ssl.enabledProtocols", "TLSv1.3")])?;
     let stranger = CertificateAuthority::new()?;
     let trust_store = secured.authority.trust_store()?;
     let old =
         TlsConfig { versions: vec![menagerie_core::security::tls::TlsVersion::V1_2], ..secured.client_config("old")? };
+    let distrusts_server = TlsConfig::trusting(stranger.trust_store()?).identity(secured.authority.key_store("a")?);
+    let untrusted = TlsConfig::trusting(&trust_store).identity(stranger.key_store("b")?);
     for (tls, client_message, server_message) in [
-        (
-            TlsConfig::trusting(stranger.trust_store()?).identity(secured.authority.key_store("a")?),
-            "trustStore",
-            "rejected the local certificate",
-        ),
-        (
-            TlsConfig::trusting(&trust_store).identity(stranger.key_store("b")?),
-            "local keyStore",
-            "not signed by a trusted CA",
-        ),
+        (distrusts_server, "trustStore", "rejected the local certificate"),
+        (untrusted, "local keyStore", "not signed by a trusted CA"),
         (TlsConfig::trusting(&trust_store), "keyStore", "presented no certificate"),
         (old, "enabledProtocols", "enabledProtocols"),
     ] {
@@ -293,18 +281,11 @@ async fn rejection_names_the_setting_on_both_ends() -> TestResult {
     let encrypted = Client::builder().hosts(secured.server.connect_string()).tls(secured.client_config("c")?);
     for (builder, setting) in [(plain, "zookeeper.client.secure"), (encrypted, "secureClientPort")] {
         let client = builder.connect_lazily()?;
-        let both_report = async {
-            while !client.status().connect_failure.is_some_and(|failure| failure.to_string().contains(setting))
-                || !secured.server.log().lines().any(|line| line.contains("remote") && line.contains(setting))
-            {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+        let both_report = || {
+            client.status().connect_failure.is_some_and(|failure| failure.to_string().contains(setting))
+                && secured.server.log().lines().any(|line| line.contains("remote") && line.contains(setting))
         };
-        assert!(
-            tokio::time::timeout(Duration::from_mins(1), both_report).await.is_ok(),
-            "{setting}: {}",
-            secured.server.log_tail()
-        );
+        assert!(wait::until(Duration::from_mins(1), both_report), "{setting}: {}", secured.server.log_tail());
     }
     Ok(())
 }
@@ -314,8 +295,8 @@ async fn rejection_names_the_setting_on_both_ends() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_version_without_cipher_suites_is_disabled() -> TestResult {
     let suites = [("ssl.ciphersuites", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256")];
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &suites)?;
-    secured.connect(secured.client_config("alice")?).await?;
+    let secured = TlsTestServer::menagerie(&suites)?;
+    secured.connect_as("alice").await?;
     assert!(secured.ruok(&secured.rustls_config(&rustls::version::TLS13)?).is_err());
     Ok(())
 }
@@ -324,12 +305,10 @@ async fn tls_version_without_cipher_suites_is_disabled() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn client_hostname_verification_checks_the_certificate() -> TestResult {
     for settings in [&[][..], &[("ssl.clientHostnameVerification", "true")]] {
-        let secured = TlsTestServer::start(ServerSoftware::menagerie()?, settings)?;
+        let secured = TlsTestServer::menagerie(settings)?;
         let tls = secured.client_config("here")?;
         secured.connect(tls.clone()).await?;
-        let far = secured
-            .authority
-            .sign("far", |params| params.subject_alt_names = vec![SanType::IpAddress([192, 0, 2, 1].into())])?;
+        let far = secured.authority.sign_for_address("far", [192, 0, 2, 1])?;
         let far = Client::builder().hosts(secured.hosts()).tls(tls.identity_pem(far.pem())).connect_lazily()?;
         while !far.state().is_connected() && !secured.server.log().contains("ssl.clientHostnameVerification=false") {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -354,7 +333,7 @@ fn hostile_handshakes_do_not_disturb_clients() -> TestResult {
 #[test]
 fn fragmented_records_and_key_updates_are_handled() -> TestResult {
     use std::io::{Read, Write};
-    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("nio.sessionlessCnxnTimeout", "120000")])?;
+    let secured = TlsTestServer::menagerie(&[("nio.sessionlessCnxnTimeout", "120000")])?;
     for version in rustls::ALL_VERSIONS {
         let mut config = secured.rustls_config(version)?;
         Arc::make_mut(&mut config).max_fragment_size = Some(64);

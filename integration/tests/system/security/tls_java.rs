@@ -3,8 +3,7 @@
 
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::interactive::InteractiveProcess;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
-use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, TempJaasFile};
 use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 
@@ -22,10 +21,7 @@ fn java_3_9_client_has_all_its_identities() -> TestResult {
 fn check_identities(java: &ZooKeeperInstall, version: &str) -> TestResult {
     let jaas = TempJaasFile::new("bob", "bob-secret")?;
     let path = jaas.path();
-    let secured = TlsTestServer::start(
-        ServerSoftware::menagerie()?,
-        &[("ssl.clientAuth", "want"), (JAAS_CONFIG_KEY, path), SASL_PROVIDER],
-    )?;
+    let secured = TlsTestServer::menagerie(&jaas.settings(&[("ssl.clientAuth", "want")]))?;
     for name in [Some("alice"), None] {
         let mut command = java.java_shell_command(&secured.hosts());
         command.env("JDK_JAVA_OPTIONS", format!("-D{JAAS_CONFIG_KEY}={path} -Dzookeeper.fips-mode=false"));

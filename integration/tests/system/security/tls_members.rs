@@ -1,6 +1,7 @@
 //! Tests TLS between ensemble members: Menagerie and mixed ensembles, rejection of unauthenticated members, and the
 //! rolling upgrade from plaintext to TLS under load.
 
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,12 +9,13 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::faults::rolling::RollingMigrationHarness;
 use menagerie_integration::harness::certificates::CertificateAuthority;
-use menagerie_integration::harness::ensemble::{MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::ensemble::{
+    MemberProcess, MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder,
+};
+use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::wait;
 use menagerie_integration::{TestResult, workspace};
-use rcgen::SanType;
-use tokio::task::block_in_place;
 
 const PAGE: &str = "book/src/operating/encryption.md";
 
@@ -21,73 +23,46 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// Enables quorum TLS in `builder`, with one certificate shared by all members.
-pub(super) fn with_quorum_tls(
-    builder: ProcessEnsembleBuilder,
-    authority: &CertificateAuthority,
-) -> TestResult<ProcessEnsembleBuilder> {
-    let builder =
-        builder.set("sslQuorum", "true").set("ssl.quorum.keyStore.location", &text(&authority.key_store("member")?));
-    Ok(builder.set("ssl.quorum.trustStore.location", &text(&authority.trust_store()?)))
-}
-
-/// Creates a large znode through each member, then waits until all members have the same state.
-async fn write_through_each_member(ensemble: &mut ProcessEnsemble) -> TestResult {
-    for member in ensemble.members() {
-        let client = Client::connect(&member.connect_string()).await?;
-        let path = format!("/{}", member.spec().id);
-        client.create(&path, vec![7; 200_000], CreateMode::Persistent).await?;
-    }
-    update_and_converge(ensemble).await
-}
-
 /// Three Menagerie members replicate writes over TLS. The test also wipes and restarts the leader, to cover a SNAP sync
 /// over TLS.
 #[tokio::test(flavor = "multi_thread")]
 async fn menagerie_members_communicate_over_tls() -> TestResult {
     let authority = CertificateAuthority::new()?;
-    let menagerie = ServerSoftware::menagerie()?;
-    let builder = ProcessEnsembleBuilder::three(&menagerie)?.set("forceSnapshotSync", "true");
-    let builder = with_quorum_tls(builder, &authority)?;
-    let mut ensemble = block_in_place(|| builder.start())?;
-    write_through_each_member(&mut ensemble).await?;
-    let leader = block_in_place(|| ensemble.wait_for_leader())?;
-    block_in_place(|| -> TestResult {
-        ensemble.member_mut(leader).kill9()?;
-        ensemble.wait_until_all_serve()?;
-        ensemble.member(leader).wipe()?;
-        ensemble.member_mut(leader).start()?;
-        ensemble.wait_until_serving(leader)?;
-        Ok(())
-    })?;
-    update_and_converge(&mut ensemble).await
+    let builder = ProcessEnsembleBuilder::menagerie(3)?.set("forceSnapshotSync", "true").quorum_tls(&authority)?;
+    replicate_across_a_failover(builder, MemberProcess::wipe).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mixed_members_communicate_over_tls() -> TestResult {
-    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let authority = CertificateAuthority::new()?;
-    let menagerie = ServerSoftware::menagerie()?;
     // Use both orders so that each implementation connects to the other on both ports. On the election port, the higher
     // id connects.
-    for members in [
-        [menagerie.clone(), zookeeper.clone(), menagerie.clone()],
-        [zookeeper.clone(), menagerie.clone(), zookeeper.clone()],
-    ] {
-        let builder = with_quorum_tls(ProcessEnsembleBuilder::new(&members)?, &authority)?;
-        let mut ensemble = block_in_place(|| builder.start())?;
-        write_through_each_member(&mut ensemble).await?;
-        let leader = block_in_place(|| ensemble.wait_for_leader())?;
-        block_in_place(|| -> TestResult {
-            ensemble.member_mut(leader).kill9()?;
-            ensemble.wait_until_all_serve()?;
-            ensemble.member_mut(leader).start()?;
-            ensemble.wait_until_serving(leader)?;
-            Ok(())
-        })?;
-        update_and_converge(&mut ensemble).await?;
+    for letters in ["oto", "tot"] {
+        replicate_across_a_failover(pair.builder(letters)?.quorum_tls(&authority)?, |_| Ok(())).await?;
     }
     Ok(())
+}
+
+/// Creates a large znode through each member, kills the leader, and restarts it after calling `while_down` with it.
+/// All members must have the same state before and after.
+async fn replicate_across_a_failover(
+    builder: ProcessEnsembleBuilder,
+    while_down: fn(&MemberProcess) -> io::Result<()>,
+) -> TestResult {
+    let mut ensemble = builder.start()?;
+    for member in ensemble.members() {
+        let client = Client::connect(&member.connect_string()).await?;
+        client.create(&format!("/{}", member.spec().id), vec![7; 200_000], CreateMode::Persistent).await?;
+    }
+    update_and_converge(&mut ensemble).await?;
+    let leader = ensemble.wait_for_leader()?;
+    ensemble.member_mut(leader).kill9()?;
+    ensemble.wait_until_all_serve()?;
+    while_down(ensemble.member(leader))?;
+    ensemble.member_mut(leader).start()?;
+    ensemble.wait_until_serving(leader)?;
+    update_and_converge(&mut ensemble).await
 }
 
 async fn update_and_converge(ensemble: &mut ProcessEnsemble) -> TestResult {
@@ -98,7 +73,7 @@ async fn update_and_converge(ensemble: &mut ProcessEnsemble) -> TestResult {
             client.set_data(&format!("/{}", member.spec().id), "y", Version::Any).await?;
         }
     }
-    block_in_place(|| ensemble.wait_until_latest_digests_match())?;
+    ensemble.wait_until_latest_digests_match()?;
     Ok(())
 }
 
@@ -107,10 +82,7 @@ async fn update_and_converge(ensemble: &mut ProcessEnsemble) -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn member_without_a_valid_certificate_cannot_join() -> TestResult {
     let (authority, unknown_ca) = (CertificateAuthority::new()?, CertificateAuthority::new()?);
-    let menagerie = ServerSoftware::menagerie()?;
-    let elsewhere = authority.sign("elsewhere", |params| {
-        params.subject_alt_names = vec![SanType::IpAddress([192, 0, 2, 1].into())];
-    })?;
+    let elsewhere = authority.sign_for_address("elsewhere", [192, 0, 2, 1])?;
     let elsewhere = text(&authority.write("elsewhere.pem", &elsewhere.pem())?);
     let unknown = text(&unknown_ca.key_store("stranger")?);
     for (key, value, peer_message, own_message) in [
@@ -118,19 +90,16 @@ async fn member_without_a_valid_certificate_cannot_join() -> TestResult {
         ("ssl.quorum.keyStore.location", unknown.as_str(), "not signed by a trusted CA", "local keyStore"),
         ("ssl.quorum.keyStore.location", elsewhere.as_str(), "matches neither its address", ""),
     ] {
-        let builder = with_quorum_tls(ProcessEnsembleBuilder::three(&menagerie)?, &authority)?;
+        let builder = ProcessEnsembleBuilder::menagerie(3)?.quorum_tls(&authority)?;
         let mut ensemble = builder.set_for(3, key, value).prepare()?;
-        block_in_place(|| -> TestResult {
-            ensemble.start_all()?;
-            ensemble.wait_until_serving(1)?;
-            ensemble.wait_until_serving(2)?;
-            // Member 3 keeps retrying, so the errors appear in the logs eventually.
-            let logged = |id, peer_message| ensemble.member(id).log().contains(peer_message);
-            let refused = || (logged(1, peer_message) || logged(2, peer_message)) && logged(3, own_message);
-            assert!(wait::until(Duration::from_mins(1), refused), "{peer_message}: {}", ensemble.log_tails());
-            assert_eq!(ensemble.member(3).health(), None, "{key}={value}");
-            Ok(())
-        })?;
+        ensemble.start_all()?;
+        ensemble.wait_until_serving(1)?;
+        ensemble.wait_until_serving(2)?;
+        // Member 3 keeps retrying, so the errors appear in the logs eventually.
+        let logged = |id, peer_message| ensemble.member(id).log().contains(peer_message);
+        let refused = || (logged(1, peer_message) || logged(2, peer_message)) && logged(3, own_message);
+        assert!(wait::until(Duration::from_mins(1), refused), "{peer_message}: {}", ensemble.log_tails());
+        assert_eq!(ensemble.member(3).health(), None, "{key}={value}");
     }
     Ok(())
 }
@@ -139,13 +108,11 @@ async fn member_without_a_valid_certificate_cannot_join() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn allowed_observer_joins_without_being_a_member() -> TestResult {
     let authority = CertificateAuthority::new()?;
-    let menagerie = ServerSoftware::menagerie()?;
-    let builder = with_quorum_tls(ProcessEnsembleBuilder::three(&menagerie)?.dynamic(), &authority)?;
-    let builder = builder.set("quorum.allowedObservers", "4:localhost");
-    let mut ensemble = block_in_place(|| builder.start())?;
-    let joiner = ensemble.add(menagerie, MemberVotingRole::Observer)?;
+    let builder = ProcessEnsembleBuilder::menagerie(3)?.dynamic().quorum_tls(&authority)?;
+    let mut ensemble = builder.set("quorum.allowedObservers", "4:localhost").start()?;
+    let joiner = ensemble.add(ServerSoftware::menagerie()?, MemberVotingRole::Observer)?;
     ensemble.member_mut(joiner).start()?;
-    block_in_place(|| ensemble.wait_until_serving(joiner))?;
+    ensemble.wait_until_serving(joiner)?;
     Ok(())
 }
 
@@ -185,11 +152,8 @@ async fn plain_members_become_encrypted_as_the_book_describes() -> TestResult {
     }
     // No member accepts plaintext any more.
     for member in rolling.ensemble.members() {
-        let configuration = std::fs::read_to_string(member.config_path())?;
-        assert!(
-            configuration.contains("sslQuorum=true") && configuration.contains("portUnification=false"),
-            "{configuration}"
-        );
+        let config = std::fs::read_to_string(member.config_path())?;
+        assert!(config.contains("sslQuorum=true") && config.contains("portUnification=false"), "{config}");
     }
     rolling.finish().await
 }
@@ -199,8 +163,7 @@ async fn plain_members_become_encrypted_as_the_book_describes() -> TestResult {
 async fn zookeeper_tls_ensemble_migrates_to_menagerie() -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     let authority = CertificateAuthority::new()?;
-    let builder = with_quorum_tls(ProcessEnsembleBuilder::three(&zookeeper)?, &authority)?;
-    let ensemble = block_in_place(|| builder.start())?;
+    let ensemble = ProcessEnsembleBuilder::three(&zookeeper)?.quorum_tls(&authority)?.start()?;
     let mut rolling = RollingMigrationHarness::with_ensemble(ensemble).await?;
     rolling.migrate_to(&ServerSoftware::menagerie()?).await?;
     rolling.finish().await
