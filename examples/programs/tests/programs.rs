@@ -1,68 +1,31 @@
 //! Runs each example program as several processes that share a server, and checks that the programs stay short.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{self, Receiver};
+#[path = "../../tests/child_process/mod.rs"]
+mod child_process;
+
+use std::process::{Command, ExitStatus};
+use std::sync::mpsc;
 use std::time::Duration;
 
 use menagerie_core::client::{Client, Error};
 use menagerie_core::embedded::Server;
 use menagerie_recipes::SharedValue;
 use menagerie_recipes::queue::{Queue, QueueLayout};
-use tokio::runtime::Runtime;
 
-/// Upper bound for any step, generous enough for a slow machine.
-const TEST_TIMEOUT: Duration = Duration::from_mins(1);
+use child_process::{ChildProcess, TEST_TIMEOUT, server};
 
 const MAX_LINES: usize = 80;
 
-/// A child process that is killed on drop.
-struct ChildProcess {
-    child: Child,
-    lines: Receiver<String>,
+/// Starts `program` as a client of `hosts`.
+fn start(program: &str, hosts: &str, arguments: &[&str]) -> ChildProcess {
+    ChildProcess::spawn(Command::new(program).args(arguments).env("MENAGERIE_CONNECT", hosts))
 }
 
-impl ChildProcess {
-    fn start(program: &str, hosts: &str, arguments: &[&str]) -> Self {
-        let mut command = Command::new(program);
-        let mut child = command.args(arguments).env("MENAGERIE_CONNECT", hosts).stdout(Stdio::piped()).spawn().unwrap();
-        let output = BufReader::new(child.stdout.take().unwrap());
-        let (sender, lines) = mpsc::channel();
-        // The thread exits when the process ends or the receiver is dropped.
-        std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        ChildProcess { child, lines }
-    }
-
-    /// Reads output until a line contains `text`, and returns that line.
-    fn wait_for_line(&self, text: &str) -> String {
-        loop {
-            let line = self.lines.recv_timeout(TEST_TIMEOUT).unwrap_or_else(|_| panic!("never printed {text:?}"));
-            if line.contains(text) {
-                return line;
-            }
-        }
-    }
-
-    /// Waits for the process to exit without printing another line.
-    fn wait_for_exit(&mut self) -> ExitStatus {
-        assert_eq!(self.lines.recv_timeout(TEST_TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
-        self.child.wait().unwrap()
-    }
-}
-
-impl Drop for ChildProcess {
-    fn drop(&mut self) {
-        // Both calls succeed even if the process has already exited.
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-    }
-}
-
-/// Starts a server whose sessions outlast a stall of the machine.
-async fn server() -> Server {
-    let builder = Server::builder().min_session_timeout(TEST_TIMEOUT).max_session_timeout(TEST_TIMEOUT);
-    builder.start().await.unwrap()
+/// Waits for the process to exit without printing another line.
+fn wait_for_exit(process: &mut ChildProcess) -> ExitStatus {
+    assert_eq!(process.lines.recv_timeout(TEST_TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
+    process.child.wait().unwrap()
 }
 
 /// Deletes the ephemeral znodes under `/orders` of the session that owns `path`, as its expiry would.
@@ -79,19 +42,18 @@ async fn delete_ephemerals_of_owner(hosts: &str, path: &str) {
     }
 }
 
-#[test]
-fn singleton_job_resumes_after_its_leader_dies() {
-    let runtime = Runtime::new().unwrap();
+#[tokio::test(flavor = "multi_thread")]
+async fn singleton_job_resumes_after_its_leader_dies() {
     // The killed leader's session must expire quickly. If a live process loses its session too, it campaigns again.
     let builder = Server::builder().tick_time(Duration::from_millis(200)).max_session_timeout(Duration::from_secs(5));
-    let server = runtime.block_on(builder.start()).unwrap();
+    let server = builder.start().await.unwrap();
     let program = env!("CARGO_BIN_EXE_singleton_job");
-    let first = ChildProcess::start(program, &server.connect_string(), &["first"]);
+    let first = start(program, &server.connect_string(), &["first"]);
     // A step is not printed if a stall loses its reply, so wait for any three steps.
     for _ in 0..3 {
         first.wait_for_line("step");
     }
-    let second = ChildProcess::start(program, &server.connect_string(), &["second"]);
+    let second = start(program, &server.connect_string(), &["second"]);
     drop(first);
     second.wait_for_line("second is the leader");
     // On a slow machine, the first process may already have finished all steps.
@@ -102,10 +64,9 @@ fn singleton_job_resumes_after_its_leader_dies() {
     }
 }
 
-#[test]
-fn jobs_are_retried_or_dead_lettered() {
-    let runtime = Runtime::new().unwrap();
-    let server = runtime.block_on(server());
+#[tokio::test(flavor = "multi_thread")]
+async fn jobs_are_retried_or_dead_lettered() {
+    let server = server().await;
     let run = |arguments: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_job_queue"));
         let output = command.args(arguments).env("MENAGERIE_CONNECT", server.connect_string()).output().unwrap();
@@ -113,7 +74,7 @@ fn jobs_are_retried_or_dead_lettered() {
         String::from_utf8(output.stdout).unwrap()
     };
     run(&["put", "flaky print", "broken scanner", "sweep"]);
-    let worker = ChildProcess::start(env!("CARGO_BIN_EXE_job_queue"), &server.connect_string(), &["work"]);
+    let worker = start(env!("CARGO_BIN_EXE_job_queue"), &server.connect_string(), &["work"]);
     // The order of the retries relative to the other jobs depends on timing.
     let mut printed: Vec<_> = (0..5).map(|_| worker.wait_for_line(": ")).collect();
     printed.sort();
@@ -133,41 +94,39 @@ fn jobs_are_retried_or_dead_lettered() {
     worker.wait_for_line("rejected: broken scanner");
 }
 
-#[test]
-fn consumers_divide_the_shards_and_are_discoverable() {
-    let runtime = Runtime::new().unwrap();
-    let server = runtime.block_on(server());
+#[tokio::test(flavor = "multi_thread")]
+async fn consumers_divide_the_shards_and_are_discoverable() {
+    let server = server().await;
     let (program, hosts) = (env!("CARGO_BIN_EXE_sharded_consumer"), server.connect_string());
-    let first = ChildProcess::start(program, &hosts, &["first"]);
+    let first = start(program, &hosts, &["first"]);
     for _ in 0..4 {
         first.wait_for_line("first owns");
     }
-    let second = ChildProcess::start(program, &hosts, &["second"]);
+    let second = start(program, &hosts, &["second"]);
     for _ in 0..2 {
         second.wait_for_line("second owns");
     }
-    ChildProcess::start(program, &hosts, &["put"]).wait_for_line("2 consumers are registered");
+    start(program, &hosts, &["put"]).wait_for_line("2 consumers are registered");
     for consumer in [&first, &second] {
         for _ in 0..2 {
             consumer.wait_for_line(" processes an order from the ");
         }
     }
     drop(second);
-    runtime.block_on(delete_ephemerals_of_owner(&hosts, "/orders/consumers/members/second"));
+    delete_ephemerals_of_owner(&hosts, "/orders/consumers/members/second").await;
     for _ in 0..2 {
         first.wait_for_line("first owns");
     }
 }
 
-#[test]
-fn nightly_job_runs_on_exactly_one_host() {
-    let runtime = Runtime::new().unwrap();
-    let server = runtime.block_on(server());
-    let start = || ChildProcess::start(env!("CARGO_BIN_EXE_nightly_job"), &server.connect_string(), &["monday"]);
-    let mut printed = [start(), start(), start()].map(|mut process| {
+#[tokio::test(flavor = "multi_thread")]
+async fn nightly_job_runs_on_exactly_one_host() {
+    let server = server().await;
+    let start_job = || start(env!("CARGO_BIN_EXE_nightly_job"), &server.connect_string(), &["monday"]);
+    let mut printed = [start_job(), start_job(), start_job()].map(|mut process| {
         let line = process.wait_for_line("monday: ");
         // The job prints while it holds the lock. Killing it now would block the others until its session expires.
-        assert!(process.wait_for_exit().success());
+        assert!(wait_for_exit(&mut process).success());
         line
     });
     printed.sort();
@@ -182,7 +141,7 @@ fn nightly_job_runs_on_exactly_one_host() {
 async fn nightly_job_writes_nothing_after_losing_its_lock() {
     let server = server().await;
     let client = Client::connect(server.connect_string()).await.unwrap();
-    let mut job = ChildProcess::start(env!("CARGO_BIN_EXE_nightly_job"), &server.connect_string(), &["monday"]);
+    let mut job = start(env!("CARGO_BIN_EXE_nightly_job"), &server.connect_string(), &["monday"]);
     // The job creates this znode once it holds the lock.
     let started = async { while client.exists("/nightly/last").await.unwrap().is_none() {} };
     tokio::time::timeout(TEST_TIMEOUT, started).await.unwrap();
@@ -205,7 +164,7 @@ async fn worker_continues_after_losing_a_delivery() {
     let mut names = vec!["sweep".to_owned(); 20];
     names.push("last".to_owned());
     jobs.put_all(&names).await.unwrap();
-    let worker = ChildProcess::start(env!("CARGO_BIN_EXE_job_queue"), &server.connect_string(), &["work"]);
+    let worker = start(env!("CARGO_BIN_EXE_job_queue"), &server.connect_string(), &["work"]);
     // Delete the lock of one delivery. On a slow machine, the worker may finish all jobs first.
     let revoke = async {
         while !jobs.is_empty().await.unwrap() {
@@ -226,9 +185,9 @@ async fn singleton_job_exits_after_a_permanent_error() {
     let server = server().await;
     let client = Client::connect(server.connect_string()).await.unwrap();
     SharedValue::open("/job/progress", "not a number".to_owned()).on(&client).await.unwrap();
-    let mut job = ChildProcess::start(env!("CARGO_BIN_EXE_singleton_job"), &server.connect_string(), &["first"]);
+    let mut job = start(env!("CARGO_BIN_EXE_singleton_job"), &server.connect_string(), &["first"]);
     job.wait_for_line("first is the leader");
-    assert!(!job.wait_for_exit().success());
+    assert!(!wait_for_exit(&mut job).success());
 }
 
 /// Regression test: without a date, `nightly_job` ran once, and reported every later night as already done.
