@@ -213,7 +213,6 @@ impl ServerError {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::server::ServerConfig;
 
@@ -225,11 +224,8 @@ mod tests {
             (io::ErrorKind::AddrNotAvailable, "does not have that address: correct clientPortAddress"),
             (io::ErrorKind::PermissionDenied, "a clientPort of 1024 or above"),
         ] {
-            let error = ServerError::Bind {
-                address: ([10, 99, 99, 99], 1).into(),
-                port_key: "clientPort",
-                source: kind.into(),
-            };
+            let address = ([10, 99, 99, 99], 1).into();
+            let error = ServerError::Bind { address, port_key: "clientPort", source: kind.into() };
             assert!(error.to_string().contains(expected), "{error}");
         }
     }

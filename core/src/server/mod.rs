@@ -12,6 +12,7 @@
 //!
 //! [`Server`] starts and controls a server in this process, and [`ServerConfig`] configures it.
 #![allow(clippy::disallowed_methods, reason = "the server runtime owns clocks, threads and files")]
+#![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test fails by panicking"))]
 
 #[cfg(feature = "admin")]
 mod admin;
@@ -27,6 +28,24 @@ mod monitor;
 mod quorum;
 mod start;
 mod telemetry;
+
+/// A mutex that ignores poisoning, so that a panic in one task does not spread to the others.
+mod nonpoison {
+    use std::sync::{MutexGuard, PoisonError};
+
+    #[derive(Debug, Default)]
+    pub(crate) struct Mutex<T>(std::sync::Mutex<T>);
+
+    impl<T> Mutex<T> {
+        pub(crate) const fn new(value: T) -> Self {
+            Mutex(std::sync::Mutex::new(value))
+        }
+
+        pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
+            self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        }
+    }
+}
 
 use std::future::Future;
 use std::net::SocketAddr;

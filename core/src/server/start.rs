@@ -614,13 +614,11 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<std::thread
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use std::net::Ipv4Addr;
-
     use super::*;
     use crate::server::mailbox::LogRollRequest;
+    use crate::server::quorum;
     use crate::wire::Zxid;
-    use crate::wire::quorum::{ServerState, VoteNotification};
+    use crate::wire::quorum::VoteNotification;
 
     /// Regression test: the stored list has sorted addresses, and ZooKeeper writes IPv6 addresses in full. If `zoo.cfg`
     /// had another order or spelling, the stored list counted as outdated and the member refused to start.
@@ -637,15 +635,7 @@ mod tests {
     #[tokio::test]
     async fn write_budget_share_follows_a_reconfiguration() {
         let directory = tempfile::tempdir().unwrap();
-        let config = ServerConfig {
-            server_id: Some(1),
-            ensemble: Some(ensemble(3)),
-            init_limit_ticks: Some(10),
-            sync_limit_ticks: Some(5),
-            reconfig_enabled: true,
-            ..loopback_config(directory.path())
-        };
-        let server = Server::start(config).await.unwrap();
+        let server = Server::start(member_config(1, ensemble(3), directory.path())).await.unwrap();
         let mut waiter = server.context.write_throttle.waiter();
         let mut admits_more_than_a_fifth = move || {
             let _fifth = waiter.try_acquire((32 << 20) / 5).unwrap();
@@ -654,22 +644,11 @@ mod tests {
         assert!(admits_more_than_a_fifth());
 
         // No other member runs, so this one stays in the election, where it adopts a newer configuration from a vote.
-        let notification = VoteNotification {
-            state: ServerState::Looking,
-            leader: 2,
-            zxid: Zxid::ZERO,
-            round: 1,
-            peer_epoch: 0,
-            version: VoteNotification::VERSION,
-            config: EnsembleConfig { version: Zxid::new(1, 1).0, ..ensemble(5) }.to_string().into(),
-        };
+        let config = EnsembleConfig { version: Zxid::new(1, 1).0, ..ensemble(5) }.to_string().into();
+        let notification = VoteNotification { version: VoteNotification::VERSION, config, ..quorum::tests::vote(2, 1) };
         let input = zab::ZabInput::Notification { from: 2, notification };
         server.context.events.send(EventLoopInput::Peer(input.into())).unwrap();
-        let deadline = Instant::now() + Duration::from_mins(1);
-        while admits_more_than_a_fifth() {
-            assert!(Instant::now() < deadline, "the share did not shrink");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        wait_until("the share did not shrink", || !admits_more_than_a_fifth()).await;
         server.stop().await;
     }
 
@@ -680,13 +659,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         // Another test in this process uses the ports of `ensemble`.
         let own: EnsembleConfig = ensemble(5).to_string().replace(":21888:22888", ":21887:22887").parse().unwrap();
-        let config = ServerConfig {
-            server_id: Some(1),
-            ensemble: Some(own.clone()),
-            init_limit_ticks: Some(10),
-            sync_limit_ticks: Some(5),
-            ..loopback_config(directory.path())
-        };
+        let config = ServerConfig { reconfig_enabled: false, ..member_config(1, own.clone(), directory.path()) };
         let server = Server::start(config).await.unwrap();
         let (context, version, mut tree) = (&server.context, Zxid::new(1, 0), DataTree::new());
         tree.set_config(EnsembleConfig { version: version.0, ..ensemble(3) }.to_string().as_bytes(), version, 0);
@@ -707,7 +680,7 @@ mod tests {
         disk().create_dir_all(&snapshot_dir).unwrap();
         let marker = DataDirMarkerKind::EnsembleMember.path(&snapshot_dir);
         std::os::unix::fs::symlink(&marker, &marker).unwrap();
-        let config = ServerConfig { server_id: Some(1), ..loopback_config(directory.path()) };
+        let config = ServerConfig { server_id: Some(1), ..ServerConfig::for_tests(directory.path()) };
         assert!(matches!(recover_and_check_members(&config, None), Err(ServerError::Storage(_))));
     }
 
@@ -716,18 +689,14 @@ mod tests {
     #[tokio::test]
     async fn data_directory_stays_locked_until_the_snapshot_has_ended() {
         let directory = tempfile::tempdir().unwrap();
-        let server = Server::start(loopback_config(directory.path())).await.unwrap();
+        let server = Server::start(ServerConfig::for_tests(directory.path())).await.unwrap();
         let snapshotter = Arc::clone(&server.context.snapshotter);
         // The empty tree is at zxid 0, so this makes the snapshot wait for the log.
         snapshotter.set_durable(Zxid(-1));
         snapshotter.start(());
 
         drop(server);
-        let deadline = Instant::now() + Duration::from_mins(1);
-        while storage::lock(disk().as_ref(), directory.path()).is_err() {
-            assert!(Instant::now() < deadline, "the directory is still locked");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        wait_until("the directory is still locked", || storage::lock(disk().as_ref(), directory.path()).is_ok()).await;
         assert!(!snapshotter.is_busy());
     }
 
@@ -739,12 +708,9 @@ mod tests {
         // Another test in this process uses the ports of `ensemble`.
         let members: EnsembleConfig = ensemble(2).to_string().replace(":21888:22888", ":21886:22886").parse().unwrap();
         let config = |id, directory: &Path| ServerConfig {
-            server_id: Some(id),
-            ensemble: Some(EnsembleConfig { version: Zxid::new(0, 1).0, ..members.clone() }),
             init_limit_ticks: Some(30),
             sync_limit_ticks: Some(30),
-            reconfig_enabled: true,
-            ..loopback_config(directory)
+            ..member_config(id, EnsembleConfig { version: Zxid::new(0, 1).0, ..members.clone() }, directory)
         };
         let leader = Server::start(config(2, directories[0].path())).await.unwrap();
         let context = &leader.context;
@@ -767,7 +733,7 @@ mod tests {
         leader.stop().await;
     }
 
-    async fn wait_until(failure: &str, condition: impl Fn() -> bool) {
+    async fn wait_until(failure: &str, mut condition: impl FnMut() -> bool) {
         let deadline = Instant::now() + Duration::from_mins(1);
         while !condition() {
             assert!(Instant::now() < deadline, "{failure}");
@@ -776,19 +742,20 @@ mod tests {
     }
 
     /// Returns the configuration of a server with its data in `directory`, on a free loopback port.
-    fn loopback_config(directory: &Path) -> ServerConfig {
+    /// Returns the configuration of member `id`, with `reconfigEnabled`.
+    fn member_config(id: i64, members: EnsembleConfig, directory: &Path) -> ServerConfig {
         ServerConfig {
-            data_dir: directory.to_owned(),
-            data_log_dir: directory.to_owned(),
-            client_address: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
-            ..ServerConfig::default()
+            server_id: Some(id),
+            ensemble: Some(members),
+            init_limit_ticks: Some(10),
+            sync_limit_ticks: Some(5),
+            reconfig_enabled: true,
+            ..ServerConfig::for_tests(directory)
         }
     }
 
     /// Returns an ensemble of members 1 to `count`, on loopback addresses that no other test in this process uses.
     fn ensemble(count: u8) -> EnsembleConfig {
-        let network = format!("127.{}.0", 1 + std::process::id() % 250);
-        let lines: Vec<String> = (1..=count).map(|id| format!("server.{id}={network}.{id}:21888:22888")).collect();
-        lines.join("\n").parse().unwrap()
+        quorum::tests::ensemble(&format!("127.{}.0", 1 + std::process::id() % 250), count)
     }
 }

@@ -51,10 +51,8 @@ fn readiness(context: &ServerContext) -> Vec<HealthCheckResult> {
     checks.push(("serving", serving.map_err(str::to_owned)));
     checks.push(("data", context.damage_explanation().map_or(Ok(()), Err)));
     let is_full = context.metrics.disk_is_full.load(Ordering::Relaxed);
-    checks.push((
-        "disk-space",
-        if is_full { Err("the disk is almost full, and writes are paused".to_owned()) } else { Ok(()) },
-    ));
+    let space = if is_full { Err("the disk is almost full, and writes are paused".to_owned()) } else { Ok(()) };
+    checks.push(("disk-space", space));
     checks
 }
 

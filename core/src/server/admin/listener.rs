@@ -78,10 +78,8 @@ impl HttpListener {
             HttpEndpointSet::All => tracing::info!(address = %self.address, "the HTTP port is open"),
             HttpEndpointSet::Monitoring => tracing::info!(address = %self.address, "the HTTP port for metrics is open"),
         }
-        let slots = EvictingConnectionLimiter::new(
-            "HTTP",
-            FileDescriptorBudget::current().http_connections(&admin.context.config),
-        );
+        let max_connections = FileDescriptorBudget::current().http_connections(&admin.context.config);
+        let slots = EvictingConnectionLimiter::new("HTTP", max_connections);
         #[cfg(feature = "tls")]
         if let Some(acceptor) = self.https.as_ref().map(|https| https.acceptor.clone()) {
             admin.spawn(async move {

@@ -19,9 +19,7 @@ pub(super) async fn query<T>(
 ) -> Option<T> {
     let left_ms =
         QUERY_TIMEOUT_MS.checked_sub(context.metrics.in_iteration.elapsed_ms(context.clock.monotonic_ms()))?;
-    let (sender, answer) = oneshot::channel();
-    context.events.send(make_event(sender)).ok()?;
-    tokio::time::timeout(Duration::from_millis(left_ms), answer).await.ok()?.ok()
+    tokio::time::timeout(Duration::from_millis(left_ms), context.query(make_event)).await.ok()?
 }
 
 /// Returns the learner statistics if this member is the leader and the event loop responds in time.

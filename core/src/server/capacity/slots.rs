@@ -7,12 +7,15 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
+
+use crate::server::nonpoison::Mutex;
+use crate::server::telemetry::failed_logins::network;
 
 /// Maximum number of evictable connections per port, which bounds their memory if descriptors are plentiful.
 const MAX_EVICTABLE: usize = 8192;
@@ -76,12 +79,12 @@ impl EvictingConnectionLimiter {
     /// Returns an evictable slot for a connection from `address`. If the port is full, or has `MAX_EVICTABLE` evictable
     /// connections, first evicts one. Returns `None` if no slot becomes free within `RELEASE_TIMEOUT`.
     pub(crate) async fn acquire(self: &Arc<Self>, address: IpAddr) -> Option<PortConnectionPermit> {
-        if self.free.available_permits() == 0 || self.lock().evictable_count >= MAX_EVICTABLE {
+        if self.free.available_permits() == 0 || self.table.lock().evictable_count >= MAX_EVICTABLE {
             self.evict(None);
         }
         let permit = tokio::time::timeout(RELEASE_TIMEOUT, Arc::clone(&self.free).acquire_owned()).await.ok()?.ok()?;
         let (address, eviction) = (address.to_canonical(), CancellationToken::new());
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         let id = table.next_id;
         table.next_id += 1;
         table.update(address, |connections| connections.insert(id, (address, eviction.clone())));
@@ -91,7 +94,7 @@ impl EvictingConnectionLimiter {
     /// Evicts the oldest evictable connection of `address` or, for `None`, of the source that has the most. Returns
     /// false if there is no such connection.
     pub(crate) fn evict(&self, address: Option<IpAddr>) -> bool {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         let Some((remote, eviction)) = table.take_oldest(address) else { return false };
         eviction.cancel();
         table.evicted_total += 1;
@@ -108,10 +111,6 @@ impl EvictingConnectionLimiter {
         }
         true
     }
-
-    fn lock(&self) -> MutexGuard<'_, ConnectionEvictionTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl ConnectionEvictionTable {
@@ -126,7 +125,7 @@ impl ConnectionEvictionTable {
     /// Applies `change` to the evictable connections from `address`, or from its /64 network for IPv6. Then updates
     /// `evictable_count` and that group's position in `ranking`, the eviction order.
     fn update<T>(&mut self, address: IpAddr, change: impl FnOnce(&mut EvictableConnections) -> T) -> T {
-        let source = source_of(address);
+        let source = network(address);
         let rank = |connections: &EvictableConnections| {
             connections.first_key_value().map(|(oldest, _)| (Reverse(connections.len()), *oldest, source))
         };
@@ -155,7 +154,7 @@ impl PortConnectionPermit {
     /// Exempts the connection from eviction. Returns false if it has been evicted, or if only the reserved slots are
     /// left.
     pub(crate) fn keep(&self) -> bool {
-        let mut table = self.slots.lock();
+        let mut table = self.slots.table.lock();
         if table.kept.len() < self.slots.max_kept
             && table.update(self.address, |connections| connections.remove(&self.id)).is_some()
         {
@@ -167,25 +166,15 @@ impl PortConnectionPermit {
 
 impl Drop for PortConnectionPermit {
     fn drop(&mut self) {
-        let mut table = self.slots.lock();
+        let mut table = self.slots.table.lock();
         if !table.kept.remove(&self.id) {
             table.update(self.address, |connections| connections.remove(&self.id));
         }
     }
 }
 
-/// Returns the key under which connections from `address` are grouped: an IPv4 address itself, or the /64 network of an
-/// IPv6 address, because an IPv6 host can usually pick any address in that network.
-fn source_of(address: IpAddr) -> IpAddr {
-    match address {
-        IpAddr::V4(_) => address,
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     async fn acquire(slots: &Arc<EvictingConnectionLimiter>, address: &str) -> PortConnectionPermit {
@@ -216,7 +205,7 @@ mod tests {
         assert!(other.eviction().is_cancelled() && !kept.eviction().is_cancelled());
         drop(other);
         drop((acquire(&slots, "10.0.0.2").await, kept));
-        let table = slots.lock();
+        let table = slots.table.lock();
         assert!(table.kept.is_empty() && table.by_source.is_empty() && table.ranking.is_empty());
         assert_eq!(table.evictable_count, 0);
     }

@@ -41,7 +41,6 @@ fn bind(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use std::net::{IpAddr, Ipv4Addr, TcpStream};
 
     use super::*;

@@ -187,34 +187,59 @@ fn to_properties(members: &EnsembleConfig) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::server::config::zoo_cfg;
+    use crate::server::config::{ConfigError, ServerConfig, zoo_cfg};
 
     const CFG: &str = "# ours\ntickTime=2000\ninitLimit=10\nsyncLimit=5\nreconfigEnabled=true\nclientPort=2181\n\
                        server.1=a:1:2\nserver.2=b:1:2\\\n  :participant\nserver.3=c:1:2\n";
 
+    /// A member's data directory, which also holds its `zoo.cfg`.
+    struct MemberFiles {
+        files: DynamicConfigFiles,
+        directory: tempfile::TempDir,
+    }
+
+    impl MemberFiles {
+        /// Writes `myid`, and a `zoo.cfg` that starts with `settings`.
+        fn new(id: i64, settings: &str) -> Self {
+            let directory = tempfile::tempdir().unwrap();
+            let config = directory.path().join("zoo.cfg");
+            std::fs::write(directory.path().join("myid"), id.to_string()).unwrap();
+            std::fs::write(&config, format!("{settings}dataDir={}\n", directory.path().display())).unwrap();
+            MemberFiles { files: DynamicConfigFiles::new(config, id), directory }
+        }
+
+        fn load(&self) -> Result<ServerConfig, ConfigError> {
+            zoo_cfg::load(&self.files.config_file, "")
+        }
+
+        /// Activates the member list `list`, and loads the configuration as a restart would.
+        fn restart_after(&self, version: i64, list: &str) -> Result<ServerConfig, ConfigError> {
+            self.files.activate(&members(version, list)).unwrap();
+            self.load()
+        }
+    }
+
+    fn members(version: i64, list: &str) -> EnsembleConfig {
+        EnsembleConfig { version, ..list.parse().unwrap() }
+    }
+
     #[test]
     fn written_configuration_is_loaded_on_restart() {
-        let directory = tempfile::tempdir().unwrap();
-        let config = directory.path().join("zoo.cfg");
-        std::fs::write(directory.path().join("myid"), "1").unwrap();
-        std::fs::write(&config, format!("{CFG}dataDir={}\n", directory.path().display())).unwrap();
-        let files = DynamicConfigFiles::new(config.clone(), 1);
+        let member = MemberFiles::new(1, CFG);
+        let (directory, config) = (&member.directory, &member.files.config_file);
         for (version, text) in [
             (0x1_0000_0000, "server.1=a:1:2;127.0.0.1:2185"),
             (0x1_0000_0005, "server.1=a:1:2"),
             (0x1_0000_0007, "server.1=a:1:9;2186"),
         ] {
             let list = format!("{text}\nserver.4=d:1:2\nserver.5=e:1:2");
-            let members = EnsembleConfig { version, ..list.parse().unwrap() };
-            files.propose(&members).unwrap();
-            files.activate(&members).unwrap();
-            let read = zoo_cfg::load(&config, "").unwrap();
-            assert_eq!(read.ensemble, Some(members));
+            member.files.propose(&members(version, &list)).unwrap();
+            let read = member.restart_after(version, &list).unwrap();
+            assert_eq!(read.ensemble, Some(members(version, &list)));
             // The second configuration has no client address, so the previous one is kept.
             assert_eq!(read.client_address.unwrap().port(), if version == 0x1_0000_0007 { 2186 } else { 2185 });
-            assert!(std::fs::read_to_string(&config).unwrap().starts_with("# ours\n"), "comments stay");
+            assert!(std::fs::read_to_string(config).unwrap().starts_with("# ours\n"), "comments stay");
         }
         let mut names: Vec<_> =
             std::fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
@@ -229,37 +254,23 @@ mod tests {
     /// not restart.
     #[test]
     fn committed_weight_of_an_unknown_server_is_only_a_warning() {
-        let directory = tempfile::tempdir().unwrap();
-        let config = directory.path().join("zoo.cfg");
-        std::fs::write(directory.path().join("myid"), "1").unwrap();
         let hierarchy = "group.1=1:2:3\nweight.4=1";
-        std::fs::write(&config, format!("{CFG}{hierarchy}\ndataDir={}\n", directory.path().display())).unwrap();
-        assert!(zoo_cfg::load(&config, "").is_err(), "a list written by hand must still be rejected");
+        let member = MemberFiles::new(1, &format!("{CFG}{hierarchy}\n"));
+        assert!(member.load().is_err(), "a list written by hand must still be rejected");
         let list = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n{hierarchy}");
-        let members = EnsembleConfig { version: 0x1_0000_0005, ..list.parse().unwrap() };
-        DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
-        let read = zoo_cfg::load(&config, "").unwrap();
+        let read = member.restart_after(0x1_0000_0005, &list).unwrap();
         assert!(read.warnings.iter().any(|warning| warning.message.contains("not a member")), "{:?}", read.warnings);
-        let members = EnsembleConfig { version: 0x1_0000_0006, ..list.replace("1:2:3", "1:2:3:4").parse().unwrap() };
-        DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
-        zoo_cfg::load(&config, "").expect("a member must restart with every list that it has run with");
+        let restarted = member.restart_after(0x1_0000_0006, &list.replace("1:2:3", "1:2:3:4"));
+        restarted.expect("a member must restart with every list that it has run with");
     }
 
     /// Regression test: the client port was lost on restart if it appeared only in the `server.N` line and the new
     /// configuration omitted it.
     #[test]
     fn client_address_survives_a_configuration_that_omits_it() {
-        let directory = tempfile::tempdir().unwrap();
-        let config = directory.path().join("zoo.cfg");
-        std::fs::write(directory.path().join("myid"), "1").unwrap();
         let own = CFG.replace("clientPort=2181\n", "").replace("server.1=a:1:2", "server.1=a:1:2;127.0.0.1:2187");
-        std::fs::write(&config, format!("{own}dataDir={}\n", directory.path().display())).unwrap();
-        let members = EnsembleConfig {
-            version: 1,
-            ..CFG[CFG.find("server.1").unwrap()..].replace("\\\n  ", "").parse().unwrap()
-        };
-        DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
-        let read = zoo_cfg::load(&config, "").unwrap();
+        let list = CFG[CFG.find("server.1").unwrap()..].replace("\\\n  ", "");
+        let read = MemberFiles::new(1, &own).restart_after(1, &list).unwrap();
         assert_eq!(read.client_address, Some("127.0.0.1:2187".parse().unwrap()));
     }
 
@@ -267,39 +278,25 @@ mod tests {
     /// restart before `reconfig` had added it.
     #[test]
     fn joining_observer_can_restart_before_it_is_added() {
-        let directory = tempfile::tempdir().unwrap();
-        let config = directory.path().join("zoo.cfg");
-        std::fs::write(directory.path().join("myid"), "4").unwrap();
-        let install = |role: &str| {
-            let text = format!("{CFG}server.4=d:1:2:{role}\ndataDir={}\n", directory.path().display());
-            std::fs::write(&config, text).unwrap();
-        };
-        let restart_after = |version: i64, own: &str| {
+        let restart_after = |member: &MemberFiles, version: i64, own: &str| {
             let list = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n{own}");
-            let members = EnsembleConfig { version, ..list.parse().unwrap() };
-            DynamicConfigFiles::new(config.clone(), 4).activate(&members).unwrap();
-            zoo_cfg::load(&config, "").ok().map(|read| read.ensemble.unwrap().version)
+            member.restart_after(version, &list).ok().map(|read| read.ensemble.unwrap().version)
         };
-        install("observer");
-        assert_eq!(restart_after(1, ""), Some(0));
-        assert_eq!(restart_after(2, "server.4=d:1:2:observer"), Some(2));
-        assert_eq!(restart_after(3, ""), None, "a removed member must not start");
-        install("participant");
-        assert_eq!(restart_after(1, ""), None, "a server must not keep a list that wrongly gives it a vote");
+        let observer = MemberFiles::new(4, &format!("{CFG}server.4=d:1:2:observer\n"));
+        assert_eq!(restart_after(&observer, 1, ""), Some(0));
+        assert_eq!(restart_after(&observer, 2, "server.4=d:1:2:observer"), Some(2));
+        assert_eq!(restart_after(&observer, 3, ""), None, "a removed member must not start");
+        let voter = MemberFiles::new(4, &format!("{CFG}server.4=d:1:2:participant\n"));
+        assert_eq!(restart_after(&voter, 1, ""), None, "a server must not keep a list that wrongly gives it a vote");
     }
 
     /// Reconfigures member 1, whose `zoo.cfg` starts as `own`, once for each client part of its `server.1` line. After
     /// each change, the files must give it the address `secure` and no plaintext port.
     fn assert_stays_tls_only(own: &str, client_parts: &[&str], secure: &str) {
-        let directory = tempfile::tempdir().unwrap();
-        let config = directory.path().join("zoo.cfg");
-        std::fs::write(directory.path().join("myid"), "1").unwrap();
-        std::fs::write(&config, format!("{own}dataDir={}\n", directory.path().display())).unwrap();
+        let member = MemberFiles::new(1, own);
         for (version, client) in (1..).zip(client_parts) {
             let list = format!("server.1=a:1:2{client}\nserver.2=b:1:2\nserver.3=c:1:2");
-            let members = EnsembleConfig { version, ..list.parse().unwrap() };
-            DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
-            let read = zoo_cfg::load(&config, "").unwrap();
+            let read = member.restart_after(version, &list).unwrap();
             assert_eq!((read.client_address, read.tls.client_address), (None, secure.parse().ok()), "{list}");
         }
     }
@@ -333,11 +330,8 @@ mod tests {
     fn rewrite_accepts_every_line_terminator() {
         for end in ["\n", "\r\n", "\r"] {
             let old = format!("tickTime=2000{end}server.1=a:1:2\\{end}  :participant{end}initLimit=10\nsyncLimit=5\n");
-            assert_eq!(
-                keys_after_rewrite(&old),
-                ["tickTime", "initLimit", "syncLimit", "dynamicConfigFile"],
-                "{end:?}"
-            );
+            let keys = keys_after_rewrite(&old);
+            assert_eq!(keys, ["tickTime", "initLimit", "syncLimit", "dynamicConfigFile"], "{end:?}");
         }
     }
 
@@ -385,13 +379,8 @@ mod tests {
     /// Regression test: hosts were written as UTF-8 and read as ISO-8859-1, so no member could restart.
     #[test]
     fn host_that_is_not_ascii_is_loaded_on_restart() {
-        let directory = tempfile::tempdir().unwrap();
-        let config = directory.path().join("zoo.cfg");
-        std::fs::write(directory.path().join("myid"), "1").unwrap();
-        std::fs::write(&config, format!("{CFG}dataDir={}\n", directory.path().display())).unwrap();
-        let list = "server.1=a:1:2;127.0.0.1:2185\nserver.4=voilà:1:2";
-        let members = EnsembleConfig { version: 0x1_0000_0000, ..list.parse().unwrap() };
-        DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
-        assert_eq!(zoo_cfg::load(&config, "").unwrap().ensemble, Some(members));
+        let (version, list) = (0x1_0000_0000, "server.1=a:1:2;127.0.0.1:2185\nserver.4=voilà:1:2");
+        let read = MemberFiles::new(1, CFG).restart_after(version, list).unwrap();
+        assert_eq!(read.ensemble, Some(members(version, list)));
     }
 }

@@ -78,7 +78,6 @@ fn is_open(config: &ServerConfig, address: SocketAddr, tree: &DataTree) -> bool 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use std::io::Seek;
     use std::sync::Arc;
 

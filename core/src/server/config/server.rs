@@ -298,4 +298,11 @@ impl ServerConfig {
         let own = self.server_id.filter(|_| self.is_distributed());
         own.and_then(|id| u8::try_from(id).ok()).unwrap_or(1)
     }
+
+    /// Returns the configuration of a standalone server that keeps its files in `directory` and picks a free port.
+    #[cfg(test)]
+    pub(crate) fn for_tests(directory: &std::path::Path) -> Self {
+        let (data_dir, data_log_dir) = (directory.to_owned(), directory.to_owned());
+        Self { data_dir, data_log_dir, client_address: Some((Ipv4Addr::LOCALHOST, 0).into()), ..Self::default() }
+    }
 }

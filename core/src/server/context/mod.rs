@@ -15,23 +15,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use client_tls::ClientTlsAcceptor;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::config::ServerConfig;
 use super::disk::snapshotter::Snapshotter;
-use super::mailbox::EventLoopInputSender;
+use super::mailbox::{EventLoopInput, EventLoopInputSender, EventLoopStoppedError};
 use super::telemetry::audit::AuditLog;
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::ServerMetrics;
 use crate::executor::{ExecutorTaskClass, ServerTaskSpawner};
-use crate::replica::SharedReplicaState;
+use crate::replica::{ReplicaClientRequest, SharedReplicaState};
 use crate::state::auth::AuthConfig;
 use crate::state::tree::{CONFIG_PATH, DataTree};
 use crate::wire::ensemble::EnsembleConfig;
-use crate::zab::ZabRole;
-use registry::ConnectionRegistry;
+use crate::zab::{ServerId, ZabRole};
+use registry::{ConnectionHandle, ConnectionRegistry};
 use throttle::{ConnectRequestThrottle, LargeRequestLimiter, WriteThrottle};
 
 /// State shared by all tasks of a server.
@@ -83,6 +83,38 @@ impl ServerContext {
     /// Spawns a task that serves clients.
     pub(super) fn spawn_client(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.executor.spawn(ExecutorTaskClass::Client, self.tasks.track_future(task));
+    }
+
+    /// Returns the handle of a new connection from `remote`. The caller registers it.
+    pub(super) fn new_connection_handle(&self, remote: SocketAddr) -> ConnectionHandle {
+        ConnectionHandle::new(remote, self.clock, Arc::clone(&self.metrics), &self.registry)
+    }
+
+    /// Sends one request to the replica, bypassing the request pipeline and its throttles.
+    pub(super) fn send_request(&self, request: ReplicaClientRequest) -> Result<(), EventLoopStoppedError> {
+        self.metrics.replica_queue.fetch_add(1, Ordering::Relaxed);
+        self.events.send(EventLoopInput::Requests { requests: vec![request], sent_ms: self.clock.monotonic_ms() })
+    }
+
+    /// Sends a query to the event loop and waits for the answer. Returns `None` if the server is stopping.
+    pub(super) async fn query<T>(&self, make_input: fn(oneshot::Sender<T>) -> EventLoopInput) -> Option<T> {
+        let (sender, answer) = oneshot::channel();
+        self.events.send(make_input(sender)).ok()?;
+        answer.await.ok()
+    }
+
+    /// Returns the leader's id and epoch when this server has `role`. A standalone server may have no id.
+    pub(super) fn leader_in(&self, role: ZabRole) -> (Option<ServerId>, Option<u32>) {
+        match role {
+            ZabRole::Looking => (None, None),
+            ZabRole::Leading { epoch } => (self.config.server_id, Some(epoch)),
+            ZabRole::Following { leader, epoch } | ZabRole::Observing { leader, epoch } => (Some(leader), Some(epoch)),
+        }
+    }
+
+    /// Returns the id of the ensemble's leader, or `None` if there is no leader or this server is standalone.
+    pub(super) fn leader(&self) -> Option<ServerId> {
+        self.leader_in(*self.roles.borrow()).0.filter(|_| self.config.is_distributed())
     }
 
     /// Returns the current membership from `/zookeeper/config`, falling back to the static configuration.

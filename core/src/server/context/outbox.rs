@@ -5,8 +5,9 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
+
+use crate::server::nonpoison::Mutex;
 
 /// A single-consumer queue in which pushing and waking the consumer are separate steps.
 #[derive(Debug)]
@@ -33,7 +34,7 @@ impl<T> ConnectionOutbox<T> {
 
     /// Appends a message without waking the consumer. Call [`ConnectionOutbox::wake`] afterwards.
     pub(crate) fn push(&self, message: T) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         match state.first {
             None => state.first = Some(message),
             Some(_) => state.others.push_back(message),
@@ -42,7 +43,7 @@ impl<T> ConnectionOutbox<T> {
 
     /// Wakes the consumer task.
     pub(crate) fn wake(&self) {
-        let task = self.lock().task.take();
+        let task = self.0.lock().task.take();
         if let Some(task) = task {
             task.wake();
         }
@@ -50,17 +51,17 @@ impl<T> ConnectionOutbox<T> {
 
     /// Signals the consumer to exit. Queued messages can still be popped.
     pub(crate) fn close(&self) {
-        self.lock().is_closed = true;
+        self.0.lock().is_closed = true;
         self.wake();
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.lock().is_closed
+        self.0.lock().is_closed
     }
 
     /// Removes and returns the oldest message.
     pub(crate) fn pop(&self) -> Option<T> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let next = state.others.pop_front();
         if next.is_none() {
             state.others = VecDeque::new();
@@ -69,12 +70,12 @@ impl<T> ConnectionOutbox<T> {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.lock().first.is_none()
+        self.0.lock().first.is_none()
     }
 
     /// Returns the sum of `count` over the queued messages.
     pub(crate) fn sum(&self, count: impl Fn(&T) -> usize) -> usize {
-        let state = self.lock();
+        let state = self.0.lock();
         state.first.iter().chain(&state.others).map(count).sum()
     }
 
@@ -99,7 +100,7 @@ impl<T> ConnectionOutbox<T> {
     }
 
     fn poll(&self, context: &Context<'_>, is_ready: impl FnOnce(&ConnectionOutboxState<T>) -> bool) -> Poll<()> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if is_ready(&state) {
             return Poll::Ready(());
         }
@@ -107,10 +108,6 @@ impl<T> ConnectionOutbox<T> {
             state.task = Some(context.waker().clone());
         }
         Poll::Pending
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ConnectionOutboxState<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -167,7 +164,7 @@ mod tests {
         let outbox = ConnectionOutbox::new();
         (0..10_000).for_each(|message| outbox.push(message));
         while outbox.pop().is_some() {}
-        assert_eq!(outbox.lock().others.capacity(), 0);
+        assert_eq!(outbox.0.lock().others.capacity(), 0);
     }
 
     #[test]

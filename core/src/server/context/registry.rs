@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use tokio::sync::Semaphore;
@@ -14,6 +14,7 @@ use super::socket::AcceptedClientSocket;
 use super::throttle::{ClientBufferBudget, ExpensiveReadGate};
 use crate::replica::session_identity::is_identity_record;
 use crate::replica::{ConnId, ReplyAndWatchEventSink};
+use crate::server::nonpoison::Mutex;
 use crate::server::telemetry::audit::{self, AuditLog, AuditRecord};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::failed_logins::FailedLogins;
@@ -273,18 +274,18 @@ impl ConnectionHandle {
 
     /// Locks the connection's statistics. Release the guard quickly, because it blocks the connection's task.
     pub(crate) fn stats(&self) -> MutexGuard<'_, ConnectionStats> {
-        self.stats.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stats.lock()
     }
 
     /// Returns the client's identities: its IP address, and any that it has authenticated.
     pub(crate) fn ids(&self) -> Arc<[Id]> {
-        let authenticated = self.ids.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let authenticated = self.ids.lock().clone();
         authenticated.unwrap_or_else(|| [Id::new("ip", self.remote.ip().to_string())].into())
     }
 
     /// Replaces the client's identities after a successful authentication.
     pub(crate) fn set_ids(&self, ids: Arc<[Id]>) {
-        *self.ids.lock().unwrap_or_else(PoisonError::into_inner) = Some(ids);
+        *self.ids.lock() = Some(ids);
     }
 
     /// Returns the number and total size of the queued replies and watch events.
@@ -341,7 +342,7 @@ impl Default for ConnectionRegistry {
 
 impl ConnectionRegistry {
     pub(crate) fn insert(&self, conn: ConnId, handle: Arc<ConnectionHandle>) {
-        let mut connections = self.lock();
+        let mut connections = self.connections.lock();
         if self.is_closed.load(Ordering::Relaxed) {
             handle.close();
         }
@@ -350,13 +351,13 @@ impl ConnectionRegistry {
 
     /// Closes all connections, including any that are registered later.
     pub(crate) fn close(&self) {
-        let connections = self.lock();
+        let connections = self.connections.lock();
         self.is_closed.store(true, Ordering::Relaxed);
         connections.sorted().for_each(|(_, handle)| handle.close());
     }
 
     pub(crate) fn remove(&self, conn: ConnId) {
-        let removed = self.lock().remove(conn);
+        let removed = self.connections.lock().remove(conn);
         if let Some(handle) = removed {
             // A closed connection must not keep its session alive.
             handle.read_paused.store(false, Ordering::Relaxed);
@@ -364,12 +365,12 @@ impl ConnectionRegistry {
     }
 
     pub(crate) fn get(&self, conn: ConnId) -> Option<Arc<ConnectionHandle>> {
-        self.lock().get(conn).cloned()
+        self.connections.lock().get(conn).cloned()
     }
 
     /// Queues a message for `conn`. Returns `false` if the connection no longer exists.
     pub(crate) fn queue(&self, conn: ConnId, outgoing: ConnectionOutboxMessage) -> bool {
-        let connections = self.lock();
+        let connections = self.connections.lock();
         let Some(handle) = connections.get(conn) else { return false };
         self.queue_on(handle, outgoing);
         true
@@ -378,7 +379,7 @@ impl ConnectionRegistry {
     fn queue_on(&self, handle: &Arc<ConnectionHandle>, outgoing: ConnectionOutboxMessage) {
         handle.queue(outgoing);
         if !handle.needs_wakeup.swap(true, Ordering::Relaxed) {
-            self.pending_wakeups().push(Arc::clone(handle));
+            self.pending_wakeups.lock().push(Arc::clone(handle));
         }
     }
 
@@ -390,7 +391,7 @@ impl ConnectionRegistry {
     /// Wakes the tasks of all connections with new output. Do not call this under the tree lock, because the woken
     /// tasks need it.
     pub(crate) fn wake(&self) {
-        let pending = std::mem::take(&mut *self.pending_wakeups());
+        let pending = std::mem::take(&mut *self.pending_wakeups.lock());
         for handle in pending {
             handle.needs_wakeup.store(false, Ordering::Relaxed);
             handle.wake();
@@ -400,16 +401,16 @@ impl ConnectionRegistry {
     /// Returns all connections, ordered by id. Clients come first, in the order in which they were accepted. The
     /// socketless entries of running operator actions and console writes follow.
     pub(crate) fn all(&self) -> Vec<Arc<ConnectionHandle>> {
-        self.lock().sorted().map(|(_, handle)| Arc::clone(handle)).collect()
+        self.connections.lock().sorted().map(|(_, handle)| Arc::clone(handle)).collect()
     }
 
     #[cfg(feature = "admin")]
     pub(crate) fn by_id(&self) -> std::collections::BTreeMap<ConnId, Arc<ConnectionHandle>> {
-        self.lock().sorted().map(|(conn, handle)| (conn, Arc::clone(handle))).collect()
+        self.connections.lock().sorted().map(|(conn, handle)| (conn, Arc::clone(handle))).collect()
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.lock().len()
+        self.connections.lock().len()
     }
 
     /// Records client activity on a connection at monotonic time `now_ms`.
@@ -429,14 +430,14 @@ impl ConnectionRegistry {
 
     fn mark_active(&self, handle: &Arc<ConnectionHandle>) {
         if !handle.is_active.swap(true, Ordering::AcqRel) {
-            self.lock_active().push(Arc::clone(handle));
+            self.active.lock().push(Arc::clone(handle));
         }
     }
 
     /// Returns the sessions with activity since the last call, each with the monotonic time of its last activity. A
     /// session whose reads are paused by backpressure counts as active now.
     pub(crate) fn take_touched_sessions(&self) -> Vec<(i64, u64)> {
-        let active = std::mem::take(&mut *self.lock_active());
+        let active = std::mem::take(&mut *self.active.lock());
         let (mut touched, mut read_paused) = (Vec::with_capacity(active.len()), Vec::new());
         for handle in active {
             if handle.read_paused.load(Ordering::Relaxed) {
@@ -447,21 +448,9 @@ impl ConnectionRegistry {
             }
             touched.push((handle.session.load(Ordering::Relaxed), handle.last_activity_ms()));
         }
-        self.lock_active().append(&mut read_paused);
+        self.active.lock().append(&mut read_paused);
         touched.retain(|(session, _)| *session != 0);
         touched
-    }
-
-    fn lock(&self) -> MutexGuard<'_, DeterministicIdMap<ConnId, Arc<ConnectionHandle>>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lock_active(&self) -> MutexGuard<'_, Vec<Arc<ConnectionHandle>>> {
-        self.active.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn pending_wakeups(&self) -> MutexGuard<'_, Vec<Arc<ConnectionHandle>>> {
-        self.pending_wakeups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -500,7 +489,7 @@ impl ReplyAndWatchEventSink for ReplyAndWatchEventRouter {
     ) {
         self.metrics.watchers_notified.add(kind, connections.len());
         let world_readable = verdicts.permits(&self.auth, acl, None, &[], Perms::READ);
-        let registry = self.registry.lock();
+        let registry = self.registry.connections.lock();
         for (conn, handle) in connections.iter().filter_map(|conn| Some((*conn, registry.get(*conn)?))) {
             if world_readable || verdicts.permits(&self.auth, acl, Some(conn), &handle.ids(), Perms::READ) {
                 self.metrics.watch_bytes.add(frame.len().saturating_sub(4) as u64);

@@ -1,4 +1,5 @@
 //! A client socket, plaintext or TLS. The plaintext path has no dynamic dispatch and no extra buffering.
+
 #![cfg_attr(
     not(feature = "tls"),
     allow(
@@ -159,7 +160,6 @@ fn read_plain(stream: &TcpStream, input: &mut BytesMut) -> io::Result<usize> {
 #[cfg(test)]
 #[cfg(feature = "tls")]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use std::time::Duration;
 
     use super::*;

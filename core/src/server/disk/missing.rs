@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
+use crate::server::nonpoison::Mutex;
 use crate::storage::{self, DataDirMarkerKind, DirLock, Error, LogAndSnapshotStore};
 use crate::wire::Zxid;
 
@@ -32,14 +33,14 @@ pub(crate) struct MissingDataFileCheckState {
     /// Whether a scrub has found unrepaired damage other than in the newest snapshot, so that the logs are suspect.
     pub(super) is_log_damaged: AtomicBool,
     /// The error of the last check, if it could not recreate the files.
-    failure: Mutex<Option<String>>,
+    pub(super) failure: Mutex<Option<String>>,
     /// Set by a graceful stop, to have the disk thread check the files once more before it exits.
     pub(crate) wants_final_check: AtomicBool,
     /// The marker files that should exist. The lock is held while one of them is written or removed.
     markers: Mutex<Vec<DataDirMarkerKind>>,
     /// File locks on data directories that were recreated or replaced after startup. They keep other servers out, so
     /// shutdown releases them only once no snapshot, purge or scrub can change a file.
-    locks: Mutex<BTreeMap<DirDeviceAndInode, DirLock>>,
+    pub(super) locks: Mutex<BTreeMap<DirDeviceAndInode, DirLock>>,
 }
 
 impl MissingDataFileCheckState {
@@ -50,23 +51,10 @@ impl MissingDataFileCheckState {
 
     /// Calls [`DataDirMarkerKind::set`], and has the disk thread recreate the file for as long as it is set.
     pub(crate) fn set_marker(&self, marker: DataDirMarkerKind, snapshot_dir: &Path, is_set: bool) -> Result<(), Error> {
-        let mut markers = self.markers();
+        let mut markers = self.markers.lock();
         markers.retain(|other| *other != marker);
         markers.extend(is_set.then_some(marker));
         marker.set(disk().as_ref(), snapshot_dir, is_set)
-    }
-
-    fn markers(&self) -> MutexGuard<'_, Vec<DataDirMarkerKind>> {
-        self.markers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn locks(&self) -> MutexGuard<'_, BTreeMap<DirDeviceAndInode, DirLock>> {
-        self.locks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Locks the error of the last check.
-    pub(super) fn failure(&self) -> MutexGuard<'_, Option<String>> {
-        self.failure.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -96,9 +84,8 @@ impl MissingDataFileCheck {
         let parents = [config.data_dir.clone(), config.data_log_dir.clone()];
         let original = with_version_dirs(&parents).map(|dir| id_of(&dir).ok());
         let (snapshot_dir, id_file) = (version_dir(&config.data_dir), config.data_dir.join("myid"));
-        status
-            .markers()
-            .extend(DataDirMarkerKind::ALL.into_iter().filter(|marker| marker.path(&snapshot_dir).exists()));
+        let existing = DataDirMarkerKind::ALL.into_iter().filter(|marker| marker.path(&snapshot_dir).exists());
+        status.markers.lock().extend(existing);
         let my_id = config.server_id.filter(|_| config.is_distributed() && id_file.exists()).map(|id| (id_file, id));
         let next_check = Instant::now() + CHECK_INTERVAL;
         MissingDataFileCheck {
@@ -140,7 +127,7 @@ impl MissingDataFileCheck {
             Ok(is_rewritten || has_new_dir)
         });
         self.next_check = Instant::now() + if recreated.is_ok() { CHECK_INTERVAL } else { RETRY_INTERVAL };
-        *self.status.failure() = recreated.as_ref().err().map(ToString::to_string);
+        *self.status.failure.lock() = recreated.as_ref().err().map(ToString::to_string);
         match &recreated {
             Ok(false) if !is_log_missing => return Ok(true),
             Ok(_) => tracing::error!(
@@ -166,7 +153,7 @@ impl MissingDataFileCheck {
     fn recreate_member_files(&mut self) {
         // A symbolic link counts as present even if its target is missing, so that it is not replaced.
         let is_missing = |path: &Path| path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
-        let (markers, snapshot_dir) = (self.status.markers(), version_dir(&self.parents[0]));
+        let (markers, snapshot_dir) = (self.status.markers.lock(), version_dir(&self.parents[0]));
         let mut results = Vec::new();
         for marker in markers.iter().filter(|marker| is_missing(&marker.path(&snapshot_dir))) {
             results.push((marker.path(&snapshot_dir), marker.set(disk().as_ref(), &snapshot_dir, true)));
@@ -207,14 +194,14 @@ impl MissingDataFileCheck {
                 disk.create_dir_all(dir).map_err(Error::io("create", dir))?;
             }
             let id = id_of(dir).map_err(Error::io("find", dir))?;
-            let is_locked = self.original.contains(&Some(id)) || self.status.locks().contains_key(&id);
+            let is_locked = self.original.contains(&Some(id)) || self.status.locks.lock().contains_key(&id);
             if !is_locked {
-                self.status.locks().insert(id, storage::lock(disk.as_ref(), dir)?);
+                self.status.locks.lock().insert(id, storage::lock(disk.as_ref(), dir)?);
             }
             found[index] = Some(id);
             has_new_dir |= is_missing || found[index] != self.current[index];
         }
-        self.status.locks().retain(|id, _| found.contains(&Some(*id)));
+        self.status.locks.lock().retain(|id, _| found.contains(&Some(*id)));
         if has_new_dir && storage::snapshot_files(disk.as_ref(), &dirs[1])?.iter().any(|file| file.zxid > durable) {
             let cause = io::Error::other("it has a snapshot that is newer than this server's data; move it away");
             return Err(Error::io("use", &dirs[1])(cause));

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::server::config::directories::disk;
 use crate::server::config::{PurgeInterval, ServerConfig};
+use crate::server::nonpoison::Mutex;
 use crate::storage::snapshot::{SnapshotReader, appears_complete};
 use crate::storage::{self, SnapshotFile};
 
@@ -35,14 +35,14 @@ impl CompressedSnapshotChecker {
 
     /// Records a snapshot that this server has just written, so that it is never read for a check.
     pub(super) fn mark_intact(&self, path: PathBuf, bytes: u64) {
-        self.results().insert((path, bytes), true);
+        self.results.lock().insert((path, bytes), true);
     }
 
     /// Returns the count with which [`storage::purge`] keeps `wanted` usable snapshots in `dir`. Blocks on file I/O.
     /// Unless `may_read` is set, a compressed snapshot without a cached result counts as unusable.
     pub(super) fn retain_count(&self, dir: &Path, wanted: usize, may_read: bool) -> Result<usize, storage::Error> {
         let disk = disk();
-        self.results().retain(|(path, _), _| disk.len(path).is_ok());
+        self.results.lock().retain(|(path, _), _| disk.len(path).is_ok());
         let files = storage::snapshot_files(disk.as_ref(), dir)?;
         if files.len() <= wanted || files.iter().all(|file| file.compression.is_none()) {
             return Ok(wanted);
@@ -62,7 +62,7 @@ impl CompressedSnapshotChecker {
 
     fn is_intact(&self, file: &SnapshotFile, may_read: bool) -> Result<bool, storage::Error> {
         let key = (file.path.clone(), disk().len(&file.path).map_err(storage::Error::io("read", &file.path))?);
-        if let Some(is_intact) = self.results().get(&key) {
+        if let Some(is_intact) = self.results.lock().get(&key) {
             return Ok(*is_intact);
         }
         if !may_read {
@@ -77,13 +77,9 @@ impl CompressedSnapshotChecker {
         }
         // An I/O error may be transient.
         if read.as_ref().err().is_none_or(storage::Error::is_corruption) {
-            self.results().insert(key, read.is_ok());
+            self.results.lock().insert(key, read.is_ok());
         }
         Ok(read.is_ok())
-    }
-
-    fn results(&self) -> MutexGuard<'_, BTreeMap<(PathBuf, u64), bool>> {
-        self.results.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -129,7 +125,6 @@ fn initialized_by_menagerie(config: &ServerConfig, is_new: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

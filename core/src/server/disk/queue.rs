@@ -3,7 +3,7 @@
 //! Two consumers share it: the log task for short writes, and the disk thread for everything else. Only the holder of
 //! the `DiskWriter` takes tasks, so they run in order.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use super::fsync_time::FsyncTimeMovingAverage;
 use crate::server::mailbox::{EventLoopStoppedError, LogRollRequest};
+use crate::server::nonpoison::Mutex;
 use crate::state::tree::SnapshotLineage;
 use crate::storage::ReceivedSnapshot;
 use crate::wire::Zxid;
@@ -81,7 +82,7 @@ pub(crate) struct DiskTaskSender(pub(crate) Arc<DiskTaskQueue>);
 impl DiskTaskSender {
     /// Moves `tasks` to the queue. Fails if the disk thread or the log task has exited.
     pub(crate) fn send(&self, tasks: &mut Vec<DiskTask>) -> Result<(), EventLoopStoppedError> {
-        let mut state = self.0.lock();
+        let mut state = self.0.state.lock();
         if state.is_closed {
             return Err(EventLoopStoppedError);
         }
@@ -106,12 +107,12 @@ impl DiskTaskQueue {
     /// Waits until tasks are queued while the disk thread is idle. Returns false once the queue is closed.
     pub(super) async fn pushed(&self) -> bool {
         self.pushed.notified().await;
-        !self.lock().is_closed
+        !self.state.lock().is_closed
     }
 
     /// Takes all queued tasks if `accept` returns true for them.
     pub(super) fn take_if(&self, accept: impl FnOnce(&[DiskTask]) -> bool) -> Option<Vec<DiskTask>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         accept(&state.tasks).then(|| {
             state.entries = 0;
             std::mem::take(&mut state.tasks)
@@ -125,12 +126,12 @@ impl DiskTaskQueue {
 
     /// Returns the number of queued log entries.
     pub(super) fn entries(&self) -> usize {
-        self.lock().entries
+        self.state.lock().entries
     }
 
     /// Makes the disk thread run.
     pub(super) fn wake_thread(&self) {
-        if !std::mem::replace(&mut self.lock().is_thread_active, true) {
+        if !std::mem::replace(&mut self.state.lock().is_thread_active, true) {
             self.thread_wanted.notify_one();
         }
     }
@@ -140,7 +141,7 @@ impl DiskTaskQueue {
     /// If the queue is not empty and `keeps_tasks` is set, returns at once, so that the disk thread runs the queued
     /// writes. Otherwise, any queued writes go to the queue's other consumer, the async task for short log writes.
     pub(super) fn wait_for_tasks(&self, keeps_tasks: bool, timeout: Duration) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.tasks.is_empty() || !keeps_tasks {
             state.is_thread_active = false;
             if !state.tasks.is_empty() {
@@ -155,18 +156,14 @@ impl DiskTaskQueue {
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.lock().is_closed
+        self.state.lock().is_closed
     }
 
     /// Refuses further tasks, and wakes both consumers so that they exit.
     pub(super) fn close(&self) {
-        self.lock().is_closed = true;
+        self.state.lock().is_closed = true;
         self.pushed.notify_one();
         self.thread_wanted.notify_one();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, DiskQueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

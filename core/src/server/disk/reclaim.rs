@@ -428,7 +428,6 @@ fn old_snapshot_bytes(directory: &Path, applied: Zxid) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use std::path::PathBuf;
 
     use super::*;
@@ -445,14 +444,15 @@ mod tests {
         shared: Arc<SharedReplicaState>,
         /// The directory of the snapshots and logs.
         dir: PathBuf,
+        _home: tempfile::TempDir,
     }
 
     impl LowSpaceServer {
         /// Writes the snapshot to `home`, with `compression`.
-        fn new(home: &Path, status: TreeIntegrityStatus, compression: Option<SnapshotCompression>) -> Self {
-            let (data_dir, data_log_dir, dir) = (home.to_owned(), home.to_owned(), version_dir(home));
-            let config =
-                ServerConfig { data_dir, data_log_dir, snapshot_compression: compression, ..ServerConfig::default() };
+        fn new(status: TreeIntegrityStatus, compression: Option<SnapshotCompression>) -> Self {
+            let home = tempfile::tempdir().unwrap();
+            let config = ServerConfig { snapshot_compression: compression, ..ServerConfig::for_tests(home.path()) };
+            let dir = version_dir(home.path());
             let (mut tree, path, data) = (DataTree::new(), "/large".to_owned(), Some(vec![1_u8; 200_000].into()));
             let create = CreateTxn { path, data, acl: Acl::open(), ephemeral: false, parent_cversion: -1 };
             let txn = Txn::Create(false, create);
@@ -461,7 +461,7 @@ mod tests {
             let shared = Arc::new(SharedReplicaState::with_tree_for_tests(tree, status));
             std::fs::create_dir_all(&dir).unwrap();
             Snapshotter::new(&config, None, Arc::clone(&shared), Arc::default()).write().unwrap();
-            LowSpaceServer { config, shared, dir }
+            LowSpaceServer { config, shared, dir, _home: home }
         }
 
         /// Runs one attempt to free space if one is due, and returns whether it was. `permille` is the last measured
@@ -488,8 +488,7 @@ mod tests {
     }
 
     /// Runs one attempt to free space on a [`LowSpaceServer`] whose new snapshots use gzip.
-    fn reclaim(home: &Path, status: TreeIntegrityStatus, compression: Option<SnapshotCompression>, permille: u64) {
-        let mut server = LowSpaceServer::new(home, status, compression);
+    fn reclaim_with_gzip(server: &mut LowSpaceServer, permille: u64) {
         // This log follows the snapshot, so only a new snapshot could make it unnecessary.
         std::fs::write(server.dir.join("log.2"), vec![0; 100_000]).unwrap();
         server.config.snapshot_compression = Some(SnapshotCompression::Gzip);
@@ -502,8 +501,7 @@ mod tests {
     #[test]
     fn purge_keeps_the_newest_snapshot_that_recovery_accepts() {
         for damage in ["older than its name", "truncated", "flipped bit"] {
-            let home = tempfile::tempdir().unwrap();
-            let server = LowSpaceServer::new(home.path(), TreeIntegrityStatus::Exact, None);
+            let server = LowSpaceServer::new(TreeIntegrityStatus::Exact, None);
             server.copy_snapshot("snapshot.0");
             let mut bytes = std::fs::read(server.dir.join("snapshot.1")).unwrap();
             match damage {
@@ -526,8 +524,7 @@ mod tests {
     #[test]
     fn files_that_cannot_be_purged_start_no_attempt() {
         for name in ["snapshot.1.bak", "log.1.gz", "snapshot.1.gz", "snapshot.ffff"] {
-            let home = tempfile::tempdir().unwrap();
-            let server = LowSpaceServer::new(home.path(), TreeIntegrityStatus::Exact, None);
+            let server = LowSpaceServer::new(TreeIntegrityStatus::Exact, None);
             server.copy_snapshot(name);
             assert!(!server.reclaim(UNCOMPRESSED_PERMILLE), "{name}");
         }
@@ -538,9 +535,9 @@ mod tests {
     #[test]
     fn compression_is_measured_if_the_newest_snapshot_has_another_format() {
         for (compression, permille) in [(None, 900), (Some(SnapshotCompression::Snappy), UNCOMPRESSED_PERMILLE)] {
-            let home = tempfile::tempdir().unwrap();
-            reclaim(home.path(), TreeIntegrityStatus::Exact, compression, permille);
-            assert!(version_dir(home.path()).join("snapshot.1.gz").exists(), "{compression:?}");
+            let mut server = LowSpaceServer::new(TreeIntegrityStatus::Exact, compression);
+            reclaim_with_gzip(&mut server, permille);
+            assert!(server.dir.join("snapshot.1.gz").exists(), "{compression:?}");
         }
     }
 
@@ -548,12 +545,12 @@ mod tests {
     /// replaced files. Its tree stayed fuzzy until it could log more transactions, so it never finished the sync.
     #[test]
     fn superseded_files_are_purged_while_the_tree_is_fuzzy() {
-        let home = tempfile::tempdir().unwrap();
-        let dir = version_dir(home.path());
+        let mut server = LowSpaceServer::new(TreeIntegrityStatus::Fuzzy, None);
+        let dir = server.dir.clone();
         let [replaced, _] = storage::superseded_directories(&dir);
         std::fs::create_dir_all(&replaced).unwrap();
         std::fs::write(replaced.join("log.1"), vec![0; 100_000]).unwrap();
-        reclaim(home.path(), TreeIntegrityStatus::Fuzzy, None, UNCOMPRESSED_PERMILLE);
+        reclaim_with_gzip(&mut server, UNCOMPRESSED_PERMILLE);
         assert!(!replaced.join("log.1").exists());
         assert!(dir.join("snapshot.1").exists() && dir.join("log.2").exists() && !dir.join("snapshot.1.gz").exists());
     }
@@ -562,8 +559,7 @@ mod tests {
     /// sync without space, so the tree stayed fuzzy.
     #[test]
     fn old_snapshots_are_purged_while_the_recovered_tree_is_fuzzy() {
-        let home = tempfile::tempdir().unwrap();
-        let server = LowSpaceServer::new(home.path(), TreeIntegrityStatus::Fuzzy, None);
+        let server = LowSpaceServer::new(TreeIntegrityStatus::Fuzzy, None);
         server.copy_snapshot("snapshot.0");
         assert!(server.reclaim(UNCOMPRESSED_PERMILLE));
         assert!(!server.dir.join("snapshot.0").exists() && server.dir.join("snapshot.1").exists());
@@ -572,8 +568,7 @@ mod tests {
     /// Regression test: a failure to delete the files that a sync had moved aside ended every purge.
     #[test]
     fn purge_continues_if_superseded_files_cannot_be_deleted() {
-        let home = tempfile::tempdir().unwrap();
-        let server = LowSpaceServer::new(home.path(), TreeIntegrityStatus::Exact, None);
+        let server = LowSpaceServer::new(TreeIntegrityStatus::Exact, None);
         server.copy_snapshot("snapshot.0");
         let [replaced, _] = storage::superseded_directories(&server.dir);
         std::fs::write(replaced, "not a directory").unwrap();
@@ -585,8 +580,7 @@ mod tests {
     #[test]
     fn logged_bytes_trigger_a_check_before_the_timer_does() {
         let home = tempfile::tempdir().unwrap();
-        let (data_dir, data_log_dir) = (home.path().to_owned(), home.path().to_owned());
-        let config = ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() };
+        let config = ServerConfig::for_tests(home.path());
         let (shared, metrics) = (Arc::new(SharedReplicaState::for_tests()), Arc::default());
         let snapshotter = Snapshotter::new(&config, None, Arc::clone(&shared), Arc::clone(&metrics));
         let space = DiskSpaceMonitor::new(&config, Arc::clone(&metrics));

@@ -211,7 +211,7 @@ impl DiskScrubber {
         let _ = self.server.events.send(EventLoopInput::Checkpoint(LogRollRequest { snapshot, done }));
         rolled.recv().map_err(|_| {
             // The disk thread also drops `done` if it cannot recreate missing files.
-            let failure = self.server.snapshotter.missing.failure().clone();
+            let failure = self.server.snapshotter.missing.failure.lock().clone();
             failure.map_or(ScrubRepairError::Interrupted, ScrubRepairError::NotRecreated)
         })
     }
@@ -290,7 +290,6 @@ fn is_resource_shortage(error: &storage::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::server::mailbox;
 
@@ -299,8 +298,7 @@ mod tests {
     #[test]
     fn pass_ends_when_its_snapshot_is_purged() {
         let home = tempfile::tempdir().unwrap();
-        let (data_dir, data_log_dir) = (home.path().to_owned(), home.path().to_owned());
-        let config = ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() };
+        let config = ServerConfig::for_tests(home.path());
         let (shared, metrics) = (Arc::new(SharedReplicaState::for_tests()), Arc::default());
         let snapshotter = Arc::new(Snapshotter::new(&config, None, Arc::clone(&shared), Arc::clone(&metrics)));
         let (roles, events, (_running, stop)) =

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Condvar, PoisonError, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -12,6 +12,7 @@ use super::purge::{CompressedSnapshotChecker, PurgeSchedule};
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
+use crate::server::nonpoison::Mutex;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::tree::{DataTree, SnapshotCursor};
 use crate::storage;
@@ -137,7 +138,7 @@ impl Snapshotter {
         let busy = SnapshotInProgressGuard(Arc::clone(self));
         let spawned = std::thread::Builder::new().name("menagerie-snapshot".to_owned()).spawn(move || job(&busy.0));
         match spawned {
-            Ok(thread) => *lock(&self.writing) = Some(thread),
+            Ok(thread) => *self.writing.lock() = Some(thread),
             Err(error) => tracing::error!(%error, "cannot start the snapshot thread; skipping this snapshot"),
         }
     }
@@ -170,7 +171,7 @@ impl Snapshotter {
 
     /// Records that the transaction log is durable through `last`.
     pub(crate) fn set_durable(&self, last: Zxid) {
-        let mut log = lock(&self.log);
+        let mut log = self.log.lock();
         log.last = last;
         let has_waiters = log.snapshot_end.is_some() || log.other_waiters > 0;
         drop(log);
@@ -182,7 +183,7 @@ impl Snapshotter {
 
     /// Returns the last zxid that is durable in the transaction log.
     pub(super) fn durable(&self) -> Zxid {
-        lock(&self.log).last
+        self.log.lock().last
     }
 
     /// Returns the last zxid that is both durable and known to be committed.
@@ -193,7 +194,7 @@ impl Snapshotter {
     /// Returns the zxid up to which the log must be written before the running snapshot can finish, or `None` if no
     /// snapshot waits for the log.
     pub(super) fn awaited_zxid(&self) -> Option<Zxid> {
-        let log = lock(&self.log);
+        let log = self.log.lock();
         log.snapshot_end.filter(|end| *end > log.last)
     }
 
@@ -217,7 +218,7 @@ impl Snapshotter {
 
     /// Runs `work` while no other thread purges, truncates or replaces files, and increments the version of the files.
     pub(super) fn with_files<T>(&self, work: impl FnOnce() -> T) -> T {
-        let mut version = lock(&self.files);
+        let mut version = self.files.lock();
         *version += 1;
         work()
     }
@@ -226,7 +227,7 @@ impl Snapshotter {
     /// snapshot, since waiting for the disk thread could then deadlock.
     fn wait_until_durable(&self, zxid: Zxid) -> bool {
         let waits = |log: &mut DurableLogProgress| log.last < zxid && !log.is_awaited && !log.is_closed;
-        let mut log = lock(&self.log);
+        let mut log = self.log.lock();
         log.snapshot_end = Some(zxid);
         log = self.log_changed.wait_while(log, waits).unwrap_or_else(PoisonError::into_inner);
         log.snapshot_end = None;
@@ -236,7 +237,7 @@ impl Snapshotter {
     /// Blocks until `zxid` is durable, the log is closed, or the timeout elapses. Returns whether it is durable.
     #[cfg(feature = "admin")]
     pub(crate) fn wait_for_log(&self, zxid: Zxid, timeout: Duration) -> bool {
-        let mut log = lock(&self.log);
+        let mut log = self.log.lock();
         log.other_waiters += 1;
         let waited = self.log_changed.wait_timeout_while(log, timeout, |log| log.last < zxid && !log.is_closed);
         waited.unwrap_or_else(PoisonError::into_inner).0.other_waiters -= 1;
@@ -252,12 +253,12 @@ impl Snapshotter {
 
     /// Returns a number that changes whenever files are purged, truncated or replaced. Waits for such a change to end.
     pub(crate) fn files_version(&self) -> u64 {
-        *lock(&self.files)
+        *self.files.lock()
     }
 
     /// Runs `work`, which may remove old files, unless [`Snapshotter::files_version`] has changed from `version`.
     pub(crate) fn if_files_unchanged<T>(&self, version: u64, work: impl FnOnce() -> T) -> Option<T> {
-        let current = lock(&self.files);
+        let current = self.files.lock();
         (*current == version).then(work)
     }
 
@@ -265,22 +266,22 @@ impl Snapshotter {
     ///
     /// Then releases the locks on any data directories that were recreated or replaced while the server was running.
     pub(crate) fn shutdown(&self) {
-        lock(&self.stop_purging).take();
+        self.stop_purging.lock().take();
         self.mark_log_closed();
-        self.with_exclusive_files(|| self.missing.locks().clear());
+        self.with_exclusive_files(|| self.missing.locks.lock().clear());
     }
 
     /// Ends all current and future waits for the log.
     fn mark_log_closed(&self) {
-        lock(&self.log).is_closed = true;
+        self.log.lock().is_closed = true;
         self.log_changed.notify_all();
     }
 
     pub(super) fn join(&self) {
-        let writing = lock(&self.writing).take();
+        let writing = self.writing.lock().take();
         if let Some(thread) = writing {
             let set_awaited = |is_awaited| {
-                lock(&self.log).is_awaited = is_awaited;
+                self.log.lock().is_awaited = is_awaited;
                 self.log_changed.notify_all();
                 self.awaited.notify_all();
             };
@@ -327,7 +328,7 @@ impl Snapshotter {
             if let Some(sleep_time) = pacer.sleep_after(woke.elapsed())
                 && !self.metrics.disk_is_full.load(Ordering::Relaxed)
             {
-                let log = lock(&self.log);
+                let log = self.log.lock();
                 // A thread that starts waiting for the snapshot interrupts this sleep.
                 drop(self.awaited.wait_timeout_while(log, sleep_time, |log| !log.is_awaited));
             }
@@ -407,7 +408,7 @@ impl Snapshotter {
             let logs = storage::log_files(disk().as_ref(), &self.log_dir).ok()?;
             Some((snapshots.into_iter().next().map(|file| file.path), logs.into_iter().next()))
         };
-        let mut version = lock(&self.files);
+        let mut version = self.files.lock();
         let before = oldest_files();
         if let Err(error) = purge() {
             tracing::warn!(%error, "cannot purge old snapshots and logs");
@@ -420,7 +421,7 @@ impl Snapshotter {
         let Some(PurgeSchedule { mut delay, interval }) = self.purge else { return };
         let weak = Arc::downgrade(self);
         let (sender, stopped) = mpsc::channel::<()>();
-        *lock(&self.stop_purging) = Some(sender);
+        *self.stop_purging.lock() = Some(sender);
         let purge = move || {
             while stopped.recv_timeout(delay) == Err(mpsc::RecvTimeoutError::Timeout)
                 && let Some(snapshotter) = weak.upgrade()
@@ -466,10 +467,6 @@ impl Drop for SnapshotInProgressGuard {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Ratio of sleep time to work time. Clients have the CPU and the disk during the sleep.
 const SLEEP_RATIO: u32 = 3;
 /// Minimum sleep. Shorter sleeps accumulate until they reach it.
@@ -493,9 +490,17 @@ impl SnapshotPacer {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::storage::snapshot::SnapshotCompression;
+
+    /// Returns a snapshotter that has written `snapshot.0` of an empty tree, and the directory of that file.
+    fn with_first_snapshot(config: &ServerConfig, purge: Option<PurgeSchedule>) -> (Snapshotter, PathBuf) {
+        let dir = version_dir(&config.data_dir);
+        std::fs::create_dir(&dir).unwrap();
+        let snapshotter = Snapshotter::new(config, purge, Arc::new(SharedReplicaState::for_tests()), Arc::default());
+        snapshotter.write().unwrap();
+        (snapshotter, dir)
+    }
 
     /// Regression test: a truncated compressed snapshot counted towards `autopurge.snapRetainCount`, so a purge could
     /// delete every usable snapshot. The check for that must not run on the disk thread, where it would stall writes.
@@ -503,18 +508,9 @@ mod tests {
     fn truncated_compressed_snapshots_do_not_count_as_retained() {
         for format in [SnapshotCompression::Gzip, SnapshotCompression::Snappy] {
             let home = tempfile::tempdir().unwrap();
-            let config = ServerConfig {
-                data_dir: home.path().to_owned(),
-                data_log_dir: home.path().to_owned(),
-                snapshot_compression: Some(format),
-                ..ServerConfig::default()
-            };
-            let dir = version_dir(home.path());
-            std::fs::create_dir(&dir).unwrap();
-            let shared = SharedReplicaState::for_tests();
+            let config = ServerConfig { snapshot_compression: Some(format), ..ServerConfig::for_tests(home.path()) };
             let schedule = PurgeSchedule { delay: Duration::ZERO, interval: Duration::MAX };
-            let snapshotter = Snapshotter::new(&config, Some(schedule), Arc::new(shared), Arc::default());
-            snapshotter.write().unwrap();
+            let (snapshotter, dir) = with_first_snapshot(&config, Some(schedule));
             let path = |zxid: i64| dir.join(format!("snapshot.{zxid}.{}", format.suffix()));
             let intact = std::fs::read(path(0)).unwrap();
             for zxid in 1..=6 {
@@ -533,11 +529,7 @@ mod tests {
     #[test]
     fn periodic_purge_keeps_the_log_that_a_learner_needs() {
         let home = tempfile::tempdir().unwrap();
-        let (data_dir, data_log_dir, dir) = (home.path().to_owned(), home.path().to_owned(), version_dir(home.path()));
-        let config = ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() };
-        std::fs::create_dir(&dir).unwrap();
-        let snapshotter = Snapshotter::new(&config, None, Arc::new(SharedReplicaState::for_tests()), Arc::default());
-        snapshotter.write().unwrap();
+        let (snapshotter, dir) = with_first_snapshot(&ServerConfig::for_tests(home.path()), None);
         for number in 1..=6 {
             std::fs::copy(dir.join("snapshot.0"), dir.join(format!("snapshot.{number}0"))).unwrap();
             std::fs::write(dir.join(format!("log.{number}0")), "transactions").unwrap();
@@ -554,11 +546,7 @@ mod tests {
     #[test]
     fn periodic_purge_waits_until_damage_is_repaired() {
         let home = tempfile::tempdir().unwrap();
-        let (data_dir, data_log_dir, dir) = (home.path().to_owned(), home.path().to_owned(), version_dir(home.path()));
-        let config = ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() };
-        std::fs::create_dir(&dir).unwrap();
-        let snapshotter = Snapshotter::new(&config, None, Arc::new(SharedReplicaState::for_tests()), Arc::default());
-        snapshotter.write().unwrap();
+        let (snapshotter, dir) = with_first_snapshot(&ServerConfig::for_tests(home.path()), None);
         for number in 1..=3 {
             std::fs::copy(dir.join("snapshot.0"), dir.join(format!("snapshot.{number}"))).unwrap();
         }
@@ -582,7 +570,7 @@ mod tests {
             done.send(()).unwrap();
         };
         std::thread::Builder::new().spawn(backup).unwrap();
-        while lock(&snapshotter.log).other_waiters == 0 {
+        while snapshotter.log.lock().other_waiters == 0 {
             std::thread::yield_now();
         }
         snapshotter.shutdown();

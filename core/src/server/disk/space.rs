@@ -340,15 +340,20 @@ pub(super) fn resume_margin(reserve: u64, is_paused: bool) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     /// Returns a monitor for a server in `home`, on a file system that reports `stats`.
     fn monitor(home: &Path, stats: FileSystemStatsFn) -> DiskSpaceMonitor {
-        let (data_dir, data_log_dir) = (home.to_owned(), home.to_owned());
-        let config = ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() };
-        let gauge = FreeDiskSpaceProbe::with_stats(&config, stats);
+        let gauge = FreeDiskSpaceProbe::with_stats(&ServerConfig::for_tests(home), stats);
         DiskSpaceMonitor { gauge, allowance: 0, valid_until: Instant::now(), metrics: Arc::default() }
+    }
+
+    /// Returns a new data directory and its `version-2` subdirectory.
+    fn data_dir() -> (tempfile::TempDir, PathBuf) {
+        let home = tempfile::tempdir().unwrap();
+        let directory = version_dir(home.path());
+        std::fs::create_dir(&directory).unwrap();
+        (home, directory)
     }
 
     #[test]
@@ -372,10 +377,8 @@ mod tests {
 
     #[test]
     fn low_disk_space_triggers_a_purge_and_blocks_writes() {
-        let home = tempfile::tempdir().unwrap();
-        std::fs::create_dir(version_dir(home.path())).unwrap();
-        let data_dir = home.path().to_owned();
-        let config = ServerConfig { data_dir, min_free_disk_kb: Some(u64::MAX), ..ServerConfig::default() };
+        let (home, _) = data_dir();
+        let config = ServerConfig { min_free_disk_kb: Some(u64::MAX), ..ServerConfig::for_tests(home.path()) };
         let (mut space, mut purges) = (DiskSpaceMonitor::new(&config, Arc::default()), 0);
         assert!(!space.admit(1, || purges += 1) && !space.admit(0, || purges += 1));
         assert!(space.admit_snapshot(0..=0, || purges += 1).is_none());
@@ -395,10 +398,9 @@ mod tests {
     #[test]
     fn paused_server_frees_space_until_it_can_resume() {
         use crate::server::disk::{purge::PurgeSchedule, reclaim::DiskSpaceReclaimer, snapshotter::Snapshotter};
-        let home = tempfile::tempdir().unwrap();
-        std::fs::create_dir(version_dir(home.path())).unwrap();
+        let (home, directory) = data_dir();
         // The log must occupy disk blocks even on a file system that compresses data or allocates it late.
-        let mut log = disk().create(&version_dir(home.path()).join("log.1")).unwrap();
+        let mut log = disk().create(&directory.join("log.1")).unwrap();
         let mut entries = vec![0; 17 << 20];
         fastrand::fill(&mut entries);
         log.write_all(&entries).unwrap();
@@ -417,9 +419,7 @@ mod tests {
     /// fsync ended. Writes paused although there was space, and could stay paused, because resuming needs extra space.
     #[test]
     fn renamed_snapshot_needs_no_more_space() {
-        let home = tempfile::tempdir().unwrap();
-        let directory = version_dir(home.path());
-        std::fs::create_dir(&directory).unwrap();
+        let (home, directory) = data_dir();
         // The last snapshot replaces one with the same zxid.
         for name in ["snapshot.1", "snapshot.2", "snapshot.2"] {
             let mut space = monitor(home.path(), |_| Some([5_000, 20_000, 100]));
@@ -437,13 +437,12 @@ mod tests {
     fn snapshot_progress_is_measured_only_if_space_is_short() {
         let stats: [FileSystemStatsFn; 2] = [|_| Some([1 << 30, 1 << 40, 100]), |_| Some([1 << 40, 1 << 40, 100])];
         let notices_progress = stats.map(|stats| {
-            let home = tempfile::tempdir().unwrap();
-            std::fs::create_dir(version_dir(home.path())).unwrap();
+            let (home, directory) = data_dir();
             let mut space = monitor(home.path(), stats);
             let _reservation = space.reserve_for_snapshot(3_000);
             let free = || space.fullest(false).unwrap().free;
             let before = free();
-            std::fs::write(version_dir(home.path()).join("snapshot.1"), [1; 3_000]).unwrap();
+            std::fs::write(directory.join("snapshot.1"), [1; 3_000]).unwrap();
             free() > before
         });
         assert_eq!(notices_progress, [true, false]);
@@ -453,9 +452,8 @@ mod tests {
     /// disk, no snapshot was written any more, even after the tree had shrunk enough to fit.
     #[test]
     fn snapshot_of_a_shrunken_tree_is_admitted() {
-        let home = tempfile::tempdir().unwrap();
-        std::fs::create_dir(version_dir(home.path())).unwrap();
-        std::fs::write(version_dir(home.path()).join("snapshot.1"), [1; 5_000]).unwrap();
+        let (home, directory) = data_dir();
+        std::fs::write(directory.join("snapshot.1"), [1; 5_000]).unwrap();
         let mut space = monitor(home.path(), |_| Some([5_000, 20_000, 100]));
         assert!(space.admit_snapshot(3_000..=6_000, || ()).is_none());
         assert!(space.admit_snapshot(1_000..=2_000, || ()).is_some());

@@ -207,7 +207,7 @@ impl DiskWriter {
         if self.check_files()? {
             return Ok(());
         }
-        let source = std::io::Error::other(self.snapshotter.missing.failure().clone().unwrap_or_default());
+        let source = std::io::Error::other(self.snapshotter.missing.failure.lock().clone().unwrap_or_default());
         Err(Error::Io { action: "continue the log in", path: self.space.gauge.log_dir.clone(), source })
     }
 
@@ -631,31 +631,28 @@ fn log_bytes_through(tasks: &[DiskTask], zxid: Zxid) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use std::path::Path;
-
     use bytes::Bytes;
+    use tempfile::TempDir;
 
     use super::*;
-    use crate::replica::SharedReplicaState;
-    use crate::replica::TreeIntegrityStatus;
+    use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
     use crate::server::config::ServerConfig;
     use crate::server::disk::queue::DiskTaskSender;
     use crate::server::disk::recover::recover;
-    use crate::server::mailbox;
+    use crate::server::mailbox::{self, EventLoopInputReceiver};
     use crate::state::tree::SnapshotCursor;
     use crate::storage::SnapshotPolicy;
     use crate::storage::snapshot::{self, SnapshotWriteOptions};
 
-    /// Returns the writer of a new standalone server in `home`. Purging is on.
-    fn new_writer(home: &Path, min_free_disk_kb: Option<u64>, events: EventLoopInputSender) -> DiskWriter {
-        let (data_dir, data_log_dir) = (home.to_owned(), home.to_owned());
-        let config = ServerConfig { data_dir, data_log_dir, min_free_disk_kb, ..ServerConfig::default() };
+    /// Returns the directory, the event receiver and the writer of a new standalone server. Purging is on.
+    fn new_writer(min_free_disk_kb: Option<u64>) -> (TempDir, EventLoopInputReceiver, DiskWriter) {
+        let (home, (events, received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+        let config = ServerConfig { min_free_disk_kb, ..ServerConfig::for_tests(home.path()) };
         let recovered = recover(&config, None).unwrap();
         let (shared, metrics) = (Arc::new(SharedReplicaState::for_tests()), Arc::new(ServerMetrics::default()));
         let snapshotter = Snapshotter::new(&config, recovered.purge, Arc::clone(&shared), Arc::clone(&metrics));
         let space = DiskSpaceMonitor::new(&config, Arc::clone(&metrics));
-        DiskWriter {
+        let writer = DiskWriter {
             queue: Arc::default(),
             events,
             is_concurrent: false,
@@ -675,13 +672,19 @@ mod tests {
             clock: UptimeClock::start(),
             metrics,
             restart_requested: None,
-        }
+        };
+        (home, received, writer)
+    }
+
+    /// Returns a batch of one entry of `bytes` bytes.
+    fn batch(zxid: i64, bytes: usize) -> TxnLogBatch {
+        TxnLogBatch { entries: vec![(Zxid(zxid), vec![1; bytes].into())], through: 1, sent_ms: 0 }
     }
 
     /// Queues `entries` for `writer` as one batch. Dropping the returned sender closes the queue.
-    fn queue_batch(writer: &DiskWriter, entries: Vec<(Zxid, Bytes)>) -> DiskTaskSender {
+    fn queue_batch(writer: &DiskWriter, batch: TxnLogBatch) -> DiskTaskSender {
         let sender = DiskTaskSender(Arc::clone(&writer.queue));
-        sender.send(&mut vec![DiskTask::Append(TxnLogBatch { entries, through: 1, sent_ms: 0 })]).unwrap();
+        sender.send(&mut vec![DiskTask::Append(batch)]).unwrap();
         sender
     }
 
@@ -690,10 +693,9 @@ mod tests {
     #[test]
     fn inline_writes_trigger_a_space_check_before_the_timer_does() {
         for (logged_kb, wakes_thread) in [(0, false), (255, true), (256, false), (511, true)] {
-            let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-            let mut writer = new_writer(home.path(), Some(0), events);
+            let (_home, _received, mut writer) = new_writer(Some(0));
             writer.reclaimer.record_logged(logged_kb * 1024);
-            let _sender = queue_batch(&writer, vec![(Zxid(1), Bytes::from(vec![1_u8; 2048]))]);
+            let _sender = queue_batch(&writer, batch(1, 2048));
             assert_eq!(!writer.log_inline(), wakes_thread, "after {logged_kb} KiB");
             assert_eq!(writer.snapshotter.durable(), Zxid(1));
         }
@@ -703,20 +705,19 @@ mod tests {
     /// for the purge that follows the snapshot. The member stayed stuck until an operator restarted it.
     #[test]
     fn member_restarts_if_its_snapshot_waits_for_entries_that_do_not_fit() {
-        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-        let mut writer = new_writer(home.path(), None, events);
+        let (_home, _received, mut writer) = new_writer(None);
         if writer.space.fits_in_reserve(100_000 * (64 << 20)) {
             eprintln!("skipped: the temporary directory has over 6 TiB of free space");
             return;
         }
-        let restart_requested = Arc::new(AtomicBool::new(false));
-        writer.restart_requested = Some(Arc::clone(&restart_requested));
+        let restart_requested = Arc::clone(writer.restart_requested.insert(Arc::default()));
         // The empty tree is at zxid 0, so this puts the log behind the tree.
         writer.snapshotter.set_durable(Zxid(-1));
         writer.snapshotter.start(());
         // About 6 TiB of entries. They share one buffer, which is never read.
         let payload = Bytes::from(vec![0_u8; 64 << 20]);
-        let sender = queue_batch(&writer, (0..100_000).map(|zxid| (Zxid(zxid), payload.clone())).collect());
+        let entries = (0..100_000).map(|zxid| (Zxid(zxid), payload.clone())).collect();
+        let sender = queue_batch(&writer, TxnLogBatch { entries, through: 1, sent_ms: 0 });
         let (done, finished) = std::sync::mpsc::channel::<()>();
         let close_queue_if_stuck = move || {
             let _ = finished.recv_timeout(Duration::from_mins(1));
@@ -736,8 +737,7 @@ mod tests {
     /// disk, and a large log write then failed, which stopped the server.
     #[test]
     fn log_leaves_room_for_a_running_snapshot() {
-        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-        let mut writer = new_writer(home.path(), None, events);
+        let (home, _received, mut writer) = new_writer(None);
         // 4,000 bytes are free above the reserve. Measure another directory, so that the snapshot counts as unwritten.
         writer.space.gauge.stats = |_| Some([4_020, 400, 100]);
         writer.space.gauge.snapshot_dir = home.path().join("other");
@@ -757,8 +757,7 @@ mod tests {
     /// snapshot could still be writing to it.
     #[test]
     fn replaced_directory_stays_locked_until_the_snapshotter_shuts_down() {
-        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-        let mut writer = new_writer(home.path(), Some(0), events);
+        let (home, _received, mut writer) = new_writer(Some(0));
         let (snapshotter, dir) = (Arc::clone(&writer.snapshotter), home.path().join("version-2"));
         std::fs::rename(&dir, home.path().join("moved")).unwrap();
         writer.check_files().unwrap();
@@ -772,8 +771,7 @@ mod tests {
     /// Regression test: a scrub could move files aside after the server had unlocked its directories.
     #[test]
     fn shutdown_cancels_the_removal_of_files_by_a_scrub() {
-        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-        let writer = new_writer(home.path(), Some(0), events);
+        let (_home, _received, writer) = new_writer(Some(0));
         let version = writer.snapshotter.files_version();
         writer.snapshotter.shutdown();
         assert_eq!(writer.snapshotter.if_files_unchanged(version, || ()), None);
@@ -784,18 +782,16 @@ mod tests {
     #[test]
     fn refused_directory_gets_no_log_file() {
         for has_open_log in [true, false] {
-            let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-            let mut writer = new_writer(home.path(), Some(0), events);
-            let batch = |zxid| TxnLogBatch { entries: vec![(Zxid(zxid), vec![1; 64].into())], through: 1, sent_ms: 0 };
+            let (home, _received, mut writer) = new_writer(Some(0));
             if has_open_log {
-                assert!(writer.log(&[batch(1)]).is_ok());
+                assert!(writer.log(&[batch(1, 64)]).is_ok());
             }
             let dir = home.path().join("version-2");
             std::fs::rename(&dir, home.path().join("moved")).unwrap();
             std::fs::create_dir(&dir).unwrap();
             std::fs::write(dir.join("snapshot.500000000"), "").unwrap();
             assert!(writer.roll().is_err());
-            assert_eq!(writer.log(&[batch(2)]).is_ok(), has_open_log);
+            assert_eq!(writer.log(&[batch(2, 64)]).is_ok(), has_open_log);
             assert!(!dir.join("log.2").exists());
         }
     }
@@ -804,14 +800,12 @@ mod tests {
     /// snapshot then did not fit, so nothing could be purged, and writes stayed paused.
     #[test]
     fn log_leaves_room_for_a_snapshot_from_the_start_of_an_early_purge() {
-        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-        let mut writer = new_writer(home.path(), None, events);
+        let (_home, _received, mut writer) = new_writer(None);
         // 3,000 bytes are free above the reserve, which counts as low.
         writer.space.gauge.stats = |_| Some([4_000, 20_000, 100]);
         let (shared, snapshotter) = (Arc::new(SharedReplicaState::for_tests()), Arc::clone(&writer.snapshotter));
         writer.reclaimer = DiskSpaceReclaimer::new(&ServerConfig::default(), &writer.space, &shared, &writer.metrics);
-        let batch = TxnLogBatch { entries: vec![(Zxid(1), vec![1; 8192].into())], through: 1, sent_ms: 0 };
-        assert!(writer.log(&[batch]).is_ok() && writer.admit(0));
+        assert!(writer.log(&[batch(1, 8192)]).is_ok() && writer.admit(0));
         // The lock delays the purge, as a slow verification would.
         snapshotter.with_files(|| {
             assert!(writer.maintain().is_ok() && snapshotter.is_busy());
@@ -826,8 +820,7 @@ mod tests {
     /// purges can repeat, so the scrubber might never report a damaged snapshot.
     #[test]
     fn purge_invalidates_a_scrub_only_if_it_removes_files() {
-        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-        let mut writer = new_writer(home.path(), Some(0), events);
+        let (home, _received, mut writer) = new_writer(Some(0));
         let (snapshotter, dir) = (Arc::clone(&writer.snapshotter), home.path().join("version-2"));
         snapshotter.write().unwrap();
         std::fs::write(dir.join("snapshot.1"), "damaged").unwrap();
@@ -848,13 +841,11 @@ mod tests {
     /// the disk could hold, writes never resumed, although every purge would have made room for more entries.
     #[test]
     fn queue_that_exceeds_the_free_space_is_logged_in_parts() {
-        let (home, (events, received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-        let mut writer = new_writer(home.path(), None, events);
+        let (_home, received, mut writer) = new_writer(None);
         // 87,500 bytes may be logged while writes are paused, which is 43 of these entries.
         writer.space.gauge.stats = |_| Some([100_000, 200_000, 100]);
         let entries = (1..=100).map(|zxid| (Zxid(zxid), Bytes::from(vec![1_u8; 2000]))).collect();
-        let sender = DiskTaskSender(Arc::clone(&writer.queue));
-        sender.send(&mut vec![DiskTask::Append(TxnLogBatch { entries, through: 107, sent_ms: 0 })]).unwrap();
+        let sender = queue_batch(&writer, TxnLogBatch { entries, through: 107, sent_ms: 0 });
         // A closed queue ends any wait for space.
         drop(sender);
 
@@ -870,10 +861,9 @@ mod tests {
     #[test]
     fn truncation_below_a_purged_snapshot_keeps_the_history() {
         for has_later_snapshot in [true, false] {
-            let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-            let (mut writer, dir) = (new_writer(home.path(), Some(0), events), home.path().join("version-2"));
-            let restart_requested = Arc::new(AtomicBool::new(false));
-            writer.restart_requested = Some(Arc::clone(&restart_requested));
+            let (home, _received, mut writer) = new_writer(Some(0));
+            let dir = home.path().join("version-2");
+            let restart_requested = Arc::clone(writer.restart_requested.insert(Arc::default()));
             let (tree, options) = (DataTree::new(), SnapshotWriteOptions::default());
             let cursor = SnapshotCursor::new(&tree);
             snapshot::write(disk().as_ref(), &dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
@@ -890,13 +880,12 @@ mod tests {
     #[test]
     fn full_disk_causes_a_restart_only_if_the_tree_keeps_lagging() {
         for (sync_limit, should_restart) in [(Duration::MAX, false), (Duration::ZERO, true)] {
-            let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-            let mut writer = new_writer(home.path(), None, events);
+            let (_home, _received, mut writer) = new_writer(None);
             (writer.restart_requested, writer.sync_limit) = (Some(Arc::default()), sync_limit);
             writer.space.gauge.stats = |_| Some([0, 400, 100]);
             writer.reclaimer.record_failures_for_tests();
             writer.snapshotter.set_durable(Zxid(1));
-            drop(queue_batch(&writer, vec![(Zxid(2), Bytes::from(vec![1_u8; 2048]))]));
+            drop(queue_batch(&writer, batch(2, 2048)));
             let exit = writer.run_queued();
             writer.snapshotter.shutdown();
             assert_eq!(matches!(exit, Err(DiskThreadExit::RestartRequested)), should_restart);
@@ -919,11 +908,9 @@ mod tests {
     /// needs no space. The files that it replaces could then not be purged.
     #[test]
     fn received_snapshot_is_installed_while_writes_are_paused() {
-        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-        let mut writer = new_writer(home.path(), None, events);
+        let (_home, _received, mut writer) = new_writer(None);
         writer.space.gauge.stats = |_| Some([10_000, 400_000, 100]);
-        let entries = vec![(Zxid(2), Bytes::from(vec![1_u8; 100]))];
-        queue_install(&writer, Zxid(1), vec![DiskTask::Append(TxnLogBatch { entries, through: 2, sent_ms: 0 })]);
+        queue_install(&writer, Zxid(1), vec![DiskTask::Append(TxnLogBatch { through: 2, ..batch(2, 100) })]);
         assert!(matches!(writer.run_queued(), Err(DiskThreadExit::EventLoopStopped)));
         assert_eq!(writer.snapshotter.durable(), Zxid(1), "the snapshot is installed, and the append still waits");
     }
@@ -933,8 +920,7 @@ mod tests {
     #[test]
     fn full_disk_causes_a_restart_if_a_sync_has_left_the_tree_fuzzy() {
         for has_synced in [false, true] {
-            let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-            let mut writer = new_writer(home.path(), None, events);
+            let (_home, _received, mut writer) = new_writer(None);
             let shared = Arc::new(SharedReplicaState::with_tree_for_tests(DataTree::new(), TreeIntegrityStatus::Fuzzy));
             writer.reclaimer =
                 DiskSpaceReclaimer::new(&ServerConfig::default(), &writer.space, &shared, &writer.metrics);
@@ -952,11 +938,9 @@ mod tests {
     /// Regression test: the last part of a queue that was logged in parts cancelled a snapshot that was due.
     #[test]
     fn due_snapshot_survives_the_next_log_write() {
-        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-        let mut writer = new_writer(home.path(), Some(0), events);
+        let (_home, _received, mut writer) = new_writer(Some(0));
         writer.due = LogRollOrSnapshotAction::RollAndSnapshot;
-        let entries = vec![(Zxid(1), Bytes::from(vec![1_u8; 100]))];
-        assert!(writer.log(&[TxnLogBatch { entries, through: 1, sent_ms: 0 }]).is_ok());
+        assert!(writer.log(&[batch(1, 100)]).is_ok());
         assert_eq!(writer.due, LogRollOrSnapshotAction::RollAndSnapshot);
     }
 }

@@ -127,11 +127,8 @@ impl EventLoop {
             // The cursor of a learner is zero until its sync begins.
             let cursors = self.replica.peer().learner_progress().map(|learner| learner.sent);
             self.snapshotter.keep_log_after(cursors.filter(|sent| sent.0 > 0).min());
-            self.meter.record(
-                ZabMetricsSample::sample(self.replica.peer(), self.replica.role()),
-                now_ms,
-                &self.metrics.ensemble,
-            );
+            let sample = ZabMetricsSample::sample(self.replica.peer(), self.replica.role());
+            self.meter.record(sample, now_ms, &self.metrics.ensemble);
         }
     }
 

@@ -46,30 +46,18 @@ impl EventLoopInputQueues {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use EventLoopInput::{Disconnected, Persisted};
 
     #[test]
     fn priority_and_client_events_are_queued_separately_in_order() {
         let mut queues = EventLoopInputQueues::default();
-        for event in [
-            EventLoopInput::Disconnected(1),
-            EventLoopInput::Persisted(7),
-            EventLoopInput::Disconnected(2),
-            EventLoopInput::Persisted(8),
-        ] {
+        for event in [Disconnected(1), Persisted(7), Disconnected(2), Persisted(8)] {
             queues.push(event);
         }
-        assert!(matches!(
-            (queues.pop_priority(), queues.pop_priority()),
-            (Some(EventLoopInput::Persisted(7)), Some(EventLoopInput::Persisted(8)))
-        ));
-        let Some(taken @ EventLoopInput::Disconnected(1)) = queues.pop_client() else {
-            panic!("client events were reordered")
-        };
+        assert!(matches!((queues.pop_priority(), queues.pop_priority()), (Some(Persisted(7)), Some(Persisted(8)))));
+        let Some(taken @ Disconnected(1)) = queues.pop_client() else { panic!("client events were reordered") };
         queues.requeue_client(taken);
-        assert!(matches!(queues.pop_client(), Some(EventLoopInput::Disconnected(1))));
-        assert!(
-            matches!(queues.pop_client(), Some(EventLoopInput::Disconnected(2))) && queues.pop_priority().is_none()
-        );
-        assert!(queues.is_empty());
+        assert!(matches!((queues.pop_client(), queues.pop_client()), (Some(Disconnected(1)), Some(Disconnected(2)))));
+        assert!(queues.pop_priority().is_none() && queues.is_empty());
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write as IoWrite};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch;
 
@@ -17,6 +17,7 @@ use crate::server::disk::history::{LearnerLogReaders, LogRangeRequest};
 use crate::server::disk::missing::MissingDataFileCheckState;
 use crate::server::disk::queue::NonAppendDiskOperation;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, EventLoopStoppedError};
+use crate::server::nonpoison::Mutex;
 use crate::server::quorum::{LearnerSnapshotSource, QuorumTransport, ReceivedSnapshotStore};
 use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineage};
 use crate::storage::{self, ReceivedSnapshot, StorageRecoveryOptions, snapshot};
@@ -70,7 +71,7 @@ impl ZabNetworkDriver {
 
     /// Wakes the tasks that send the packets queued by [`ZabNetworkDriver::execute`].
     pub(crate) fn wake(&self) {
-        self.quorum.wake();
+        self.quorum.links.wake();
     }
 
     /// Updates per-link state before Zab receives `input`. A new link may receive a snapshot from now on.
@@ -99,22 +100,22 @@ impl ZabNetworkDriver {
     ) -> Result<(), EventLoopStoppedError> {
         match output {
             zab::ZabOutput::Notify { to, notification } => self.quorum.notify(to, &notification),
-            zab::ZabOutput::Connect { leader } => self.quorum.connect(leader),
+            zab::ZabOutput::Connect { leader } => self.quorum.links.connect(leader),
             zab::ZabOutput::Send { link, packet } => {
                 if matches!(packet, ZabPacket::NewLeader { .. }) {
                     // `NEWLEADER` ends the sync. If the learner falls behind again, it gets a new log reader.
                     self.history.stop(link);
                 }
-                self.quorum.send(link, &packet);
+                self.quorum.links.send(link, &packet);
             }
             zab::ZabOutput::SendSnapshot { link, zxid } => {
                 tracing::info!(link, %zxid, "sending a snapshot to a learner");
                 // A thread may be reading the log to sync this learner. The snapshot makes its result unnecessary.
                 self.history.cancel(link);
-                self.quorum.send_snapshot(link, zxid, Box::new(LearnerSyncSnapshot::new(shared)));
+                self.quorum.links.send_snapshot(link, zxid, Box::new(LearnerSyncSnapshot::new(shared)));
             }
-            zab::ZabOutput::Flush { link } => self.quorum.notify_when_flushed(link),
-            zab::ZabOutput::SetReading { link, on } => self.quorum.set_read_enabled(link, on),
+            zab::ZabOutput::Flush { link } => self.quorum.links.notify_when_flushed(link),
+            zab::ZabOutput::SetReading { link, on } => self.quorum.links.set_read_enabled(link, on),
             zab::ZabOutput::ReadHistory { link, after, through, begun, is_snapshot_withheld } => {
                 // Estimate the snapshot size from the live tree, because the newest snapshot on disk may be outdated.
                 let snapshot_bytes = || shared.tree().approximate_data_size() as f64;
@@ -127,7 +128,7 @@ impl ZabNetworkDriver {
             }
             zab::ZabOutput::Disconnect { link } => {
                 self.received.close(link);
-                self.quorum.disconnect(link);
+                self.quorum.links.disconnect(link);
             }
             zab::ZabOutput::UnconfirmedCopy(is_copy) => {
                 let marker = storage::DataDirMarkerKind::UnconfirmedCopy;
@@ -219,16 +220,15 @@ impl ZabNetworkDriver {
             ZabDiskWrite::Truncate { to } => Ok(NonAppendDiskOperation::Truncate { to }),
             ZabDiskWrite::InstallSnapshot { link, zxid } => {
                 let received = self.received.take(link).filter(|(snapshot, _)| snapshot.zxid() == zxid);
-                received
-                    .map(|(snapshot, lineage)| NonAppendDiskOperation::Install(Box::new(snapshot), lineage))
-                    .ok_or_else(|| {
-                        tracing::error!(
-                            link,
-                            %zxid,
-                            "internal error: the snapshot to install is missing; stopping the server"
-                        );
-                        EventLoopStoppedError
-                    })
+                let Some((snapshot, lineage)) = received else {
+                    tracing::error!(
+                        link,
+                        %zxid,
+                        "internal error: the snapshot to install is missing; stopping the server"
+                    );
+                    return Err(EventLoopStoppedError);
+                };
+                Ok(NonAppendDiskOperation::Install(Box::new(snapshot), lineage))
             }
             ZabDiskWrite::Append { .. } => {
                 tracing::error!(
@@ -252,11 +252,8 @@ impl LearnerSyncSnapshot {
     fn new(shared: &Arc<SharedReplicaState>) -> Self {
         // Sessions only change under the tree lock, so holding it gives a consistent view of both.
         let tree = shared.tree();
-        LearnerSyncSnapshot {
-            cursor: SnapshotCursor::new(&tree),
-            sessions: shared.sessions(),
-            shared: Arc::clone(shared),
-        }
+        let (cursor, sessions) = (SnapshotCursor::new(&tree), shared.sessions());
+        LearnerSyncSnapshot { shared: Arc::clone(shared), cursor, sessions }
     }
 }
 
@@ -287,23 +284,19 @@ impl DiskReceivedSnapshotStore {
 
     /// Starts accepting a snapshot on `link`.
     fn open(&self, link: QuorumLinkId) {
-        self.waiting().insert(link, None);
+        self.waiting.lock().insert(link, None);
     }
 
     /// Discards the snapshot of a closed link, including one that is still being written.
     fn close(&self, link: QuorumLinkId) {
-        let ended = self.waiting().remove(&link);
+        let ended = self.waiting.lock().remove(&link);
         if let Some(Some((snapshot, _))) = ended {
             snapshot.discard();
         }
     }
 
     fn take(&self, link: QuorumLinkId) -> Option<ReceivedSnapshotWithLineage> {
-        self.waiting().get_mut(&link)?.take()
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<QuorumLinkId, Option<ReceivedSnapshotWithLineage>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock().get_mut(&link)?.take()
     }
 }
 
@@ -326,7 +319,7 @@ impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
             );
             let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
         }
-        if let Some(slot) = self.waiting().get_mut(&link) {
+        if let Some(slot) = self.waiting.lock().get_mut(&link) {
             *slot = Some((received, lineage));
             return Ok(());
         }
@@ -337,16 +330,13 @@ impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use std::path::Path;
-    use std::time::Duration;
 
     use super::*;
     use crate::executor::ServerTaskSpawner;
-    use crate::server::config::{ServerConfig, ServerTlsConfig};
+    use crate::server::config::ServerConfig;
     use crate::server::disk::history::TxnLogReadSettings;
-    use crate::server::quorum::{PeerInputSink, QuorumTransportSettings};
+    use crate::server::quorum::{self, PeerInputSink};
 
     const LINK: QuorumLinkId = 7;
 
@@ -396,30 +386,12 @@ mod tests {
         let (events, _) = crate::server::mailbox::open();
         let received =
             DiskReceivedSnapshotStore::new(directory.to_owned(), StorageRecoveryOptions::default(), events.clone());
-        let (received, timeout) = (Arc::new(received), Duration::from_secs(1));
-        let settings = QuorumTransportSettings {
-            server_id: 1,
-            ensemble: EnsembleConfig::default(),
-            listen_on_all: false,
-            multi_address: false,
-            bind_attempts: 1,
-            connect_timeout: timeout,
-            greeting_timeout: timeout,
-            init_timeout: timeout,
-            leader_timeout: timeout,
-            auth: None,
-            allowed_observers: BTreeMap::new(),
-            max_packet_bytes: 1 << 20,
-            tls: ServerTlsConfig::default(),
-        };
+        let (received, settings) = (Arc::new(received), quorum::tests::settings(1, &EnsembleConfig::default()));
         let inputs: PeerInputSink = Arc::new(|_| {});
         let store = Arc::clone(&received);
         let quorum = QuorumTransport::start(settings, inputs, store, ServerTaskSpawner::for_tests()).await.unwrap();
-        let location = TxnLogReadSettings {
-            snapshot_dir: directory.to_owned(),
-            log_dir: directory.to_owned(),
-            max_entry_bytes: 1 << 20,
-        };
+        let (snapshot_dir, log_dir) = (directory.to_owned(), directory.to_owned());
+        let location = TxnLogReadSettings { snapshot_dir, log_dir, max_entry_bytes: 1 << 20 };
         let write_throttle = WriteThrottle::new(&ServerConfig::default().throttle);
         let own =
             LocalReconfigContext { id: Some(1), files: None, client_port: watch::Sender::new(None), write_throttle };

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::server::nonpoison::Mutex;
 
 /// Maximum number of recently opened, unclosed sessions per client address. A session counts for one to two times
 /// `maxSessionTimeout`. Each session costs every member a few hundred bytes.
@@ -70,7 +72,7 @@ impl ClientConnectionLimiter {
 
     /// Acquires a permit for a connection from `address`.
     pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Result<ClientConnectionPermit, ConnectionLimitError> {
-        let mut counts = self.lock();
+        let mut counts = self.counts.lock();
         let per_address = counts
             .by_address
             .get(&address)
@@ -88,17 +90,13 @@ impl ClientConnectionLimiter {
 
     /// Acquires a permit regardless of the limits, for a connection that replaces an evicted one.
     pub(crate) fn admit_replacement(self: &Arc<Self>, address: IpAddr) -> ClientConnectionPermit {
-        self.count(&mut self.lock(), address)
+        self.count(&mut self.counts.lock(), address)
     }
 
     fn count(self: &Arc<Self>, counts: &mut OpenClientConnectionCounts, address: IpAddr) -> ClientConnectionPermit {
         counts.all += 1;
         counts.by_address.entry(address).or_default().connections += 1;
         ClientConnectionPermit { limiter: Arc::clone(self), address, is_draining: AtomicBool::new(false) }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, OpenClientConnectionCounts> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -129,7 +127,7 @@ impl ClientConnectionPermit {
     /// Up to `maxClientCnxns` such connections are exempt from the per-address limit.
     pub(crate) fn mark_draining(&self) {
         if !self.is_draining.swap(true, Ordering::Relaxed)
-            && let Some(address) = self.limiter.lock().by_address.get_mut(&self.address)
+            && let Some(address) = self.limiter.counts.lock().by_address.get_mut(&self.address)
         {
             address.draining += 1;
         }
@@ -138,7 +136,7 @@ impl ClientConnectionPermit {
     /// Counts a new session for this address. Returns `false` instead if the address has recently opened too many
     /// sessions without closing them. Older sessions do not count; see [`MAX_SESSIONS_PER_ADDRESS`].
     pub(crate) fn try_count_session(&self, now_ms: u64) -> bool {
-        let mut counts = self.limiter.lock();
+        let mut counts = self.limiter.counts.lock();
         counts.advance(now_ms / self.limiter.max_session_timeout_ms);
         let Some(address) = counts.by_address.get_mut(&self.address) else { return true };
         let allowed = address.sessions.iter().sum::<u32>() < MAX_SESSIONS_PER_ADDRESS;
@@ -148,7 +146,7 @@ impl ClientConnectionPermit {
 
     /// Records that a client at this address closed its session, or did not get a session that was counted.
     pub(crate) fn record_session_closed(&self) {
-        if let Some(address) = self.limiter.lock().by_address.get_mut(&self.address) {
+        if let Some(address) = self.limiter.counts.lock().by_address.get_mut(&self.address) {
             let [this, before] = &mut address.sessions;
             let count = if *this > 0 { this } else { before };
             *count = count.saturating_sub(1);
@@ -158,7 +156,7 @@ impl ClientConnectionPermit {
 
 impl Drop for ClientConnectionPermit {
     fn drop(&mut self) {
-        let mut counts = self.limiter.lock();
+        let mut counts = self.limiter.counts.lock();
         counts.all -= 1;
         if let Some(address) = counts.by_address.get_mut(&self.address) {
             address.connections -= 1;
@@ -172,7 +170,6 @@ impl Drop for ClientConnectionPermit {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]
@@ -186,14 +183,11 @@ mod tests {
         let second = [admit().unwrap(), admit().unwrap()];
         assert_eq!(admit().unwrap_err(), ConnectionLimitError::AddressFull(2));
         second.iter().for_each(ClientConnectionPermit::mark_draining);
-        assert_eq!(
-            admit().unwrap_err(),
-            ConnectionLimitError::AddressFull(2),
-            "at most maxClientCnxns draining connections are exempt"
-        );
+        let error = admit().unwrap_err();
+        assert_eq!(error, ConnectionLimitError::AddressFull(2), "only maxClientCnxns draining ones are exempt");
         drop(first);
         drop((admit().unwrap(), second));
-        assert!(limiter.lock().by_address.is_empty());
+        assert!(limiter.counts.lock().by_address.is_empty());
     }
 
     fn address(last: u8) -> IpAddr {
@@ -211,7 +205,7 @@ mod tests {
         drop(one);
         let again = limiter.admit(address(1)).unwrap();
         drop((other, second, again));
-        let counts = limiter.lock();
+        let counts = limiter.counts.lock();
         assert_eq!((counts.all, counts.by_address.len()), (0, 0));
     }
 
@@ -242,6 +236,6 @@ mod tests {
         assert_eq!(open(2000), 99_999, "only the previous period's session still counts");
         drop(slot);
         limiter.admit(address(3)).unwrap().try_count_session(9000);
-        assert_eq!(limiter.lock().by_address.len(), 1, "idle addresses are removed");
+        assert_eq!(limiter.counts.lock().by_address.len(), 1, "idle addresses are removed");
     }
 }

@@ -211,7 +211,6 @@ impl ClientPortListeners {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;

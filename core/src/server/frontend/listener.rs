@@ -16,7 +16,7 @@ use super::admission::{ClientConnectionLimiter, ClientConnectionPermit, Connecti
 use super::client_port::ClientPortListeners;
 use super::connection::{
     ClientConnection, ConnectionCloseInitiator, MAX_UNAUTHENTICATED_FRAME_BYTES, SessionResumeAuthDecision,
-    catch_up_for_resume, check_resume, describe_frame_error, has_hung_up, may_have_timed_out, take_word,
+    catch_up_for_resume, check_client_is_waiting, check_resume, describe_frame_error, has_hung_up, take_word,
 };
 use crate::replica::ConnId;
 use crate::server::ServerContext;
@@ -68,40 +68,27 @@ pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPortListen
             context.metrics.connections_rejected.add(1);
             Ok(limiter.admit_replacement(remote.ip()))
         });
-        match admitted {
-            Ok(permit) => {
-                let Some(slot) = slots.acquire(remote.ip()).await else {
-                    context.metrics.connections_rejected.add(1);
-                    continue;
-                };
-                let shared = Arc::clone(&context);
-                match tls_mode {
-                    ClientPortTlsMode::Plain => {
-                        context.spawn_client(serve(shared, next, plain(stream), remote, permit, slot));
-                    }
-                    // The TLS handshake runs in a separate task, which keeps the future of a plaintext connection
-                    // small.
-                    _ => context.spawn_client(handshake_and_serve(
-                        shared,
-                        next,
-                        stream,
-                        (remote, tls_mode),
-                        permit,
-                        slot,
-                    )),
-                }
-                next += 1;
-            }
+        let permit = match admitted {
+            Ok(permit) => permit,
             Err(reason) => {
                 context.metrics.connections_rejected.add(1);
                 tracing::warn!(%remote, %reason, "connection limit reached; rejecting connection");
+                continue;
             }
+        };
+        let Some(slot) = slots.acquire(remote.ip()).await else {
+            context.metrics.connections_rejected.add(1);
+            continue;
+        };
+        let shared = Arc::clone(&context);
+        if tls_mode == ClientPortTlsMode::Plain {
+            context.spawn_client(serve(shared, next, PostTlsClientConnection::plain(stream), remote, permit, slot));
+        } else {
+            // The TLS handshake runs in a separate task, which keeps the future of a plaintext connection small.
+            context.spawn_client(handshake_and_serve(shared, next, stream, (remote, tls_mode), permit, slot));
         }
+        next += 1;
     }
-}
-
-fn plain(stream: TcpStream) -> PostTlsClientConnection {
-    PostTlsClientConnection { socket: AcceptedClientSocket::Plain(stream), input: BytesMut::new(), ids: Vec::new() }
 }
 
 /// Performs the TLS handshake, if the client starts one, and then serves the connection.
@@ -142,9 +129,7 @@ async fn serve(
         // This fails only if the connection is already closed.
         let _ = SockRef::from(stream.tcp()).set_keepalive(true);
     }
-    let metrics = Arc::clone(&context.metrics);
-    let handle =
-        Arc::new(ConnectionHandle::new(remote, context.clock, metrics, &context.registry).with_socket(&stream));
+    let handle = Arc::new(context.new_connection_handle(remote).with_socket(&stream));
     if !ids.is_empty() {
         handle.set_ids([ids, handle.ids().to_vec()].concat().into());
     }
@@ -312,17 +297,11 @@ impl PreSessionConnection<'_> {
         };
         let Some(frame) = first? else { return Err(ConnectionCloseInitiator::Server) };
         let since_ms = self.context.clock.monotonic_ms();
-        let mut request = match ConnectRequest::from_bytes(&frame) {
-            Ok(request) => request,
-            Err(error) => {
-                tracing::warn!(
-                    remote = %self.handle.remote,
-                    %error,
-                    "closing a connection that did not start with a connect request"
-                );
-                return Err(ConnectionCloseInitiator::Server);
-            }
-        };
+        let mut request = ConnectRequest::from_bytes(&frame).map_err(|error| {
+            let remote = handle.remote;
+            tracing::warn!(%remote, %error, "closing a connection that did not start with a connect request");
+            ConnectionCloseInitiator::Server
+        })?;
         tokio::select! {
             caught_up = catch_up_for_resume(self.context, &request) => caught_up?,
             () = handle.closed() => return Err(ConnectionCloseInitiator::Server),
@@ -354,27 +333,12 @@ impl PreSessionConnection<'_> {
         }
         let response = response?;
         if !is_new && response.timeout_ms > 0 {
-            self.check_client_is_waiting(&response, since_ms).await?;
+            // If the client moves the session after this check, the writes that it sent behind its connect request fail
+            // with `SESSIONMOVED`.
+            let timeout_ms = response.timeout_ms.unsigned_abs().into();
+            check_client_is_waiting(self.context, self.stream, &mut self.input, since_ms, timeout_ms).await?;
         }
         self.send_response(&response, since_ms).await
-    }
-
-    /// Fails if the client may have given up while the replica resumed its session. If it moves the session after this
-    /// check, the writes that it sent behind its connect request fail with `SESSIONMOVED`.
-    async fn check_client_is_waiting(
-        &mut self,
-        response: &ConnectResponse,
-        since_ms: u64,
-    ) -> Result<(), ConnectionCloseInitiator> {
-        if has_hung_up(self.stream, &mut self.input).await {
-            return Err(ConnectionCloseInitiator::Client);
-        }
-        let (waited_ms, timeout_ms) =
-            (self.context.clock.monotonic_ms() - since_ms, response.timeout_ms.unsigned_abs());
-        if may_have_timed_out(&self.input, waited_ms, timeout_ms.into()) {
-            return Err(ConnectionCloseInitiator::Server);
-        }
-        Ok(())
     }
 
     /// Passes a connect request to the replica and returns its response. Fails if the connection is rejected or closed
@@ -437,10 +401,8 @@ impl PreSessionConnection<'_> {
             return Ok(());
         }
         context.metrics.connections_rejected.add(1);
-        tracing::warn!(
-            remote = %self.handle.remote,
-            "rejecting connect request: rate limit reached (connection_throttle_tokens)"
-        );
+        let remote = self.handle.remote;
+        tracing::warn!(%remote, "rejecting connect request: rate limit reached (connection_throttle_tokens)");
         Err(ConnectionCloseInitiator::Server)
     }
 
@@ -544,19 +506,17 @@ impl PreSessionConnection<'_> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::server::config::{FourLetterWhitelist, ThrottleConfig};
-    use crate::server::frontend::connection::tests::{context, socket_pair};
+    use crate::server::config::FourLetterWhitelist;
+    use crate::server::frontend::connection::tests::{default_context, deliver, socket_pair};
     use crate::state::watch::OneShotWatchKind;
 
     /// Regression test: `wchs`, `wchp` and `wchc` scanned all watches in one step, which stalled writes.
     #[tokio::test]
     async fn watch_listings_let_writes_run_between_their_steps() {
-        let (mut context, _events) = context(&ThrottleConfig::default());
+        let (mut context, _events) = default_context();
         Arc::get_mut(&mut context).unwrap().config.four_letter_words = FourLetterWhitelist::all();
-        let (remote, metrics) = (SocketAddr::from(([127, 0, 0, 1], 1)), Arc::clone(&context.metrics));
-        let handle = ConnectionHandle::new(remote, context.clock, metrics, &context.registry);
+        let handle = context.new_connection_handle(([127, 0, 0, 1], 1).into());
         for number in 0..1000 {
             context.shared.watches().add(OneShotWatchKind::Data, &format!("/{number}"), 1).unwrap();
         }
@@ -590,9 +550,9 @@ mod tests {
     async fn sessions_counted_for_a_failed_connect(
         interrupt: impl FnOnce(&ConnectionHandle, &mut Option<TcpStream>),
     ) -> usize {
-        let (context, events) = context(&ThrottleConfig::default());
-        let (remote, metrics) = (SocketAddr::from(([127, 0, 0, 1], 1)), Arc::clone(&context.metrics));
-        let handle = Arc::new(ConnectionHandle::new(remote, context.clock, metrics, &context.registry));
+        let (context, events) = default_context();
+        let remote = SocketAddr::from(([127, 0, 0, 1], 1));
+        let handle = Arc::new(context.new_connection_handle(remote));
         let admit = || ClientConnectionLimiter::new(0, 0, u32::MAX).admit(remote.ip()).unwrap();
         let (permit, slot) = (admit(), EvictingConnectionLimiter::new("test", 8).acquire(remote.ip()).await.unwrap());
         let (client, mut stream) = socket_pair().await;
@@ -624,9 +584,9 @@ mod tests {
         use tokio::io::AsyncWriteExt;
 
         for case in ["waits", "closes before the resume", "closes during the resume", "times out"] {
-            let (context, events) = context(&ThrottleConfig::default());
-            let (remote, metrics) = (SocketAddr::from(([127, 0, 0, 1], 1)), Arc::clone(&context.metrics));
-            let handle = Arc::new(ConnectionHandle::new(remote, context.clock, metrics, &context.registry));
+            let (context, events) = default_context();
+            let remote = SocketAddr::from(([127, 0, 0, 1], 1));
+            let handle = Arc::new(context.new_connection_handle(remote));
             let permit = ClientConnectionLimiter::new(0, 0, u32::MAX).admit(remote.ip()).unwrap();
             let slot = EvictingConnectionLimiter::new("test", 8).acquire(remote.ip()).await.unwrap();
             let (mut client, mut stream) = socket_pair().await;
@@ -649,8 +609,7 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 let timeout_ms = if case == "times out" { 30 } else { 600_000 };
                 let response = ConnectResponse { session_id: 7, timeout_ms, ..ConnectResponse::default() };
-                handle.queue(ConnectionOutboxMessage::Connected(response));
-                handle.wake();
+                deliver(handle, ConnectionOutboxMessage::Connected(response));
                 std::future::pending().await
             };
             let opened = tokio::select! {

@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::locks::ContendedLockSampler;
 use super::namespaces;
+use super::report::{describe_clients, session_only};
 use crate::inspect::activity::{
     ActivityReportClientInfo, LatencyBreakdown, LatencyPercentiles, LearnerLag, MemberLoadSample, MemberLoadStats,
     MemberReport, SlowRequest,
@@ -18,9 +19,7 @@ use crate::replica::MonotonicAndWallTime;
 use crate::server::telemetry::heavy_hitters::{
     HeavyHitterSketchWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded,
 };
-use crate::server::telemetry::metrics::{
-    OpCodeMetricGroup, SampledClientIdentity, SlowRequestSample, TrafficSamplingCategory, nth_sample,
-};
+use crate::server::telemetry::metrics::{OpCodeMetricGroup, SlowRequestSample, TrafficSamplingCategory, nth_sample};
 use crate::server::{ServerContext, ServerId};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -67,11 +66,8 @@ impl ServerActivityAggregator {
         let (tracker, now) = (&context.metrics.activity, context.clock.now());
         let mut samples = tracker.take_samples();
         let elapsed_ms = now.monotonic_ms - self.readings.back().map_or(0, |last| last.at_ms);
-        push_bounded(
-            &mut self.readings,
-            CumulativeMetricsSample::take(context, now.monotonic_ms),
-            SHORT_WINDOW_SECONDS + 1,
-        );
+        let reading = CumulativeMetricsSample::take(context, now.monotonic_ms);
+        push_bounded(&mut self.readings, reading, SHORT_WINDOW_SECONDS + 1);
         let (Some(first), Some(last)) = (self.readings.front(), self.readings.back()) else { return };
         let (load, learners) = (last.load_since(first), last.learners_since(first));
         self.updates += 1;
@@ -86,11 +82,7 @@ impl ServerActivityAggregator {
         let mut wanted = BTreeSet::new();
         let [short, long] = self.windows.report(|session| {
             wanted.insert(session);
-            let unknown = || ActivityReportClientInfo {
-                session: Some(format!("{session:#x}")),
-                ..ActivityReportClientInfo::default()
-            };
-            self.writers.get(&session).cloned().unwrap_or_else(unknown)
+            self.writers.get(&session).cloned().unwrap_or_else(|| session_only(session))
         });
         self.find_writers(context, &wanted, now.monotonic_ms);
         tracker.publish(MemberReport {
@@ -112,24 +104,7 @@ impl ServerActivityAggregator {
             return;
         }
         self.next_search_ms = now_ms + WRITER_SEARCH_INTERVAL_MS;
-        self.writers = wanted
-            .iter()
-            .map(|session| {
-                (
-                    *session,
-                    ActivityReportClientInfo {
-                        session: Some(format!("{session:#x}")),
-                        ..ActivityReportClientInfo::default()
-                    },
-                )
-            })
-            .collect();
-        for handle in context.registry.all() {
-            let session = handle.session.load(Ordering::Relaxed);
-            if let Some(details) = self.writers.get_mut(&session) {
-                *details = SampledClientIdentity { session, remote: handle.remote, ids: handle.ids() }.details();
-            }
-        }
+        self.writers = describe_clients(context, wanted.iter().copied());
     }
 }
 

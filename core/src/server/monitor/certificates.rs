@@ -1,7 +1,7 @@
 //! Reloads the server's certificates on a timer, exports their earliest expiry date, and warns when it is near.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -10,6 +10,7 @@ use crate::security::tls::{
     CertificateExpiry, CertificateExpiryTracker, ClientAuth, OwnCertificateChecker, ReloadingTlsAcceptor,
     ReloadingTlsConnector, TlsConfig, read_files_detached,
 };
+use crate::server::nonpoison::Mutex;
 use crate::server::quorum::QuorumTransport;
 use crate::server::{ServerConfig, ServerContext, ServerError};
 
@@ -44,7 +45,7 @@ async fn check_periodically(context: &ServerContext, quorum: Option<&QuorumTrans
         }
         let checkers = Arc::clone(&checkers);
         let read = read_files_detached(move || {
-            let (trackers, own) = &mut *checkers.lock().unwrap_or_else(PoisonError::into_inner);
+            let (trackers, own) = &mut *checkers.lock();
             if let Some(own) = own {
                 own.check();
             }

@@ -104,7 +104,6 @@ async fn query_stream(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use tokio::net::TcpListener;
 
     use super::*;

@@ -5,12 +5,11 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
+use super::report::{describe_clients, session_only};
 use crate::inspect::activity::{ActivityReportClientInfo, ContendedLockReport, STUCK_LOCK_MS};
 use crate::inspect::recipes::{LockMode, kazoo_semaphore_path};
 use crate::server::ServerContext;
-use crate::server::telemetry::metrics::SampledClientIdentity;
 use crate::state::tree::{DataTree, NodeKind, NodeRef};
 use crate::wire::{Zxid, path};
 
@@ -56,14 +55,8 @@ impl ContendedLockSampler {
         };
         let is_stale = |session: &i64| now_ms >= self.clients_expire_ms || !self.clients.contains_key(session);
         if stuck.iter().any(|(session, _)| is_stale(session)) {
-            self.clients = stuck.iter().map(|(session, lock)| (*session, lock.holder.clone())).collect();
+            self.clients = describe_clients(context, stuck.iter().map(|(session, _)| *session));
             self.clients_expire_ms = now_ms + ADDRESS_CACHE_MS;
-            for handle in context.registry.all() {
-                let session = handle.session.load(Ordering::Relaxed);
-                if let Some(details) = self.clients.get_mut(&session) {
-                    *details = SampledClientIdentity { session, remote: handle.remote, ids: handle.ids() }.details();
-                }
-            }
         }
         let details = |session: i64| self.clients.get(&session).cloned().unwrap_or_default();
         stuck.into_iter().map(|(session, lock)| ContendedLockReport { holder: details(session), ..lock }).collect()
@@ -98,10 +91,7 @@ impl ContendedLockSampler {
             let (_, lock) = tree.wait_queues(key).next().filter(|(found, _)| *found == key)?;
             let front = queue_front(tree, key, &mut budget).filter(|front| front.czxid == czxid)?;
             let path = Some(lock.path()).filter(|path| has_ephemeral_holder(tree, path, lock))?;
-            let holder = ActivityReportClientInfo {
-                session: Some(format!("{:#x}", front.session)),
-                ..ActivityReportClientInfo::default()
-            };
+            let holder = session_only(front.session);
             let waiters = (lock.child_count() - front.holders) as u64;
             Some((front.session, ContendedLockReport { path, holder, held_ms: now_ms - since_ms, waiters }))
         });
@@ -149,7 +139,6 @@ fn has_ephemeral_holder(tree: &DataTree, path: &str, lock: NodeRef<'_>) -> bool 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::state::tree::TreeLoader;
     use crate::wire::StatPersisted;
@@ -175,6 +164,13 @@ mod tests {
         locks.map(|(session, lock)| (lock.path, session, lock.held_ms, lock.waiters)).collect()
     }
 
+    /// Returns the locks that are stuck if `tree` does not change for six seconds.
+    fn stuck_after_six_seconds(tree: &DataTree) -> Vec<(String, i64, u64, u64)> {
+        let mut monitor = ContendedLockSampler::default();
+        monitor.sample(tree, 0);
+        stuck(&mut monitor, tree, 6000)
+    }
+
     #[test]
     fn time_counts_from_the_last_change_of_holder() {
         let queue = |first: i64| tree(&[("/a".to_owned(), (first..=4).rev().map(|n| ("lock-", n)).collect())]);
@@ -195,10 +191,8 @@ mod tests {
             ("/readers", vec![("__READ__", 1), ("__READ__", 2)]),
             ("/writer", vec![("__READ__", 1), ("__READ__", 2), ("__WRIT__", 3)]),
         ];
-        let (tree, mut monitor) =
-            (tree(&parents.map(|(path, it)| (path.to_owned(), it))), ContendedLockSampler::default());
-        monitor.sample(&tree, 0);
-        assert_eq!(stuck(&mut monitor, &tree, 6000), [("/writer".to_owned(), 1, 6000, 1)]);
+        let tree = tree(&parents.map(|(path, it)| (path.to_owned(), it)));
+        assert_eq!(stuck_after_six_seconds(&tree), [("/writer".to_owned(), 1, 6000, 1)]);
     }
 
     #[test]
@@ -229,9 +223,7 @@ mod tests {
     #[test]
     fn downgraded_writer_is_still_the_holder() {
         let tree = read_write_lock(&[("__WRIT__", 2, 20), ("__READ__", 1, 10)]);
-        let mut monitor = ContendedLockSampler::default();
-        monitor.sample(&tree, 0);
-        assert_eq!(stuck(&mut monitor, &tree, 6000), [("/a".to_owned(), 10, 6000, 1)]);
+        assert_eq!(stuck_after_six_seconds(&tree), [("/a".to_owned(), 10, 6000, 1)]);
     }
 
     /// Regression test: a Curator writer that also held the read lock counted as its own waiter.
@@ -239,9 +231,7 @@ mod tests {
     fn writer_that_also_reads_is_not_its_own_waiter() {
         let contenders = [("__WRIT__", 1, 10), ("__READ__", 1, 10), ("__WRIT__", 3, 30)];
         for (count, expected) in [(2, vec![]), (3, vec![("/a".to_owned(), 10, 6000, 1)])] {
-            let (tree, mut monitor) = (read_write_lock(&contenders[..count]), ContendedLockSampler::default());
-            monitor.sample(&tree, 0);
-            assert_eq!(stuck(&mut monitor, &tree, 6000), expected);
+            assert_eq!(stuck_after_six_seconds(&read_write_lock(&contenders[..count])), expected);
         }
     }
 }

@@ -17,8 +17,6 @@ pub(crate) mod report;
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
-use tokio::sync::oneshot;
-
 use super::context::client_tls::ClientTlsAcceptor;
 use super::context::registry::ConnectionHandle;
 use super::mailbox::EventLoopInput;
@@ -29,13 +27,8 @@ use crate::zab::{AggregateLearnerStats, ZabRole};
 
 /// Returns the `mntr` output, or `None` if the server is stopping.
 pub(super) async fn mntr(context: &ServerContext) -> Option<String> {
-    let learner_stats = if context.config.is_distributed() {
-        let (answer, learner_stats) = oneshot::channel();
-        context.events.send(EventLoopInput::GetLearnerStats(answer)).ok()?;
-        learner_stats.await.ok()?
-    } else {
-        None
-    };
+    let learner_stats =
+        if context.config.is_distributed() { context.query(EventLoopInput::GetLearnerStats).await? } else { None };
     Some(text(context, learner_stats.as_ref()))
 }
 
@@ -49,10 +42,8 @@ pub(super) fn text(context: &ServerContext, learner_stats: Option<&AggregateLear
     for (name, value) in gauges(context) {
         line(&mut text, "", name, value);
     }
-    if let Some(learner_stats) = learner_stats {
-        for (name, value) in leader_metrics(context, learner_stats) {
-            line(&mut text, "", name, value);
-        }
+    for (name, value) in learner_stats.into_iter().flat_map(|stats| leader_metrics(context, stats)) {
+        line(&mut text, "", name, value);
     }
     for (namespace, values) in namespaces::quotas(context) {
         for (name, value) in namespaces::QUOTA_GAUGES.into_iter().zip(values) {

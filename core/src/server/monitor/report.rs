@@ -1,12 +1,14 @@
 //! Builds the member report, and removes from it the paths and client details that a caller may not see.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use crate::inspect::activity::{
     ActivityReportClientInfo, DiskStatus, LearnerLag, MemberClientAddresses, MemberReport, PathTrafficReport,
     ReportRedactionPolicy, TrafficRankings,
 };
-use crate::server::{ServerContext, ZabRole};
+use crate::server::ServerContext;
+use crate::server::telemetry::metrics::SampledClientIdentity;
 use crate::state::auth;
 use crate::state::session::password;
 use crate::state::tree::{CONFIG_PATH, DataTree};
@@ -19,11 +21,7 @@ use crate::wire::{Id, Perms, path};
 pub(crate) fn build(context: &ServerContext, tree: &DataTree, ids: &[Id], with_history: bool) -> MemberReport {
     let now = context.clock.now();
     let id = context.config.server_id.filter(|_| context.config.is_distributed());
-    let leader = match *context.roles.borrow() {
-        ZabRole::Leading { .. } => id,
-        ZabRole::Following { leader, .. } | ZabRole::Observing { leader, .. } => Some(leader),
-        ZabRole::Looking => None,
-    };
+    let leader = context.leader();
     let (metrics, tracking, published) =
         (&context.metrics, &context.config.tracking, context.metrics.activity.published());
     let with_ack_latency = |(lag, _): (LearnerLag, _)| {
@@ -84,6 +82,26 @@ pub(crate) fn restrict(report: &mut MemberReport, context: &ServerContext, tree:
         viewer.restrict_client(&mut request.client);
         viewer.fold_optional(&mut request.path);
     }
+}
+
+/// Describes the clients of `sessions`. The address and the identity are known only for clients of this member.
+pub(super) fn describe_clients(
+    context: &ServerContext,
+    sessions: impl Iterator<Item = i64>,
+) -> BTreeMap<i64, ActivityReportClientInfo> {
+    let mut clients: BTreeMap<_, _> = sessions.map(|session| (session, session_only(session))).collect();
+    for handle in context.registry.all() {
+        let session = handle.session.load(Ordering::Relaxed);
+        if let Some(details) = clients.get_mut(&session) {
+            *details = SampledClientIdentity { session, remote: handle.remote, ids: handle.ids() }.details();
+        }
+    }
+    clients
+}
+
+/// Describes a client of which only the session id is known.
+pub(super) fn session_only(session: i64) -> ActivityReportClientInfo {
+    ActivityReportClientInfo { session: Some(format!("{session:#x}")), ..ActivityReportClientInfo::default() }
 }
 
 /// A caller's permissions on a report.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
+use super::settings::QuorumTransportSettings;
 use crate::wire::HostPort;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberVotingRole, PeerAddress};
 use crate::zab::ServerId;
@@ -16,12 +17,9 @@ pub(super) struct SharedQuorumMemberList {
 }
 
 impl SharedQuorumMemberList {
-    pub(super) fn new(
-        own_id: ServerId,
-        ensemble: &EnsembleConfig,
-        allowed_observers: BTreeMap<ServerId, String>,
-    ) -> Self {
-        SharedQuorumMemberList { own_id, members: RwLock::new(ensemble.clone()), allowed_observers }
+    pub(super) fn new(settings: &QuorumTransportSettings) -> Self {
+        let (members, allowed_observers) = (RwLock::new(settings.ensemble.clone()), settings.allowed_observers.clone());
+        SharedQuorumMemberList { own_id: settings.server_id, members, allowed_observers }
     }
 
     /// Replaces the member list. Returns false if nothing changed.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
@@ -13,6 +13,7 @@ use super::QuorumTransportState;
 use super::security::{PeerStream, QuorumTlsMode, minimize_send_delay};
 use crate::dns::{self, DnsLookupPool};
 use crate::server::config::bind;
+use crate::server::nonpoison::Mutex;
 use crate::wire::HostPort;
 
 /// How long to wait for a lookup before using the previous result. Shorter than a learner's time to join a leader.
@@ -82,7 +83,7 @@ pub(super) async fn connect_any(
 /// another server.
 pub(super) fn forget_if_moved(known: &PeerDnsCache, hosts: &[String], remote: IpAddr) {
     let is_remote = |address: &SocketAddr| address.ip().to_canonical() == remote.to_canonical();
-    let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = known.lock();
     known.retain(|host, addresses| !hosts.contains(host) || addresses.iter().any(is_remote));
 }
 
@@ -91,12 +92,12 @@ async fn resolve(host: &str, known: Arc<PeerDnsCache>, on_failure: DnsFailurePol
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(address, 0)]);
     }
-    let previous = known.lock().unwrap_or_else(PoisonError::into_inner).get(host).cloned();
+    let previous = known.lock().get(host).cloned();
     let name = host.to_owned();
     // The lookup records its own result, so that a late answer still replaces an outdated address.
     let lookup = MEMBER_POOL.run(move || {
         let found: Vec<SocketAddr> = (name.as_str(), 0_u16).to_socket_addrs()?.collect();
-        known.lock().unwrap_or_else(PoisonError::into_inner).insert(name, found.clone());
+        known.lock().insert(name, found.clone());
         Ok(found)
     });
     let Some(previous) = previous.filter(|_| on_failure == DnsFailurePolicy::UsePrevious) else {
@@ -138,7 +139,6 @@ async fn connect_in_order(addresses: Vec<SocketAddr>, port: u16) -> io::Result<T
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]
@@ -147,7 +147,7 @@ mod tests {
         let known = Mutex::new(BTreeMap::from([entry("a", 1), entry("b", 2)]));
         forget_if_moved(&known, &["a".to_owned()], IpAddr::from([10, 0, 0, 1]));
         forget_if_moved(&known, &["b".to_owned()], IpAddr::from([10, 0, 0, 9]));
-        assert_eq!(known.into_inner().ok(), Some(BTreeMap::from([entry("a", 1)])));
+        assert_eq!(*known.lock(), BTreeMap::from([entry("a", 1)]));
     }
 
     /// Regression test: every attempt queued another lookup in tokio's blocking pool, which snapshot transfers need.
@@ -160,7 +160,7 @@ mod tests {
             let known = Arc::new(PeerDnsCache::default());
             let lookup = resolve("localhost", Arc::clone(&known), DnsFailurePolicy::Fail);
             let found = tokio::time::timeout(Duration::from_mins(1), lookup).await.unwrap().unwrap();
-            assert_eq!(known.lock().unwrap()["localhost"], found);
+            assert_eq!(known.lock()["localhost"], found);
         });
     }
 

@@ -126,53 +126,39 @@ impl ElectionPortHandle {
     pub(super) fn accepted(&self, mut stream: PeerStream, remote: SocketAddr, slot: PortConnectionPermit) {
         let elections = self.clone();
         self.shared.spawn_evictable(slot.eviction(), async move {
-            let _slot = slot;
-            let timeout = elections.shared.settings.greeting_timeout;
-            let (greeting, is_report, mut input) =
-                match tokio::time::timeout(timeout, election_connection::greeting(&mut stream)).await {
-                    Ok(Ok(received)) => received,
-                    Ok(Err(error)) => {
-                        return tracing::warn!(
-                            %remote,
-                            %error,
-                            "cannot read the peer's greeting; closing election connection"
-                        );
-                    }
-                    Err(_) => {
-                        return tracing::warn!(
-                            %remote,
-                            "timed out waiting for the peer's greeting; closing election connection"
-                        );
-                    }
-                };
-            if let Some(auth) = &elections.shared.settings.auth
-                && let Err(error) = auth
-                    .authenticate_incoming(
-                        &mut stream,
-                        &mut input,
-                        timeout,
-                        &elections.shared.addresses.hosts(),
-                        &elections.shared.failed_logins,
-                    )
-                    .await
+            let (_slot, shared) = (slot, &elections.shared);
+            let timeout = shared.settings.greeting_timeout;
+            let Ok(received) = tokio::time::timeout(timeout, election_connection::greeting(&mut stream)).await else {
+                tracing::warn!(%remote, "timed out waiting for the peer's greeting; closing election connection");
+                return;
+            };
+            let (greeting, is_report, mut input) = match received {
+                Ok(received) => received,
+                Err(error) => {
+                    tracing::warn!(%remote, %error, "cannot read the peer's greeting; closing election connection");
+                    return;
+                }
+            };
+            let peer = greeting.server_id;
+            if let Some(auth) = &shared.settings.auth
+                && let Err(error) = auth.authenticate_incoming(shared, &mut stream, &mut input, timeout).await
             {
-                let peer = greeting.server_id;
                 return tracing::warn!(peer, %remote, %error, "authentication failed; closing election connection");
             }
             let credentials = InboundPeerIdentity::of(&stream);
-            if let Err(error) = credentials.authorize(&elections.shared, greeting.server_id).await {
+            if let Err(error) = credentials.authorize(shared, peer).await {
                 return tracing::warn!(
-                    peer = greeting.server_id,
+                    peer,
                     %remote,
                     %error,
                     "peer is not a member, or its certificate is for another host; closing election connection"
                 );
             }
             if is_report {
-                return reports::accepted(&elections.shared, greeting.server_id, stream, input).await;
+                return reports::accepted(shared, peer, stream, input).await;
             }
-            let hosts = elections.shared.addresses.hosts_of(greeting.server_id);
-            dial::forget_if_moved(&elections.shared.resolved_hosts, &hosts, remote.ip());
+            let hosts = shared.addresses.hosts_of(peer);
+            dial::forget_if_moved(&shared.resolved_hosts, &hosts, remote.ip());
             elections.command(ElectionPortEvent::GreetingReceived { greeting, input, stream });
         });
     }

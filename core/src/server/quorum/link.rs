@@ -323,10 +323,8 @@ impl QuorumLinkReader<'_> {
                 read = read => read?,
             };
             if read == 0 {
-                return Err(io::Error::new(
-                    io::ErrorKind::UnexpectedEof,
-                    "the leader closed the connection in the middle of a snapshot",
-                ));
+                let message = "the leader closed the connection in the middle of a snapshot";
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, message));
             }
             permit.send(self.input.split().freeze());
             self.report_liveness().await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -18,6 +18,7 @@ use super::queue::LinkSendQueue;
 use super::security::{PeerStream, describe_error};
 use super::snapshots::LearnerSnapshotSource;
 use crate::server::capacity::slots::PortConnectionPermit;
+use crate::server::nonpoison::Mutex;
 use crate::storage;
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
@@ -32,7 +33,7 @@ const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
 const MIN_SNAPSHOT_BACKOFF: Duration = Duration::from_secs(1);
 
 /// All quorum links of this member.
-pub(super) struct QuorumLinks {
+pub(crate) struct QuorumLinks {
     shared: Arc<QuorumTransportState>,
     table: Mutex<BTreeMap<QuorumLinkId, Arc<QuorumLink>>>,
     next_id: AtomicU64,
@@ -53,8 +54,12 @@ impl QuorumLinks {
         }
     }
 
-    pub(super) fn send(&self, link: QuorumLinkId, packet: &ZabPacket) {
-        let table = self.table();
+    /// Queues a packet, to be written after the next [`QuorumLinks::wake`]. Executes
+    /// [`crate::zab::ZabOutput::Send`].
+    ///
+    /// Sending on a closed link is not an error: the close is reported as an input.
+    pub(crate) fn send(&self, link: QuorumLinkId, packet: &ZabPacket) {
+        let table = self.table.lock();
         let Some(link) = table.get(&link) else { return };
         if matches!(packet, ZabPacket::AckEpoch { .. }) {
             link.has_requested_history.store(true, Ordering::Release);
@@ -63,20 +68,27 @@ impl QuorumLinks {
         link.needs_wake.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn notify_when_flushed(&self, link: QuorumLinkId) {
+    /// Requests a `ZabInput::Flushed` once all data queued on `link` so far has been written. Executes
+    /// [`crate::zab::ZabOutput::Flush`].
+    pub(crate) fn notify_when_flushed(&self, link: QuorumLinkId) {
         if let Some(link) = self.get(link) {
             link.queue.push_flush_marker();
             link.needs_wake.store(true, Ordering::Relaxed);
         }
     }
 
-    pub(super) fn set_read_enabled(&self, link: QuorumLinkId, on: bool) {
+    /// Pauses or resumes reading from `link`. Executes [`crate::zab::ZabOutput::SetReading`].
+    pub(crate) fn set_read_enabled(&self, link: QuorumLinkId, on: bool) {
         if let Some(link) = self.get(link) {
             link.read_enabled.send_replace(on);
         }
     }
 
-    pub(super) fn send_snapshot(&self, link: QuorumLinkId, zxid: Zxid, source: Box<dyn LearnerSnapshotSource>) {
+    /// Queues a SNAP packet with `zxid`, the snapshot written by `source`, and the signature. Executes
+    /// [`crate::zab::ZabOutput::SendSnapshot`].
+    ///
+    /// Writing starts after the next [`QuorumLinks::wake`].
+    pub(crate) fn send_snapshot(&self, link: QuorumLinkId, zxid: Zxid, source: Box<dyn LearnerSnapshotSource>) {
         self.send(link, &ZabPacket::Snap { zxid });
         if let Some(link) = self.get(link) {
             link.queue.push_snapshot(source);
@@ -84,14 +96,17 @@ impl QuorumLinks {
         }
     }
 
-    pub(super) fn wake(&self) {
-        for link in self.table().values().filter(|link| link.needs_wake.swap(false, Ordering::Relaxed)) {
+    /// Wakes the writers of all links with queued data. Call it after a batch of sends, so that they are coalesced into
+    /// one write.
+    pub(crate) fn wake(&self) {
+        for link in self.table.lock().values().filter(|link| link.needs_wake.swap(false, Ordering::Relaxed)) {
             link.queue.wake();
         }
     }
 
-    /// Closes a link after writing its queued packets, the last of which may name the next leader.
-    pub(super) fn disconnect(&self, link: QuorumLinkId) {
+    /// Closes a link after writing its queued packets, the last of which may name the next leader. Data still queued
+    /// after 500 ms is dropped. Executes [`crate::zab::ZabOutput::Disconnect`].
+    pub(crate) fn disconnect(&self, link: QuorumLinkId) {
         let Some(link) = self.get(link) else { return };
         link.queue.close();
         self.shared.spawn(async move {
@@ -102,12 +117,12 @@ impl QuorumLinks {
 
     /// Makes every link close after writing its queued data, without a time limit.
     pub(super) fn close_queues(&self) {
-        self.table().values().for_each(|link| link.queue.close());
+        self.table.lock().values().for_each(|link| link.queue.close());
     }
 
     /// Closes the links of learners that may no longer join.
     pub(super) fn close_unlisted(&self) {
-        for link in self.table().values() {
+        for link in self.table.lock().values() {
             if let Some(&learner) = link.learner.get()
                 && !self.shared.may_join(learner)
             {
@@ -119,7 +134,7 @@ impl QuorumLinks {
 
     /// Handles an incoming connection, authenticating the peer if configured.
     pub(super) fn accepted(self: &Arc<Self>, stream: PeerStream, remote: SocketAddr, slot: PortConnectionPermit) {
-        if self.table().len() >= MAX_LINKS {
+        if self.table.lock().len() >= MAX_LINKS {
             tracing::warn!(%remote, "too many connections on the quorum port; closing the new connection");
             return;
         }
@@ -130,19 +145,20 @@ impl QuorumLinks {
         let links = Arc::clone(self);
         self.shared.spawn_evictable(slot.eviction(), async move {
             let (mut stream, mut input) = (stream, BytesMut::new());
-            let (timeout, hosts) = (links.shared.settings.init_timeout, links.shared.addresses.hosts());
-            let failed_logins = &links.shared.failed_logins;
-            match auth.authenticate_incoming(&mut stream, &mut input, timeout, &hosts, failed_logins).await {
+            let timeout = links.shared.settings.init_timeout;
+            match auth.authenticate_incoming(&links.shared, &mut stream, &mut input, timeout).await {
                 Ok(()) => links.open(stream, input, Some(slot), accepted),
                 Err(error) => tracing::warn!(%remote, %error, "authentication failed; closing quorum connection"),
             }
         });
     }
 
-    pub(super) fn connect(self: &Arc<Self>, leader: ServerId) {
+    /// Connects to the leader's quorum port. Executes [`crate::zab::ZabOutput::Connect`].
+    ///
+    /// Cancels any attempt still in progress; no result is reported for the cancelled attempt.
+    pub(crate) fn connect(self: &Arc<Self>, leader: ServerId) {
         let superseded = CancellationToken::new();
-        let earlier =
-            std::mem::replace(&mut *self.dialling.lock().unwrap_or_else(PoisonError::into_inner), superseded.clone());
+        let earlier = std::mem::replace(&mut *self.dialling.lock(), superseded.clone());
         earlier.cancel();
         let links = Arc::clone(self);
         self.shared.spawn(async move {
@@ -193,7 +209,7 @@ impl QuorumLinks {
             closed: slot.as_ref().map_or_else(CancellationToken::new, PortConnectionPermit::eviction),
             read_enabled: watch::Sender::new(true),
         });
-        self.table().insert(id, Arc::clone(&link));
+        self.table.lock().insert(id, Arc::clone(&link));
         (self.shared.inputs)(opened(id).into());
         let links = Arc::clone(self);
         self.shared.spawn(async move {
@@ -208,7 +224,7 @@ impl QuorumLinks {
                 let error = describe_error(error);
                 tracing::warn!(link = id, %error, "a connection to or from a quorum port ended with an error");
             }
-            links.table().remove(&id);
+            links.table.lock().remove(&id);
             // Back off only on a learner's link to its leader. A newly elected leader can also receive a snapshot, from
             // a learner, but if it cannot save it, it must give up leadership without delay.
             if is_dialled {
@@ -242,14 +258,10 @@ impl QuorumLinks {
 
     /// Returns true if the send queues of all links are empty.
     pub(super) fn are_flushed(&self) -> bool {
-        self.table().values().all(|link| link.queue.is_empty())
+        self.table.lock().values().all(|link| link.queue.is_empty())
     }
 
     fn get(&self, link: QuorumLinkId) -> Option<Arc<QuorumLink>> {
-        self.table().get(&link).map(Arc::clone)
-    }
-
-    fn table(&self) -> MutexGuard<'_, BTreeMap<QuorumLinkId, Arc<QuorumLink>>> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock().get(&link).map(Arc::clone)
     }
 }

@@ -139,16 +139,10 @@ impl PeerListeners {
         let listen_address = |port, HostPort { host, port: number }| {
             (port, if settings.listen_on_all { WILDCARD_HOST.to_owned() } else { normalize_host(&host) }, number)
         };
-        let election = addresses
-            .election(settings.server_id)
-            .into_iter()
-            .map(|address| listen_address(PeerPortKind::Election, address));
-        let quorum = addresses
-            .quorum(settings.server_id)
-            .into_iter()
-            .map(|address| listen_address(PeerPortKind::Quorum, address));
-        let quorum = quorum.filter(|_| addresses.is_voter(settings.server_id));
-        let mut wanted: Vec<_> = election.chain(quorum).collect();
+        let id = settings.server_id;
+        let election = addresses.election(id).into_iter().map(|at| listen_address(PeerPortKind::Election, at));
+        let quorum = addresses.quorum(id).into_iter().map(|at| listen_address(PeerPortKind::Quorum, at));
+        let mut wanted: Vec<_> = election.chain(quorum.filter(|_| addresses.is_voter(id))).collect();
         wanted.sort();
         wanted.dedup();
         wanted

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::QuorumTransportState;
 use super::security::{PeerStream, tcp};
 use crate::security::kerberos::{GssAcceptStep, GssAcceptor, GssInitiator};
 use crate::security::sasl::{DigestMd5Challenge, DigestMd5Credentials, KerberosConfig, SaslServiceKind, SaslUsers};
@@ -62,12 +63,12 @@ impl QuorumAuthConfig {
     /// The peer did not authenticate as a member and `quorum.auth.serverRequireSasl` is on, or the connection failed.
     pub(super) async fn authenticate_incoming(
         &self,
+        shared: &QuorumTransportState,
         stream: &mut PeerStream,
         input: &mut BytesMut,
         timeout: Duration,
-        hosts: &[String],
-        failed_logins: &FailedLogins,
     ) -> io::Result<()> {
+        let hosts = shared.addresses.hosts();
         let start_timeout = if self.is_required { timeout } else { timeout.min(LOGIN_START_TIMEOUT) };
         let wants_to_log_in = match tokio::time::timeout(start_timeout, begins_login(stream, input)).await {
             Ok(begins) => begins?,
@@ -77,7 +78,15 @@ impl QuorumAuthConfig {
             return if self.is_required { Err(io::Error::other(LOGIN_REQUIRED)) } else { Ok(()) };
         }
         let remote = tcp(stream).peer_addr()?;
-        let verified = tokio::time::timeout(timeout, self.verify(stream, input, hosts, failed_logins)).await;
+        let verify = async {
+            match &self.mechanism {
+                QuorumAuthMechanism::Passwords { users, .. } => {
+                    check_password(stream, input, users, &shared.failed_logins).await
+                }
+                QuorumAuthMechanism::Kerberos { server, .. } => check_ticket(stream, input, server, &hosts).await,
+            }
+        };
+        let verified = tokio::time::timeout(timeout, verify).await;
         match verified.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(user) => tracing::debug!(user, "member authenticated"),
             Err(error) => {
@@ -94,19 +103,6 @@ impl QuorumAuthConfig {
             }
         }
         Ok(())
-    }
-
-    async fn verify(
-        &self,
-        stream: &mut PeerStream,
-        input: &mut BytesMut,
-        hosts: &[String],
-        failed_logins: &FailedLogins,
-    ) -> io::Result<String> {
-        match &self.mechanism {
-            QuorumAuthMechanism::Passwords { users, .. } => check_password(stream, input, users, failed_logins).await,
-            QuorumAuthMechanism::Kerberos { server, .. } => check_ticket(stream, input, server, hosts).await,
-        }
     }
 }
 

@@ -16,9 +16,9 @@
 //! All non-async methods return immediately and may be called from any thread. Memory use is bounded:
 //!
 //! - Only the newest notification per peer is queued.
-//! - Zab sends a learner more data only after the previous data was written ([`QuorumTransport::notify_when_flushed`]).
+//! - Zab sends a learner more data only after the previous data was written ([`QuorumLinks::notify_when_flushed`]).
 //! - Reads pause when the event loop falls behind (see [`PeerInputBatch`]), or when the leader sends faster than the
-//!   local disk can write ([`QuorumTransport::set_read_enabled`]).
+//!   local disk can write ([`QuorumLinks::set_read_enabled`]).
 //! - Snapshots are streamed through small bounded pipes.
 //!
 //! A voting member listens on its quorum port from startup, whereas ZooKeeper listens only while leading. A learner
@@ -46,7 +46,7 @@ mod security;
 mod settings;
 mod snapshots;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,10 +60,9 @@ use super::ServerError;
 use crate::executor::{ExecutorTaskClass, ServerTaskSpawner};
 use crate::server::config::QuorumAuthConfig;
 use crate::server::telemetry::failed_logins::FailedLogins;
-use crate::wire::Zxid;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
-use crate::wire::quorum::{VoteNotification, ZabPacket};
-use crate::zab::{QuorumLinkId, ServerId};
+use crate::wire::quorum::VoteNotification;
+use crate::zab::ServerId;
 use links::QuorumLinks;
 use listen::PeerListeners;
 use security::QuorumTlsMode;
@@ -118,7 +117,8 @@ impl QuorumTransportState {
 pub(crate) struct QuorumTransport {
     shared: Arc<QuorumTransportState>,
     elections: ElectionPortHandle,
-    links: Arc<QuorumLinks>,
+    /// The connections between the leader and its learners.
+    pub(crate) links: Arc<QuorumLinks>,
     listeners: Arc<PeerListeners>,
 }
 
@@ -144,11 +144,7 @@ impl QuorumTransport {
         let security = Arc::new(security.map_err(|error| ServerError::Thread(std::io::Error::other(error)))??);
         let shared = Arc::new(QuorumTransportState {
             security,
-            addresses: SharedQuorumMemberList::new(
-                settings.server_id,
-                &settings.ensemble,
-                settings.allowed_observers.clone(),
-            ),
+            addresses: SharedQuorumMemberList::new(&settings),
             resolved_hosts: Arc::default(),
             settings,
             inputs,
@@ -187,52 +183,6 @@ impl QuorumTransport {
     /// Sends an election notification to a peer. Executes [`crate::zab::ZabOutput::Notify`].
     pub(crate) fn notify(&self, to: ServerId, notification: &VoteNotification) {
         self.elections.notify(to, notification);
-    }
-
-    /// Connects to the leader's quorum port. Executes [`crate::zab::ZabOutput::Connect`].
-    ///
-    /// Cancels any attempt still in progress; no result is reported for the cancelled attempt.
-    pub(crate) fn connect(&self, leader: ServerId) {
-        self.links.connect(leader);
-    }
-
-    /// Queues a packet, to be written after the next [`QuorumTransport::wake`]. Executes
-    /// [`crate::zab::ZabOutput::Send`].
-    ///
-    /// Sending on a closed link is not an error: the close is reported as an input.
-    pub(crate) fn send(&self, link: QuorumLinkId, packet: &ZabPacket) {
-        self.links.send(link, packet);
-    }
-
-    /// Queues a SNAP packet with `zxid`, the snapshot written by `source`, and the signature. Executes
-    /// [`crate::zab::ZabOutput::SendSnapshot`].
-    ///
-    /// Writing starts after the next [`QuorumTransport::wake`].
-    pub(crate) fn send_snapshot(&self, link: QuorumLinkId, zxid: Zxid, source: Box<dyn LearnerSnapshotSource>) {
-        self.links.send_snapshot(link, zxid, source);
-    }
-
-    /// Wakes the writers of all links with queued data. Call it after a batch of sends, so that they are coalesced into
-    /// one write.
-    pub(crate) fn wake(&self) {
-        self.links.wake();
-    }
-
-    /// Requests a `ZabInput::Flushed` once all data queued on `link` so far has been written. Executes
-    /// [`crate::zab::ZabOutput::Flush`].
-    pub(crate) fn notify_when_flushed(&self, link: QuorumLinkId) {
-        self.links.notify_when_flushed(link);
-    }
-
-    /// Pauses or resumes reading from `link`. Executes [`crate::zab::ZabOutput::SetReading`].
-    pub(crate) fn set_read_enabled(&self, link: QuorumLinkId, on: bool) {
-        self.links.set_read_enabled(link, on);
-    }
-
-    /// Closes a link after writing its queued data. Data still queued after 500 ms is dropped. Executes
-    /// [`crate::zab::ZabOutput::Disconnect`].
-    pub(crate) fn disconnect(&self, link: QuorumLinkId) {
-        self.links.disconnect(link);
     }
 
     /// Updates the member list. Connections stay open, but a server that may no longer join has its connections closed

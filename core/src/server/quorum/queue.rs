@@ -4,12 +4,12 @@
 //! the requests that a learner forwards.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
 use tokio::sync::Notify;
 
 use super::snapshots::LearnerSnapshotSource;
+use crate::server::nonpoison::Mutex;
 use crate::wire::jute::Encode;
 use crate::wire::quorum::{PROBE_SESSION, ZabPacket};
 
@@ -50,7 +50,7 @@ const MAX_SPARE_BYTES: usize = 256 * 1024;
 impl LinkSendQueue {
     /// Queues a packet. Call [`LinkSendQueue::wake`] to notify the writer.
     pub(super) fn push(&self, packet: &ZabPacket) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if is_urgent(packet) {
             return packet.encode(&mut state.urgent);
         }
@@ -65,12 +65,12 @@ impl LinkSendQueue {
 
     /// Queues a snapshot. As with [`LinkSendQueue::push`], the writer is not woken.
     pub(super) fn push_snapshot(&self, source: Box<dyn LearnerSnapshotSource>) {
-        self.lock().items.push_back(LinkSendQueueItem::Snapshot(source));
+        self.state.lock().items.push_back(LinkSendQueueItem::Snapshot(source));
     }
 
     /// Queues a flush marker.
     pub(super) fn push_flush_marker(&self) {
-        self.lock().items.push_back(LinkSendQueueItem::FlushMarker);
+        self.state.lock().items.push_back(LinkSendQueueItem::FlushMarker);
     }
 
     /// Wakes the writer.
@@ -80,7 +80,7 @@ impl LinkSendQueue {
 
     /// Closes the queue. The writer finishes after writing the remaining items.
     pub(super) fn close(&self) {
-        self.lock().closed = true;
+        self.state.lock().closed = true;
         self.wake();
     }
 
@@ -88,7 +88,7 @@ impl LinkSendQueue {
     pub(super) async fn next(&self) -> Option<LinkSendQueueItem> {
         loop {
             // Read the flag before checking for items, or an item pushed just before the close could be missed.
-            let closed = self.lock().closed;
+            let closed = self.state.lock().closed;
             if let Some(item) = self.take() {
                 return Some(item);
             }
@@ -103,26 +103,22 @@ impl LinkSendQueue {
     pub(super) fn recycle(&self, mut packets: BytesMut) {
         if packets.capacity() <= MAX_SPARE_BYTES {
             packets.clear();
-            self.lock().spare = packets;
+            self.state.lock().spare = packets;
         }
     }
 
     /// Returns true if the writer has taken every item.
     pub(super) fn is_empty(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.items.is_empty() && state.urgent.is_empty()
     }
 
     fn take(&self) -> Option<LinkSendQueueItem> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.urgent.is_empty() {
             return state.items.pop_front();
         }
         Some(LinkSendQueueItem::Packets(std::mem::take(&mut state.urgent)))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LinkSendQueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -155,6 +151,12 @@ mod tests {
         ZabPacket::Commit { zxid: Zxid::new(1, counter) }
     }
 
+    /// Takes the next item, which must be packets.
+    async fn next_packets(queue: &LinkSendQueue) -> BytesMut {
+        let Some(LinkSendQueueItem::Packets(packets)) = queue.next().await else { panic!("expected packets") };
+        packets
+    }
+
     #[tokio::test]
     async fn coalesces_adjacent_packets_and_preserves_order() {
         let queue = LinkSendQueue::default();
@@ -164,10 +166,9 @@ mod tests {
         queue.push(&commit(4));
         queue.push_flush_marker();
         assert!(!queue.is_empty());
-        assert!(matches!(queue.next().await, Some(LinkSendQueueItem::Packets(packets)) if packets.len() == 3 * length));
+        assert_eq!(next_packets(&queue).await.len(), 3 * length);
         assert!(matches!(queue.next().await, Some(LinkSendQueueItem::Snapshot(_))));
-        let last = commit(4).to_bytes();
-        assert!(matches!(queue.next().await, Some(LinkSendQueueItem::Packets(packets)) if packets[..] == last[..]));
+        assert_eq!(next_packets(&queue).await, commit(4).to_bytes());
         assert!(matches!(queue.next().await, Some(LinkSendQueueItem::FlushMarker)) && queue.is_empty());
     }
 
@@ -178,16 +179,10 @@ mod tests {
         for _ in 0..3 {
             queue.push(&ZabPacket::Proposal { zxid: Zxid::new(1, 1), payload: vec![0; MAX_BATCH_BYTES].into() });
         }
-        assert!(
-            matches!(queue.next().await, Some(LinkSendQueueItem::Packets(packets)) if packets.len() < 2 * MAX_BATCH_BYTES)
-        );
+        assert!(next_packets(&queue).await.len() < 2 * MAX_BATCH_BYTES);
         queue.push(&ack);
-        assert!(
-            matches!(queue.next().await, Some(LinkSendQueueItem::Packets(packets)) if packets[..] == ack.to_bytes()[..])
-        );
-        assert!(
-            matches!(queue.next().await, Some(LinkSendQueueItem::Packets(packets)) if packets.len() > MAX_BATCH_BYTES)
-        );
+        assert_eq!(next_packets(&queue).await, ack.to_bytes());
+        assert!(next_packets(&queue).await.len() > MAX_BATCH_BYTES);
     }
 
     /// Regression test: the last packet was lost if it was pushed, and the queue closed, between the consumer's check

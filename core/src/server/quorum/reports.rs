@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -27,6 +27,7 @@ use super::dial::{self, DnsFailurePolicy};
 use super::security::PeerStream;
 use crate::executor::ExecutorTaskClass;
 use crate::server::config::sasl::nonce;
+use crate::server::nonpoison::Mutex;
 use crate::wire::frame;
 use crate::wire::jute::Encode;
 use crate::wire::quorum::{ElectionGreeting, VoteNotification};
@@ -72,10 +73,6 @@ impl PeerDiagnosticsExchangeState {
             tables: Mutex::default(),
         }
     }
-
-    fn tables(&self) -> MutexGuard<'_, PeerSupportAndPendingRequests> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// A handle for requesting reports from other members, and for answering their requests.
@@ -91,7 +88,7 @@ impl PeerDiagnosticsExchange {
 
     /// Returns whether `peer` runs Menagerie, or `None` if that is unknown.
     pub(crate) fn runs_menagerie(&self, peer: ServerId) -> Option<bool> {
-        let tables = self.0.reports.tables();
+        let tables = self.0.reports.tables.lock();
         tables.observed.get(&peer).or(tables.relayed.get(&peer)).copied()
     }
 
@@ -105,7 +102,7 @@ impl PeerDiagnosticsExchange {
     pub(crate) async fn fetch(&self, peer: ServerId, topic: &str) -> io::Result<Bytes> {
         let (nonce, (sender, report)) = (nonce().map_err(io::Error::other)?, oneshot::channel());
         {
-            let pending = &mut self.0.reports.tables().pending;
+            let pending = &mut self.0.reports.tables.lock().pending;
             pending.retain(|_, sender| !sender.is_closed());
             pending.insert(nonce.clone(), sender);
         }
@@ -139,7 +136,7 @@ pub(super) fn encode_notification(notification: &VoteNotification) -> Bytes {
 /// Records which software `peer` runs, given its latest notification. `None` forgets it, for a new connection.
 pub(super) fn observe(shared: &QuorumTransportState, peer: ServerId, notification: Option<&[u8]>) {
     let is_member = shared.addresses.is_member(peer);
-    let observed = &mut shared.reports.tables().observed;
+    let observed = &mut shared.reports.tables.lock().observed;
     // A joining server is not a member yet, so keep a few non-members too.
     match notification.filter(|_| is_member || observed.len() < usize::from(u8::MAX)) {
         Some(notification) => observed.insert(peer, notification.ends_with(MAGIC)),
@@ -188,7 +185,7 @@ async fn handle(shared: &QuorumTransportState, peer: ServerId, mut stream: PeerS
 /// Removes and returns the pending request with `nonce`. If there is one, also records which members run Menagerie
 /// according to `peers`, the reply's list of `ID=true` and `ID=false` words.
 fn take_request(shared: &QuorumTransportState, nonce: &str, peers: &[&str]) -> Option<oneshot::Sender<Bytes>> {
-    let mut tables = shared.reports.tables();
+    let mut tables = shared.reports.tables.lock();
     let sender = tables.pending.remove(nonce)?;
     let parsed = peers.iter().filter_map(|peer| {
         let (id, is_menagerie) = peer.split_once('=')?;
@@ -201,13 +198,13 @@ fn take_request(shared: &QuorumTransportState, nonce: &str, peers: &[&str]) -> O
 async fn reply(shared: &QuorumTransportState, peer: ServerId, nonce: &str, topic: &str) -> io::Result<()> {
     let _permit = shared.reports.replies.acquire().await.map_err(io::Error::other)?;
     // A forged request must not make this member connect to a ZooKeeper member.
-    if shared.reports.tables().observed.get(&peer) == Some(&false) {
+    if shared.reports.tables.lock().observed.get(&peer) == Some(&false) {
         return Err(io::Error::other("the peer does not run Menagerie"));
     }
     let mut stream = connect(shared, peer).await?;
     let building = shared.reports.source.get().and_then(|source| source(topic));
     let report = building.ok_or_else(|| io::Error::other("unknown topic"))?.await?;
-    let observed = shared.reports.tables().observed.clone();
+    let observed = shared.reports.tables.lock().observed.clone();
     let peers: Vec<String> = observed.iter().map(|(id, is_menagerie)| format!("{id}={is_menagerie}")).collect();
     write_frame(&mut stream, format!("reply {nonce} {}", peers.join(" ")).as_bytes()).await?;
     write_frame(&mut stream, &report).await?;

@@ -132,7 +132,6 @@ impl ZabAndTransportSettings {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use crate::server::config::zoo_cfg::tests::{LIMITS, read_as};
     use crate::wire::Zxid;
@@ -161,10 +160,8 @@ mod tests {
                         leader.maxConcurrentSnapSyncs=3\nleader.maxConcurrentDiffSyncs=4"
         );
         let member = ZabAndTransportSettings::from_config(&read_as(2, &text).unwrap()).unwrap();
-        assert_eq!(
-            (member.zab.server_id, member.zab.tick_ms, member.zab.init_limit, member.zab.sync_limit),
-            (2, 100, 10, 5)
-        );
+        assert_eq!((member.zab.server_id, member.zab.tick_ms), (2, 100));
+        assert_eq!((member.zab.init_limit, member.zab.sync_limit), (10, 5));
         assert!(member.zab.force_snapshot_sync && member.zab.reads_history);
         let off = ZabAndTransportSettings::from_config(&read_as(2, &format!("{text}\nsnapshotSizeFactor=0")).unwrap())
             .unwrap();

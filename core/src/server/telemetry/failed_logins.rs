@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use crate::server::nonpoison::Mutex;
 
 /// Number of recent failures that cause no delay.
 const FREE_FAILURES: u32 = 5;
@@ -46,7 +47,7 @@ impl FailedLogins {
     }
 
     fn record_at(&self, address: IpAddr, has_failed: bool, now: Instant) -> Duration {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let is_recent = |failures: &FailedLoginCount| now.saturating_duration_since(failures.last) < RESET_AFTER;
         let own = Some(network(address));
         if has_failed && all.len() >= MAX_ADDRESSES && !all.contains_key(&own) {
@@ -65,7 +66,7 @@ impl FailedLogins {
 }
 
 /// Returns an IPv4 address unchanged, and the /64 network of an IPv6 address, because one host can use all of it.
-fn network(address: IpAddr) -> IpAddr {
+pub(crate) fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64))),
         address @ IpAddr::V4(_) => address,

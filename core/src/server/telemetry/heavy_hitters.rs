@@ -335,6 +335,7 @@ mod tests {
     use crate::wire::proto::PathOnlyMessage;
     use crate::wire::{Id, Zxid};
 
+    #[derive(Default)]
     struct HeavyHittersFixture {
         tracker: RequestActivityMetrics,
         batch: ConnectionActivityCounts,
@@ -343,11 +344,7 @@ mod tests {
 
     impl HeavyHittersFixture {
         fn new() -> Self {
-            HeavyHittersFixture {
-                tracker: RequestActivityMetrics::new(true, 0),
-                batch: ConnectionActivityCounts::default(),
-                windows: HeavyHitterSketchWindows::default(),
-            }
+            HeavyHittersFixture { tracker: RequestActivityMetrics::new(true, 0), ..Self::default() }
         }
 
         fn send(&mut self, session: i64, op: OpCodeMetricGroup, path: String, bytes: usize) {
@@ -419,10 +416,8 @@ mod tests {
         for hitters in fixture.report() {
             assert_eq!(hot_paths(&hitters), [("/many", true), ("/one/hot", false)]);
             let SessionTrafficReport { client, op, path, .. } = &hitters.clients[0];
-            assert_eq!(
-                (client.session.as_deref(), op.as_str(), path.as_deref()),
-                (Some("0x1"), "exists", Some("/one/hot"))
-            );
+            assert_eq!(client.session.as_deref(), Some("0x1"));
+            assert_eq!((op.as_str(), path.as_deref()), ("exists", Some("/one/hot")));
             assert_eq!(hitters.identities[0].identity.as_deref(), Some("sasl:user1"));
         }
     }
@@ -443,10 +438,8 @@ mod tests {
         assert_eq!(paths, [("/a", 400), ("/a/large", 1), ("/a/written", 1)]);
         assert_eq!(short.paths[2].writer.as_ref().and_then(|writer| writer.identity.as_deref()), Some("sasl:user2"));
         let sessions: Vec<_> = short.clients.iter().filter_map(|entry| entry.client.session.as_deref()).collect();
-        assert!(
-            sessions.contains(&"0x1") && sessions.contains(&"0x2") && sessions.len() <= 4 * REPORTED_ENTRIES,
-            "{sessions:?}"
-        );
+        assert!(sessions.contains(&"0x1") && sessions.contains(&"0x2"), "{sessions:?}");
+        assert!(sessions.len() <= 4 * REPORTED_ENTRIES, "{sessions:?}");
     }
 
     #[test]

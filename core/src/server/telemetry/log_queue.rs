@@ -1,8 +1,10 @@
 //! A bounded queue between the threads that log and one thread that writes, for the audit log and the server log.
 
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, PoisonError};
 use std::time::Duration;
+
+use crate::server::nonpoison::Mutex;
 
 /// A queue of log entries whose producers never wait for the output.
 ///
@@ -41,7 +43,7 @@ impl<T> LogMessageQueue<T> {
 
     /// Appends an entry. `size` has the same unit as the capacity.
     pub fn push(&self, entry: T, size: usize) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let was_empty = state.entries.is_empty();
         while state.total_size + size > self.capacity
             && let Some((_, oldest_size)) = state.entries.pop_front()
@@ -61,7 +63,7 @@ impl<T> LogMessageQueue<T> {
     /// empty, so it needs a dedicated thread.
     pub fn run(&self, mut write: impl FnMut(T, u64)) {
         loop {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.is_writing = false;
             if state.entries.is_empty() {
                 self.changed.notify_all();
@@ -80,17 +82,14 @@ impl<T> LogMessageQueue<T> {
     /// Blocks until all entries are written. Returns `false` if that takes longer than `timeout`.
     pub fn flush(&self, timeout: Duration) -> bool {
         let is_busy = |state: &mut LogMessageQueueState<T>| state.is_writing || !state.entries.is_empty();
-        self.changed.wait_timeout_while(self.state(), timeout, is_busy).is_ok_and(|(_state, wait)| !wait.timed_out())
+        let waited = self.changed.wait_timeout_while(self.state.lock(), timeout, is_busy);
+        waited.is_ok_and(|(_state, wait)| !wait.timed_out())
     }
 
     /// Makes [`LogMessageQueue::run`] return once the queue is empty.
     pub(super) fn close(&self) {
-        self.state().is_closed = true;
+        self.state.lock().is_closed = true;
         self.changed.notify_all();
-    }
-
-    fn state(&self) -> MutexGuard<'_, LogMessageQueueState<T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

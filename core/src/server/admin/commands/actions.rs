@@ -21,9 +21,9 @@ pub(super) type ParseOperatorActionFn = fn(&HttpRequest) -> Result<OperatorActio
 pub(super) async fn check_input(request: &mut HttpRequest, known: &[&str]) -> Result<(), AdminError> {
     if !matches!(request.chunk().await, Ok(None)) {
         let message = "this command takes no request body: put its parameters in the URL, after `?`";
-        return Err(AdminError::new(StatusCode::BAD_REQUEST, message));
+        return Err(AdminError::bad_request(message));
     }
-    request.check_query(known).map_err(|message| AdminError::new(StatusCode::BAD_REQUEST, message))
+    request.check_query(known).map_err(AdminError::bad_request)
 }
 
 pub(super) async fn handle(
@@ -87,6 +87,6 @@ fn identity(request: &HttpRequest) -> Result<String, AdminError> {
 }
 
 fn required<T>(request: &HttpRequest, name: &str, parse: impl Fn(&str) -> Option<T>) -> Result<T, AdminError> {
-    let invalid = || AdminError::new(StatusCode::BAD_REQUEST, format!("the parameter `{name}` is missing or invalid"));
+    let invalid = || AdminError::bad_request(format!("the parameter `{name}` is missing or invalid"));
     request.query(name).and_then(|text| parse(&text)).ok_or_else(invalid)
 }

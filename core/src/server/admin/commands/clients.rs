@@ -5,10 +5,9 @@ use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
 
-use super::output::{AdminError, AdminResult, block_on, merged};
+use super::output::{AdminResult, block_on, merged, query};
 use super::server::server_stats;
 use crate::server::ServerContext;
-use crate::server::admin::replica_query;
 use crate::server::context::registry::ConnectionHandle;
 use crate::server::mailbox::EventLoopInput;
 use crate::server::monitor::four_letter::{self, watches};
@@ -20,11 +19,8 @@ pub(super) fn stats(context: &ServerContext) -> Value {
 pub(super) fn connections(context: &ServerContext, with_sessions: bool) -> Value {
     let handles = context.registry.all();
     let list = |is_tls| -> Value {
-        handles
-            .iter()
-            .filter(|handle| handle.is_tls == is_tls)
-            .map(|handle| connection(handle, with_sessions))
-            .collect()
+        let selected = handles.iter().filter(|handle| handle.is_tls == is_tls);
+        selected.map(|handle| connection(handle, with_sessions)).collect()
     };
     Value::from_iter([("connections", list(false)), ("secure_connections", list(true))])
 }
@@ -65,10 +61,8 @@ pub(super) fn reset(context: &ServerContext) -> Value {
 /// Lists session expiry times and ephemeral znodes. A follower or observer lists expiry times only for its own local
 /// sessions, because the leader tracks the global ones.
 pub(super) fn dump(context: &ServerContext) -> AdminResult {
-    let global =
-        block_on(replica_query::query(context, EventLoopInput::GetSessionExpiries)).ok_or_else(AdminError::busy)?;
-    let local = block_on(replica_query::query(context, EventLoopInput::GetLocalSessionExpiries))
-        .ok_or_else(AdminError::busy)?;
+    let global = query(context, EventLoopInput::GetSessionExpiries)?;
+    let local = query(context, EventLoopInput::GetLocalSessionExpiries)?;
     let mut expiries: BTreeMap<u64, Vec<i64>> = BTreeMap::new();
     for (due_ms, sessions) in global.into_iter().chain(local) {
         expiries.entry(due_ms).or_default().extend(sessions);

@@ -3,8 +3,7 @@
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-use super::output::{AdminError, AdminResult, block_on};
-use crate::server::admin::replica_query;
+use super::output::{AdminError, AdminResult, query};
 use crate::server::mailbox::EventLoopInput;
 use crate::server::{ServerContext, ZabRole};
 use crate::wire::HostPort;
@@ -16,20 +15,14 @@ const QUORUM: MemberPortGetter = |address| address.quorum_port;
 const ELECTION: MemberPortGetter = |address| address.election_port;
 
 pub(super) fn leader(context: &ServerContext) -> AdminResult {
-    let leader = match *context.roles.borrow() {
-        ZabRole::Leading { .. } => context.config.server_id.filter(|_| context.config.is_distributed()),
-        ZabRole::Following { leader, .. } | ZabRole::Observing { leader, .. } => Some(leader),
-        ZabRole::Looking => None,
-    };
+    let leader = context.leader();
     let id = leader.ok_or_else(|| AdminError::new(StatusCode::OK, "server is not initialized"))?;
     let hosts = context.members().members.get(&id).map(|leader| hosts(leader).join("|")).unwrap_or_default();
     Ok(json!({ "is_leader": leader == context.config.server_id, "leader_id": id, "leader_ip": hosts }))
 }
 
 pub(super) fn observers(context: &ServerContext) -> AdminResult {
-    let learner_stats = block_on(replica_query::query(context, EventLoopInput::GetLearnerStats))
-        .ok_or_else(AdminError::busy)?
-        .unwrap_or_default();
+    let learner_stats = query(context, EventLoopInput::GetLearnerStats)?.unwrap_or_default();
     let observers = learner_stats.synced_observers.iter().map(|(id, sent)| json!({ "sid": id, "last_zxid": sent.0 }));
     Ok(json!({ "synced_observers": observers.len(), "observers": observers.collect::<Value>() }))
 }
@@ -82,11 +75,8 @@ fn address_fields(member: &ConfiguredMember, port: MemberPortGetter) -> Value {
 }
 
 fn addresses(member: &ConfiguredMember, port: MemberPortGetter) -> Vec<String> {
-    member
-        .addresses
-        .iter()
-        .map(|address| HostPort { host: address.host.clone(), port: port(address) }.to_string())
-        .collect()
+    let format = |address: &PeerAddress| HostPort { host: address.host.clone(), port: port(address) }.to_string();
+    member.addresses.iter().map(format).collect()
 }
 
 fn hosts(member: &ConfiguredMember) -> Vec<&str> {

@@ -87,11 +87,11 @@ impl AdminCommandRunner {
             }
             AdminCommandPrecondition::Nothing | AdminCommandPrecondition::Serving => {}
         }
-        if matches!(
+        let needs_serving = matches!(
             command.precondition,
             AdminCommandPrecondition::Serving | AdminCommandPrecondition::WhitelistedWord(_)
-        ) && context.mode().is_none()
-        {
+        );
+        if needs_serving && context.mode().is_none() {
             return Err(AdminError::not_serving(StatusCode::OK));
         }
         let fields = match command.run {
@@ -99,10 +99,8 @@ impl AdminCommandRunner {
             AdminCommandHandler::List(run) => {
                 let permit = Arc::clone(&self.listing).acquire_owned().await.map_err(AdminError::failed)?;
                 let list = move |context: &ServerContext| {
-                    Ok(ResponseBodyWithPermit {
-                        json: output::json(command.name, &run(context)?, None),
-                        _permit: permit,
-                    })
+                    let json = output::json(command.name, &run(context)?, None);
+                    Ok(ResponseBodyWithPermit { json, _permit: permit })
                 };
                 return Ok(response(StatusCode::OK, output::JSON, Bytes::from_owner(blocking(context, list).await?)));
             }

@@ -7,9 +7,12 @@ use hyper::StatusCode;
 use serde::Serialize;
 use serde_json::ser::{Formatter, PrettyFormatter};
 use serde_json::{Serializer, Value, json};
+use tokio::sync::oneshot::Sender;
 
 use crate::server::ServerContext;
+use crate::server::admin::replica_query;
 use crate::server::admin::response::{HttpResponse, response};
+use crate::server::mailbox::EventLoopInput;
 
 pub(super) const JSON: &str = "application/json";
 
@@ -31,8 +34,8 @@ impl AdminError {
         AdminError::new(status, "This ZooKeeper instance is not currently serving requests")
     }
 
-    pub(super) fn busy() -> Self {
-        AdminError::new(StatusCode::SERVICE_UNAVAILABLE, "the server is too busy to answer; try again")
+    pub(super) fn bad_request(error: impl Into<String>) -> Self {
+        AdminError::new(StatusCode::BAD_REQUEST, error)
     }
 
     pub(super) fn failed(error: impl std::fmt::Display) -> Self {
@@ -60,6 +63,12 @@ pub(super) async fn blocking<T: Send + 'static>(
 /// Blocks on `future`. Call only from inside [`blocking`].
 pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Handle::current().block_on(future)
+}
+
+/// Queries the event loop from a blocking thread. Fails with status 503 if it does not answer in time.
+pub(super) fn query<T>(context: &ServerContext, make_input: fn(Sender<T>) -> EventLoopInput) -> Result<T, AdminError> {
+    block_on(replica_query::query(context, make_input))
+        .ok_or_else(|| AdminError::new(StatusCode::SERVICE_UNAVAILABLE, "the server is too busy to answer; try again"))
 }
 
 /// Merges the fields of `second` into `first`.

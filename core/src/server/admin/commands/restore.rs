@@ -71,7 +71,7 @@ fn admit(
         Some("stage") => (stage, true),
         Some("commit") => (commit, false),
         Some("abort") => (abort, false),
-        Some(_) => return Err(AdminError::new(StatusCode::BAD_REQUEST, "step: use status, stage, commit or abort")),
+        Some(_) => return Err(AdminError::bad_request("step: use status, stage, commit or abort")),
         // A member without a leader is refused too, because the rest of its ensemble may still be running.
         None if context.config.is_distributed() => {
             let message = "this server is an ensemble member, and all members must be restored together: run \
@@ -81,9 +81,8 @@ fn admit(
         None => (restore, true),
     };
     // ZooKeeper's `restore` has no parameters. Ignoring a misspelled `step` would replace the data at once.
-    request
-        .check_query(&["step", "zxid", "without_ephemerals", "epochs_ahead", "allow_fuzzy"])
-        .map_err(|message| AdminError::new(StatusCode::BAD_REQUEST, message))?;
+    let parameters = ["step", "zxid", "without_ephemerals", "epochs_ahead", "allow_fuzzy"];
+    request.check_query(&parameters).map_err(AdminError::bad_request)?;
     let guard = transfers
         .try_lock_restore(context, has_upload)
         .inspect_err(|_| context.metrics.backups.restores_limited.add(1))?;
@@ -107,11 +106,7 @@ fn status(context: &ServerContext, is_busy: bool) -> Result<HttpResponse, AdminE
     let is_member = context.config.is_distributed();
     let role = *context.roles.borrow();
     let is_serving = !is_member || role != ZabRole::Looking;
-    let (leader_id, leader_epoch) = match role {
-        ZabRole::Looking => (None, None),
-        ZabRole::Leading { epoch } => (context.config.server_id, Some(epoch)),
-        ZabRole::Following { leader, epoch } | ZabRole::Observing { leader, epoch } => (Some(leader), Some(epoch)),
-    };
+    let (leader_id, leader_epoch) = context.leader_in(role);
     let members = is_member.then(|| context.members().to_string());
     let zxid = context.shared.tree().last_zxid();
     let staged = storage::staged_restore(disk().as_ref(), &context.snapshot_dir).map_err(AdminError::failed)?;
@@ -196,7 +191,7 @@ fn receive_backup(context: &ServerContext, request: &mut HttpRequest) -> Result<
 
 fn save_upload(context: &ServerContext, request: &mut HttpRequest, path: &Path) -> Result<(), AdminError> {
     let mut file = disk().create(path).map_err(failed_at(path))?;
-    let interrupted = |error| AdminError::new(StatusCode::BAD_REQUEST, format!("the upload was interrupted: {error}"));
+    let interrupted = |error| AdminError::bad_request(format!("the upload was interrupted: {error}"));
     while let Some(chunk) = block_on(request.chunk()).map_err(interrupted)? {
         require_space(context, chunk.len() as u64)?;
         file.write_all(&chunk).map_err(failed_at(path))?;
@@ -208,9 +203,9 @@ fn backup_error(error: &BackupError) -> AdminError {
     match error {
         BackupError::Storage(error) if !error.is_corruption() => AdminError::failed(error),
         BackupError::Fuzzy | BackupError::MissingAcls(_) => {
-            AdminError::new(StatusCode::BAD_REQUEST, format!("{error}. Use ?allow_fuzzy=true to restore it anyway"))
+            AdminError::bad_request(format!("{error}. Use ?allow_fuzzy=true to restore it anyway"))
         }
-        _ => AdminError::new(StatusCode::BAD_REQUEST, error.to_string()),
+        _ => AdminError::bad_request(error.to_string()),
     }
 }
 

@@ -45,11 +45,8 @@ pub(super) async fn handle(
             context.metrics.backups.snapshots_failed.add(1);
             tracing::warn!(error = %error.error, is_streamed, "admin snapshot command failed");
         });
-        caller.audit(
-            context,
-            (!is_streamed).then_some("streaming=false"),
-            result.is_err().then_some(ErrorCode::SystemError),
-        );
+        let arguments = (!is_streamed).then_some("streaming=false");
+        caller.audit(context, arguments, result.is_err().then_some(ErrorCode::SystemError));
         result
     })
     .await
@@ -122,10 +119,8 @@ fn take_snapshot(
         let backup_dir = context.snapshot_dir.join("backup");
         scratch.persist_as(&backup_dir)?;
         disk().sync_dir(&context.snapshot_dir).map_err(failed_at(&backup_dir))?;
-        success(
-            "snapshot",
-            &json!({ "file": backup_dir.join(written.path.file_name().unwrap_or_default()).to_string_lossy() }),
-        )
+        let file = backup_dir.join(written.path.file_name().unwrap_or_default());
+        success("snapshot", &json!({ "file": file.to_string_lossy() }))
     };
     let zxid = HeaderValue::try_from(written.zxid.to_string()).map_err(AdminError::failed)?;
     response.headers_mut().insert("last_zxid", zxid);
@@ -177,7 +172,6 @@ fn send(file: &File, bytes: u64, chunks: &mpsc::Sender<io::Result<Bytes>>, guard
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use std::sync::atomic::Ordering;
 
     use super::*;
@@ -186,13 +180,7 @@ mod tests {
     #[tokio::test]
     async fn snapshot_fails_if_a_restore_was_committed_meanwhile() {
         let directory = tempfile::tempdir().unwrap();
-        let config = ServerConfig {
-            data_dir: directory.path().into(),
-            data_log_dir: directory.path().into(),
-            client_address: Some(([127, 0, 0, 1], 0).into()),
-            ..ServerConfig::default()
-        };
-        let server = Server::start(config).await.unwrap();
+        let server = Server::start(ServerConfig::for_tests(directory.path())).await.unwrap();
         for (is_restored, expected) in [(false, None), (true, Some(StatusCode::CONFLICT))] {
             let context = Arc::clone(&server.context);
             context.restored.store(is_restored, Ordering::Release);

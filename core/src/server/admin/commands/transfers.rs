@@ -112,5 +112,5 @@ pub(super) fn parameter<T: std::str::FromStr<Err: std::fmt::Display>>(
     default: T,
 ) -> Result<T, AdminError> {
     let parsed = request.query(name).map_or(Ok(default), |text| text.to_ascii_lowercase().parse());
-    parsed.map_err(|error| AdminError::new(StatusCode::BAD_REQUEST, format!("{name}: {error}")))
+    parsed.map_err(|error| AdminError::bad_request(format!("{name}: {error}")))
 }

@@ -136,30 +136,21 @@ async fn apply_change(request: &ConsoleRequest) -> Result<String, ConsoleError> 
     let version = || {
         params.text("version").parse().map_err(|_| ConsoleError::Invalid("The form has no version field.".to_owned()))
     };
-    let (next_path, op, body) = match &*request.page {
-        "edit" => (
-            path.clone(),
-            OpCode::SetData,
-            SetDataRequest { path, data: Some(data(params)?), version: version()? }.to_bytes(),
-        ),
-        "acl" => (
-            path.clone(),
-            OpCode::SetAcl,
-            SetAclRequest { path, acl: parse_acl(params)?, version: version()? }.to_bytes(),
-        ),
-        "delete" => (
-            path::parent(&path).to_owned(),
-            OpCode::Delete,
-            PathVersionRequest { path, version: version()? }.to_bytes(),
-        ),
+    // The tree page of this znode is shown after the change.
+    let mut next_path = path.clone();
+    let (op, body) = match &*request.page {
+        "edit" => (OpCode::SetData, SetDataRequest { path, data: Some(data(params)?), version: version()? }.to_bytes()),
+        "acl" => (OpCode::SetAcl, SetAclRequest { path, acl: parse_acl(params)?, version: version()? }.to_bytes()),
+        "delete" => {
+            path::parent(&path).clone_into(&mut next_path);
+            (OpCode::Delete, PathVersionRequest { path, version: version()? }.to_bytes())
+        }
         "create" => {
-            let (path, flags) = (path::join(&path, params.text("name")), CreateMode::Persistent.flags());
-            check_path(&path)?;
-            (
-                path.clone(),
-                OpCode::Create,
-                CreateRequest { path, data: Some(data(params)?), acl: parse_acl(params)?, flags }.to_bytes(),
-            )
+            next_path = path::join(&path, params.text("name"));
+            check_path(&next_path)?;
+            let (path, flags) = (next_path.clone(), CreateMode::Persistent.flags());
+            let create = CreateRequest { path, data: Some(data(params)?), acl: parse_acl(params)?, flags };
+            (OpCode::Create, create.to_bytes())
         }
         _ => return Err(ConsoleError::NotFound("such form".to_owned())),
     };

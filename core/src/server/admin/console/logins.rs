@@ -1,12 +1,13 @@
 //! Active console logins. Stores identities, never passwords. Callers pass in the current time.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use subtle::ConstantTimeEq;
 
 use super::error::ConsoleError;
 use crate::server::config::sasl::nonce;
+use crate::server::nonpoison::Mutex;
 use crate::wire::Id;
 
 const LIFETIME_MS: u64 = 8 * 3_600_000;
@@ -48,7 +49,7 @@ impl ConsoleLogins {
             remote_ip,
             expires_ms: now_ms + LIFETIME_MS,
         });
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let same_ip: Vec<usize> = (0..all.len()).filter(|at| all[*at].remote_ip == remote_ip).collect();
         if same_ip.len() >= MAX_LOGINS_PER_IP {
             all.remove(same_ip[0]);
@@ -60,15 +61,11 @@ impl ConsoleLogins {
     }
 
     pub(super) fn find(&self, cookie: &str, now_ms: u64) -> Option<Arc<ConsoleLoginSession>> {
-        self.lock().iter().find(|login| now_ms < login.expires_ms && constant_time_eq(&login.cookie, cookie)).cloned()
+        self.0.lock().iter().find(|login| now_ms < login.expires_ms && constant_time_eq(&login.cookie, cookie)).cloned()
     }
 
     pub(super) fn close(&self, login: &Arc<ConsoleLoginSession>) {
-        self.lock().retain(|other| !Arc::ptr_eq(other, login));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Arc<ConsoleLoginSession>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().retain(|other| !Arc::ptr_eq(other, login));
     }
 }
 
@@ -78,7 +75,6 @@ fn constant_time_eq(secret: &str, given: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]
@@ -94,6 +90,6 @@ mod tests {
         for host in 0..2 * MAX_LOGINS {
             open(host);
         }
-        assert_eq!(logins.lock().len(), MAX_LOGINS);
+        assert_eq!(logins.0.lock().len(), MAX_LOGINS);
     }
 }

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use crate::inspect::activity::MemberReport;
 use crate::inspect::connections;
 use crate::inspect::split::SplitBrainCheckServerInfo;
 use crate::server::monitor::{four_letter, report};
+use crate::server::nonpoison::Mutex;
 use crate::server::quorum::PeerDiagnosticsExchange;
 use crate::server::{FourLetterClient, ServerContext, ServerId};
 use crate::wire::{HostPort, Id, Zxid};
@@ -72,6 +73,7 @@ pub(super) struct SessionConnectionSample {
 type MemberStatuses = BTreeMap<ServerId, MemberStatusQueryResult>;
 
 /// Queries the members and caches their answers. The methods block while they query.
+#[derive(Default)]
 pub(super) struct MemberStatusCache {
     /// `None` on a standalone server.
     peers: Option<PeerDiagnosticsExchange>,
@@ -115,17 +117,12 @@ impl MemberStatusCache {
         if let Some(peers) = &peers {
             peers.serve(Box::new(source));
         }
-        MemberStatusCache {
-            peers,
-            statuses: Mutex::default(),
-            sessions: Mutex::default(),
-            disagreement: Mutex::default(),
-        }
+        MemberStatusCache { peers, ..MemberStatusCache::default() }
     }
 
     /// Returns the status of each member, including this one. A standalone server has the id 0.
     pub(super) fn statuses(&self, context: &ServerContext) -> MemberStatuses {
-        let mut cache = self.statuses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.statuses.lock();
         if context.clock.monotonic_ms() >= cache.1 {
             let own = own_report(context, true);
             let status = |answer: io::Result<RawMemberStatusReply>| match answer {
@@ -157,7 +154,7 @@ impl MemberStatusCache {
     ) -> Option<String> {
         let (config, now_ms) = (&context.config, context.clock.monotonic_ms());
         let sync_limit_ms = u64::from(config.tick_time_ms) * u64::from(config.sync_limit_ticks?);
-        let mut tracker = self.disagreement.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tracker = self.disagreement.lock();
         let (text, age_ms) = tracker.observe(servers, now_ms)?;
         (age_ms / 2 >= sync_limit_ms).then_some(text)
     }
@@ -165,7 +162,7 @@ impl MemberStatusCache {
     /// Returns the connections of this member and of the members that answer. With `needs_rates`, samples them twice, a
     /// second apart, if there is no recent sample to compare with.
     pub(super) fn sessions(&self, context: &ServerContext, needs_rates: bool) -> Arc<EnsembleConnectionsSample> {
-        let mut cache = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.sessions.lock();
         let mut latest = match cache.take() {
             Some(cached) if context.clock.monotonic_ms() < cached.at_ms + SESSIONS_MAX_AGE_MS => cached,
             cached => self.sample_sessions(context, cached.as_deref()),

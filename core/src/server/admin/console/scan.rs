@@ -2,7 +2,7 @@
 //! scan ignores ACLs and each page must filter it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use super::params::MAX_PATH_BYTES;
 use crate::inspect::recipes::{
@@ -10,6 +10,7 @@ use crate::inspect::recipes::{
     detect_by_names, is_curator_lease, is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
 };
 use crate::server::ServerContext;
+use crate::server::nonpoison::Mutex;
 use crate::state::tree::{DataTree, NodeKind, NodeRef, SnapshotCursor, SnapshotTraversalStatus};
 use crate::wire::path;
 use crate::wire::quota::{self, QuotaNodeKind};
@@ -51,7 +52,7 @@ pub(super) struct ZnodeRanking(pub(super) BTreeSet<(u64, String)>);
 impl TreeScanCache {
     /// Returns the cached scan, or blocks to run a new one if it has expired.
     pub(super) fn recent(&self, context: &ServerContext) -> Arc<TreeScanResult> {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         let began_ms = context.clock.monotonic_ms();
         if began_ms >= last.1 {
             let scan = std::iter::repeat_with(|| walk(context)).flatten().next().unwrap_or_default();

@@ -15,7 +15,7 @@ use crate::server::mailbox::EventLoopInput;
 use crate::server::telemetry::audit::{AuditRecord, AuditedRequest};
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{ConnectRequest, PathOnlyMessage, ReplyHeader};
-use crate::wire::{ErrorCode, OpCode, Zxid};
+use crate::wire::{ErrorCode, OpCode};
 
 /// First connection id used by the console. The client ports count from 1 and never reach it.
 const FIRST_CONN_ID: ConnId = 1 << 62;
@@ -68,22 +68,15 @@ impl<'a> InProcessConnection<'a> {
     fn new(console_request: &'a ConsoleRequest) -> Self {
         let context = &console_request.context;
         let conn = FIRST_CONN_ID + console_request.console.write_session_count.fetch_add(1, Ordering::Relaxed);
-        let metrics = Arc::clone(&context.metrics);
-        let handle = Arc::new(ConnectionHandle::new(console_request.remote, context.clock, metrics, &context.registry));
+        let handle = Arc::new(context.new_connection_handle(console_request.remote));
         context.registry.insert(conn, Arc::clone(&handle));
         InProcessConnection { console_request, conn, handle }
     }
 
     async fn open_session(&self) -> Option<i64> {
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: Zxid::ZERO,
-            timeout_ms: SESSION_TIMEOUT.as_millis() as i32,
-            session_id: 0,
-            password: None,
-            read_only: None,
-        };
-        match self.round_trip(EventLoopInput::Connect { conn: self.conn, request }).await? {
+        let request = ConnectRequest { timeout_ms: SESSION_TIMEOUT.as_millis() as i32, ..ConnectRequest::default() };
+        self.console_request.context.events.send(EventLoopInput::Connect { conn: self.conn, request }).ok()?;
+        match self.response().await? {
             ConnectionOutboxMessage::Connected(response) if response.timeout_ms > 0 => Some(response.session_id),
             _ => None,
         }
@@ -104,24 +97,16 @@ impl<'a> InProcessConnection<'a> {
 
     /// Sends a request and returns the reply without its length prefix, or `None` on a timeout or a closed connection.
     async fn request(&self, session: i64, xid: i32, op: OpCode, body: Bytes) -> Option<Bytes> {
-        let context = &self.console_request.context;
-        let requests = vec![ReplicaClientRequest {
-            conn: self.conn,
-            session,
-            ids: self.console_request.ids.clone().into(),
-            xid,
-            op,
-            body,
-        }];
-        context.metrics.replica_queue.fetch_add(1, Ordering::Relaxed);
-        match self.round_trip(EventLoopInput::Requests { requests, sent_ms: context.clock.monotonic_ms() }).await? {
+        let ConsoleRequest { context, ids, .. } = self.console_request;
+        let ids = ids.clone().into();
+        context.send_request(ReplicaClientRequest { conn: self.conn, session, ids, xid, op, body }).ok()?;
+        match self.response().await? {
             ConnectionOutboxMessage::Reply { frames, .. } => Some(frames.slice(LENGTH_PREFIX_BYTES..)),
             _ => None,
         }
     }
 
-    async fn round_trip(&self, event: EventLoopInput) -> Option<ConnectionOutboxMessage> {
-        self.console_request.context.events.send(event).ok()?;
+    async fn response(&self) -> Option<ConnectionOutboxMessage> {
         tokio::select! {
             biased;
             answer = tokio::time::timeout(SESSION_TIMEOUT, self.handle.recv()) => answer.ok(),

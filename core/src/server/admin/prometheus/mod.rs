@@ -5,18 +5,19 @@ mod text;
 mod window;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use hyper::StatusCode;
 
 use super::replica_query;
 use super::response::{HttpResponse, response};
+use crate::server::nonpoison::Mutex;
 use crate::server::telemetry::metrics::{Histogram, OpCodeMetricGroup, ServerMetrics};
 use crate::server::{ServerContext, ZabRole, monitor};
 use text::PrometheusEncoder;
 use window::QuantileWindow;
 
 /// The Prometheus exporter, with the state kept between scrapes.
+#[derive(Default)]
 pub(super) struct PrometheusExporter {
     /// Server start time, in seconds since the Unix epoch.
     started_s: u64,
@@ -29,11 +30,8 @@ pub(super) struct PrometheusExporter {
 impl PrometheusExporter {
     pub(super) fn new(context: &ServerContext) -> Self {
         let now = context.clock.now();
-        PrometheusExporter {
-            started_s: (now.wall_ms as u64).saturating_sub(now.monotonic_ms) / 1000,
-            windows: Mutex::default(),
-            keyed_windows: Mutex::default(),
-        }
+        let started_s = (now.wall_ms as u64).saturating_sub(now.monotonic_ms) / 1000;
+        PrometheusExporter { started_s, ..PrometheusExporter::default() }
     }
 
     /// Renders all metrics. Works without a quorum.
@@ -43,9 +41,7 @@ impl PrometheusExporter {
         for (name, value) in monitor::gauges(context) {
             text.gauge(name, name, value);
         }
-        for (name, value) in
-            learner_stats.iter().flat_map(|learner_stats| monitor::leader_metrics(context, learner_stats))
-        {
+        for (name, value) in learner_stats.iter().flat_map(|stats| monitor::leader_metrics(context, stats)) {
             text.gauge(name, name, value);
         }
         for (name, value) in monitor::counters(context).into_iter().chain(backups(&context.metrics)) {
@@ -61,7 +57,7 @@ impl PrometheusExporter {
     }
 
     fn summaries(&self, text: &mut PrometheusEncoder, context: &ServerContext) {
-        let mut windows = self.windows.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = self.windows.lock();
         let now_ms = context.clock.monotonic_ms();
         let medians = monitor::summaries(&context.metrics).map(|named| (named, &[0.5][..]));
         let tails = monitor::distributions(&context.metrics).map(|named| (named, &[0.5, 0.9, 0.99][..]));
@@ -75,7 +71,7 @@ impl PrometheusExporter {
     fn keyed_summaries(&self, text: &mut PrometheusEncoder, context: &ServerContext) {
         let (tracker, now_ms) = (&context.metrics.activity, context.clock.monotonic_ms());
         let (namespaces, learners) = (tracker.namespaces.all(), tracker.timeline.learners(now_ms));
-        let mut windows = self.keyed_windows.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = self.keyed_windows.lock();
         let mut earlier = std::mem::take(&mut *windows);
         let mut write = |name: &'static str, quantiles: &[f64], series: Vec<(String, &Histogram)>| {
             text.family(name, "summary", name);
@@ -143,16 +139,10 @@ fn menagerie_metrics(text: &mut PrometheusEncoder, context: &ServerContext) {
     let (role, metrics) = (*context.roles.borrow(), &context.metrics);
     let zxid = context.shared.tree().last_zxid();
     text.version("menagerie_build_info", env!("CARGO_PKG_VERSION"));
-    text.gauge(
-        "menagerie_has_leader",
-        "1 if this member is the leader or is in sync with a leader.",
-        u8::from(role != ZabRole::Looking),
-    );
-    text.gauge(
-        "menagerie_is_leader",
-        "1 if this member is the leader.",
-        u8::from(matches!(role, ZabRole::Leading { .. })),
-    );
+    let (has_leader, is_leader) =
+        (u8::from(role != ZabRole::Looking), u8::from(matches!(role, ZabRole::Leading { .. })));
+    text.gauge("menagerie_has_leader", "1 if this member is the leader or is in sync with a leader.", has_leader);
+    text.gauge("menagerie_is_leader", "1 if this member is the leader.", is_leader);
     text.counter(
         "menagerie_leader_changes_total",
         "Number of times this member has started serving with a leader.",
@@ -188,17 +178,13 @@ fn menagerie_metrics(text: &mut PrometheusEncoder, context: &ServerContext) {
 /// Writes the latency histograms. Unlike summaries, histograms can be aggregated across members.
 fn histograms(text: &mut PrometheusEncoder, metrics: &ServerMetrics) {
     const MS: u64 = 1000;
+    let ensemble = &metrics.ensemble;
     for (name, help, measured, unit_us) in [
         ("menagerie_read_seconds", "Read latency, from arrival to reply.", &metrics.read_latency, MS),
         ("menagerie_write_seconds", "Write latency, from arrival to reply.", &metrics.update_latency, MS),
         ("menagerie_fsync_seconds", "Duration of transaction log fsyncs.", &metrics.fsync_time_us, 1),
-        ("menagerie_commit_seconds", "Time from proposal to commit at the leader.", &metrics.ensemble.commit_time, MS),
-        (
-            "menagerie_leaderless_seconds",
-            "Duration of periods without a leader.",
-            &metrics.ensemble.unavailable_time,
-            MS,
-        ),
+        ("menagerie_commit_seconds", "Time from proposal to commit at the leader.", &ensemble.commit_time, MS),
+        ("menagerie_leaderless_seconds", "Duration of periods without a leader.", &ensemble.unavailable_time, MS),
         ("menagerie_snapshot_seconds", "Time taken to write a snapshot.", &metrics.snapshot_time, MS),
     ] {
         text.histogram(name, help, measured, unit_us);

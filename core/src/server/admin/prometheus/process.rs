@@ -7,17 +7,13 @@ use crate::server::monitor;
 
 pub(super) fn write(text: &mut PrometheusEncoder, started_s: u64) {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
-    text.counter(
-        "process_cpu_seconds_total",
-        "User and system CPU time.",
-        cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9,
-    );
+    let cpu_seconds = cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9;
+    text.counter("process_cpu_seconds_total", "User and system CPU time.", cpu_seconds);
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let bytes = |key| {
-        status
-            .lines()
-            .find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok())
-            .map(|kb: u64| kb << 10)
+        let kb: u64 =
+            status.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok())?;
+        Some(kb << 10)
     };
     let (open_files, max_files) = monitor::file_descriptors();
     for (name, help, value) in [

@@ -2,7 +2,6 @@
 //! implemented, only tunes ZooKeeper, has no meaning here, or is refused.
 //!
 //! Each setting below has a value that turns its feature on. An `ssl.` key also stands for its `ssl.quorum.` variant.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::{ConfigError, ServerConfigDraft};
 

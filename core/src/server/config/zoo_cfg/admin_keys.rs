@@ -66,10 +66,8 @@ impl ServerConfigDraft {
             self.config.admin.displayed_settings = displayed_settings;
             self.config.admin.is_optional = port.is_none();
             if self.config.admin.need_client_auth && !self.config.admin.force_https {
-                self.warn_about_key(
-                    "admin.needClientAuth",
-                    "plain HTTP needs no certificate; set admin.forceHttps=true to refuse it",
-                );
+                let message = "plain HTTP needs no certificate; set admin.forceHttps=true to refuse it";
+                self.warn_about_key("admin.needClientAuth", message);
             }
         }
         if provider == PROMETHEUS {
@@ -77,15 +75,11 @@ impl ServerConfigDraft {
             let address = self.resolve("metricsProvider.httpHost", host, metrics_port.unwrap_or(7000))?;
             self.config.admin.metrics_address = Some(address).filter(|_| self.config.admin.address != Some(address));
         } else if !provider.is_empty() && !provider.starts_with(BUILT_IN_PROVIDERS) {
-            self.warn_about_key(
-                "metricsProvider.className",
-                format!("Java classes cannot be loaded here; {PROMETHEUS} is built in"),
-            );
+            let message = format!("Java classes cannot be loaded here; {PROMETHEUS} is built in");
+            self.warn_about_key("metricsProvider.className", message);
         } else if metrics_port.is_some() {
-            self.warn_about_key(
-                "metricsProvider.httpPort",
-                format!("not opened without metricsProvider.className={PROMETHEUS}"),
-            );
+            let message = format!("not opened without metricsProvider.className={PROMETHEUS}");
+            self.warn_about_key("metricsProvider.httpPort", message);
         }
         Ok(())
     }
@@ -116,11 +110,8 @@ mod tests {
             (&provider, ["", "0.0.0.0:7000"]),
             (&format!("{provider}\nadmin.serverAddress=0.0.0.0\nadmin.serverPort=7000"), ["0.0.0.0:7000", ""]),
         ] {
-            let admin = ServerConfigDraft::parse("zoo.cfg", format!("dataDir=d\n{lines}").as_bytes(), "")?
-                .finish(None, None)?
-                .admin;
-            let found = [admin.address, admin.metrics_address]
-                .map(|address| address.map_or(String::new(), |it| it.to_string()));
+            let admin = super::super::tests::read_lines(lines)?.admin;
+            let found = [admin.address, admin.metrics_address].map(|at| at.map_or(String::new(), |at| at.to_string()));
             assert_eq!(found, expected, "{lines}");
             assert_eq!(admin.is_optional, lines == "admin.enableServer=true");
         }

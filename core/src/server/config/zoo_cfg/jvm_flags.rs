@@ -61,12 +61,8 @@ pub(super) fn settings(flags: &str) -> Vec<PropertyEntry> {
         };
         if keys::is_supported(key) {
             settings.retain(|earlier| earlier.key != key);
-            settings.push(PropertyEntry {
-                key: key.to_owned(),
-                value: value.to_owned(),
-                line: NO_LINE,
-                before_hash: None,
-            });
+            let (key, value) = (key.to_owned(), value.to_owned());
+            settings.push(PropertyEntry { key, value, line: NO_LINE, before_hash: None });
         }
     }
     settings
@@ -80,21 +76,22 @@ fn has_prefix(names: &[&str], key: &str) -> bool {
 mod tests {
     use super::*;
 
+    fn read(flags: &str) -> Vec<String> {
+        settings(flags).into_iter().map(|setting| [setting.key, setting.value].join("=")).collect()
+    }
+
     #[test]
     fn extracts_settings_from_system_properties() {
         let flags = "-Xmx1g -Dzookeeper.superUser=ann -Djute.maxbuffer=4194304 -Dzookeeper.jute.maxbuffer=1 \
             -Dzookeeper.tickTime=9 -Dsnapcount=7 -Dzookeeper.snapCount=8 -Dzookeeper.snapCount=9 \
             -Dzookeeper.log.dir=/l -Dfile.encoding=UTF-8 -Dx";
-        let read = settings(flags).into_iter().map(|setting| [setting.key, setting.value].join("="));
-        assert_eq!(read.collect::<Vec<_>>(), ["superUser=ann", "jute.maxbuffer=4194304", "snapCount=9"]);
+        assert_eq!(read(flags), ["superUser=ann", "jute.maxbuffer=4194304", "snapCount=9"]);
     }
 
     /// Regression test: `-Dzookeeper.multiAddress.enabled` was ignored, although ZooKeeper reads it.
     #[test]
     fn multi_address_is_read_from_a_system_property() {
-        let read = settings("-Dzookeeper.multiAddress.enabled=true");
-        let read = read.into_iter().map(|setting| [setting.key, setting.value].join("="));
-        assert_eq!(read.collect::<Vec<_>>(), ["multiAddress.enabled=true"]);
+        assert_eq!(read("-Dzookeeper.multiAddress.enabled=true"), ["multiAddress.enabled=true"]);
     }
 
     /// Regression test: three flags that ZooKeeper ignores took effect after a migration. They let members connect
@@ -103,8 +100,7 @@ mod tests {
     fn flags_that_zookeeper_ignores_have_no_effect() {
         let flags = "-Dzookeeper.portUnification=true -Dzookeeper.localSessionsEnabled=true \
             -Dzookeeper.localSessionsUpgradingEnabled=true -Dzookeeper.client.portUnification=true";
-        let keys: Vec<String> = settings(flags).into_iter().map(|setting| setting.key).collect();
-        assert_eq!(keys, ["client.portUnification"]);
+        assert_eq!(read(flags), ["client.portUnification=true"]);
     }
 
     /// Regression test: `-Dfsync.warningthresholdms` was ignored. ZooKeeper reads it unless the prefixed name is set.

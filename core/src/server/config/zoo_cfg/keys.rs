@@ -9,7 +9,6 @@ use super::ServerConfigDraft;
 use super::admin_keys::ADMIN_KEYS;
 use super::quorum_auth_keys::QUORUM_AUTH_KEYS;
 use super::sasl_keys::SASL_KEYS;
-use super::session_keys::SESSION_KEYS;
 use super::tls_keys::{self, TLS_KEYS};
 use super::values::{
     ConfigKeyOutcome, ConfigKeySetter, InvalidConfigValue, MAX_INT, MAX_TICK_MS, RawConfigValue, optional_limit, put,
@@ -135,6 +134,8 @@ const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("observerMasterPort", |_, v| refuse_if(v.long()? > 0, NO_OBSERVER_MASTER)),
     ("oraclePath", |_, v| refuse_if(!v.0.is_empty(), NO_ORACLE)),
     ("metricsProvider.httpsPort", |_, v| refuse_if(v.long()? > 0, NO_METRICS_HTTPS)),
+    ("session.zookeeperPasswords", |d, v| put(&mut d.config.zookeeper_session_passwords, v.boolean())),
+    ("session.bindIdentity", |d, v| put(&mut d.config.bind_session_identity, v.boolean())),
     ("enableEagerACLCheck", |d, v| put(&mut d.config.eager_acl_check, v.boolean())),
     ("clientTcpKeepAlive", |d, v| put(&mut d.config.client_tcp_keep_alive, v.boolean())),
     // Election connections always use TCP keepalive.
@@ -259,9 +260,7 @@ pub(super) fn disabled_prefixes(properties: &[PropertyEntry]) -> Vec<&'static st
 
 /// Returns all supported keys with their setters.
 fn supported_keys() -> impl Iterator<Item = &'static (&'static str, ConfigKeySetter)> {
-    [GENERAL_KEYS, THROTTLE_KEYS, SASL_KEYS, SESSION_KEYS, QUORUM_AUTH_KEYS, AUDIT_KEYS, TLS_KEYS, ADMIN_KEYS]
-        .into_iter()
-        .flatten()
+    [GENERAL_KEYS, THROTTLE_KEYS, SASL_KEYS, QUORUM_AUTH_KEYS, AUDIT_KEYS, TLS_KEYS, ADMIN_KEYS].into_iter().flatten()
 }
 
 fn matches(name: &str, key: &str) -> bool {

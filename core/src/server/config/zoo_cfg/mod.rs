@@ -12,7 +12,6 @@ mod keys;
 mod members;
 mod quorum_auth_keys;
 mod sasl_keys;
-mod session_keys;
 mod tls_keys;
 mod validate;
 mod values;
@@ -132,6 +131,7 @@ fn from_positional(args: &[String]) -> Result<ServerConfig, ConfigError> {
 }
 
 /// A configuration being parsed. Values that must be validated together are kept separately until `finish`.
+#[derive(Default)]
 struct ServerConfigDraft {
     /// The file name, for messages.
     file: String,
@@ -178,29 +178,7 @@ impl ServerConfigDraft {
 
     fn parse(file: &str, bytes: &[u8], flags: &str) -> Result<Self, ConfigError> {
         let blank = ServerConfig { client_address: None, data_dir: PathBuf::new(), ..ServerConfig::default() };
-        let mut draft = Self {
-            file: file.to_owned(),
-            config: blank,
-            data_log_dir: None,
-            client_port: None,
-            client_port_address: None,
-            secure_client_port: None,
-            secure_client_port_address: None,
-            disabled_prefixes: Vec::new(),
-            min_session_timeout_ms: None,
-            max_session_timeout_ms: None,
-            peer_type: None,
-            digest_enabled: true,
-            digest_algorithm: DigestAlgorithm::default(),
-            enforce_auth: false,
-            admin: AdminConfigDraft::default(),
-            sasl: SaslConfigDraft::default(),
-            quorum_auth: QuorumAuthConfigDraft::default(),
-            dynamic_config_file: None,
-            members: Vec::new(),
-            misspelled_member: None,
-            may_be_unlisted: false,
-        };
+        let mut draft = Self { file: file.to_owned(), config: blank, digest_enabled: true, ..Self::default() };
         let mut properties = parse_properties(file, bytes)?;
         let in_flags = jvm_flags::settings(flags).into_iter();
         let not_in_file = in_flags.filter(|setting| properties.iter().all(|property| property.key != setting.key));
@@ -309,14 +287,8 @@ fn read_my_id(data_dir: &Path) -> Result<Option<i64>, ConfigError> {
         Err(source) => return Err(ConfigError::Read { file, source }),
     };
     let line = text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default().trim();
-    match line.parse() {
-        Ok(id) => Ok(Some(id)),
-        Err(_) => Err(InvalidConfigValue::new("a number alone in the first line, such as 1").at(
-            &format!("{}:1", file.display()),
-            "myid",
-            line,
-        )),
-    }
+    let invalid = InvalidConfigValue::new("a number alone in the first line, such as 1");
+    line.parse().map(Some).map_err(|_| invalid.at(&format!("{}:1", file.display()), "myid", line))
 }
 
 #[cfg(test)]

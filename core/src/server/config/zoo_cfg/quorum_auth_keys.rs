@@ -47,15 +47,10 @@ impl ServerConfigDraft {
     /// Derives the settings for authentication between members. Each switch requires the previous one: `enableSasl`,
     /// then `learnerRequireSasl`, then `serverRequireSasl`.
     pub(super) fn build_quorum_auth(&self) -> Result<Option<QuorumAuthConfig>, ConfigError> {
-        let keys = &self.quorum_auth;
+        let QuorumAuthConfigDraft { enabled, authenticate_outgoing, is_required, .. } = self.quorum_auth;
         for (key, is_on, needs, is_met) in [
-            ("quorum.auth.learnerRequireSasl", keys.authenticate_outgoing, "quorum.auth.enableSasl", keys.enabled),
-            (
-                "quorum.auth.serverRequireSasl",
-                keys.is_required,
-                "quorum.auth.learnerRequireSasl",
-                keys.authenticate_outgoing,
-            ),
+            ("quorum.auth.learnerRequireSasl", authenticate_outgoing, "quorum.auth.enableSasl", enabled),
+            ("quorum.auth.serverRequireSasl", is_required, "quorum.auth.learnerRequireSasl", authenticate_outgoing),
         ] {
             if is_on && !is_met {
                 return Err(self.contradiction(format!(
@@ -63,7 +58,7 @@ impl ServerConfigDraft {
                 )));
             }
         }
-        if !keys.enabled {
+        if !enabled {
             return Ok(None);
         }
         let Some(file) = &self.sasl.file else {
@@ -73,11 +68,7 @@ impl ServerConfigDraft {
             ));
         };
         let mechanism = self.quorum_auth_mechanism(file)?;
-        Ok(Some(QuorumAuthConfig {
-            mechanism,
-            authenticate_outgoing: keys.authenticate_outgoing,
-            is_required: keys.is_required,
-        }))
+        Ok(Some(QuorumAuthConfig { mechanism, authenticate_outgoing, is_required }))
     }
 
     fn quorum_auth_mechanism(&self, file: &Path) -> Result<QuorumAuthMechanism, ConfigError> {

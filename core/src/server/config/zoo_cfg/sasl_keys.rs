@@ -152,12 +152,7 @@ impl ServerConfigDraft {
             users.set(SUPER_USER, password.clone());
         }
         let (super_users, allow_failed) = (draft.super_users.clone(), draft.allow_failed);
-        Ok(Some(SaslConfig {
-            users,
-            kerberos,
-            principal_mapping: draft.principal_mapping.clone(),
-            super_users,
-            allow_failed,
-        }))
+        let principal_mapping = draft.principal_mapping.clone();
+        Ok(Some(SaslConfig { users, kerberos, principal_mapping, super_users, allow_failed }))
     }
 }

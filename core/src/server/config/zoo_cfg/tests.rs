@@ -1,5 +1,4 @@
 //! Table-driven tests of `zoo.cfg`: accepted values, error messages and warnings.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::time::Duration;
 
@@ -21,25 +20,32 @@ pub(crate) fn read_as(server_id: i64, text: &str) -> Result<ServerConfig, Config
     ServerConfigDraft::parse("zoo.cfg", text.as_bytes(), "")?.finish(None, Some(server_id))
 }
 
+/// Reads `lines` after a first line that sets `dataDir`.
+pub(super) fn read_lines(lines: &str) -> Result<ServerConfig, ConfigError> {
+    read_text(&format!("dataDir=/d\n{lines}"))
+}
+
+/// Returns the warnings for a configuration, as they are logged.
+fn logged_warnings(config: &ServerConfig) -> Vec<String> {
+    config.warnings.iter().map(ConfigWarning::to_string).collect()
+}
+
 #[test]
 fn debug_output_contains_no_password() {
     let stores = ["ssl.keyStore", "ssl.trustStore", "ssl.quorum.keyStore", "ssl.quorum.trustStore"];
     let keys = stores.map(|store| format!("{store}.location=/stores/it\n{store}.password=open-sesame\n"));
-    let config = read_text(&format!("dataDir=/d\nclientPort=2181\n{}", keys.concat())).unwrap();
+    let config = read_lines(&format!("clientPort=2181\n{}", keys.concat())).unwrap();
     let printed = format!("{config:?}");
     let as_numbers = format!("{:?}", b"open-sesame");
-    assert!(
-        printed.contains("/stores/it") && !printed.contains("sesame") && !printed.contains(&as_numbers),
-        "{printed}"
-    );
+    assert!(printed.contains("/stores/it"), "{printed}");
+    assert!(!printed.contains("sesame") && !printed.contains(&as_numbers), "{printed}");
 }
 
 /// Regression test: a malformed address counted as a temporary DNS failure, so systemd restarted the server forever.
 #[test]
 fn malformed_listen_address_is_a_bad_value() {
     for key in ["clientPortAddress", "secureClientPortAddress", "admin.serverAddress"] {
-        let error =
-            |host: &str| read_text(&format!("dataDir=/d\nclientPort=1\nsecureClientPort=2\n{key}={host}")).unwrap_err();
+        let error = |host: &str| read_lines(&format!("clientPort=1\nsecureClientPort=2\n{key}={host}")).unwrap_err();
         for host in ["127.0.0.1:2181", "[::", "[::1]:2181", "10.0.0.0/8", "zk1,zk2", "${HOST}"] {
             assert!(matches!(error(host), ConfigError::BadValue { .. }), "{key}={host}");
         }
@@ -52,7 +58,7 @@ fn malformed_listen_address_is_a_bad_value() {
 /// Regression test: the message read "expected  or gz or snappy".
 #[test]
 fn bad_compression_method_error_names_the_empty_value() {
-    let message = read_text("dataDir=/d\nsnapshot.compression.method=gzip").unwrap_err().to_string();
+    let message = read_lines("snapshot.compression.method=gzip").unwrap_err().to_string();
     assert!(message.ends_with("expected an empty value or gz or snappy"), "{message}");
 }
 
@@ -94,7 +100,7 @@ fn assert_each_sets_only_its_field(table: &[(&str, ExpectedConfigEditFn)]) {
     for (text, change) in table {
         let mut expected = blank.clone();
         change(&mut expected);
-        assert_eq!(read_text(&format!("dataDir=/d\n{text}")).unwrap(), expected, "{text}");
+        assert_eq!(read_lines(text).unwrap(), expected, "{text}");
     }
 }
 
@@ -261,7 +267,7 @@ fn bad_value_error_names_file_line_key_and_allowed_values() {
         ("a=\\u12", "zoo.cfg:2: \\u must be followed by four"),
     ];
     for (line, expected) in table {
-        let message = read_text(&format!("dataDir=/d\n{line}")).unwrap_err().to_string();
+        let message = read_lines(line).unwrap_err().to_string();
         assert!(message.contains(expected), "{line}: {message}");
     }
 }
@@ -271,47 +277,41 @@ pub(crate) const LIMITS: &str = "initLimit=10\nsyncLimit=5\n";
 #[test]
 fn contradictions_are_refused() {
     let three = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
-    let table = [
-        ("clientPort=1".to_owned(), "dataDir is missing"),
-        ("dataDir=/d\nminSessionTimeout=9\nmaxSessionTimeout=8".to_owned(), "must not exceed the maximum"),
-        ("dataDir=/d\nminSessionTimeout=90000".to_owned(), "must not exceed the maximum"),
-        ("dataDir=/d\nclientPortAddress=127.0.0.1".to_owned(), "clientPort is not"),
-        ("dataDir=/d\nserver.1=a:1:2\nserver.2=b:1:2:observer".to_owned(), "one participant and 1 observer"),
-        ("dataDir=/d\nserver.2=b:1:2:observer".to_owned(), "at least one server must vote"),
-        ("dataDir=/d\nserver.1=a:1:2|b:1:2".to_owned(), "multiAddress.enabled=true"),
-        ("dataDir=/d\nenforce.auth.enabled=true".to_owned(), "enforce.auth.schemes names no scheme"),
+    assert!(read_text("clientPort=1").unwrap_err().to_string().contains("dataDir is missing"));
+    let table: &[(&str, &str)] = &[
+        ("minSessionTimeout=9\nmaxSessionTimeout=8", "must not exceed the maximum"),
+        ("minSessionTimeout=90000", "must not exceed the maximum"),
+        ("clientPortAddress=127.0.0.1", "clientPort is not"),
+        ("server.1=a:1:2\nserver.2=b:1:2:observer", "one participant and 1 observer"),
+        ("server.2=b:1:2:observer", "at least one server must vote"),
+        ("server.1=a:1:2|b:1:2", "multiAddress.enabled=true"),
+        ("enforce.auth.enabled=true", "enforce.auth.schemes names no scheme"),
+        ("enforce.auth.enabled=true\nenforce.auth.schemes=digest,sasl", "there are no users: name"),
+        ("enforce.auth.enabled=true\nenforce.auth.schemes=badge", "names `badge`, which"),
+        ("quorum.auth.learnerRequireSasl=true", "needs quorum.auth.enableSasl=true"),
         (
-            "dataDir=/d\nenforce.auth.enabled=true\nenforce.auth.schemes=digest,sasl".to_owned(),
-            "there are no users: name",
-        ),
-        ("dataDir=/d\nenforce.auth.enabled=true\nenforce.auth.schemes=badge".to_owned(), "names `badge`, which"),
-        ("dataDir=/d\nquorum.auth.learnerRequireSasl=true".to_owned(), "needs quorum.auth.enableSasl=true"),
-        (
-            "dataDir=/d\nquorum.auth.enableSasl=true\nquorum.auth.serverRequireSasl=true".to_owned(),
+            "quorum.auth.enableSasl=true\nquorum.auth.serverRequireSasl=true",
             "needs quorum.auth.learnerRequireSasl=true",
         ),
-        ("dataDir=/d\nquorum.auth.enableSasl=true".to_owned(), "there are no passwords: name the JAAS file"),
-        ("dataDir=/d\nsessionRequireClientSASLAuth=true".to_owned(), "there are no users: name the JAAS file"),
-        ("dataDir=/d\nsecureClientPortAddress=127.0.0.1".to_owned(), "secureClientPort is not"),
-        ("dataDir=/d\nclientPort=2181\nsecureClientPort=2181".to_owned(), "are both 2181"),
-        (format!("dataDir=/d\n{three}"), "initLimit is missing"),
-        (format!("dataDir=/d\n{three}initLimit=1"), "syncLimit is missing"),
-        (format!("dataDir=/d\n{LIMITS}{three}"), "/d/myid is missing"),
-        (format!("dataDir=/d\n{LIMITS}{three}group.1=1:2"), "server.3 is in 0 groups"),
-        (format!("dataDir=/d\n{LIMITS}{three}group.1=1:2:3\ngroup.2=3"), "server.3 is in 2 groups"),
-        (format!("dataDir=/d\n{LIMITS}{three}group.1=1:2:3:4"), "no server.4"),
-        (format!("dataDir=/d\n{LIMITS}{three}group.1=1:2:3\nweight.9=1"), "no server.9"),
-        (format!("dataDir=/d\n{LIMITS}{three}group.1=1:2:3\nweight.1=0\nweight.2=0\nweight.3=0"), "has weight 0"),
-        (format!("dataDir=/d\n{LIMITS}{three}server.02=d:1:2"), "zoo.cfg:7: server.2 is already defined in line 5"),
-        (format!("dataDir=/d\n{LIMITS}{three}server.2=d:1:2"), "zoo.cfg:7: server.2 is already defined in line 5"),
-        (format!("dataDir=/d\n{LIMITS}{three}server.4=b:3:1"), "server.2 and server.4 both have b:1"),
-        (
-            format!("dataDir=/d\n{LIMITS}fastleader.maxNotificationInterval=1"),
-            "fastleader.minNotificationInterval is 200",
-        ),
+        ("quorum.auth.enableSasl=true", "there are no passwords: name the JAAS file"),
+        ("sessionRequireClientSASLAuth=true", "there are no users: name the JAAS file"),
+        ("secureClientPortAddress=127.0.0.1", "secureClientPort is not"),
+        ("clientPort=2181\nsecureClientPort=2181", "are both 2181"),
+        (three, "initLimit is missing"),
+        (&format!("{three}initLimit=1"), "syncLimit is missing"),
+        (&format!("{LIMITS}{three}"), "/d/myid is missing"),
+        (&format!("{LIMITS}{three}group.1=1:2"), "server.3 is in 0 groups"),
+        (&format!("{LIMITS}{three}group.1=1:2:3\ngroup.2=3"), "server.3 is in 2 groups"),
+        (&format!("{LIMITS}{three}group.1=1:2:3:4"), "no server.4"),
+        (&format!("{LIMITS}{three}group.1=1:2:3\nweight.9=1"), "no server.9"),
+        (&format!("{LIMITS}{three}group.1=1:2:3\nweight.1=0\nweight.2=0\nweight.3=0"), "has weight 0"),
+        (&format!("{LIMITS}{three}server.02=d:1:2"), "zoo.cfg:7: server.2 is already defined in line 5"),
+        (&format!("{LIMITS}{three}server.2=d:1:2"), "zoo.cfg:7: server.2 is already defined in line 5"),
+        (&format!("{LIMITS}{three}server.4=b:3:1"), "server.2 and server.4 both have b:1"),
+        (&format!("{LIMITS}fastleader.maxNotificationInterval=1"), "fastleader.minNotificationInterval is 200"),
     ];
     for (text, expected) in table {
-        let message = read_text(&text).unwrap_err().to_string();
+        let message = read_lines(text).unwrap_err().to_string();
         assert!(message.contains(expected), "{text}: {message}");
     }
     for taken in ["clientPort=1", "clientPort=2\nclientPortAddress=127.0.0.1"] {
@@ -350,7 +350,7 @@ fn ignored_admin_key_warns_only_if_the_http_port_is_on() {
         ("admin.serverAddress=127.0.0.1", 1),
         ("admin.serverPort=9\nadmin.enableServer=false", 0),
     ] {
-        let config = read_text(&format!("dataDir=/d\nadmin.unsupported=1\n{lines}")).unwrap();
+        let config = read_lines(&format!("admin.unsupported=1\n{lines}")).unwrap();
         assert_eq!(config.warnings.len(), warnings, "{lines}");
     }
 }
@@ -378,8 +378,7 @@ fn warnings_name_the_key_and_its_effect() {
         ("dataDir=/e", "zoo.cfg:1: dataDir: set again in line 2"),
     ];
     for (line, expected) in table {
-        let config = read_text(&format!("dataDir=/d\n{line}")).unwrap();
-        let warnings: Vec<_> = config.warnings.iter().map(ConfigWarning::to_string).collect();
+        let warnings = logged_warnings(&read_lines(line).unwrap());
         assert!(warnings.len() == 1 && warnings[0].contains(expected), "{line}: {warnings:?}");
     }
 }
@@ -395,7 +394,7 @@ fn value_matching_existing_behaviour_causes_no_warning() {
         "syncEnabled=true\nobserverMasterPort=0\nquorumCnxnTimeoutMs=-1\nflushDelay=0",
         "jvm.pause.monitor=false\nrequest_stale_connection_check=true",
     ] {
-        let config = read_text(&format!("dataDir=/d\n{lines}")).unwrap();
+        let config = read_lines(lines).unwrap();
         assert_eq!(config.warnings, [], "{lines}");
     }
 }
@@ -405,7 +404,7 @@ fn value_matching_existing_behaviour_causes_no_warning() {
 #[test]
 fn large_request_threshold_of_zero_or_less_is_off() {
     for (value, expected) in [(1, Some(1)), (0, None), (-1, None), (-2, None)] {
-        let config = read_text(&format!("dataDir=/d\nlargeRequestThreshold={value}")).unwrap();
+        let config = read_lines(&format!("largeRequestThreshold={value}")).unwrap();
         assert_eq!(config.throttle.large_threshold, expected, "{value}");
     }
 }
@@ -449,10 +448,8 @@ fn jaas_file_can_be_named_as_in_java() {
 fn jaas_file_defines_sasl_users() {
     let users = |list: &[(&'static str, &'static str)]| list.iter().copied().collect::<SaslUsers>();
     let config = read_with_jaas(JAAS, SASL).unwrap();
-    assert_eq!(
-        config.sasl.unwrap(),
-        SaslConfig { users: users(&[("super", "s"), ("bob", "b")]), ..SaslConfig::default() }
-    );
+    let expected = SaslConfig { users: users(&[("super", "s"), ("bob", "b")]), ..SaslConfig::default() };
+    assert_eq!(config.sasl, Some(expected));
     assert!(config.auth.sasl && config.auth.enforced_schemes.is_empty() && config.warnings.is_empty());
     let lines = "superUser=bob\nsuperUser.2=ann\nSASLAuthenticationProvider.superPassword=t\n\
         allowSaslFailedClients=true\nsessionRequireClientSASLAuth=true\nenforce.auth.schemes=digest\n\
@@ -461,10 +458,8 @@ fn jaas_file_defines_sasl_users() {
     let sasl = config.sasl.unwrap();
     assert_eq!((sasl.users, sasl.allow_failed), (users(&[("super", "t"), ("bob", "b")]), true));
     assert!(sasl.super_users.iter().eq(["ann", "bob"]));
-    assert_eq!(
-        (config.auth.enforced_schemes, config.auth.any_sasl_user),
-        (vec!["sasl".to_owned()], Some("x".to_owned()))
-    );
+    assert_eq!(config.auth.enforced_schemes, ["sasl"]);
+    assert_eq!(config.auth.any_sasl_user.as_deref(), Some("x"));
 }
 
 #[test]
@@ -551,8 +546,7 @@ fn inadvisable_server_lists_cause_warnings() {
         ("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\npeerType=observer", Some("takes precedence")),
     ];
     for (text, expected) in table {
-        let config = read_as(1, &format!("dataDir=/d\n{LIMITS}{text}")).unwrap();
-        let warnings: Vec<_> = config.warnings.iter().map(ConfigWarning::to_string).collect();
+        let warnings = logged_warnings(&read_as(1, &format!("dataDir=/d\n{LIMITS}{text}")).unwrap());
         match expected {
             None => assert!(warnings.is_empty(), "{text}: {warnings:?}"),
             Some(expected) => assert!(warnings.len() == 1 && warnings[0].contains(expected), "{text}: {warnings:?}"),
@@ -562,7 +556,7 @@ fn inadvisable_server_lists_cause_warnings() {
 
 #[test]
 fn last_duplicate_wins_even_if_earlier_value_is_invalid() {
-    assert_eq!(read_text("dataDir=/d\ntickTime=x\ntickTime=7").unwrap().tick_time_ms, 7);
+    assert_eq!(read_lines("tickTime=x\ntickTime=7").unwrap().tick_time_ms, 7);
 }
 
 #[test]
@@ -671,6 +665,6 @@ proptest! {
             "weight.1", "jute.maxbuffer", "clientPort", "snapSizeLimitInKb", "znode.container.maxNeverUsedIntervalMs"]),
         value in "[-0-9xhms:;|\\[\\]. é]{0,24}",
     ) {
-        let _ = read_text(&format!("dataDir=/d\n{key}={value}"));
+        let _ = read_lines(&format!("{key}={value}"));
     }
 }

@@ -181,7 +181,6 @@ pub(super) fn optional_limit(value: RawConfigValue<'_>) -> Result<Option<u32>, I
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
     #[test]

@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::replica::{SharedReplicaState, rate_limits};
+use crate::server::nonpoison::Mutex;
 use crate::server::telemetry::metrics::MAX_NAME_CHARS;
 use crate::state::auth;
 use crate::wire::Id;
@@ -57,11 +58,11 @@ impl IdentityRateLimitTable {
 
     /// Returns the limits as of the last reload.
     pub(crate) fn current(&self) -> Vec<IdentityRateLimit> {
-        self.lock().limits.clone()
+        self.schedules.lock().limits.clone()
     }
 
     fn update(&self, limits: Vec<IdentityRateLimit>, now_ms: u64) {
-        let mut schedules = self.lock();
+        let mut schedules = self.schedules.lock();
         if schedules.limits != limits {
             let mut old = std::mem::take(&mut schedules.by_identity);
             for IdentityRateLimit { identity, per_second } in &limits {
@@ -74,10 +75,6 @@ impl IdentityRateLimitTable {
             schedules.generation = schedules.generation % MAX_GENERATION + 1;
         }
         self.state.store(((now_ms + RELOAD_INTERVAL_MS) << GENERATION_BITS) | schedules.generation, Ordering::Relaxed);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, IdentityRateLimiters> {
-        self.schedules.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -113,7 +110,7 @@ impl ConnectionRateLimits {
     /// Looks up the limits of a client with `ids`. The super user has none, so that it can always remove a limit.
     pub(crate) fn select(&mut self, table: &IdentityRateLimitTable, ids: &[Id]) {
         self.release_slot();
-        let table = table.lock();
+        let table = table.schedules.lock();
         self.generation = table.generation;
         self.schedules.clear();
         if !table.by_identity.is_empty() && ids.iter().all(|id| id.scheme != "super") {

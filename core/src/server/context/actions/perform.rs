@@ -13,7 +13,7 @@ use crate::replica::rate_limits::{LIMITS_PATH, MAX_LIMITS};
 use crate::replica::{ConnId, ReplicaClientRequest};
 use crate::server::config::directories::disk;
 use crate::server::context::ServerContext;
-use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
+use crate::server::context::registry::ConnectionOutboxMessage;
 use crate::server::mailbox::{EventLoopInput, LogRollRequest};
 use crate::storage;
 use crate::wire::jute::{Decode, Encode};
@@ -77,7 +77,7 @@ async fn move_leader(
     }
     let mut roles = context.roles.clone();
     let before = *roles.borrow();
-    let old = leader_in(context, before).ok_or_else(|| leader_error(ErrorCode::ConnectionLoss))?;
+    let old = context.leader_in(before).0.ok_or_else(|| leader_error(ErrorCode::ConnectionLoss))?;
     if to == Some(old) {
         return Ok(format!("Member {old} is already the leader."));
     }
@@ -113,7 +113,7 @@ async fn move_leader(
         return Err(refused(code, of_named, "All followers are far behind, or the quorum is too slow"));
     }
     let after = wait_for_role(&mut roles, STEP_TIMEOUT, |role| role != ZabRole::Looking).await;
-    let outcome = match after.and_then(|role| leader_in(context, role)) {
+    let outcome = match after.and_then(|role| context.leader_in(role).0) {
         Some(new) if new != old && to.is_none_or(|to| to == new) => {
             return Ok(format!("The leader moved from member {old} to member {new}."));
         }
@@ -121,14 +121,6 @@ async fn move_leader(
         None => "this member has not found a new leader yet. Check that a quorum is reachable".to_owned(),
     };
     Err(OperatorActionError::new(ErrorCode::SystemError, format!("Member {old} stepped down, but {outcome}.")))
-}
-
-fn leader_in(context: &ServerContext, role: ZabRole) -> Option<ServerId> {
-    match role {
-        ZabRole::Looking => None,
-        ZabRole::Leading { .. } => context.config.server_id,
-        ZabRole::Following { leader, .. } | ZabRole::Observing { leader, .. } => Some(leader),
-    }
 }
 
 async fn wait_for_role(
@@ -231,14 +223,11 @@ async fn submit(
     roles.mark_unchanged();
     // The replica replies to a connection, so register one that has no socket.
     let conn = FIRST_CONN_ID + context.actions.submitted.fetch_add(1, Ordering::Relaxed);
-    let metrics = Arc::clone(&context.metrics);
-    let handle = Arc::new(ConnectionHandle::new((caller.ip, 0).into(), context.clock, metrics, &context.registry));
+    let handle = Arc::new(context.new_connection_handle((caller.ip, 0).into()));
     context.registry.insert(conn, Arc::clone(&handle));
     let (ids, op, body) = (caller.ids.as_slice().into(), OpCode::OperatorAction, action.to_bytes());
-    let requests = vec![ReplicaClientRequest { conn, session: 0, ids, xid: 0, op, body }];
-    context.metrics.replica_queue.fetch_add(1, Ordering::Relaxed);
     // Sending fails only if the server is stopping, which cancels the action.
-    let _ = context.events.send(EventLoopInput::Requests { requests, sent_ms: context.clock.monotonic_ms() });
+    let _ = context.send_request(ReplicaClientRequest { conn, session: 0, ids, xid: 0, op, body });
     let reply = tokio::select! {
         biased;
         reply = timeout(STEP_TIMEOUT, handle.recv()) => reply.ok(),

@@ -4,10 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::server::nonpoison::Mutex;
 
 /// One address may hold at most the total number of permits divided by this.
 const PER_ADDRESS_DIVISOR: usize = 4;
@@ -60,7 +62,7 @@ impl TlsHandshakeLimiter {
             global_waiter: Arc::default(),
         };
         let PerIpTlsHandshakePermits { permits: per_address, global_waiter } =
-            self.lock().entry(address).or_insert_with(new_limits).clone();
+            self.by_address.lock().entry(address).or_insert_with(new_limits).clone();
         // Create the guard before waiting, so that its `Drop` cleans up the address entry on cancellation too.
         let mut guard = TlsHandshakePermit { limiter: self, address, permits: None };
         // Acquire the per-address permit first, so that one address cannot fill the global wait queue.
@@ -70,10 +72,6 @@ impl TlsHandshakeLimiter {
         // The semaphores are never closed, so neither acquire can fail.
         guard.permits = own.ok().zip(all.ok());
         guard
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, PerIpTlsHandshakePermits>> {
-        self.by_address.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -86,11 +84,8 @@ impl TlsHandshakePermit<'_> {
         let has_queue =
             |permit: &OwnedSemaphorePermit, capacity: usize| Arc::strong_count(permit.semaphore()) > 1 + capacity;
         let TlsHandshakeLimiter { max_total, max_per_address, .. } = *self.limiter;
-        while !self
-            .permits
-            .as_ref()
-            .is_some_and(|(own, all)| has_queue(own, max_per_address) || has_queue(all, max_total))
-        {
+        let has_waiter = |(own, all): &(_, _)| has_queue(own, max_per_address) || has_queue(all, max_total);
+        while !self.permits.as_ref().is_some_and(has_waiter) {
             tokio::time::sleep(WAITER_POLL_INTERVAL).await;
         }
     }
@@ -99,7 +94,7 @@ impl TlsHandshakePermit<'_> {
 impl Drop for TlsHandshakePermit<'_> {
     fn drop(&mut self) {
         self.permits = None;
-        let mut by_address = self.limiter.lock();
+        let mut by_address = self.limiter.by_address.lock();
         // Waiters also hold a reference, so a count of 1 means that the address is unused.
         if by_address.get(&self.address).is_some_and(|limits| Arc::strong_count(&limits.permits) == 1) {
             by_address.remove(&self.address);
@@ -127,7 +122,7 @@ mod tests {
         drop(held);
         assert!(can_acquire(&handshakes, 1).await);
         drop(others);
-        assert!(handshakes.lock().is_empty());
+        assert!(handshakes.by_address.lock().is_empty());
     }
 
     /// Regression test: stalled handshakes from four addresses blocked all other clients until they timed out too.
@@ -154,6 +149,6 @@ mod tests {
         assert!(!can_acquire(&handshakes, 3).await);
         drop(held);
         assert!(can_acquire(&handshakes, 3).await);
-        assert!(handshakes.lock().is_empty());
+        assert!(handshakes.by_address.lock().is_empty());
     }
 }

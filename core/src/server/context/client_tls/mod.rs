@@ -38,3 +38,10 @@ pub(crate) struct PostTlsClientConnection {
     /// The identities from the client's certificate.
     pub(crate) ids: Vec<Id>,
 }
+
+impl PostTlsClientConnection {
+    /// Returns a connection that does not use TLS.
+    pub(crate) fn plain(stream: tokio::net::TcpStream) -> Self {
+        PostTlsClientConnection { socket: AcceptedClientSocket::Plain(stream), input: BytesMut::new(), ids: Vec::new() }
+    }
+}

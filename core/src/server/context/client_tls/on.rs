@@ -49,10 +49,8 @@ impl ClientTlsAcceptor {
         }
         let acceptor = ReloadingTlsAcceptor::new(&config.tls.clients)
             .map_err(|error| ServerError::Tls { prefix: "ssl", error })?;
-        Ok(Some(ClientTlsAcceptor {
-            acceptor,
-            handshakes: TlsHandshakeLimiter::new(config.tls.max_concurrent_handshakes as usize),
-        }))
+        let handshakes = TlsHandshakeLimiter::new(config.tls.max_concurrent_handshakes as usize);
+        Ok(Some(ClientTlsAcceptor { acceptor, handshakes }))
     }
 
     /// Returns the number of handshakes in progress.
@@ -113,11 +111,7 @@ impl ClientTlsAcceptor {
         let starts_with_tls =
             timeout_at(deadline, starts_with_tls(&stream)).await.map_err(|_| TlsHandshakeError::Abandoned)??;
         if tls_mode == ClientPortTlsMode::Unified && !starts_with_tls {
-            return Ok(PostTlsClientConnection {
-                socket: AcceptedClientSocket::Plain(stream),
-                input: BytesMut::new(),
-                ids: Vec::new(),
-            });
+            return Ok(PostTlsClientConnection::plain(stream));
         }
         let permit = timeout_at(deadline, self.handshakes.acquire(remote.ip()))
             .await
@@ -152,11 +146,8 @@ impl ClientTlsAcceptor {
                  ssl.clientHostnameVerification=false",
             ));
         }
-        Ok(PostTlsClientConnection {
-            ids: ids(context, socket.peer_certificate()),
-            socket: AcceptedClientSocket::Tls(socket),
-            input,
-        })
+        let ids = ids(context, socket.peer_certificate());
+        Ok(PostTlsClientConnection { socket: AcceptedClientSocket::Tls(socket), input, ids })
     }
 }
 

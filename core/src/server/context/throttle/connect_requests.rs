@@ -1,9 +1,8 @@
 //! Rate limits new sessions with a token bucket and a drop probability that rises while the bucket is empty
 //! (ZooKeeper's `BlueThrottle`). The caller supplies the time and the random numbers.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use super::ConnectRequestThrottleConfig;
+use crate::server::nonpoison::Mutex;
 
 /// The kind of connect request, which determines its token cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +50,7 @@ impl ConnectRequestThrottle {
     /// number in `0.0..1.0`.
     pub(crate) fn admit(&self, kind: ConnectRequestKind, now_ms: u64, random: f64) -> bool {
         let Some(capacity) = self.config.tokens.map(u64::from) else { return true };
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         self.fill(&mut state, capacity, now_ms);
         if let Some(freeze_ms) = self.config.freeze_time_ms.map(u64::from) {
             self.adjust(&mut state, capacity, now_ms, freeze_ms);
@@ -69,12 +68,12 @@ impl ConnectRequestThrottle {
 
     /// Returns the number of tokens missing from a full bucket.
     pub(crate) fn deficit(&self) -> u64 {
-        self.config.tokens.map_or(0, u64::from).saturating_sub(self.lock().tokens)
+        self.config.tokens.map_or(0, u64::from).saturating_sub(self.state.lock().tokens)
     }
 
     /// Returns the probability, from 0 to 1, that the next request is dropped even if tokens are available.
     pub(crate) fn drop_probability(&self) -> f64 {
-        self.lock().drop_probability
+        self.state.lock().drop_probability
     }
 
     fn cost(&self, kind: ConnectRequestKind) -> u64 {
@@ -106,10 +105,6 @@ impl ConnectRequestThrottle {
             state.drop_probability = (state.drop_probability - self.config.drop_decrease).max(0.0);
         }
         state.last_adjusted_ms = now_ms;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ConnectRequestTokenBucket> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

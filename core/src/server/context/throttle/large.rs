@@ -51,7 +51,6 @@ impl Drop for LargeRequestPermit {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

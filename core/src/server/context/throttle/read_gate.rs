@@ -88,7 +88,6 @@ impl ExpensiveReadGate {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use std::pin::{Pin, pin};
     use std::task::{Context, Poll, Waker};
 

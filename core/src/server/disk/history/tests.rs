@@ -1,5 +1,4 @@
 //! Tests for reading a learner's missing transactions from a log that spans several files.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::time::Duration;
 
@@ -22,11 +21,8 @@ struct LearnerLogReaderFixture {
 /// Creates a fixture whose log holds transactions 3 to 2,500 of epoch 1.
 fn fixture() -> LearnerLogReaderFixture {
     let directory = tempfile::tempdir().unwrap();
-    let location = TxnLogReadSettings {
-        snapshot_dir: directory.path().into(),
-        log_dir: directory.path().into(),
-        max_entry_bytes: 4096,
-    };
+    let (snapshot_dir, log_dir) = (directory.path().to_owned(), directory.path().to_owned());
+    let location = TxnLogReadSettings { snapshot_dir, log_dir, max_entry_bytes: 4096 };
     for counters in [3..=900, 901..=1700, 1701..=2500] {
         let options = TxnLogOptions { pre_alloc_bytes: 0, force_sync: false, max_entry_bytes: 4096 };
         let mut log = TxnLog::open(disk(), directory.path(), options);
@@ -56,8 +52,9 @@ fn request(after: u32, max_bytes: Option<u64>) -> LogRangeRequest {
 }
 
 impl LearnerLogReaderFixture {
-    /// Waits for the reader's next event. Returns the entries, or `None` for `NoHistory`.
-    fn next_chunk(&self) -> Option<Vec<LogEntry>> {
+    /// Sends `request` and waits for the reader's reply. Returns the entries, or `None` for `NoHistory`.
+    fn read(&mut self, request: LogRangeRequest) -> Option<Vec<LogEntry>> {
+        self.readers.read(LINK, request);
         match self.events.recv_timeout(RECV_TIMEOUT).unwrap() {
             EventLoopInput::Peer(arrival) => match arrival.inputs.as_slice() {
                 [ZabInput::History { link: LINK, entries }] => Some(entries.clone()),
@@ -74,8 +71,7 @@ fn chunks_cover_the_range_in_order() {
     let mut fixture = fixture();
     let mut after = 5;
     while after < 2500 {
-        fixture.readers.read(LINK, request(after, None));
-        let chunk = fixture.next_chunk().unwrap();
+        let chunk = fixture.read(request(after, None)).unwrap();
         assert!(!chunk.is_empty() && chunk.len() <= MAX_CHUNK_ENTRIES);
         for found in chunk {
             after += 1;
@@ -90,8 +86,8 @@ fn chunks_cover_the_range_in_order() {
 fn later_range_does_not_read_the_file_from_its_start_again() {
     let mut fixture = fixture();
     let mut read = |after, through| {
-        fixture.readers.read(LINK, LogRangeRequest { through: at(through), ..request(after, None) });
-        let counters = fixture.next_chunk().map(|chunk| chunk.iter().map(|entry| entry.zxid.counter()).collect());
+        let chunk = fixture.read(LogRangeRequest { through: at(through), ..request(after, None) });
+        let counters = chunk.map(|chunk| chunk.iter().map(|entry| entry.zxid.counter()).collect());
         assert_eq!(counters, Some((after + 1..=through).collect::<Vec<_>>()));
         // Overwrite the header of the first file, so that opening it again fails.
         let path = fixture.readers.location.log_dir.join(format!("log.{:x}", at(3).0));
@@ -117,8 +113,7 @@ fn idle_reader_closes_its_log_file() {
     };
     // The second request continues the first range after its file was closed.
     for after in [5, 1005] {
-        fixture.readers.read(LINK, request(after, None));
-        assert_eq!(fixture.next_chunk().unwrap()[0].zxid, at(after + 1));
+        assert_eq!(fixture.read(request(after, None)).unwrap()[0].zxid, at(after + 1));
         let deadline = std::time::Instant::now() + RECV_TIMEOUT;
         while is_log_open() {
             assert!(std::time::Instant::now() < deadline, "the log file is still open");
@@ -131,30 +126,26 @@ fn idle_reader_closes_its_log_file() {
 fn start_outside_the_log_returns_no_history() {
     let mut fixture = fixture();
     for after in [1, 2501] {
-        fixture.readers.read(LINK, LogRangeRequest { through: at(2600), ..request(after, None) });
-        assert!(fixture.next_chunk().is_none(), "after {after}");
+        let request = LogRangeRequest { through: at(2600), ..request(after, None) };
+        assert!(fixture.read(request).is_none(), "after {after}");
     }
     // Starting right before the first logged transaction is valid, because there is no gap.
-    fixture.readers.read(LINK, request(2, None));
-    assert_eq!(fixture.next_chunk().unwrap()[0].zxid, at(3));
+    assert_eq!(fixture.read(request(2, None)).unwrap()[0].zxid, at(3));
 }
 
 #[test]
 fn range_over_the_byte_limit_returns_no_history() {
     let mut fixture = fixture();
     let all = u64::try_from((6..=2500).map(|counter| entry(counter).len()).sum::<usize>()).unwrap();
-    fixture.readers.read(LINK, request(5, Some(all - 1)));
-    assert!(fixture.next_chunk().is_none());
-    fixture.readers.read(LINK, request(5, Some(all)));
-    let chunk = fixture.next_chunk().unwrap();
+    assert!(fixture.read(request(5, Some(all - 1))).is_none());
+    let chunk = fixture.read(request(5, Some(all))).unwrap();
     assert_eq!([chunk[0].zxid, chunk[1].zxid], [at(5), at(6)], "a DIFF starts with the learner's last transaction");
 }
 
 #[test]
 fn reader_thread_exits_when_stopped() {
     let mut fixture = fixture();
-    fixture.readers.read(LINK, request(5, None));
-    assert!(fixture.next_chunk().is_some());
+    assert!(fixture.read(request(5, None)).is_some());
     fixture.readers.stop(LINK);
     // Leave the thread with the only sender. Dropping `readers` would end the thread even without `stop`.
     fixture.readers.events = crate::server::mailbox::open().0;
@@ -166,8 +157,7 @@ fn reader_thread_exits_when_stopped() {
 fn cancelled_reader_does_not_reply() {
     for late in [request(5, Some(u64::MAX)), request(1005, None)] {
         let mut fixture = fixture();
-        fixture.readers.read(LINK, request(1, None));
-        assert!(fixture.next_chunk().is_none());
+        assert!(fixture.read(request(1, None)).is_none());
         let requests = fixture.readers.running[&LINK].0.clone();
         fixture.readers.cancel(LINK);
         requests.send(late).unwrap();

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
 use super::*;
+use GroupCommitSimEvent::{Arrival, Commit, Deadline, FsyncEnd};
 
 const WRITES: usize = 100_000;
 
@@ -41,20 +42,19 @@ enum GroupCommitSimEvent {
     Deadline,
 }
 
-impl GroupCommitWorkload {
-    /// Returns a load of eight writers that each send their next write 40 to 110 µs after a commit.
-    fn eight_writers(fsync_us: u64) -> Self {
-        let turnaround_us = (0..8).map(|client| 40 + 10 * client).collect();
-        GroupCommitWorkload { fsync_us, network_us: 0, turnaround_us, open_loop_us: None, period_us: None }
-    }
+/// Returns a load of eight writers that each send their next write 40 to 110 µs after a commit.
+fn eight_writers(fsync_us: u64) -> GroupCommitWorkload {
+    let turnaround_us = (0..8).map(|client| 40 + 10 * client).collect();
+    GroupCommitWorkload { fsync_us, network_us: 0, turnaround_us, open_loop_us: None, period_us: None }
+}
 
+impl GroupCommitWorkload {
     fn run(&self, is_enabled: bool) -> GroupCommitSimResult {
         let (start, mut rng) = (Instant::now(), fastrand::Rng::with_seed(1));
         let (mut policy, fsync) = (AdaptiveGroupCommitState::new(start), Duration::from_micros(self.fsync_us));
-        let clients =
-            self.turnaround_us.iter().enumerate().map(|(client, at)| (*at, GroupCommitSimEvent::Arrival(Some(client))));
+        let clients = self.turnaround_us.iter().enumerate().map(|(client, at)| (*at, Arrival(Some(client))));
         let mut events: BinaryHeap<_> =
-            clients.chain(self.open_loop_us.map(|at| (at, GroupCommitSimEvent::Arrival(None)))).map(Reverse).collect();
+            clients.chain(self.open_loop_us.map(|at| (at, Arrival(None)))).map(Reverse).collect();
         let (mut held, mut in_flight) = (Vec::<GroupCommitSimWrite>::new(), VecDeque::<GroupCommitSimWrite>::new());
         let (mut queued, mut syncing, mut latencies, mut delays, mut now) = (0, 0, Vec::new(), Vec::new(), 0);
         while latencies.len() < WRITES
@@ -62,39 +62,30 @@ impl GroupCommitWorkload {
         {
             now = at;
             match event {
-                GroupCommitSimEvent::Arrival(client) => {
+                Arrival(client) => {
                     held.push((now, client));
                     if let Some(mean_us) = self.open_loop_us.filter(|_| client.is_none()) {
                         let interval_us = -(1.0 - rng.f64()).ln() * mean_us as f64;
-                        events.push(Reverse((now + interval_us as u64, GroupCommitSimEvent::Arrival(None))));
+                        events.push(Reverse((now + interval_us as u64, Arrival(None))));
                     }
                 }
-                GroupCommitSimEvent::FsyncEnd => {
-                    events.push(Reverse((
-                        now + self.network_us,
-                        GroupCommitSimEvent::Commit(std::mem::take(&mut syncing)),
-                    )));
-                }
-                GroupCommitSimEvent::Commit(count) => {
+                FsyncEnd => events.push(Reverse((now + self.network_us, Commit(std::mem::take(&mut syncing))))),
+                Commit(count) => {
                     for (arrival, client) in in_flight.drain(..count) {
                         latencies.push(now - arrival);
                         let next = |it| self.period_us.map_or(now + self.turnaround_us[it], |period| arrival + period);
-                        events.extend(
-                            client.map(|it| Reverse((next(it).max(now), GroupCommitSimEvent::Arrival(client)))),
-                        );
+                        events.extend(client.map(|it| Reverse((next(it).max(now), Arrival(client)))));
                     }
                 }
-                GroupCommitSimEvent::Deadline => {}
+                Deadline => {}
             }
-            let new = usize::from(matches!(event, GroupCommitSimEvent::Arrival(_)));
+            let new = usize::from(matches!(event, Arrival(_)));
             let counts =
                 UncommittedProposalCounts { new, held: held.len(), in_flight: in_flight.len(), must_release: false };
             let asks = is_enabled && !held.is_empty();
             match asks.then(|| policy.hold_until(counts, fsync, start + Duration::from_micros(now))).flatten() {
-                Some(_) if event == GroupCommitSimEvent::Deadline => {}
-                Some(deadline) => {
-                    events.push(Reverse(((deadline - start).as_micros() as u64, GroupCommitSimEvent::Deadline)));
-                }
+                Some(_) if event == Deadline => {}
+                Some(deadline) => events.push(Reverse(((deadline - start).as_micros() as u64, Deadline))),
                 None => {
                     queued += held.len();
                     delays.extend(held.iter().map(|(arrival, _)| now - arrival).filter(|delay| *delay > 0));
@@ -103,7 +94,7 @@ impl GroupCommitWorkload {
             }
             if syncing == 0 && queued > 0 {
                 syncing = std::mem::take(&mut queued);
-                events.push(Reverse((now + self.fsync_us, GroupCommitSimEvent::FsyncEnd)));
+                events.push(Reverse((now + self.fsync_us, FsyncEnd)));
             }
         }
         assert!(latencies.len() >= WRITES, "the writes stopped");
@@ -123,7 +114,7 @@ impl GroupCommitWorkload {
 #[test]
 fn writers_that_wait_for_replies_share_one_fsync() {
     for (fsync_us, min_speedup) in [(200, 1.2), (4_000, 1.85), (100_000, 1.9)] {
-        let speedup = GroupCommitWorkload::eight_writers(fsync_us).speedup();
+        let speedup = eight_writers(fsync_us).speedup();
         assert!(speedup > min_speedup, "{fsync_us} µs: {speedup}");
     }
 }
@@ -131,9 +122,7 @@ fn writers_that_wait_for_replies_share_one_fsync() {
 #[test]
 fn an_occasional_other_write_does_not_end_the_delays() {
     for (fsync_us, mean_us, min_speedup) in [(4_000, 200_000, 1.8), (4_000, 20_000, 1.6), (20_000, 100_000, 1.7)] {
-        let speedup =
-            GroupCommitWorkload { open_loop_us: Some(mean_us), ..GroupCommitWorkload::eight_writers(fsync_us) }
-                .speedup();
+        let speedup = GroupCommitWorkload { open_loop_us: Some(mean_us), ..eight_writers(fsync_us) }.speedup();
         assert!(speedup > min_speedup, "{fsync_us} µs, every {mean_us} µs: {speedup}");
     }
 }
@@ -141,12 +130,7 @@ fn an_occasional_other_write_does_not_end_the_delays() {
 #[test]
 fn writers_on_a_timer_are_not_delayed() {
     let turnaround_us = (0..8).map(|client| 100 * client).collect();
-    let load = GroupCommitWorkload {
-        network_us: 500,
-        turnaround_us,
-        period_us: Some(10_000),
-        ..GroupCommitWorkload::eight_writers(200)
-    };
+    let load = GroupCommitWorkload { network_us: 500, turnaround_us, period_us: Some(10_000), ..eight_writers(200) };
     assert_eq!(load.run(true).max_delay_us, 0);
 }
 
@@ -155,44 +139,34 @@ fn writers_on_a_timer_are_not_delayed() {
 #[test]
 fn forced_releases_of_incomplete_batches_end_the_delays() {
     let (now, fsync) = (Instant::now(), Duration::from_micros(200));
-    let delaying = AdaptiveGroupCommitState {
-        phase: GroupCommitTuningPhase::Delaying,
-        batch_size: 8,
-        ..AdaptiveGroupCommitState::new(now)
-    };
-    let mut policy = AdaptiveGroupCommitState { credit: MAX_CREDIT, ..delaying };
+    let mut policy = AdaptiveGroupCommitState::new(now);
+    (policy.phase, policy.batch_size, policy.credit) = (GroupCommitTuningPhase::Delaying, 8, MAX_CREDIT);
     let lone = UncommittedProposalCounts { new: 1, held: 1, in_flight: 0, must_release: false };
     for _ in 0..MISSES_TO_SHRINK {
         assert!(policy.hold_until(lone, fsync, now).is_some());
-        assert_eq!(
-            policy.hold_until(UncommittedProposalCounts { new: 0, must_release: true, ..lone }, fsync, now),
-            None
-        );
+        let forced = UncommittedProposalCounts { new: 0, must_release: true, ..lone };
+        assert_eq!(policy.hold_until(forced, fsync, now), None);
     }
     assert!(!policy.is_delaying());
 }
 
 #[test]
 fn a_lone_writer_is_never_delayed() {
-    let load = GroupCommitWorkload { turnaround_us: vec![50], ..GroupCommitWorkload::eight_writers(4_000) };
+    let load = GroupCommitWorkload { turnaround_us: vec![50], ..eight_writers(4_000) };
     assert_eq!(load.run(true).max_delay_us, 0);
 }
 
 #[test]
 fn nothing_is_delayed_if_fsyncs_are_cheap_compared_to_the_writes() {
-    let many = GroupCommitWorkload { turnaround_us: (0..500).collect(), ..GroupCommitWorkload::eight_writers(200) };
+    let many = GroupCommitWorkload { turnaround_us: (0..500).collect(), ..eight_writers(200) };
     assert_eq!(many.run(true).max_delay_us, 0);
-    assert_eq!(GroupCommitWorkload::eight_writers(5).run(true).max_delay_us, 0);
+    assert_eq!(eight_writers(5).run(true).max_delay_us, 0);
 }
 
 #[test]
 fn independent_writes_are_rarely_delayed() {
     for (fsync_us, mean_us) in [(200, 20), (200, 100), (200, 200), (200, 500), (200, 5_000), (4_000, 1_000)] {
-        let load = GroupCommitWorkload {
-            network_us: 100,
-            turnaround_us: Vec::new(),
-            ..GroupCommitWorkload::eight_writers(fsync_us)
-        };
+        let load = GroupCommitWorkload { network_us: 100, turnaround_us: Vec::new(), ..eight_writers(fsync_us) };
         let load = GroupCommitWorkload { open_loop_us: Some(mean_us), ..load };
         let (with, without) = (load.run(true), load.run(false));
         assert!(with.delayed_share < 0.01, "every {mean_us} µs: {}", with.delayed_share);
@@ -202,30 +176,21 @@ fn independent_writes_are_rarely_delayed() {
 
 #[test]
 fn a_fast_writer_does_not_keep_waiting_for_a_slow_one() {
-    let speedup =
-        GroupCommitWorkload { turnaround_us: vec![30, 900], ..GroupCommitWorkload::eight_writers(200) }.speedup();
+    let speedup = GroupCommitWorkload { turnaround_us: vec![30, 900], ..eight_writers(200) }.speedup();
     assert!(speedup > 0.98, "{speedup}");
 }
 
 #[test]
 fn proposals_stay_pipelined_over_a_long_link() {
     let turnaround_us = (0..8).map(|client| 7_000 * client).collect();
-    assert_eq!(
-        GroupCommitWorkload { network_us: 50_000, turnaround_us, ..GroupCommitWorkload::eight_writers(200) }
-            .run(true)
-            .max_delay_us,
-        0
-    );
+    let load = GroupCommitWorkload { network_us: 50_000, turnaround_us, ..eight_writers(200) };
+    assert_eq!(load.run(true).max_delay_us, 0);
 }
 
 #[test]
 fn no_write_is_delayed_longer_than_one_fsync_and_the_maximum_wait() {
     for fsync_us in [200, 4_000] {
-        let load = GroupCommitWorkload {
-            network_us: 300,
-            open_loop_us: Some(5_000),
-            ..GroupCommitWorkload::eight_writers(fsync_us)
-        };
+        let load = GroupCommitWorkload { network_us: 300, open_loop_us: Some(5_000), ..eight_writers(fsync_us) };
         let max_delay_us = load.run(true).max_delay_us;
         assert!((1..=fsync_us + MAX_WAIT.as_micros() as u64).contains(&max_delay_us), "{max_delay_us}");
     }

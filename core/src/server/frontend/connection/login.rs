@@ -173,11 +173,8 @@ impl ClientConnection {
                     DigestMd5Error::UnknownUser(user) | DigestMd5Error::WrongPassword(user) => user,
                     DigestMd5Error::Malformed(_) => "",
                 };
-                self.handle_bad_credentials(
-                    xid,
-                    name,
-                    &format!("{error}: check user_NAME in the Server section of the JAAS file"),
-                );
+                let reason = format!("{error}: check user_NAME in the Server section of the JAAS file");
+                self.handle_bad_credentials(xid, name, &reason);
             }
         }
     }
@@ -218,9 +215,7 @@ impl ClientConnection {
         tracing::warn!(remote = %self.host.handle.remote, reason, "SASL authentication failed; closing connection");
         let err =
             if self.is_login_required() { ErrorCode::SessionClosedRequireSaslAuth } else { ErrorCode::AuthFailed };
-        self.pipeline.reply(&mut self.host, xid, Zxid::ZERO, err, |out| {
-            SaslToken { token: None }.encode(out);
-        });
+        self.pipeline.reply(&mut self.host, xid, Zxid::ZERO, err, |out| SaslToken { token: None }.encode(out));
         self.pipeline.close();
     }
 

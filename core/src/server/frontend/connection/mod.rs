@@ -31,7 +31,7 @@ use gate::NextRequestGate;
 use host::{ConnectionPipelineHost, PendingRequestContext};
 use login::ServerSaslLoginState;
 pub(super) use resume::{
-    SessionResumeAuthDecision, catch_up_for_resume, check_resume, has_hung_up, may_have_timed_out,
+    SessionResumeAuthDecision, catch_up_for_resume, check_client_is_waiting, check_resume, has_hung_up,
 };
 use socket::{MAX_READ_AHEAD_BYTES, READ_CHUNK_BYTES};
 

@@ -108,17 +108,28 @@ pub(in crate::server::frontend) async fn has_hung_up(stream: &mut AcceptedClient
     false
 }
 
-/// Returns whether a client that is resuming its session has sent the requests in `input` and may have given up on them
-/// after `waited_ms` without a reply. This covers an EOF that [`has_hung_up`] cannot see yet.
-pub(in crate::server::frontend) fn may_have_timed_out(input: &[u8], waited_ms: u64, timeout_ms: u64) -> bool {
+/// Fails if a client that is resuming its session has hung up, or has sent the requests in `input` and may have given
+/// up on them because it has had no reply since `since_ms`. The latter covers an EOF that [`has_hung_up`] cannot see
+/// yet.
+pub(in crate::server::frontend) async fn check_client_is_waiting(
+    context: &ServerContext,
+    stream: &mut AcceptedClientSocket,
+    input: &mut BytesMut,
+    since_ms: u64,
+    timeout_ms: u64,
+) -> Result<(), ConnectionCloseInitiator> {
+    if has_hung_up(stream, input).await {
+        return Err(ConnectionCloseInitiator::Client);
+    }
+    let waited_ms = context.clock.monotonic_ms() - since_ms;
     // Clients reconnect after two thirds of the session timeout, and sometimes after one third. Use the shorter time if
     // the input is too long to read to its end.
     let thirds = if input.len() < MAX_READ_AHEAD_BYTES { 2 } else { 1 };
-    let has_timed_out = !input.is_empty() && waited_ms >= timeout_ms * thirds / 3;
-    if has_timed_out {
+    if !input.is_empty() && waited_ms >= timeout_ms * thirds / 3 {
         tracing::info!(waited_ms, timeout_ms, "resuming a session took too long; closing connection");
+        return Err(ConnectionCloseInitiator::Server);
     }
-    has_timed_out
+    Ok(())
 }
 
 /// Decides how to handle the connect request of a client that has the identities `ids` so far. May clear or replace the
@@ -245,11 +256,8 @@ impl ClientConnection {
         }
         let body = HashedSessionIdentity::of(id).into_body();
         let request = ReplicaClientRequest { conn, session, ids: [].into(), xid: 0, op: OpCode::Auth, body };
-        context.metrics.replica_queue.fetch_add(1, Ordering::Relaxed);
         // The send fails only if the server is stopping.
-        let _ = context
-            .events
-            .send(EventLoopInput::Requests { requests: vec![request], sent_ms: context.clock.monotonic_ms() });
+        let _ = context.send_request(request);
     }
 
     /// Fails if the client has hung up, or has sent requests and may have timed out since its last reply at
@@ -259,14 +267,11 @@ impl ClientConnection {
         stream: &mut AcceptedClientSocket,
         replied_ms: u64,
     ) -> Result<(), ConnectionCloseInitiator> {
-        if self.is_eof || has_hung_up(stream, &mut self.host.input).await {
+        if self.is_eof {
             return Err(ConnectionCloseInitiator::Client);
         }
         let timeout_ms = self.host.handle.timeout_ms.load(Ordering::Relaxed);
-        if may_have_timed_out(&self.host.input, self.host.context.clock.monotonic_ms() - replied_ms, timeout_ms) {
-            return Err(ConnectionCloseInitiator::Server);
-        }
-        Ok(())
+        check_client_is_waiting(&self.host.context, stream, &mut self.host.input, replied_ms, timeout_ms).await
     }
 
     /// Serves only authentication requests, until the client has the session's identity. Returns the monotonic time at
@@ -342,11 +347,8 @@ impl ClientConnection {
     /// new one.
     async fn resume(&mut self, request: ConnectRequest) -> Result<(), ConnectionCloseInitiator> {
         let (context, handle) = (&self.host.context, &self.host.handle);
-        let issued = request.password.clone();
-        context
-            .events
-            .send(EventLoopInput::Connect { conn: self.host.conn, request })
-            .map_err(|_| ConnectionCloseInitiator::Server)?;
+        let (conn, issued) = (self.host.conn, request.password.clone());
+        context.events.send(EventLoopInput::Connect { conn, request }).map_err(|_| ConnectionCloseInitiator::Server)?;
         let message = tokio::select! {
             message = handle.recv() => message,
             () = handle.closed() => return Err(ConnectionCloseInitiator::Server),
@@ -365,10 +367,7 @@ impl ClientConnection {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
-    use crate::server::config::ThrottleConfig;
     use crate::state::tree::DataTree;
     use crate::wire::Zxid;
 
@@ -376,7 +375,7 @@ mod tests {
     /// where a login is required.
     #[test]
     fn read_only_client_that_saw_a_discarded_zxid_may_log_in() {
-        let (context, _events) = super::super::tests::context(&ThrottleConfig::default());
+        let (context, _events) = super::super::tests::default_context();
         let mut context = std::sync::Arc::into_inner(context).unwrap();
         context.auth.enforced_schemes.push("digest".into());
         context.roles = tokio::sync::watch::channel(crate::zab::ZabRole::Leading { epoch: 2 }).1;

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::server::{heading, summary};
 use crate::server::ServerContext;
+use crate::server::context::connection_stats::ConnectionStats;
 use crate::server::context::registry::ConnectionHandle;
 
 /// Java NIO `SelectionKey` interest bits, which ZooKeeper prints for each connection.
@@ -45,41 +46,22 @@ pub(crate) fn interest(handle: &ConnectionHandle) -> u8 {
 }
 
 fn write_connection_summary(text: &mut String, handle: &ConnectionHandle) {
-    let interest_ops = interest(handle);
+    let (address, interest_ops) = (address(handle), interest(handle));
     let pending = handle.pending_requests.load(Ordering::Relaxed);
-    let stats = handle.stats();
+    let ConnectionStats { received, sent, .. } = *handle.stats();
     // Writing to a `String` cannot fail.
-    let _ = write!(
-        text,
-        " {}[{interest_ops}](queued={pending},recved={},sent={}",
-        address(handle),
-        stats.received,
-        stats.sent
-    );
+    let _ = write!(text, " {address}[{interest_ops}](queued={pending},recved={received},sent={sent}");
 }
 
 fn write_session_details(text: &mut String, handle: &ConnectionHandle, session: i64) {
-    let stats = handle.stats();
-    let _ = write!(
-        text,
-        ",sid=0x{session:x},lop={},est={},to={}",
-        stats.last_op,
-        handle.established_ms,
-        handle.timeout_ms.load(Ordering::Relaxed)
-    );
+    let (stats, timeout_ms) = (handle.stats(), handle.timeout_ms.load(Ordering::Relaxed));
+    let _ = write!(text, ",sid=0x{session:x},lop={},est={},to={timeout_ms}", stats.last_op, handle.established_ms);
     if stats.last_cxid >= 0 {
         let _ = write!(text, ",lcxid=0x{:x}", stats.last_cxid);
     }
-    let _ = write!(
-        text,
-        ",lzxid=0x{:x},lresp={},llat={},minlat={},avglat={},maxlat={}",
-        stats.last_zxid.0,
-        stats.last_response_ms,
-        stats.last_latency_ms,
-        stats.min_latency_ms(),
-        stats.average_latency_ms(),
-        stats.max_latency_ms
-    );
+    let _ = write!(text, ",lzxid=0x{:x},lresp={}", stats.last_zxid.0, stats.last_response_ms);
+    let (min, average, max) = (stats.min_latency_ms(), stats.average_latency_ms(), stats.max_latency_ms);
+    let _ = write!(text, ",llat={},minlat={min},avglat={average},maxlat={max}", stats.last_latency_ms);
 }
 
 /// Formats the remote address as ZooKeeper does, with a leading slash.

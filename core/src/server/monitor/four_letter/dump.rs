@@ -6,7 +6,6 @@ use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
 use jiff::Timestamp;
-use tokio::sync::oneshot;
 
 use super::connections::address;
 use crate::server::ServerContext;
@@ -19,13 +18,13 @@ const BYTES_PER_STEP: usize = 64 << 10;
 pub(super) async fn dump(context: &ServerContext) -> Option<String> {
     let mut text = String::from("SessionTracker dump:\n");
     if context.config.has_local_sessions() {
-        let sessions = session_expiries(context, EventLoopInput::GetLocalSessionExpiries).await?;
+        let sessions = session_lines(context.query(EventLoopInput::GetLocalSessionExpiries).await?);
         buckets(&mut text, context, "Local Session", sessions);
     }
     if context.mode().is_some_and(|mode| mode == "follower" || mode == "observer") {
         write_global_sessions(&mut text, context);
     } else {
-        let sessions = session_expiries(context, EventLoopInput::GetSessionExpiries).await?;
+        let sessions = session_lines(context.query(EventLoopInput::GetSessionExpiries).await?);
         let label = if context.config.has_local_sessions() { "Global Session" } else { "Session" };
         buckets(&mut text, context, label, sessions);
     }
@@ -35,16 +34,10 @@ pub(super) async fn dump(context: &ServerContext) -> Option<String> {
     Some(text)
 }
 
-/// Sends `request` to the event loop, and returns the formatted session ids by expiry time.
-async fn session_expiries(
-    context: &ServerContext,
-    request: impl FnOnce(oneshot::Sender<Vec<(u64, Vec<i64>)>>) -> EventLoopInput,
-) -> Option<BTreeMap<u64, Vec<String>>> {
-    let (answer, sessions) = oneshot::channel();
-    context.events.send(request(answer)).ok()?;
-    let sessions = sessions.await.ok()?;
+/// Formats the session ids in each expiry bucket.
+fn session_lines(expiries: Vec<(u64, Vec<i64>)>) -> BTreeMap<u64, Vec<String>> {
     let lines = |sessions: Vec<i64>| sessions.into_iter().map(|session| format!("0x{session:x}")).collect();
-    Some(sessions.into_iter().map(|(due_ms, ids)| (due_ms, lines(ids))).collect())
+    expiries.into_iter().map(|(due_ms, ids)| (due_ms, lines(ids))).collect()
 }
 
 /// Writes all sessions and their timeouts. Used on learners, because only the leader tracks expiry times.

@@ -111,7 +111,6 @@ pub(crate) fn directory_size(directory: &Path) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     /// Regression test: `dirs` and `conf` left out the files in subdirectories, such as the data from before a restore.

@@ -1,27 +1,17 @@
 //! Tests of the election port: connection direction, resending of notifications, and malformed input.
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
 use super::*;
-use crate::wire::HostPort;
-use crate::wire::jute::Encode;
-use crate::wire::quorum::ElectionGreeting;
 
-async fn dial(network: &str, id: u8) -> TcpStream {
-    TcpStream::connect(format!("{network}.{id}:{ELECTION_PORT}")).await.unwrap()
-}
-
-pub(super) fn greeting(network: &str, id: i64) -> bytes::Bytes {
-    let address = HostPort { host: format!("{network}.{id}"), port: ELECTION_PORT };
-    ElectionGreeting { server_id: id, addresses: vec![address], multi_address: false }.to_bytes()
+/// Connects to the election port of server `to`, and sends the greeting of server `from`.
+async fn greet(network: &str, to: u8, from: ServerId) -> TcpStream {
+    send_to_election_port(network, to, &greeting(from, format!("{network}.{from}"))).await
 }
 
 #[tokio::test]
 async fn larger_peer_connects_back_and_notifications_flow_both_ways() {
-    let network = network();
-    let members = ensemble(&network, 2);
-    let mut small = QuorumTransportFixture::start(settings(1, &members)).await;
-    let mut large = QuorumTransportFixture::start(settings(2, &members)).await;
+    let members = ensemble(&network(), 2);
+    let mut small = start(1, &members).await;
+    let mut large = start(2, &members).await;
     small.quorum.notify(2, &vote(1, 1));
     large.until_input(ZabInput::ElectionLinkUp { peer: 1 }).await;
     large.until_input(ZabInput::Notification { from: 1, notification: vote(1, 1) }).await;
@@ -33,33 +23,29 @@ async fn larger_peer_connects_back_and_notifications_flow_both_ways() {
 
 #[tokio::test]
 async fn late_peer_receives_only_the_latest_notification() {
-    let network = network();
-    let members = ensemble(&network, 2);
-    let mut large = QuorumTransportFixture::start(settings(2, &members)).await;
+    let members = ensemble(&network(), 2);
+    let mut large = start(2, &members).await;
     for round in 1..=3 {
         large.quorum.notify(1, &vote(2, round));
     }
     large.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
-    let mut small = QuorumTransportFixture::start(settings(1, &members)).await;
+    let mut small = start(1, &members).await;
     let first = small
         .until(|input| if let ZabInput::Notification { notification, .. } = input { Some(notification) } else { None });
     assert_eq!(first.await, vote(2, 3));
     // The notification is sent again after the peer restarts.
     small.quorum.stop().await;
     large.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
-    let mut small = QuorumTransportFixture::start(settings(1, &members)).await;
+    let mut small = start(1, &members).await;
     small.until_input(ZabInput::Notification { from: 2, notification: vote(2, 3) }).await;
 }
 
 #[tokio::test]
 async fn second_connection_from_larger_peer_replaces_the_first() {
-    let network = network();
-    let mut member = QuorumTransportFixture::start(settings(1, &ensemble(&network, 1))).await;
-    let mut first = dial(&network, 1).await;
-    first.write_all(&greeting(&network, 9)).await.unwrap();
+    let (network, mut member) = start_alone(1, 1).await;
+    let mut first = greet(&network, 1, 9).await;
     member.until_input(ZabInput::ElectionLinkUp { peer: 9 }).await;
-    let mut second = dial(&network, 1).await;
-    second.write_all(&greeting(&network, 9)).await.unwrap();
+    let mut second = greet(&network, 1, 9).await;
     member.until_input(ZabInput::ElectionLinkUp { peer: 9 }).await;
     until_closed(&mut first).await;
     member.quorum.notify(9, &vote(1, 5));
@@ -72,15 +58,13 @@ async fn second_connection_from_larger_peer_replaces_the_first() {
 /// without an address, which all peers reject. It then reconnected 50 times per second and never learned the leader.
 #[tokio::test]
 async fn removed_server_keeps_its_address() {
-    let network = network();
-    let mut removed = QuorumTransportFixture::start(settings(2, &ensemble(&network, 2))).await;
+    let (network, mut removed) = start_alone(2, 2).await;
     removed.quorum.set_members(&ensemble(&network, 1));
     removed.quorum.notify(1, &vote(2, 1));
     removed.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
-    let mut member = QuorumTransportFixture::start(settings(1, &ensemble(&network, 1))).await;
+    let mut member = start(1, &ensemble(&network, 1)).await;
     member.until_input(ZabInput::Notification { from: 2, notification: vote(2, 1) }).await;
-    let mut another = dial(&network, 2).await;
-    another.write_all(&greeting(&network, 9)).await.unwrap();
+    let _another = greet(&network, 2, 9).await;
     removed.until_input(ZabInput::ElectionLinkUp { peer: 9 }).await;
 }
 
@@ -91,11 +75,8 @@ async fn listed_address_is_preferred_over_advertised_address() {
     let network = network();
     let listen = async |id: u8| tokio::net::TcpListener::bind(format!("{network}.{id}:{ELECTION_PORT}")).await.unwrap();
     let (listed, elsewhere) = (listen(1).await, listen(7).await);
-    let _member = QuorumTransportFixture::start(settings(2, &ensemble(&network, 2))).await;
-    let address = HostPort { host: format!("{network}.7"), port: ELECTION_PORT };
-    let greeting = ElectionGreeting { server_id: 1, addresses: vec![address], multi_address: false };
-    let mut peer = dial(&network, 2).await;
-    peer.write_all(&greeting.to_bytes()).await.unwrap();
+    let _member = start(2, &ensemble(&network, 2)).await;
+    let _peer = send_to_election_port(&network, 2, &greeting(1, format!("{network}.7"))).await;
     let (mut dialled, _) = listed.accept().await.unwrap();
     // The member sends its greeting as soon as it has chosen a connection.
     dialled.read_u8().await.unwrap();
@@ -107,15 +88,13 @@ async fn listed_address_is_preferred_over_advertised_address() {
 
 #[tokio::test]
 async fn malformed_input_closes_only_its_own_connection() {
-    let network = network();
-    let mut member = QuorumTransportFixture::start(settings(1, &ensemble(&network, 1))).await;
-    let mut good = dial(&network, 1).await;
-    good.write_all(&greeting(&network, 9)).await.unwrap();
+    let (network, mut member) = start_alone(1, 1).await;
+    let mut good = greet(&network, 1, 9).await;
     member.until_input(ZabInput::ElectionLinkUp { peer: 9 }).await;
 
-    let from_8 = greeting(&network, 8);
+    let from_8 = greeting(8, format!("{network}.8"));
     let after_greeting = |bytes: &[u8]| [&from_8[..], bytes].concat();
-    let own = greeting(&network, 1).to_vec();
+    let own = greeting(1, format!("{network}.1")).to_vec();
     let table = [
         ("an unknown version", vec![0xff; 20]),
         ("a greeting that is too long", [&from_8[..16], &[0x7f, 0, 0, 0]].concat()),
@@ -127,9 +106,7 @@ async fn malformed_input_closes_only_its_own_connection() {
         ("an empty frame", after_greeting(&[0; 4])),
     ];
     for (_case, bytes) in table {
-        let mut hostile = dial(&network, 1).await;
-        hostile.write_all(&bytes).await.unwrap();
-        until_closed(&mut hostile).await;
+        until_closed(&mut send_to_election_port(&network, 1, &bytes).await).await;
     }
     // A frame that is not a notification is skipped, and the next notification is delivered.
     good.write_all(&[0, 0, 0, 3, 1, 2, 3]).await.unwrap();
@@ -143,12 +120,10 @@ async fn malformed_input_closes_only_its_own_connection() {
 async fn expanded_ipv6_wildcard_in_a_greeting_is_not_dialled() {
     // A machine without IPv6 cannot have this problem.
     let Ok(own_host) = tokio::net::TcpListener::bind("[::1]:0").await else { return };
-    let network = network();
-    let _member = QuorumTransportFixture::start(settings(2, &ensemble(&network, 2))).await;
+    let (network, _member) = start_alone(2, 2).await;
     let address = HostPort { host: "0:0:0:0:0:0:0:0".to_owned(), port: own_host.local_addr().unwrap().port() };
     let greeting = ElectionGreeting { server_id: 1, addresses: vec![address], multi_address: false };
-    let mut peer = dial(&network, 2).await;
-    peer.write_all(&greeting.to_bytes()).await.unwrap();
+    let _peer = send_to_election_port(&network, 2, &greeting.to_bytes()).await;
     assert!(tokio::time::timeout(Duration::from_millis(300), own_host.accept()).await.is_err());
 }
 
@@ -171,12 +146,12 @@ async fn vote_of_a_non_member_reaches_a_voter_that_cannot_connect_back() {
 
 /// Starts the voter 2 with `members` and the observer 1, and waits until each has received the other's vote.
 async fn exchange_votes_without_dial_back(network: &str, members: &EnsembleConfig) {
-    let mut voter = QuorumTransportFixture::start(settings(2, members)).await;
+    let mut voter = start(2, members).await;
     // Server 1 advertises a wildcard, and nothing listens at any address that server 2 has for it.
     let unused = [(); 2].map(|()| std::net::TcpListener::bind("0.0.0.0:0").unwrap());
     let ports = unused.map(|listener| listener.local_addr().unwrap().port().to_string()).join(":");
     let own = format!("server.1=0.0.0.0:{ports}:observer\nserver.2={network}.2:{QUORUM_PORT}:{ELECTION_PORT}");
-    let mut observer = QuorumTransportFixture::start(settings(1, &own.parse().unwrap())).await;
+    let mut observer = start(1, &own.parse().unwrap()).await;
     observer.quorum.notify(2, &vote(1, 1));
     voter.until_input(ZabInput::Notification { from: 1, notification: vote(1, 1) }).await;
     voter.quorum.notify(1, &vote(2, 1));
@@ -192,9 +167,7 @@ async fn any_number_of_allowed_observers_can_connect() {
     let mut voter = QuorumTransportFixture::start(settings).await;
     // The last server is not an allowed observer.
     for peer in 10..=50 {
-        let mut connection = dial(&network, 1).await;
-        connection.write_all(&greeting(&network, peer)).await.unwrap();
+        connections.push(greet(&network, 1, peer).await);
         voter.until_input(ZabInput::ElectionLinkUp { peer }).await;
-        connections.push(connection);
     }
 }

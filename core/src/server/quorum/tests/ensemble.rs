@@ -14,22 +14,16 @@ async fn wait_for(
     description: &str,
     holds: impl Fn(&[ObservedTestMemberState]) -> bool,
 ) -> Vec<ObservedTestMemberState> {
-    let wait = async {
-        loop {
-            let views: Vec<ObservedTestMemberState> = members.iter().map(TestMember::view).collect();
-            if holds(&views) {
-                return views;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
+    let deadline = tokio::time::Instant::now() + TEST_TIMEOUT;
+    loop {
+        let views: Vec<ObservedTestMemberState> = members.iter().map(TestMember::view).collect();
+        if holds(&views) {
+            return views;
         }
-    };
-    let Ok(views) = tokio::time::timeout(TEST_TIMEOUT, wait).await else {
-        panic!(
-            "timed out waiting for: {description}; {:?}",
-            members.iter().map(|member| member.view().role).collect::<Vec<_>>()
-        );
-    };
-    views
+        let roles: Vec<ZabRole> = views.iter().map(|view| view.role).collect();
+        assert!(tokio::time::Instant::now() < deadline, "timed out waiting for: {description}; {roles:?}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }
 
 fn all_serve(views: &[ObservedTestMemberState]) -> bool {

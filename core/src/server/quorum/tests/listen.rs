@@ -37,15 +37,10 @@ async fn reconfigured_member_retries_binding_until_it_succeeds() {
     let moved = format!("server.1={network}.2:{QUORUM_PORT}:{ELECTION_PORT}");
     member.quorum.set_members(&moved.parse().unwrap());
     // The quorum port is bound even though the election port is still in use.
-    let reached = async |address: &str| {
-        while TcpStream::connect(address).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(TEST_TIMEOUT, reached(&format!("{network}.2:{QUORUM_PORT}"))).await.unwrap();
+    until_listening(&format!("{network}.2:{QUORUM_PORT}")).await;
     tokio::time::sleep(Duration::from_secs(u64::from(attempts) + 1)).await;
     drop(taken);
-    tokio::time::timeout(TEST_TIMEOUT, reached(&address)).await.unwrap();
+    until_listening(&address).await;
 }
 
 /// Regression test: a member has its old and its new addresses during a `reconfig`. If they were two spellings of one

@@ -1,7 +1,5 @@
 //! Tests of authentication between members on both ports, including each step of a rolling upgrade.
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
 use super::*;
 use crate::security::sasl::DigestMd5Credentials;
 use crate::server::config::QuorumAuthMechanism;
@@ -36,18 +34,22 @@ fn settings_with_auth(
     QuorumTransportSettings { auth, ..settings(server_id, ensemble) }
 }
 
+/// Starts a member that has the right password.
+async fn start_at_step(id: ServerId, members: &EnsembleConfig, step: SaslRolloutStep) -> QuorumTransportFixture {
+    QuorumTransportFixture::start(settings_with_auth(id, members, step, "secret")).await
+}
+
 /// Checks that two members at the given steps can communicate over both ports.
 async fn assert_can_communicate(small: SaslRolloutStep, large: SaslRolloutStep) {
-    let network = network();
-    let members = ensemble(&network, 2);
-    let mut small = QuorumTransportFixture::start(settings_with_auth(1, &members, small, "secret")).await;
-    let mut large = QuorumTransportFixture::start(settings_with_auth(2, &members, large, "secret")).await;
+    let members = ensemble(&network(), 2);
+    let mut small = start_at_step(1, &members, small).await;
+    let mut large = start_at_step(2, &members, large).await;
     small.quorum.notify(2, &vote(1, 1));
     large.until_input(ZabInput::Notification { from: 1, notification: vote(1, 1) }).await;
     large.quorum.notify(1, &vote(2, 2));
     small.until_input(ZabInput::Notification { from: 2, notification: vote(2, 2) }).await;
     let up = loop {
-        small.quorum.connect(2);
+        small.quorum.links.connect(2);
         let received = small.until(|input| match input {
             ZabInput::Connected { link, .. } => Some(Some(link)),
             // If the machine stalls for a second, the login is mistaken for silence and the attempt fails. Retry.
@@ -82,24 +84,20 @@ async fn members_communicate_at_each_step_of_a_rolling_upgrade() {
 
 #[tokio::test]
 async fn peer_without_login_or_with_wrong_password_is_rejected() {
-    let network = network();
-    let members = ensemble(&network, 3);
-    let strict =
-        QuorumTransportFixture::start(settings_with_auth(1, &members, SaslRolloutStep::Required, "secret")).await;
-    let mut unauthenticated =
-        QuorumTransportFixture::start(settings_with_auth(2, &members, SaslRolloutStep::None, "")).await;
+    let members = ensemble(&network(), 3);
+    let strict = start_at_step(1, &members, SaslRolloutStep::Required).await;
+    let mut unauthenticated = start_at_step(2, &members, SaslRolloutStep::None).await;
     let mut wrong =
         QuorumTransportFixture::start(settings_with_auth(3, &members, SaslRolloutStep::Outgoing, "guessed")).await;
     // The two ports fail in no particular order, so they are tried one after the other.
     for other in [&mut unauthenticated, &mut wrong] {
         other.quorum.notify(1, &vote(2, 1));
         other.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
-        other.quorum.connect(1);
+        other.quorum.links.connect(1);
     }
     // A peer with the wrong password never gets a link. A peer that skips the login has its link closed.
     wrong.until_input(ZabInput::ConnectFailed { leader: 1 }).await;
-    let link = |input| if let ZabInput::Connected { link, .. } = input { Some(link) } else { None };
-    let link = unauthenticated.until(link).await;
+    let link = unauthenticated.until_connected(1).await;
     unauthenticated.send(link, &ZabPacket::Commit { zxid: Zxid::new(1, 1) });
     unauthenticated.until_input(ZabInput::LinkClosed { link }).await;
     strict.quorum.stop().await;
@@ -107,12 +105,10 @@ async fn peer_without_login_or_with_wrong_password_is_rejected() {
 
 #[tokio::test]
 async fn login_is_rejected_immediately_if_sasl_is_disabled() {
-    let network = network();
-    let members = ensemble(&network, 2);
-    let plain = QuorumTransportFixture::start(settings_with_auth(1, &members, SaslRolloutStep::None, "")).await;
-    let mut eager =
-        QuorumTransportFixture::start(settings_with_auth(2, &members, SaslRolloutStep::Outgoing, "secret")).await;
-    eager.quorum.connect(1);
+    let members = ensemble(&network(), 2);
+    let plain = start_at_step(1, &members, SaslRolloutStep::None).await;
+    let mut eager = start_at_step(2, &members, SaslRolloutStep::Outgoing).await;
+    eager.quorum.links.connect(1);
     eager.until_input(ZabInput::ConnectFailed { leader: 1 }).await;
     eager.quorum.notify(1, &vote(2, 1));
     eager.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
@@ -136,14 +132,8 @@ async fn unanswered_login_names_each_likely_cause() {
 #[tokio::test]
 async fn login_wire_format_matches_zookeeper() {
     let network = network();
-    let _member = QuorumTransportFixture::start(settings_with_auth(
-        1,
-        &ensemble(&network, 1),
-        SaslRolloutStep::Required,
-        "secret",
-    ))
-    .await;
-    let greeting = election_port::greeting(&network, 9);
+    let _member = start_at_step(1, &ensemble(&network, 1), SaslRolloutStep::Required).await;
+    let greeting = greeting(9, format!("{network}.9"));
     for (port, before) in [(ELECTION_PORT, greeting), (QUORUM_PORT, bytes::Bytes::new())] {
         let mut stream = TcpStream::connect(format!("{network}.1:{port}")).await.unwrap();
         stream.write_all(&before).await.unwrap();

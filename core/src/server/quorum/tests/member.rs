@@ -34,20 +34,15 @@ pub(super) struct TestMember {
 impl TestMember {
     pub(super) async fn start(server_id: ServerId, members: &EnsembleConfig) -> Self {
         let (events, receiver) = mpsc::channel();
-        let sender = Mutex::new(events.clone());
-        let inputs: PeerInputSink =
-            Arc::new(move |batch| drop(sender.lock().unwrap().send(QuorumTestMemberInput::Inputs(batch))));
+        let sender = events.clone();
+        let inputs: PeerInputSink = Arc::new(move |batch| drop(sender.send(QuorumTestMemberInput::Inputs(batch))));
         let quorum = start_transport(settings(server_id, members), inputs, Arc::default()).await.unwrap();
         let view = Arc::new(Mutex::new(ObservedTestMemberState { role: ZabRole::Looking, committed: Vec::new() }));
         let config =
             ZabConfig { tick_ms: 500, init_limit: 60, sync_limit: 40, ..ZabConfig::new(server_id, members.clone()) };
         let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::<LogEntry>::new(), usize::MAX, usize::MAX);
-        let peer = ZabPeer::new(
-            config,
-            RecoveredZabState { epochs: ZabEpochState::default(), log, oldest_snapshot: Zxid::ZERO },
-            0,
-        )
-        .unwrap();
+        let recovered = RecoveredZabState { epochs: ZabEpochState::default(), log, oldest_snapshot: Zxid::ZERO };
+        let peer = ZabPeer::new(config, recovered, 0).unwrap();
         let member_loop =
             TestPeerLoop { peer, quorum, started: Instant::now(), view: Arc::clone(&view), local: VecDeque::new() };
         let thread = std::thread::Builder::new().spawn(move || member_loop.run(&receiver)).unwrap();
@@ -114,12 +109,14 @@ impl TestPeerLoop {
             match output {
                 ZabOutput::Persist { seq, .. } => self.local.push_back(ZabInput::Persisted { through: seq }),
                 ZabOutput::Notify { to, notification } => self.quorum.notify(to, &notification),
-                ZabOutput::Connect { leader } => self.quorum.connect(leader),
-                ZabOutput::Send { link, packet } => self.quorum.send(link, &packet),
-                ZabOutput::Flush { link } => self.quorum.notify_when_flushed(link),
-                ZabOutput::SetReading { link, on } => self.quorum.set_read_enabled(link, on),
+                ZabOutput::Connect { leader } => self.quorum.links.connect(leader),
+                ZabOutput::Send { link, packet } => self.quorum.links.send(link, &packet),
+                ZabOutput::Flush { link } => self.quorum.links.notify_when_flushed(link),
+                ZabOutput::SetReading { link, on } => self.quorum.links.set_read_enabled(link, on),
                 // No snapshot is ever needed, because every member keeps its whole history in memory.
-                ZabOutput::SendSnapshot { link, .. } | ZabOutput::Disconnect { link } => self.quorum.disconnect(link),
+                ZabOutput::SendSnapshot { link, .. } | ZabOutput::Disconnect { link } => {
+                    self.quorum.links.disconnect(link);
+                }
                 ZabOutput::Committed { zxid, payload } => self.view.lock().unwrap().committed.push((zxid, payload)),
                 ZabOutput::RoleChanged(role) => self.view.lock().unwrap().role = role,
                 _ => {}
@@ -128,6 +125,6 @@ impl TestPeerLoop {
                 self.peer.handle(self.now_ms(), input);
             }
         }
-        self.quorum.wake();
+        self.quorum.links.wake();
     }
 }

@@ -1,5 +1,4 @@
 //! Transport tests over real loopback sockets. Each test uses its own addresses, so that ports never collide.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod election_port;
 mod ensemble;
@@ -15,13 +14,16 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::*;
 use crate::server::config::ServerTlsConfig;
-use crate::wire::quorum::ServerState;
-use crate::zab::ZabInput;
+use crate::wire::jute::Encode;
+use crate::wire::quorum::{ElectionGreeting, ServerState, ZabPacket};
+use crate::wire::{HostPort, Zxid};
+use crate::zab::{QuorumLinkId, ZabInput};
 
 const QUORUM_PORT: u16 = 21_888;
 const ELECTION_PORT: u16 = 22_888;
@@ -35,13 +37,13 @@ fn network() -> String {
 }
 
 /// Returns an ensemble of members 1 to `count` in `network`.
-fn ensemble(network: &str, count: u8) -> EnsembleConfig {
+pub(in crate::server) fn ensemble(network: &str, count: u8) -> EnsembleConfig {
     let lines: Vec<String> =
         (1..=count).map(|id| format!("server.{id}={network}.{id}:{QUORUM_PORT}:{ELECTION_PORT}")).collect();
     lines.join("\n").parse().unwrap()
 }
 
-fn settings(server_id: ServerId, ensemble: &EnsembleConfig) -> QuorumTransportSettings {
+pub(in crate::server) fn settings(server_id: ServerId, ensemble: &EnsembleConfig) -> QuorumTransportSettings {
     QuorumTransportSettings {
         server_id,
         ensemble: ensemble.clone(),
@@ -77,11 +79,8 @@ impl ReceivedSnapshotStore for RecordingSnapshotStore {
         }
         if zxid == UNWRITABLE_SNAPSHOT {
             let source = io::Error::from(io::ErrorKind::ReadOnlyFilesystem);
-            return Err(io::Error::other(crate::storage::Error::Io {
-                action: "write",
-                path: "snapshot".into(),
-                source,
-            }));
+            let error = crate::storage::Error::Io { action: "write", path: "snapshot".into(), source };
+            return Err(io::Error::other(error));
         }
         let mut head = [0; 8];
         image.read_exact(&mut head)?;
@@ -105,14 +104,7 @@ struct TestSnapshotSource(usize);
 impl LearnerSnapshotSource for TestSnapshotSource {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&(self.0 as u64).to_be_bytes())?;
-        let piece = vec![7; 3000];
-        let mut left = self.0;
-        while left > 0 {
-            let wanted = left.min(piece.len());
-            out.write_all(&piece[..wanted])?;
-            left -= wanted;
-        }
-        Ok(())
+        vec![7; self.0].chunks(3000).try_for_each(|piece| out.write_all(piece))
     }
 }
 
@@ -123,6 +115,18 @@ async fn start_transport(
     snapshots: Arc<RecordingSnapshotStore>,
 ) -> Result<QuorumTransport, ServerError> {
     QuorumTransport::start(settings, inputs, snapshots, ServerTaskSpawner::for_tests()).await
+}
+
+/// Starts server `id` of `members` with the default test settings.
+async fn start(id: ServerId, members: &EnsembleConfig) -> QuorumTransportFixture {
+    QuorumTransportFixture::start(settings(id, members)).await
+}
+
+/// Starts server `id` in a new network, as one of the members 1 to `count`. Returns the network too.
+async fn start_alone(id: ServerId, count: u8) -> (String, QuorumTransportFixture) {
+    let network = network();
+    let member = start(id, &ensemble(&network, count)).await;
+    (network, member)
 }
 
 /// A transport whose inputs the test can inspect.
@@ -162,16 +166,24 @@ impl QuorumTransportFixture {
         self.until(|input| if let ZabInput::Accepted { link } = input { Some(link) } else { None }).await
     }
 
+    async fn until_connected(&mut self, expected_leader: ServerId) -> QuorumLinkId {
+        self.until(|input| match input {
+            ZabInput::Connected { link, leader } if leader == expected_leader => Some(link),
+            _ => None,
+        })
+        .await
+    }
+
     /// Queues a packet and wakes the writer.
     fn send(&self, link: QuorumLinkId, packet: &ZabPacket) {
-        self.quorum.send(link, packet);
-        self.quorum.wake();
+        self.quorum.links.send(link, packet);
+        self.quorum.links.wake();
     }
 
     /// Queues a snapshot and wakes the writer.
     fn send_snapshot(&self, link: QuorumLinkId, zxid: Zxid, source: impl LearnerSnapshotSource) {
-        self.quorum.send_snapshot(link, zxid, Box::new(source));
-        self.quorum.wake();
+        self.quorum.links.send_snapshot(link, zxid, Box::new(source));
+        self.quorum.links.wake();
     }
 
     async fn until_input(&mut self, expected: ZabInput) {
@@ -179,21 +191,36 @@ impl QuorumTransportFixture {
     }
 }
 
-fn vote(leader: ServerId, round: i64) -> VoteNotification {
-    VoteNotification {
-        state: ServerState::Looking,
-        leader,
-        zxid: Zxid::ZERO,
-        round,
-        peer_epoch: 0,
-        version: 1,
-        config: bytes::Bytes::new(),
-    }
+pub(in crate::server) fn vote(leader: ServerId, round: i64) -> VoteNotification {
+    let (state, config) = (ServerState::Looking, bytes::Bytes::new());
+    VoteNotification { state, leader, zxid: Zxid::ZERO, round, peer_epoch: 0, version: 1, config }
+}
+
+/// Encodes the greeting of server `server_id`, which advertises the election port on `host`.
+fn greeting(server_id: ServerId, host: String) -> bytes::Bytes {
+    let addresses = vec![HostPort { host, port: ELECTION_PORT }];
+    ElectionGreeting { server_id, addresses, multi_address: false }.to_bytes()
+}
+
+/// Connects to the election port of server `id`, and sends `bytes`.
+async fn send_to_election_port(network: &str, id: u8, bytes: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect(format!("{network}.{id}:{ELECTION_PORT}")).await.unwrap();
+    stream.write_all(bytes).await.unwrap();
+    stream
+}
+
+/// Waits until `address` accepts connections.
+async fn until_listening(address: &str) {
+    let wait = async {
+        while TcpStream::connect(address).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, wait).await.unwrap();
 }
 
 /// Waits until the peer closes the connection.
 async fn until_closed(stream: &mut TcpStream) {
-    use tokio::io::AsyncReadExt;
     let mut piece = [0; 1024];
     let wait = async { while stream.read(&mut piece).await.is_ok_and(|read| read > 0) {} };
     tokio::time::timeout(TEST_TIMEOUT, wait).await.unwrap();

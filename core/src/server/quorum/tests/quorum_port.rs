@@ -1,9 +1,7 @@
 //! Tests of the quorum port: packet order, snapshots, backpressure and malformed input.
 
-use tokio::io::AsyncWriteExt;
-
 use super::*;
-use crate::wire::jute::{Encode, JuteBufMutExt};
+use crate::wire::jute::JuteBufMutExt;
 
 fn commit(counter: u32) -> ZabPacket {
     ZabPacket::Commit { zxid: Zxid::new(1, counter) }
@@ -12,12 +10,10 @@ fn commit(counter: u32) -> ZabPacket {
 /// Connects a learner to a leader. Returns each transport with its id for the link.
 async fn linked(network: &str) -> (QuorumTransportFixture, QuorumLinkId, QuorumTransportFixture, QuorumLinkId) {
     let members = ensemble(network, 2);
-    let mut learner = QuorumTransportFixture::start(settings(1, &members)).await;
-    let mut leader = QuorumTransportFixture::start(settings(2, &members)).await;
-    learner.quorum.connect(2);
-    let learner_link = learner
-        .until(|input| if let ZabInput::Connected { link, leader: 2 } = input { Some(link) } else { None })
-        .await;
+    let mut learner = start(1, &members).await;
+    let mut leader = start(2, &members).await;
+    learner.quorum.links.connect(2);
+    let learner_link = learner.until_connected(2).await;
     let leader_link = leader.until_accepted().await;
     learner.send(learner_link, &commit(0));
     leader.until_input(ZabInput::Packet { link: leader_link, packet: commit(0) }).await;
@@ -42,8 +38,7 @@ fn a_large_proposal_keeps_a_buffer_of_about_its_own_size() {
 
 #[tokio::test]
 async fn packets_and_a_snapshot_of_ten_megabytes_arrive_in_order() {
-    let network = network();
-    let (mut learner, learner_link, leader, leader_link) = linked(&network).await;
+    let (mut learner, learner_link, leader, leader_link) = linked(&network()).await;
     let zxid = Zxid::new(1, 7);
     leader.send(leader_link, &commit(1));
     leader.send_snapshot(leader_link, zxid, TestSnapshotSource(10 << 20));
@@ -95,8 +90,7 @@ impl LearnerSnapshotSource for EndlessSnapshotSource {
 /// transfer took longer than `initLimit`.
 #[tokio::test]
 async fn snapshot_progress_counts_as_learner_liveness() {
-    let network = network();
-    let (_learner, _, mut leader, leader_link) = linked(&network).await;
+    let (_learner, _, mut leader, leader_link) = linked(&network()).await;
     leader.send_snapshot(leader_link, Zxid::ZERO, TestSnapshotSource(10));
     leader.until_input(ZabInput::LinkActivity { link: leader_link }).await;
     leader.send_snapshot(leader_link, Zxid::ZERO, EndlessSnapshotSource);
@@ -129,38 +123,29 @@ impl LearnerSnapshotSource for BadSignatureSnapshotSource {
 
 #[tokio::test]
 async fn truncated_or_badly_signed_snapshot_is_rejected() {
-    let network = network();
-    let (mut learner, learner_link, mut leader, leader_link) = linked(&network).await;
+    let snapshot_outcome =
+        |input| matches!(input, ZabInput::SnapshotReceived { .. } | ZabInput::LinkClosed { .. }).then_some(input);
+    let (mut learner, learner_link, mut leader, leader_link) = linked(&network()).await;
     leader.send_snapshot(leader_link, Zxid::ZERO, FailingSnapshotSource);
     leader.until_input(ZabInput::LinkClosed { link: leader_link }).await;
-    let first = learner.until(|input| match input {
-        ZabInput::SnapshotReceived { .. } | ZabInput::LinkClosed { .. } => Some(input),
-        _ => None,
-    });
-    assert_eq!(first.await, ZabInput::LinkClosed { link: learner_link });
+    assert_eq!(learner.until(snapshot_outcome).await, ZabInput::LinkClosed { link: learner_link });
 
     // Repeat with a complete snapshot that has a wrong signature.
-    learner.quorum.connect(2);
-    let learner_link =
-        learner.until(|input| if let ZabInput::Connected { link, .. } = input { Some(link) } else { None }).await;
+    learner.quorum.links.connect(2);
+    let learner_link = learner.until_connected(2).await;
     let leader_link = leader.until_accepted().await;
     leader.send_snapshot(leader_link, Zxid::ZERO, BadSignatureSnapshotSource);
-    let first = learner.until(|input| match input {
-        ZabInput::SnapshotReceived { .. } | ZabInput::LinkClosed { .. } => Some(input),
-        _ => None,
-    });
-    assert_eq!(first.await, ZabInput::LinkClosed { link: learner_link });
+    assert_eq!(learner.until(snapshot_outcome).await, ZabInput::LinkClosed { link: learner_link });
 }
 
 /// Regression test: a removed leader announced its successor and closed the links immediately. The followers rarely
 /// received the packet and had to run an election.
 #[tokio::test]
 async fn queued_packets_are_delivered_before_disconnect() {
-    let network = network();
-    let (mut learner, learner_link, mut leader, leader_link) = linked(&network).await;
+    let (mut learner, learner_link, mut leader, leader_link) = linked(&network()).await;
     let last = ZabPacket::CommitAndActivate { zxid: Zxid::new(1, 1), designated_leader: 3 };
-    leader.quorum.send(leader_link, &last);
-    leader.quorum.disconnect(leader_link);
+    leader.quorum.links.send(leader_link, &last);
+    leader.quorum.links.disconnect(leader_link);
     let next = learner.until(|input| match input {
         ZabInput::Packet { .. } | ZabInput::LinkClosed { .. } => Some(input),
         _ => None,
@@ -173,23 +158,22 @@ async fn queued_packets_are_delivered_before_disconnect() {
 /// Regression test: closing a socket with unread input resets the connection, which discards the unsent output.
 #[tokio::test]
 async fn unread_input_does_not_discard_the_last_packets() {
-    let network = network();
-    let mut leader = QuorumTransportFixture::start(settings(1, &ensemble(&network, 1))).await;
+    let (network, mut leader) = start_alone(1, 1).await;
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(4096).unwrap();
     let mut peer = socket.connect(format!("{network}.1:{QUORUM_PORT}").parse().unwrap()).await.unwrap();
     peer.set_nodelay(true).unwrap();
     let link = leader.until_accepted().await;
     // The first packet is read despite the pause. The second stays in the leader's socket.
-    leader.quorum.set_read_enabled(link, false);
+    leader.quorum.links.set_read_enabled(link, false);
     peer.write_all(&commit(1).to_bytes()).await.unwrap();
     leader.until_input(ZabInput::Packet { link, packet: commit(1) }).await;
     peer.write_all(&commit(2).to_bytes()).await.unwrap();
 
     // This packet fits in the leader's send buffer, but not in the peer's receive buffer.
     let last = ZabPacket::Proposal { zxid: Zxid::ZERO, payload: vec![0; 24 << 10].into() };
-    leader.quorum.send(link, &last);
-    leader.quorum.disconnect(link);
+    leader.quorum.links.send(link, &last);
+    leader.quorum.links.disconnect(link);
     leader.until_input(ZabInput::LinkClosed { link }).await;
     let received = tokio::io::copy(&mut peer, &mut tokio::io::sink()).await.unwrap();
     assert_eq!(received, last.to_bytes().len() as u64);
@@ -198,13 +182,12 @@ async fn unread_input_does_not_discard_the_last_packets() {
 /// Closing a link must not wait forever for a peer that does not read.
 #[tokio::test]
 async fn disconnect_completes_even_if_peer_does_not_read() {
-    let network = network();
-    let mut leader = QuorumTransportFixture::start(settings(1, &ensemble(&network, 1))).await;
+    let (network, mut leader) = start_alone(1, 1).await;
     let _silent = TcpStream::connect(format!("{network}.1:{QUORUM_PORT}")).await.unwrap();
     let link = leader.until_accepted().await;
     // The packet is larger than the socket buffers, so the write cannot finish.
-    leader.quorum.send(link, &ZabPacket::Proposal { zxid: Zxid::ZERO, payload: vec![0; 32 << 20].into() });
-    leader.quorum.disconnect(link);
+    leader.quorum.links.send(link, &ZabPacket::Proposal { zxid: Zxid::ZERO, payload: vec![0; 32 << 20].into() });
+    leader.quorum.links.disconnect(link);
     leader.until_input(ZabInput::LinkClosed { link }).await;
 }
 
@@ -217,8 +200,8 @@ async fn slow_learner_does_not_keep_other_links_open_at_shutdown() {
     let _silent = TcpStream::connect(format!("{network}.2:{QUORUM_PORT}")).await.unwrap();
     let slow_link = leader.until_accepted().await;
     leader.send_snapshot(slow_link, Zxid::ZERO, EndlessSnapshotSource);
-    leader.quorum.send(slow_link, &commit(1));
-    leader.quorum.send(leader_link, &commit(1));
+    leader.quorum.links.send(slow_link, &commit(1));
+    leader.quorum.links.send(leader_link, &commit(1));
     let closed = async {
         learner.until_input(ZabInput::Packet { link: learner_link, packet: commit(1) }).await;
         learner.until_input(ZabInput::LinkClosed { link: learner_link }).await;
@@ -234,17 +217,16 @@ async fn slow_learner_does_not_keep_other_links_open_at_shutdown() {
 /// closed.
 #[tokio::test]
 async fn flush_is_reported_only_after_peer_reads() {
-    let network = network();
-    let mut leader = QuorumTransportFixture::start(settings(1, &ensemble(&network, 1))).await;
+    let (network, mut leader) = start_alone(1, 1).await;
     let mut silent = TcpStream::connect(format!("{network}.1:{QUORUM_PORT}")).await.unwrap();
     let link = leader.until_accepted().await;
     // The packets total much more than the socket buffers hold.
     let payload = bytes::Bytes::from(vec![0; 1 << 20]);
     for _ in 0..200 {
-        leader.quorum.send(link, &ZabPacket::Proposal { zxid: Zxid::ZERO, payload: payload.clone() });
+        leader.quorum.links.send(link, &ZabPacket::Proposal { zxid: Zxid::ZERO, payload: payload.clone() });
     }
-    leader.quorum.notify_when_flushed(link);
-    leader.quorum.wake();
+    leader.quorum.links.notify_when_flushed(link);
+    leader.quorum.links.wake();
     let too_early = tokio::time::timeout(FLUSH_POLL_INTERVAL * 50, leader.until_input(ZabInput::Flushed { link }));
     assert!(too_early.await.is_err());
     tokio::spawn(async move { until_closed(&mut silent).await });
@@ -256,8 +238,6 @@ async fn flush_is_reported_only_after_peer_reads() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn learner_ack_overtakes_a_backlog_of_forwarded_requests() {
-    use tokio::io::AsyncReadExt;
-
     use crate::wire::quorum::ForwardedRequest;
 
     let network = network();
@@ -265,11 +245,10 @@ async fn learner_ack_overtakes_a_backlog_of_forwarded_requests() {
     socket.set_recv_buffer_size(64 << 10).unwrap();
     socket.bind(format!("{network}.2:{QUORUM_PORT}").parse().unwrap()).unwrap();
     let listener = socket.listen(1).unwrap();
-    let mut learner = QuorumTransportFixture::start(settings(1, &ensemble(&network, 2))).await;
-    learner.quorum.connect(2);
+    let mut learner = start(1, &ensemble(&network, 2)).await;
+    learner.quorum.links.connect(2);
     let (mut leader, _) = listener.accept().await.unwrap();
-    let link =
-        learner.until(|input| if let ZabInput::Connected { link, .. } = input { Some(link) } else { None }).await;
+    let link = learner.until_connected(2).await;
     let body = vec![0; 64 << 10].into();
     let request = ZabPacket::Request(ForwardedRequest { session: 1, cxid: 1, op: 1, body, ids: None });
     for _ in 0..200 {
@@ -288,20 +267,16 @@ async fn learner_ack_overtakes_a_backlog_of_forwarded_requests() {
 /// A learner pauses reads when its disk falls behind, so that the backlog stays on the leader.
 #[tokio::test]
 async fn paused_link_is_not_read() {
-    let network = network();
-    let (mut learner, learner_link, leader, leader_link) = linked(&network).await;
-    learner.quorum.set_read_enabled(learner_link, false);
+    let (mut learner, learner_link, leader, leader_link) = linked(&network()).await;
+    learner.quorum.links.set_read_enabled(learner_link, false);
     // A read may already have been pending when reads were paused, so one more packet can arrive.
     leader.send(leader_link, &commit(1));
     learner.until_input(ZabInput::Packet { link: learner_link, packet: commit(1) }).await;
     leader.send(leader_link, &commit(2));
-    let too_early = tokio::time::timeout(
-        FLUSH_POLL_INTERVAL * 50,
-        learner.until_input(ZabInput::Packet { link: learner_link, packet: commit(2) }),
-    );
-    assert!(too_early.await.is_err());
-    learner.quorum.set_read_enabled(learner_link, true);
-    learner.until_input(ZabInput::Packet { link: learner_link, packet: commit(2) }).await;
+    let second = ZabInput::Packet { link: learner_link, packet: commit(2) };
+    assert!(tokio::time::timeout(FLUSH_POLL_INTERVAL * 50, learner.until_input(second.clone())).await.is_err());
+    learner.quorum.links.set_read_enabled(learner_link, true);
+    learner.until_input(second).await;
 }
 
 #[tokio::test]
@@ -335,11 +310,10 @@ async fn malformed_input_closes_only_its_own_link() {
 
 #[tokio::test]
 async fn connect_fails_for_unreachable_or_unknown_leader() {
-    let network = network();
-    let mut learner = QuorumTransportFixture::start(settings(1, &ensemble(&network, 2))).await;
-    learner.quorum.connect(2);
+    let (_network, mut learner) = start_alone(1, 2).await;
+    learner.quorum.links.connect(2);
     learner.until_input(ZabInput::ConnectFailed { leader: 2 }).await;
-    learner.quorum.connect(3);
+    learner.quorum.links.connect(3);
     learner.until_input(ZabInput::ConnectFailed { leader: 3 }).await;
 }
 
@@ -348,16 +322,11 @@ async fn promoted_observer_listens_on_its_new_address() {
     let network = network();
     let observer: EnsembleConfig =
         format!("server.1={network}.1:{QUORUM_PORT}:{ELECTION_PORT}:observer").parse().unwrap();
-    let mut member = QuorumTransportFixture::start(settings(1, &observer)).await;
+    let mut member = start(1, &observer).await;
     assert!(TcpStream::connect(format!("{network}.1:{QUORUM_PORT}")).await.is_err(), "an observer never leads");
     let moved: EnsembleConfig = format!("server.1={network}.3:{QUORUM_PORT}:{ELECTION_PORT}").parse().unwrap();
     member.quorum.set_members(&moved);
-    let dial = async {
-        while TcpStream::connect(format!("{network}.3:{QUORUM_PORT}")).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(TEST_TIMEOUT, dial).await.unwrap();
+    until_listening(&format!("{network}.3:{QUORUM_PORT}")).await;
     member.until_accepted().await;
     // The old listener has its own task, which may close it after the new listener has accepted a connection.
     let closed = async {

@@ -1,16 +1,13 @@
 //! Tests of report exchanges: which members are asked, and where a report is sent.
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::wire::jute::Encode;
-use crate::wire::quorum::ElectionGreeting;
-use crate::wire::{HostPort, frame};
+use crate::wire::frame;
 
 /// Starts member `id`, whose report on the topic `name` is the text `I am ID`.
 async fn member(id: ServerId, members: &EnsembleConfig) -> QuorumTransportFixture {
-    let member = QuorumTransportFixture::start(settings(id, members)).await;
+    let member = start(id, members).await;
     let source = move |topic: &str| (topic == "name").then(|| tokio::spawn(async move { format!("I am {id}").into() }));
     member.quorum.reports().serve(Box::new(source));
     member
@@ -18,11 +15,6 @@ async fn member(id: ServerId, members: &EnsembleConfig) -> QuorumTransportFixtur
 
 fn current_vote() -> VoteNotification {
     VoteNotification { version: VoteNotification::VERSION, ..vote(1, 1) }
-}
-
-fn greeting(network: &str, server_id: ServerId) -> Vec<u8> {
-    let addresses = vec![HostPort { host: format!("{network}.9"), port: ELECTION_PORT }];
-    ElectionGreeting { server_id, addresses, multi_address: false }.to_bytes().to_vec()
 }
 
 /// Fetches the report of `peer` on the topic `name`. Retries, because an exchange may time out on a slow machine.
@@ -57,8 +49,7 @@ async fn members_that_exchange_no_notifications_learn_of_each_other_from_a_third
 async fn member_with_unmarked_notifications_is_not_asked() {
     let network = network();
     let mut first = member(1, &ensemble(&network, 2)).await;
-    let mut peer = TcpStream::connect(format!("{network}.1:{ELECTION_PORT}")).await.unwrap();
-    peer.write_all(&greeting(&network, 2)).await.unwrap();
+    let mut peer = send_to_election_port(&network, 1, &greeting(2, format!("{network}.9"))).await;
     let marked = super::super::reports::encode_notification(&current_vote());
     for (notification, is_asked) in [(marked, true), (frame::encode(&current_vote()), false)] {
         peer.write_all(&notification).await.unwrap();
@@ -72,9 +63,8 @@ async fn report_goes_to_the_listed_address_and_not_to_the_requester() {
     let network = network();
     let _first = member(1, &ensemble(&network, 2)).await;
     let listed = TcpListener::bind(format!("{network}.2:{ELECTION_PORT}")).await.unwrap();
-    let mut stranger = TcpStream::connect(format!("{network}.1:{ELECTION_PORT}")).await.unwrap();
-    let request = [&b"\xffMNGRPT1"[..], &greeting(&network, 2)[..], &b"\0\0\0\x0erequest n name"[..]].concat();
-    stranger.write_all(&request).await.unwrap();
+    let request = [&b"\xffMNGRPT1"[..], &greeting(2, format!("{network}.9")), b"\0\0\0\x0erequest n name"].concat();
+    let mut stranger = send_to_election_port(&network, 1, &request).await;
     let (mut reply, _) = tokio::time::timeout(TEST_TIMEOUT, listed.accept()).await.unwrap().unwrap();
     let mut received = Vec::new();
     while !received.ends_with(b"I am 1") {

@@ -7,13 +7,14 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use super::namespaces::SharedNamespaceMetricsMap;
 use super::operation::{LengthLimitedZnodePath, OpCodeMetricGroup, TrafficSamplingCategory};
 use super::timeline::WriteLatencyTracker;
 use super::values::CounterMetric;
 use crate::inspect::activity::{ActivityReportClientInfo, MemberReport};
+use crate::server::nonpoison::Mutex;
 use crate::state::auth;
 use crate::wire::{Id, Zxid};
 
@@ -173,7 +174,7 @@ impl RequestActivityMetrics {
 
     /// Takes the buffered samples, and adapts the sampling rates to their number. Call this once per second.
     pub(crate) fn take_samples(&self) -> ActivitySampleBuffer {
-        let mut buffer = self.buffer();
+        let mut buffer = self.buffer.lock();
         for (shift, (_, unsampled)) in self.settings.shifts.iter().zip(buffer.taken) {
             let period = unsampled.div_ceil(TARGET_SAMPLES).next_power_of_two();
             shift.store(period.ilog2().min(MAX_SHIFT), Ordering::Relaxed);
@@ -183,11 +184,11 @@ impl RequestActivityMetrics {
     }
 
     pub(crate) fn published(&self) -> Arc<MemberReport> {
-        Arc::clone(&self.published.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.published.lock())
     }
 
     pub(crate) fn publish(&self, report: MemberReport) {
-        *self.published.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(report);
+        *self.published.lock() = Arc::new(report);
     }
 
     pub(super) fn reset(&self) {
@@ -207,7 +208,7 @@ impl RequestActivityMetrics {
 
     /// Counts a sample of `class`, and returns the buffer unless it is full.
     fn admit(&self, class: TrafficSamplingCategory) -> Option<MutexGuard<'_, ActivitySampleBuffer>> {
-        let mut buffer = self.buffer();
+        let mut buffer = self.buffer.lock();
         let shift = &self.settings.shifts[class as usize];
         let current = shift.load(Ordering::Relaxed);
         let (samples, unsampled) = &mut buffer.taken[class as usize];
@@ -240,14 +241,10 @@ impl RequestActivityMetrics {
     fn record_slowest(&self, message: &SentMessageMetricsInput<'_>, client: SampledClientIdentity, latency_ms: u64) {
         let SentMessageMetricsInput { zxid, received_ms, replied_ms, .. } = *message;
         let sample = SlowRequestSample { request: message.sample(client, 1), zxid, received_ms, replied_ms };
-        let mut buffer = self.buffer();
+        let mut buffer = self.buffer.lock();
         if self.settings.slowest_ms.fetch_max(latency_ms, Ordering::Relaxed) < latency_ms {
             buffer.slowest = Some(sample);
         }
-    }
-
-    fn buffer(&self) -> MutexGuard<'_, ActivitySampleBuffer> {
-        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -339,6 +336,7 @@ impl ConnectionActivityCounts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use OpCodeMetricGroup::{Create, Delete, Exists, GetChildren, GetData, Ping, SetData};
 
     fn client() -> SampledClientIdentity {
         SampledClientIdentity { session: 7, remote: SocketAddr::from(([10, 0, 0, 1], 9)), ids: Arc::new([]) }
@@ -363,33 +361,23 @@ mod tests {
         let (tracker, mut batch) = (RequestActivityMetrics::new(true, 0), seeded());
         for max_samples in [4 * BURST_SAMPLES, 600, 600] {
             for read in 0..200_000 {
-                batch.record(&tracker, &message(OpCodeMetricGroup::GetData, 100, 0), client);
+                batch.record(&tracker, &message(GetData, 100, 0), client);
                 if read % 2_000 == 0 {
-                    batch.record(&tracker, &message(OpCodeMetricGroup::SetData, 100, 0), client);
-                    batch.record(&tracker, &message(OpCodeMetricGroup::GetChildren, 1 << 20, 0), client);
+                    batch.record(&tracker, &message(SetData, 100, 0), client);
+                    batch.record(&tracker, &message(GetChildren, 1 << 20, 0), client);
                 }
             }
             let samples = tracker.take_samples();
-            let (count, weight) = totals(&samples, OpCodeMetricGroup::GetData);
+            let (count, weight) = totals(&samples, GetData);
             assert!(count <= max_samples && weight.abs_diff(200_000) < 40_000, "{count} samples weigh {weight}");
-            assert_eq!(
-                [OpCodeMetricGroup::SetData, OpCodeMetricGroup::GetChildren].map(|op| totals(&samples, op)),
-                [(100, 100); 2]
-            );
+            assert_eq!([SetData, GetChildren].map(|op| totals(&samples, op)), [(100, 100); 2]);
         }
         batch.flush(&tracker);
-        assert_eq!(
-            (tracker.count(OpCodeMetricGroup::GetData), tracker.count(OpCodeMetricGroup::SetData)),
-            (600_000, 300)
-        );
+        assert_eq!((tracker.count(GetData), tracker.count(SetData)), (600_000, 300));
 
         tracker.take_samples();
-        (0..500).for_each(|_| batch.record(&tracker, &message(OpCodeMetricGroup::GetData, 100, 0), client));
-        assert_eq!(
-            totals(&tracker.take_samples(), OpCodeMetricGroup::GetData),
-            (500, 500),
-            "exact again after a quiet second"
-        );
+        (0..500).for_each(|_| batch.record(&tracker, &message(GetData, 100, 0), client));
+        assert_eq!(totals(&tracker.take_samples(), GetData), (500, 500), "exact again after a quiet second");
     }
 
     #[test]
@@ -397,30 +385,22 @@ mod tests {
         let tracker = RequestActivityMetrics::new(true, 0);
         tracker.settings.shifts[TrafficSamplingCategory::Read as usize].store(7, Ordering::Relaxed);
         for _ in 0..100_000 {
-            ConnectionActivityCounts::default().record(&tracker, &message(OpCodeMetricGroup::Exists, 10, 0), client);
+            ConnectionActivityCounts::default().record(&tracker, &message(Exists, 10, 0), client);
         }
         // The tolerance is more than eight standard deviations.
-        let (_, weight) = totals(&tracker.take_samples(), OpCodeMetricGroup::Exists);
+        let (_, weight) = totals(&tracker.take_samples(), Exists);
         assert!(weight.abs_diff(100_000) < 30_000, "{weight}");
     }
 
     #[test]
     fn all_slow_requests_are_counted_and_the_slowest_is_kept() {
         let (tracker, mut batch) = (RequestActivityMetrics::new(true, 100), seeded());
-        for (op, latency_ms) in [
-            (OpCodeMetricGroup::Create, 99),
-            (OpCodeMetricGroup::Delete, 300),
-            (OpCodeMetricGroup::Create, 100),
-            (OpCodeMetricGroup::Ping, 400),
-        ] {
+        for (op, latency_ms) in [(Create, 99), (Delete, 300), (Create, 100), (Ping, 400)] {
             batch.record(&tracker, &message(op, 10, latency_ms), client);
         }
         batch.flush(&tracker);
         let slowest = || tracker.take_samples().slowest.map(|slow| (slow.request.op, slow.replied_ms));
-        assert_eq!(
-            (tracker.slow_requests.get(), slowest(), slowest()),
-            (2, Some((OpCodeMetricGroup::Delete, 300)), None)
-        );
+        assert_eq!((tracker.slow_requests.get(), slowest(), slowest()), (2, Some((Delete, 300)), None));
     }
 
     #[test]

@@ -204,17 +204,9 @@ mod tests {
             // An election that started and ended within one iteration.
             (900, false, 3, ZabRole::Looking, 0x3_0000_0009, 0x3_0000_0008),
         ] {
-            meter.record(
-                ZabMetricsSample {
-                    is_electing,
-                    elections_ended,
-                    role,
-                    proposed: Zxid(proposed),
-                    committed: Zxid(committed),
-                },
-                now_ms,
-                &metrics,
-            );
+            let (proposed, committed) = (Zxid(proposed), Zxid(committed));
+            let sample = ZabMetricsSample { is_electing, elections_ended, role, proposed, committed };
+            meter.record(sample, now_ms, &metrics);
         }
         let read = |measured: &Histogram| (measured.read().count, measured.read().sum);
         assert_eq!((metrics.elections_begun.get(), read(&metrics.election_time)), (3, (3, 250)));

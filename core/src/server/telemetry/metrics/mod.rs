@@ -150,15 +150,9 @@ impl ServerMetrics {
 
     /// Resets the metrics for `srst`. Gauges, the scrub results and `unrecoverable_errors` keep their values.
     pub(crate) fn reset(&self) {
-        for counter in self.counters() {
-            counter.reset();
-        }
-        for summary in self.summaries() {
-            summary.reset();
-        }
-        for distribution in self.distributions() {
-            distribution.reset();
-        }
+        self.counters().into_iter().for_each(CounterMetric::reset);
+        self.summaries().into_iter().for_each(SummaryMetric::reset);
+        self.distributions().into_iter().for_each(Histogram::reset);
         self.activity.reset();
         self.ensemble.reset();
         self.response_sizes.reset();

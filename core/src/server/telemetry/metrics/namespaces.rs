@@ -1,10 +1,11 @@
 //! Traffic by namespace, which is a child of the root with its subtree. The number of namespaces is bounded.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use super::operation::TrafficSamplingCategory;
 use super::values::{CounterMetric, Histogram};
+use crate::server::nonpoison::Mutex;
 
 /// The name under which all namespaces without their own entry are counted.
 pub(crate) const OTHER_NAMESPACES: &str = "_other";
@@ -38,7 +39,7 @@ impl SharedNamespaceMetricsMap {
         now_ms: u64,
         may_name: impl Fn(&str) -> bool,
     ) {
-        let mut entries = self.lock();
+        let mut entries = self.0.lock();
         let named = entries.len() - usize::from(entries.contains_key(OTHER_NAMESPACES));
         let has_entry = entries.contains_key(name) || (named < MAX_NAMESPACES && may_name(name));
         let (metrics, used_ms) = entries.entry(if has_entry { name } else { OTHER_NAMESPACES }.to_owned()).or_default();
@@ -52,22 +53,18 @@ impl SharedNamespaceMetricsMap {
 
     /// Removes the entries of namespaces that are idle, or for which `may_name` has become false.
     pub(crate) fn expire(&self, now_ms: u64, may_name: impl Fn(&str) -> bool) {
-        self.lock().retain(|name, (_, used_ms)| {
+        self.0.lock().retain(|name, (_, used_ms)| {
             name == OTHER_NAMESPACES || (now_ms < *used_ms + IDLE_TIMEOUT_MS && may_name(name))
         });
     }
 
     /// Returns the entries, sorted by name.
     pub(crate) fn all(&self) -> Vec<(String, Arc<NamespaceMetrics>)> {
-        self.lock().iter().map(|(name, (metrics, _))| (name.clone(), Arc::clone(metrics))).collect()
+        self.0.lock().iter().map(|(name, (metrics, _))| (name.clone(), Arc::clone(metrics))).collect()
     }
 
     pub(super) fn reset(&self) {
-        self.lock().clear();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, NamespaceMetricsMap> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().clear();
     }
 }
 
@@ -95,10 +92,8 @@ mod tests {
         for name in 0..1_000 {
             table.record(&format!("n{name}"), (TrafficSamplingCategory::Read, 10, 2), 0, |_| true);
         }
-        assert_eq!(
-            (table.all().len(), reads("n49"), reads(OTHER_NAMESPACES)),
-            (MAX_NAMESPACES + 1, Some(2), Some(1_902))
-        );
+        assert_eq!(table.all().len(), MAX_NAMESPACES + 1);
+        assert_eq!((reads("n49"), reads(OTHER_NAMESPACES)), (Some(2), Some(1_902)));
 
         table.record("n1", (TrafficSamplingCategory::Read, 10, 1), 1, |_| true);
         table.record("n2", (TrafficSamplingCategory::Read, 10, 1), 1, |_| true);

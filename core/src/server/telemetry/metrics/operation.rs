@@ -81,33 +81,33 @@ operations! {
 impl From<OpCode> for OpCodeMetricGroup {
     fn from(op: OpCode) -> Self {
         match op {
-            OpCode::Exists => OpCodeMetricGroup::Exists,
-            OpCode::GetData => OpCodeMetricGroup::GetData,
+            OpCode::Exists => Self::Exists,
+            OpCode::GetData => Self::GetData,
             OpCode::GetChildren | OpCode::GetChildren2 | OpCode::FilteredList | OpCode::GetChildrenPage => {
-                OpCodeMetricGroup::GetChildren
+                Self::GetChildren
             }
-            OpCode::GetAcl => OpCodeMetricGroup::GetAcl,
-            OpCode::GetAllChildrenNumber => OpCodeMetricGroup::GetAllChildrenNumber,
-            OpCode::GetEphemerals => OpCodeMetricGroup::GetEphemerals,
-            OpCode::MultiRead => OpCodeMetricGroup::MultiRead,
-            OpCode::AddWatch => OpCodeMetricGroup::AddWatch,
-            OpCode::RemoveWatches => OpCodeMetricGroup::RemoveWatches,
-            OpCode::SetWatches | OpCode::SetWatches2 => OpCodeMetricGroup::SetWatches,
-            OpCode::Sync => OpCodeMetricGroup::Sync,
+            OpCode::GetAcl => Self::GetAcl,
+            OpCode::GetAllChildrenNumber => Self::GetAllChildrenNumber,
+            OpCode::GetEphemerals => Self::GetEphemerals,
+            OpCode::MultiRead => Self::MultiRead,
+            OpCode::AddWatch => Self::AddWatch,
+            OpCode::RemoveWatches => Self::RemoveWatches,
+            OpCode::SetWatches | OpCode::SetWatches2 => Self::SetWatches,
+            OpCode::Sync => Self::Sync,
             OpCode::Create
             | OpCode::Create2
             | OpCode::CreateContainer
             | OpCode::CreateTtl
-            | OpCode::CreateIfNotExists => OpCodeMetricGroup::Create,
-            OpCode::Delete | OpCode::RemoveRecursive => OpCodeMetricGroup::Delete,
-            OpCode::SetData => OpCodeMetricGroup::SetData,
-            OpCode::SetAcl => OpCodeMetricGroup::SetAcl,
-            OpCode::Multi => OpCodeMetricGroup::Multi,
-            OpCode::Reconfig => OpCodeMetricGroup::Reconfig,
-            OpCode::CloseSession => OpCodeMetricGroup::CloseSession,
-            OpCode::Ping => OpCodeMetricGroup::Ping,
-            OpCode::MemberReport => OpCodeMetricGroup::MemberReport,
-            _ => OpCodeMetricGroup::Other,
+            | OpCode::CreateIfNotExists => Self::Create,
+            OpCode::Delete | OpCode::RemoveRecursive => Self::Delete,
+            OpCode::SetData => Self::SetData,
+            OpCode::SetAcl => Self::SetAcl,
+            OpCode::Multi => Self::Multi,
+            OpCode::Reconfig => Self::Reconfig,
+            OpCode::CloseSession => Self::CloseSession,
+            OpCode::Ping => Self::Ping,
+            OpCode::MemberReport => Self::MemberReport,
+            _ => Self::Other,
         }
     }
 }
@@ -164,10 +164,8 @@ mod tests {
             ("/a\nb", "/"),
             ("", "/"),
         ] {
-            assert_eq!(
-                LengthLimitedZnodePath::new(full.as_bytes()),
-                LengthLimitedZnodePath { path: kept.into(), is_shortened: kept != full }
-            );
+            let expected = LengthLimitedZnodePath { path: kept.into(), is_shortened: kept != full };
+            assert_eq!(LengthLimitedZnodePath::new(full.as_bytes()), expected);
         }
     }
 
@@ -178,9 +176,7 @@ mod tests {
         let multi = MultiRequest { ops: vec![MultiOp::Delete(PathVersionRequest { path: "/b".into(), version: -1 })] };
         assert_eq!(path(OpCodeMetricGroup::GetData, &read), Some("/a".into()));
         assert_eq!(path(OpCodeMetricGroup::Multi, &multi.to_bytes()), Some("/b".into()));
-        assert_eq!(
-            (path(OpCodeMetricGroup::GetData, &read[..5]), path(OpCodeMetricGroup::GetData, &[0xff; 5])),
-            (None, None)
-        );
+        assert_eq!(path(OpCodeMetricGroup::GetData, &read[..5]), None);
+        assert_eq!(path(OpCodeMetricGroup::GetData, &[0xff; 5]), None);
     }
 }

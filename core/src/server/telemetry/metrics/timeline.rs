@@ -4,11 +4,12 @@
 //! only if it was slow, through the zxid in its reply.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use super::ensemble::txns_between;
 use super::values::Histogram;
 use crate::inspect::activity::{LatencyBreakdown, LearnerLag};
+use crate::server::nonpoison::Mutex;
 use crate::server::telemetry::clock::UptimeClock;
 use crate::wire::Zxid;
 use crate::wire::jute::{Decode, JuteReader};
@@ -103,19 +104,12 @@ impl WriteLatencyTracker {
         (began_ms, ended_ms): (u64, u64),
         clock: &UptimeClock,
     ) {
-        let (mut state, log) = (self.lock(), peer.log());
+        let (mut state, log) = (self.state.lock(), peer.log());
         if state.role != Some(role) || role == ZabRole::Looking {
             // Restart the timing. The log may have been truncated since the last role, and transactions received while
             // syncing with the leader can be old enough to distort the latencies.
-            let (proposed, committed) =
-                (WriteStageTimesByZxid::after(log.last()), WriteStageTimesByZxid::after(log.committed()));
-            *state = WriteLatencyTrackerState {
-                role: Some(role),
-                proposed,
-                committed,
-                applied,
-                ..WriteLatencyTrackerState::default()
-            };
+            let [proposed, committed] = [log.last(), log.committed()].map(WriteStageTimesByZxid::after);
+            *state = WriteLatencyTrackerState { role: Some(role), proposed, committed, applied, ..Default::default() };
         }
         let previous = state.proposed.last();
         if state.proposed.advance(log.last(), ended_ms)
@@ -141,7 +135,7 @@ impl WriteLatencyTracker {
     }
 
     pub(super) fn record_durable(&self, zxid: Zxid, now_ms: u64) {
-        self.lock().durable.advance(zxid, now_ms);
+        self.state.lock().durable.advance(zxid, now_ms);
     }
 
     /// Splits the latency of a write into queue, fsync, quorum and apply time. `zxid` is the zxid in its reply. Returns
@@ -153,7 +147,7 @@ impl WriteLatencyTracker {
         replied_ms: u64,
         is_standalone: bool,
     ) -> Option<LatencyBreakdown> {
-        let state = self.lock();
+        let state = self.state.lock();
         let (proposed, durable) = (state.proposed.time_of(zxid)?, state.durable.time_of(zxid));
         let committed = if is_standalone { durable? } else { state.committed.time_of(zxid)? };
         if committed < received_ms {
@@ -175,7 +169,7 @@ impl WriteLatencyTracker {
     /// Returns each learner's lag at `now_ms`, by ascending id, and the histogram of its ack latency in milliseconds.
     /// [`LearnerLag::ack_latency`] is left empty.
     pub(crate) fn learners(&self, now_ms: u64) -> Vec<(LearnerLag, Arc<Histogram>)> {
-        let state = self.lock();
+        let state = self.state.lock();
         let describe = |LearnerLagTracker { progress, ack_latency, .. }: &LearnerLagTracker| {
             let LearnerProgress { id, is_observer, is_synced, acked, .. } = *progress;
             let due = if is_observer { &state.committed } else { &state.proposed };
@@ -190,11 +184,7 @@ impl WriteLatencyTracker {
 
     pub(super) fn reset_metrics(&self) {
         self.propagation_latency.reset();
-        self.lock().learners.iter().for_each(|learner| learner.ack_latency.reset());
-    }
-
-    fn lock(&self) -> MutexGuard<'_, WriteLatencyTrackerState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().learners.iter().for_each(|learner| learner.ack_latency.reset());
     }
 }
 
@@ -233,7 +223,7 @@ mod tests {
     fn split(stages: [Option<u64>; 3], is_standalone: bool) -> Option<[u64; 4]> {
         let timeline = WriteLatencyTracker::default();
         {
-            let state = &mut *timeline.lock();
+            let state = &mut *timeline.state.lock();
             for (marks, at_ms) in
                 [&mut state.proposed, &mut state.durable, &mut state.committed].into_iter().zip(stages)
             {
@@ -282,20 +272,20 @@ mod tests {
             timeline.learners(now_ms).into_iter().map(describe).collect()
         };
         {
-            let mut state = timeline.lock();
+            let mut state = timeline.state.lock();
             (state.proposed, state.committed) =
                 (WriteStageTimesByZxid::after(Zxid(9)), WriteStageTimesByZxid::after(Zxid(9)));
             state.record_learners([follower(3, 0), follower(2, 0)].into_iter(), 50);
         }
         assert_eq!(lags(60), [(2, 0, 0, 0), (3, 0, 0, 0)], "a learner that has just synced is not behind");
         {
-            let mut state = timeline.lock();
+            let mut state = timeline.state.lock();
             state.proposed.advance(Zxid(12), 100);
             state.proposed.advance(Zxid(20), 200);
             state.record_learners([follower(2, 12), follower(3, 0)].into_iter(), 230);
         }
         assert_eq!(lags(500), [(2, 8, 300, 130), (3, 11, 400, 0)]);
-        timeline.lock().record_learners([follower(2, 20)].into_iter(), 600);
+        timeline.state.lock().record_learners([follower(2, 20)].into_iter(), 600);
         assert_eq!(lags(700), [(2, 0, 0, 400)]);
     }
 }

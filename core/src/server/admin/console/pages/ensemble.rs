@@ -8,7 +8,6 @@ use super::components::{ago, fact, number, size, table};
 use super::findings;
 use super::members::{self, ConsoleMemberStatus, role};
 use crate::inspect::text::duration;
-use crate::server::ZabRole;
 use crate::server::admin::console::context::ConsoleRequest;
 
 pub(super) fn page(request: &ConsoleRequest) -> Markup {
@@ -87,18 +86,14 @@ fn member_table(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Ma
 
 fn election(request: &ConsoleRequest) -> Markup {
     let context = &request.context;
-    let leader_and_epoch = match *context.roles.borrow() {
-        ZabRole::Looking => None,
-        ZabRole::Leading { epoch } => context.config.server_id.map(|id| (id, epoch)),
-        ZabRole::Following { leader, epoch } | ZabRole::Observing { leader, epoch } => Some((leader, epoch)),
-    };
+    let leader_and_epoch = context.leader_in(*context.roles.borrow());
     let in_role_ms = context.clock.monotonic_ms().saturating_sub(context.metrics.role_since_ms.load(Ordering::Relaxed));
     let since = ago(request, request.now_ms - in_role_ms as i64);
     html! {
         section.card id="election" {
             header { h2 { "Last election " small { "as this member saw it" } } }
             dl.facts {
-                @if let Some((leader, epoch)) = leader_and_epoch {
+                @if let (Some(leader), Some(epoch)) = leader_and_epoch {
                     (fact("Leader", format!("server.{leader}")))
                     (fact("Epoch", epoch))
                     (fact("Ended", since))

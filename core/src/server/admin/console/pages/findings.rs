@@ -61,24 +61,13 @@ fn compared(member: &ConsoleMemberStatus) -> Option<SplitBrainCheckServerInfo<'_
     let role = report.map(|report| report.role.as_str()).or(member.mode())?;
     // With `has_listed_address: false`, the check does not take a `srvr` reply as proof that `member.id` is the leader.
     // If the member's listed client address is a loopback address, the reply may have come from this server.
-    Some(SplitBrainCheckServerInfo {
-        name: member.label(),
-        id: Some(member.id),
-        role,
-        report,
-        has_listed_address: false,
-    })
+    let (name, id) = (member.label(), Some(member.id));
+    Some(SplitBrainCheckServerInfo { name, id, role, report, has_listed_address: false })
 }
 
 fn observation(member: &ConsoleMemberStatus, reports_damage: bool) -> Option<MemberDiagnosisInput<'_>> {
     let state = match &member.status {
-        MemberStatusQueryResult::Report(report) => {
-            return Some(MemberDiagnosisInput {
-                id: report.id,
-                state: MemberQueryOutcome::Reported(report),
-                reports_damage,
-            });
-        }
+        MemberStatusQueryResult::Report(report) => MemberQueryOutcome::Reported(report),
         MemberStatusQueryResult::Srvr(_) if member.mode().is_some_and(|mode| mode != "read-only") => {
             MemberQueryOutcome::Serving
         }
@@ -86,7 +75,8 @@ fn observation(member: &ConsoleMemberStatus, reports_damage: bool) -> Option<Mem
         MemberStatusQueryResult::NoAnswer(reason) => MemberQueryOutcome::Unreachable(reason),
         MemberStatusQueryResult::NotAsked => return None,
     };
-    Some(MemberDiagnosisInput { id: Some(member.id), state, reports_damage })
+    let id = member.report().map_or(Some(member.id), |report| report.id);
+    Some(MemberDiagnosisInput { id, state, reports_damage })
 }
 
 /// Renders a link to the znode of a finding, and the action that remedies it.

@@ -4,7 +4,6 @@ use maud::{Markup, html};
 
 use super::super::params::link;
 use super::components::{csrf_token, hidden, number, session_link, table};
-use crate::server::ZabRole;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::error::ConsoleError;
 use crate::server::context::actions::rate_limits;
@@ -89,11 +88,7 @@ fn end_session(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
 
 fn move_leader(request: &ConsoleRequest) -> Markup {
     let (context, ensemble) = (&request.context, request.context.members());
-    let leader = match *context.roles.borrow() {
-        ZabRole::Following { leader, .. } | ZabRole::Observing { leader, .. } => Some(leader),
-        ZabRole::Leading { .. } => context.config.server_id,
-        ZabRole::Looking => None,
-    };
+    let (leader, _) = context.leader_in(*context.roles.borrow());
     let voters = ensemble.members.iter().filter(|(_, member)| member.role == MemberVotingRole::Participant);
     html! {
         p { "Writes pause while the members change roles. Clients keep their sessions." }

@@ -28,6 +28,9 @@ const KINDS: [(WatcherKind, &str); 4] = [
     (WatcherKind::PersistentRecursive, "recursive"),
 ];
 
+/// A column whose rows are a session id and its timeout in milliseconds.
+type SessionColumn<'a> = ConsoleTableColumn<'a, (i64, i32)>;
+
 pub(super) fn list(request: &ConsoleRequest) -> Markup {
     let (clients, wanted) = (SessionConnectionLookup::with_rates(request), request.params.text("filter").trim());
     let mut sessions = Vec::from_iter(session_timeouts(request));
@@ -57,28 +60,25 @@ pub(super) fn list(request: &ConsoleRequest) -> Markup {
 }
 
 /// Returns the columns of the list. A row is a session id and its timeout in milliseconds.
-fn columns<'a>(
-    request: &'a ConsoleRequest,
-    clients: &'a SessionConnectionLookup,
-) -> Vec<ConsoleTableColumn<'a, (i64, i32)>> {
+fn columns<'a>(request: &'a ConsoleRequest, clients: &'a SessionConnectionLookup) -> Vec<SessionColumn<'a>> {
     type Row = (i64, i32);
     let (shared, now_ms) = (&request.context.shared, request.context.clock.monotonic_ms());
     let ephemerals = move |row: &Row| Some(shared.tree().ephemeral_count_of(row.0) as f64);
     let watches = move |row: &Row| Some(shared.watches().path_count_of(clients.local.get(&row.0)?.0) as f64);
     let idle_ms = move |row: &Row| Some(now_ms.saturating_sub(clients.local.get(&row.0)?.1.last_activity_ms()) as f64);
     vec![
-        ConsoleTableColumn::text("Session", |row: &Row| format!("{:016x}", row.0), |row: &Row| session_link(row.0)),
-        ConsoleTableColumn::text(
+        SessionColumn::text("Session", |row| format!("{:016x}", row.0), |row| session_link(row.0)),
+        SessionColumn::text(
             "From",
-            move |row: &Row| clients.address(row.0).unwrap_or_default(),
-            move |row: &Row| clients.origin(row.0),
+            move |row| clients.address(row.0).unwrap_or_default(),
+            move |row| clients.origin(row.0),
         ),
-        ConsoleTableColumn::number("Requests/s", move |row: &Row| clients.sample(row.0)?.per_second, decimal),
-        ConsoleTableColumn::number("Requests", move |row: &Row| Some(clients.sample(row.0)?.received as f64), number),
-        ConsoleTableColumn::number("Ephemerals", ephemerals, number),
-        ConsoleTableColumn::number("Watches", watches, number),
-        ConsoleTableColumn::number("Idle for", idle_ms, |ms| duration(ms as i64)),
-        ConsoleTableColumn::number("Timeout", |row: &Row| Some(f64::from(row.1)), |ms| seconds(ms as i32)),
+        SessionColumn::number("Requests/s", move |row| clients.sample(row.0)?.per_second, decimal),
+        SessionColumn::number("Requests", move |row| Some(clients.sample(row.0)?.received as f64), number),
+        SessionColumn::number("Ephemerals", ephemerals, number),
+        SessionColumn::number("Watches", watches, number),
+        SessionColumn::number("Idle for", idle_ms, |ms| duration(ms as i64)),
+        SessionColumn::number("Timeout", |row| Some(f64::from(row.1)), |ms| seconds(ms as i32)),
     ]
 }
 
@@ -167,12 +167,8 @@ fn ephemerals(request: &ConsoleRequest, all: usize, paths: &[String]) -> Markup 
             request.read(path, |node| (preview(node.data().unwrap_or_default()), node.stat().ctime)).ok()?;
         Some([path_link("tree", path, path), data, ago(request, ctime)])
     });
-    card(
-        "Ephemeral znodes",
-        all,
-        paths.len(),
-        &table("Ephemeral znodes", ["Path", "Data", "Created"], rows, "None to show."),
-    )
+    let table = table("Ephemeral znodes", ["Path", "Data", "Created"], rows, "None to show.");
+    card("Ephemeral znodes", all, paths.len(), &table)
 }
 
 fn watches(request: &ConsoleRequest, conn: ConnId) -> Markup {
@@ -181,12 +177,8 @@ fn watches(request: &ConsoleRequest, conn: ConnId) -> Markup {
     }
     let (all, mut watched) = {
         let table = request.context.shared.watches();
-        let kinds = |path| {
-            KINDS
-                .iter()
-                .filter(|(kind, _)| table.contains(*kind, path, conn))
-                .map(|(_, name)| *name)
-                .collect::<Vec<_>>()
+        let kinds = |path| -> Vec<_> {
+            KINDS.iter().filter(|(kind, _)| table.contains(*kind, path, conn)).map(|(_, name)| *name).collect()
         };
         let paths = table.paths_of(conn).take(MAX_LISTED).filter(|path| path.len() <= MAX_PATH_BYTES);
         (table.path_count_of(conn), paths.map(|path| (path.to_owned(), kinds(path))).collect::<Vec<_>>())

@@ -10,8 +10,7 @@ async fn delayed_login_leaves_the_queue_for_write_permits() {
     let (context, _events) = context(&ThrottleConfig { max_requests: Some(1), ..ThrottleConfig::default() });
     let permit = context.write_throttle.waiter().try_acquire(1).unwrap();
     let (mut connection, _handle) = connection(Arc::clone(&context));
-    connection.host.input.extend_from_slice(&write_request(1));
-    connection.iterate(None);
+    connection.feed([write_request(1)]);
     let mut task = std::task::Context::from_waker(std::task::Waker::noop());
     assert!(std::pin::pin!(connection.host.permits.ready()).poll(&mut task).is_pending());
     while !connection.login.is_waiting() {
@@ -27,15 +26,14 @@ async fn delayed_login_leaves_the_queue_for_write_permits() {
 async fn delayed_login_releases_the_permits_of_answered_writes() {
     let (context, _events) = context(&ThrottleConfig { max_requests: Some(1), ..ThrottleConfig::default() });
     let (mut connection, handle) = connection(Arc::clone(&context));
-    connection.host.input.extend_from_slice(&write_request(1));
-    connection.iterate(None);
+    connection.feed([write_request(1)]);
     for _ in 0..20 {
         connection.throttle_login(true);
     }
     let other_client = async {
         assert!(context.write_throttle.waiter().try_acquire(1).is_none());
         handle.queue(reply(1));
-        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
         assert!(context.write_throttle.waiter().try_acquire(1).is_some());
     };
     tokio::select! {
@@ -49,14 +47,10 @@ async fn delayed_login_releases_the_permits_of_answered_writes() {
 /// had to wait for them.
 #[tokio::test]
 async fn closed_connection_takes_no_request_after_a_delayed_login() {
-    let (mut context, _events) = context(&ThrottleConfig::default());
+    let (mut context, _events) = default_context();
     Arc::get_mut(&mut context).unwrap().auth.super_digest = Some("super:unknown".into());
     let (mut connection, handle) = connection(context);
-    let login = AuthPacket { kind: 0, scheme: "digest".into(), auth: Some("super:wrong".into()) }.to_bytes();
-    for _ in 0..10 {
-        connection.host.input.extend_from_slice(&request(-4, OpCode::Auth, &login));
-    }
-    connection.iterate(None);
+    connection.feed([request(-4, OpCode::Auth, &digest_login("super:wrong")).repeat(10)]);
     let before_close = handle.stats().received;
     assert!(connection.login.is_waiting() && before_close < 10);
     handle.close();
@@ -70,11 +64,11 @@ async fn closed_connection_takes_no_request_after_a_delayed_login() {
 #[tokio::test]
 async fn abandoned_resume_does_not_execute_its_requests() {
     for case in ["waits", "closes before the resume", "closes during the resume", "times out"] {
-        let (mut context, events) = context(&ThrottleConfig::default());
+        let (mut context, events) = default_context();
         Arc::get_mut(&mut context).unwrap().auth.enforced_schemes.push("digest".into());
         let ((mut connection, handle), (mut client, mut stream)) = (connection(context), socket_pair().await);
         handle.timeout_ms.store(if case == "times out" { 30 } else { 600_000 }, Ordering::Relaxed);
-        let login = AuthPacket { kind: 0, scheme: "digest".into(), auth: Some("user:secret".into()) }.to_bytes();
+        let login = digest_login("user:secret");
         client.write_all(&[request(-4, OpCode::Auth, &login), write_request(1)].concat()).await.unwrap();
         if case == "closes before the resume" {
             client.shutdown().await.unwrap();
@@ -86,10 +80,9 @@ async fn abandoned_resume_does_not_execute_its_requests() {
             if case == "closes during the resume" {
                 client.shutdown().await.unwrap();
             }
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
             let response = ConnectResponse { timeout_ms: 1, ..ConnectResponse::default() };
-            handle.queue(ConnectionOutboxMessage::Connected(response));
-            handle.wake();
+            deliver(&handle, ConnectionOutboxMessage::Connected(response));
             std::future::pending().await
         };
         let established = tokio::select! {
@@ -108,8 +101,7 @@ fn identities_per_connection_are_limited() {
     for (length, expected) in [(10, 64), (10_000, 2)] {
         let (mut connection, _handle, _events) = default_connection();
         for user in 0..100 {
-            let auth = Some(format!("{user:0length$}:secret").into());
-            connection.authenticate(-4, &AuthPacket { kind: 0, scheme: "digest".into(), auth }.to_bytes());
+            connection.authenticate(-4, &digest_login(&format!("{user:0length$}:secret")));
         }
         assert!(connection.pipeline.is_closing());
         assert_eq!(connection.host.ids.len(), expected);

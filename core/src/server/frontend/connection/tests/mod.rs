@@ -1,12 +1,12 @@
 //! Tests of a client connection. The tests play the replica's part by filling the connection's message queue.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod login;
 mod rate_limit;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::atomic::AtomicI64;
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -31,9 +31,11 @@ use crate::wire::proto::{AuthPacket, ReplyHeader, RequestHeader, SetDataRequest,
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 use crate::wire::{Acl, OpCode};
 
-pub(in crate::server::frontend) fn context(
-    throttle: &ThrottleConfig,
-) -> (Arc<ServerContext>, std::sync::mpsc::Receiver<EventLoopInput>) {
+type ConnectionFixture = (ClientConnection, Arc<ConnectionHandle>, Receiver<EventLoopInput>);
+/// The client's socket, the connection's handle and its task.
+type SpawnedConnection = (TcpStream, Arc<ConnectionHandle>, tokio::task::JoinHandle<ConnectionCloseInitiator>);
+
+fn context(throttle: &ThrottleConfig) -> (Arc<ServerContext>, Receiver<EventLoopInput>) {
     let (events, received) = crate::server::mailbox::open();
     let shared = Arc::new(SharedReplicaState::for_tests());
     let context = ServerContext {
@@ -70,6 +72,44 @@ pub(in crate::server::frontend) fn context(
     (Arc::new(context), received.queue)
 }
 
+pub(in crate::server::frontend) fn default_context() -> (Arc<ServerContext>, Receiver<EventLoopInput>) {
+    context(&ThrottleConfig::default())
+}
+
+impl ClientConnection {
+    /// Appends `frames` to the input, and runs one iteration.
+    fn feed(&mut self, frames: impl IntoIterator<Item = impl AsRef<[u8]>>) {
+        for frame in frames {
+            self.host.input.extend_from_slice(frame.as_ref());
+        }
+        self.iterate(None);
+    }
+
+    /// Queues the replica's reply to request `xid`, and runs one iteration.
+    fn answer(&mut self, xid: i32) {
+        self.host.handle.queue(reply(xid));
+        self.iterate(None);
+    }
+
+    /// Removes the frames from the output and returns their xids.
+    fn output_xids(&mut self) -> Vec<i32> {
+        let frames = std::iter::from_fn(|| frame::take(self.pipeline.output(), usize::MAX).unwrap());
+        frames.map(|frame| ReplyHeader::from_bytes(&frame).unwrap().xid).collect()
+    }
+}
+
+/// Queues `message` and wakes the connection's task.
+pub(in crate::server::frontend) fn deliver(handle: &ConnectionHandle, message: ConnectionOutboxMessage) {
+    handle.queue(message);
+    handle.wake();
+}
+
+/// Sends an event of 15 MiB, and waits until it has filled the socket of a client that is not reading.
+async fn block_output(handle: &ConnectionHandle) {
+    deliver(handle, ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
+    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+}
+
 fn reply_frame(xid: i32) -> Bytes {
     frame::encode(&ReplyHeader { xid, zxid: Zxid::ZERO, err: 0 })
 }
@@ -78,30 +118,18 @@ fn reply(xid: i32) -> ConnectionOutboxMessage {
     ConnectionOutboxMessage::Reply { frames: reply_frame(xid), close: false }
 }
 
-/// Removes the frames from the output and returns their xids.
-fn output_xids(connection: &mut ClientConnection) -> Vec<i32> {
-    let mut xids = Vec::new();
-    while let Some(frame) = frame::take(connection.pipeline.output(), usize::MAX).unwrap() {
-        xids.push(ReplyHeader::from_bytes(&frame).unwrap().xid);
-    }
-    xids
-}
-
 fn connection(context: Arc<ServerContext>) -> (ClientConnection, Arc<ConnectionHandle>) {
-    let metrics = Arc::clone(&context.metrics);
-    let handle = Arc::new(ConnectionHandle::new(
-        SocketAddr::from(([127, 0, 0, 1], 0)),
-        context.clock,
-        metrics,
-        &context.registry,
-    ));
+    let handle = Arc::new(context.new_connection_handle(([127, 0, 0, 1], 0).into()));
     (ClientConnection::new(context, 1, 1, Arc::clone(&handle), BytesMut::new()), handle)
 }
 
 /// Returns a connection to a server with the default throttle settings, and the receiver of that server's events.
-pub(super) fn default_connection()
--> (ClientConnection, Arc<ConnectionHandle>, std::sync::mpsc::Receiver<EventLoopInput>) {
-    let (context, events) = context(&ThrottleConfig::default());
+pub(super) fn default_connection() -> ConnectionFixture {
+    throttled_connection(&ThrottleConfig::default())
+}
+
+fn throttled_connection(throttle: &ThrottleConfig) -> ConnectionFixture {
+    let (context, events) = context(throttle);
     let (connection, handle) = connection(context);
     (connection, handle, events)
 }
@@ -111,10 +139,6 @@ pub(in crate::server::frontend) async fn socket_pair() -> (TcpStream, AcceptedCl
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     (client, AcceptedClientSocket::Plain(listener.accept().await.unwrap().0))
-}
-
-fn is_closed(handle: &ConnectionHandle) -> bool {
-    std::pin::pin!(handle.closed()).poll(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_ready()
 }
 
 /// Encodes a request frame.
@@ -135,8 +159,17 @@ fn write_request(xid: i32) -> Bytes {
     request(xid, OpCode::SetData, b"")
 }
 
+/// Returns the body of an auth request with the `digest` scheme.
+fn digest_login(credentials: &str) -> Bytes {
+    AuthPacket { kind: 0, scheme: "digest".into(), auth: Some(credentials.to_owned().into()) }.to_bytes()
+}
+
+fn ping() -> Bytes {
+    request(-2, OpCode::Ping, b"")
+}
+
 /// Returns the xids of the requests sent to the replica since the last call.
-fn forwarded(events: &std::sync::mpsc::Receiver<EventLoopInput>) -> Vec<i32> {
+fn forwarded(events: &Receiver<EventLoopInput>) -> Vec<i32> {
     let requests = |event| if let EventLoopInput::Requests { requests, .. } = event { requests } else { Vec::new() };
     events.try_iter().flat_map(requests).map(|request| request.xid).collect()
 }
@@ -147,14 +180,12 @@ fn forwarded(events: &std::sync::mpsc::Receiver<EventLoopInput>) -> Vec<i32> {
 fn queued_read_waits_for_queued_watch_events() {
     for reply_was_taken in [false, true] {
         let (mut connection, handle, _events) = default_connection();
-        connection.host.input.extend_from_slice(&write_request(1));
-        connection.host.input.extend_from_slice(&read_request(2));
-        connection.iterate(None);
+        connection.feed([write_request(1), read_request(2)]);
         handle.queue(reply(1));
         handle.queue(ConnectionOutboxMessage::Event(reply_frame(-1)));
         let first = if reply_was_taken { handle.try_recv() } else { None };
         connection.iterate(first);
-        assert_eq!(output_xids(&mut connection), [1, -1, 2]);
+        assert_eq!(connection.output_xids(), [1, -1, 2]);
         assert_eq!(connection.pipeline.pending_count(), 0);
     }
 }
@@ -163,38 +194,28 @@ fn queued_read_waits_for_queued_watch_events() {
 #[test]
 fn backpressure_limits_pending_request_bytes() {
     let (mut connection, handle, events) = default_connection();
-    for xid in 1..=10 {
-        connection.host.input.extend_from_slice(&request(xid, OpCode::SetData, &vec![0; 512 << 10]));
-    }
-    connection.iterate(None);
+    connection.feed((1..=10).map(|xid| request(xid, OpCode::SetData, &vec![0; 512 << 10])));
     assert_eq!(forwarded(&events), [1, 2, 3, 4, 5, 6, 7, 8]);
     assert!(connection.is_paused() && handle.pending_bytes.load(Ordering::Relaxed) >= 4 << 20);
-    handle.queue(reply(1));
-    connection.iterate(None);
+    connection.answer(1);
     assert_eq!(forwarded(&events), [9]);
 }
 
 /// Regression test: a queued read blocked all later writes, so alternating reads and writes were not pipelined.
 #[test]
 fn read_between_writes_is_forwarded() {
-    let (context, events) = context(&ThrottleConfig::default());
+    let (context, events) = default_context();
     let (mut connection, handle) = connection(Arc::clone(&context));
-    for xid in 1..=9 {
-        let request = if xid % 2 == 0 { read_request(xid) } else { write_request(xid) };
-        connection.host.input.extend_from_slice(&request);
-    }
-    connection.host.input.extend_from_slice(&read_request(10));
-    connection.host.input.extend_from_slice(&request(11, OpCode::WhoAmI, b""));
-    connection.iterate(None);
+    let alternating = (1..=10).map(|xid| if xid % 2 == 0 { read_request(xid) } else { write_request(xid) });
+    connection.feed(alternating.chain([request(11, OpCode::WhoAmI, b"")]));
     assert_eq!(forwarded(&events), [1, 2, 3, 4, 5, 6, 7, 8, 9], "the last two reads have no write behind them");
-    connection.host.input.extend_from_slice(&write_request(12));
-    connection.iterate(None);
+    connection.feed([write_request(12)]);
     assert_eq!(forwarded(&events), [10], "whoAmI is never forwarded");
     for xid in 1..=10 {
         handle.queue(reply(xid));
     }
     connection.iterate(None);
-    assert_eq!((output_xids(&mut connection), forwarded(&events)), ((1..=11).collect(), vec![12]));
+    assert_eq!((connection.output_xids(), forwarded(&events)), ((1..=11).collect(), vec![12]));
     let (reads, updates) = (&context.metrics.read_latency, &context.metrics.update_latency);
     assert_eq!((reads.read().count, updates.read().count), (6, 5));
 }
@@ -204,11 +225,7 @@ fn read_between_writes_is_forwarded() {
 fn hundreds_of_small_reads_are_forwarded_beside_a_light_writer() {
     let (mut connection, _handle, events) = default_connection();
     record_load(&connection, &[(2, 1)]);
-    for xid in (1..400).step_by(2) {
-        connection.host.input.extend_from_slice(&write_request(xid));
-        connection.host.input.extend_from_slice(&read_request(xid + 1));
-    }
-    connection.iterate(None);
+    connection.feed((1..400).step_by(2).flat_map(|xid| [write_request(xid), read_request(xid + 1)]));
     assert_eq!(forwarded(&events), (1..400).collect::<Vec<_>>());
 }
 
@@ -220,7 +237,7 @@ fn shared_reply_bodies_do_not_count_towards_the_queue_limit() {
         handle.queue(ConnectionOutboxMessage::SharedReply(Box::new([whole.slice(..20), whole.slice(20..)])));
     }
     connection.iterate(None);
-    assert!(!is_closed(&handle) && connection.pipeline.output()[..] == whole[..]);
+    assert!(!handle.is_closed() && connection.pipeline.output()[..] == whole[..]);
 }
 
 /// Records committed writes, given as pairs of session and cost, that still count as recent however long a test takes.
@@ -232,16 +249,12 @@ fn record_load(connection: &ClientConnection, writes: &[(i64, u64)]) {
 #[test]
 fn large_writes_are_forwarded_one_at_a_time_beside_a_light_writer() {
     for (heavy_clients, at_once) in [(true, vec![1]), (false, vec![1, 2, 3])] {
-        let (context, events) = context(&ThrottleConfig { heavy_clients, ..ThrottleConfig::default() });
-        let (mut connection, handle) = connection(context);
+        let throttle = ThrottleConfig { heavy_clients, ..ThrottleConfig::default() };
+        let (mut connection, _handle, events) = throttled_connection(&throttle);
         record_load(&connection, &[(2, 1)]);
-        for xid in 1..=3 {
-            connection.host.input.extend_from_slice(&request(xid, OpCode::SetData, &vec![0; 200 << 10]));
-        }
-        connection.iterate(None);
+        connection.feed((1..=3).map(|xid| request(xid, OpCode::SetData, &vec![0; 200 << 10])));
         assert_eq!((forwarded(&events), connection.is_paused()), (at_once, heavy_clients));
-        handle.queue(reply(1));
-        connection.iterate(None);
+        connection.answer(1);
         assert_eq!(forwarded(&events), if heavy_clients { vec![2] } else { vec![] });
     }
 }
@@ -251,8 +264,7 @@ async fn pause_before_a_huge_write_is_limited_by_the_session_timeout() {
     let (mut connection, handle, events) = default_connection();
     handle.timeout_ms.store(30, Ordering::Relaxed);
     record_load(&connection, &[(1, 1_000_000), (2, 1)]);
-    connection.host.input.extend_from_slice(&request(1, OpCode::SetData, &vec![0; 1_000_000]));
-    connection.iterate(None);
+    connection.feed([request(1, OpCode::SetData, &vec![0; 1_000_000])]);
     assert!(forwarded(&events).is_empty());
     connection.host.scheduler.ready(&connection.host.context).await;
     connection.iterate(None);
@@ -273,7 +285,7 @@ pub(super) async fn receive_xid(client: &mut TcpStream) -> i32 {
 /// Regression test: thousands of expensive reads ran back to back, ahead of all other requests.
 #[tokio::test]
 async fn expensive_read_waits_at_the_gate_while_pings_and_other_clients_are_served() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let gate = &context.registry.read_gate;
     let permit = gate.acquire(usize::MAX).await;
     let (mut waiting, _, first) = spawn_connection(Arc::clone(&context)).await;
@@ -283,8 +295,8 @@ async fn expensive_read_waits_at_the_gate_while_pings_and_other_clients_are_serv
     other.write_all(&read_request(3)).await.unwrap();
     assert_eq!(receive_xid(&mut other).await, 3);
     // A ping overtakes only a read that has waited for `STALL_MS`.
-    tokio::time::sleep(std::time::Duration::from_millis(110)).await;
-    waiting.write_all(&request(-2, OpCode::Ping, b"")).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(110)).await;
+    waiting.write_all(&ping()).await.unwrap();
     assert_eq!(receive_xid(&mut waiting).await, -2);
     drop(permit);
     assert_eq!([receive_xid(&mut waiting).await, receive_xid(&mut waiting).await], [1, 2]);
@@ -300,11 +312,10 @@ async fn serving_an_expensive_read_counts_as_a_heartbeat() {
     let (mut connection, handle, _events) = default_connection();
     let context = Arc::clone(&connection.host.context);
     handle.session.store(1, Ordering::Relaxed);
-    connection.host.input.extend_from_slice(&expensive_read(1));
-    connection.iterate(None);
+    connection.feed([expensive_read(1)]);
     connection.host.scheduler.ready(&context).await;
     connection.iterate(None);
-    assert_eq!(output_xids(&mut connection), [1]);
+    assert_eq!(connection.output_xids(), [1]);
     assert_eq!(context.registry.take_touched_sessions().len(), 1);
 }
 
@@ -314,8 +325,7 @@ async fn serving_an_expensive_read_counts_as_a_heartbeat() {
 fn serving_a_backlog_of_cheap_reads_counts_as_a_heartbeat() {
     let (mut connection, handle, _events) = default_connection();
     handle.session.store(1, Ordering::Relaxed);
-    connection.host.input.extend_from_slice(&read_request(1).repeat(20_000));
-    connection.iterate(None);
+    connection.feed([read_request(1).repeat(20_000)]);
     assert!(connection.pipeline.must_yield());
     assert_eq!(connection.host.context.registry.take_touched_sessions().len(), 1);
 }
@@ -323,16 +333,14 @@ fn serving_a_backlog_of_cheap_reads_counts_as_a_heartbeat() {
 /// Regression test: the backlog of a killed client counted as heartbeats, and so kept its session and its locks alive.
 #[tokio::test]
 async fn backlog_of_a_disconnected_client_is_no_heartbeat() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let gate = &context.registry.read_gate;
     let permit = gate.acquire(usize::MAX).await;
     let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
     handle.session.store(1, Ordering::Relaxed);
     client.write_all(&expensive_read(1)).await.unwrap();
     wait_until(|| gate.waiting() == 1).await;
-    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
-    handle.wake();
-    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    block_output(&handle).await;
     drop(client);
     wait_until(|| !handle.writing.load(Ordering::Relaxed)).await;
     context.registry.take_touched_sessions();
@@ -343,15 +351,13 @@ async fn backlog_of_a_disconnected_client_is_no_heartbeat() {
 
 #[tokio::test]
 async fn client_that_stops_reading_leaves_the_gate() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let gate = &context.registry.read_gate;
     let _permit = gate.acquire(usize::MAX).await;
     let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
     client.write_all(&expensive_read(1)).await.unwrap();
     wait_until(|| gate.waiting() == 1).await;
-    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
-    handle.wake();
-    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    block_output(&handle).await;
     assert_eq!(gate.waiting(), 0);
     serving.abort();
 }
@@ -360,34 +366,23 @@ async fn client_that_stops_reading_leaves_the_gate() {
 #[test]
 fn read_behind_a_large_write_stays_local() {
     let (mut connection, _handle, events) = default_connection();
-    let long = vec![0; 20 << 10];
-    connection.host.input.extend_from_slice(&request(1, OpCode::SetData, &long));
-    connection.host.input.extend_from_slice(&read_request(2));
-    connection.host.input.extend_from_slice(&write_request(3));
-    connection.iterate(None);
+    connection.feed([request(1, OpCode::SetData, &vec![0; 20 << 10]), read_request(2), write_request(3)]);
     assert_eq!(forwarded(&events), [1], "the read may return the first write's data");
 }
 
 /// A connection with no pending request may submit one even above `globalOutstandingLimit`.
 #[test]
 fn global_limit_pauses_only_connections_with_pending_requests() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let outstanding = Arc::clone(&context.outstanding);
     outstanding.store(context.config.global_outstanding_limit as usize + 1, Ordering::Relaxed);
-    let (mut connection, handle) = connection(context);
+    let (mut connection, _handle) = connection(context);
     assert!(!connection.is_paused());
-    for xid in 1..=3 {
-        connection.host.input.extend_from_slice(&write_request(xid));
-    }
-    connection.iterate(None);
-    assert_eq!(
-        (connection.pipeline.pending_count(), connection.is_paused()),
-        (1, true),
-        "two requests stay in the input buffer"
-    );
-    handle.queue(reply(1));
-    connection.iterate(None);
-    assert_eq!((output_xids(&mut connection), connection.pipeline.pending_count()), (vec![1], 1));
+    connection.feed((1..=3).map(write_request));
+    assert!(connection.is_paused());
+    assert_eq!(connection.pipeline.pending_count(), 1, "two requests stay in the input buffer");
+    connection.answer(1);
+    assert_eq!((connection.output_xids(), connection.pipeline.pending_count()), (vec![1], 1));
     outstanding.store(0, Ordering::Relaxed);
     connection.iterate(None);
     assert_eq!(connection.pipeline.pending_count(), 2);
@@ -397,19 +392,13 @@ fn global_limit_pauses_only_connections_with_pending_requests() {
 #[test]
 fn write_is_throttled_after_waiting_too_long_for_a_permit() {
     let throttle = ThrottleConfig { max_requests: Some(1), op_wait_ms: Some(20), ..ThrottleConfig::default() };
-    let (context, events) = context(&throttle);
-    let metrics = Arc::clone(&context.metrics);
-    let (mut connection, handle) = connection(context);
-    for xid in 1..=3 {
-        connection.host.input.extend_from_slice(&write_request(xid));
-    }
-    connection.host.input.extend_from_slice(&request(4, OpCode::CloseSession, b""));
-    connection.iterate(None);
+    let (mut connection, _handle, events) = throttled_connection(&throttle);
+    let metrics = Arc::clone(&connection.host.context.metrics);
+    connection.feed((1..=3).map(write_request).chain([request(4, OpCode::CloseSession, b"")]));
     assert_eq!((forwarded(&events), connection.host.permits.is_waiting()), (vec![1], true));
-    std::thread::sleep(std::time::Duration::from_millis(25));
-    handle.queue(reply(1));
-    connection.iterate(None);
-    assert_eq!(output_xids(&mut connection), [1, 2, 3], "requests 2 and 3 are throttled in order");
+    std::thread::sleep(Duration::from_millis(25));
+    connection.answer(1);
+    assert_eq!(connection.output_xids(), [1, 2, 3], "requests 2 and 3 are throttled in order");
     assert_eq!(forwarded(&events), [4], "closeSession is never throttled");
     assert_eq!((metrics.throttled_ops.get(), metrics.throttle_waits.get()), (2, 1));
 }
@@ -422,14 +411,13 @@ fn write_throttled_during_submit_is_answered_immediately() {
     let (context, events) = context(&throttle);
     let others = context.write_throttle.waiter().try_acquire(1).unwrap();
     let (mut connection, _handle) = connection(Arc::clone(&context));
-    connection.host.input.extend_from_slice(&write_request(1));
-    connection.iterate(None);
+    connection.feed([write_request(1)]);
     assert!(connection.host.permits.is_waiting() && forwarded(&events).is_empty());
     drop(others);
     connection.host.now_ms += 1000;
     connection.submit(&mut LazyTreeReadGuard::new(&context.shared), write_request(2).slice(LENGTH_BYTES..));
     connection.send_to_replica();
-    assert_eq!((output_xids(&mut connection), forwarded(&events)), (vec![1], vec![2]));
+    assert_eq!((connection.output_xids(), forwarded(&events)), (vec![1], vec![2]));
 }
 
 #[test]
@@ -439,17 +427,11 @@ fn stale_write_closes_the_connection_and_drops_later_requests() {
     let (metrics, outstanding) = (Arc::clone(&context.metrics), Arc::clone(&context.outstanding));
     let (mut connection, handle) = connection(context);
     handle.timeout_ms.store(5, Ordering::Relaxed);
-    for xid in 1..=3 {
-        connection.host.input.extend_from_slice(&write_request(xid));
-    }
-    connection.iterate(None);
-    std::thread::sleep(std::time::Duration::from_millis(10));
-    handle.queue(reply(1));
-    connection.iterate(None);
-    assert_eq!(
-        (forwarded(&events), output_xids(&mut connection), connection.pipeline.is_closing()),
-        (vec![1], vec![1], true)
-    );
+    connection.feed((1..=3).map(write_request));
+    std::thread::sleep(Duration::from_millis(10));
+    connection.answer(1);
+    assert_eq!((forwarded(&events), connection.output_xids()), (vec![1], vec![1]));
+    assert!(connection.pipeline.is_closing());
     assert_eq!((metrics.stale_requests_dropped.get(), outstanding.load(Ordering::Relaxed)), (1, 2));
     drop(connection);
     assert_eq!(outstanding.load(Ordering::Relaxed), 0);
@@ -461,39 +443,30 @@ fn large_requests_beyond_their_limit_close_the_connection() {
     let (context, events) = context(&throttle);
     let metrics = Arc::clone(&context.metrics);
     let (mut first, _handle) = connection(Arc::clone(&context));
-    first.host.input.extend_from_slice(&request(1, OpCode::SetData, &[0; 1000]));
-    first.host.input.extend_from_slice(&request(2, OpCode::SetData, &[0; 50]));
-    first.iterate(None);
+    first.feed([request(1, OpCode::SetData, &[0; 1000]), request(2, OpCode::SetData, &[0; 50])]);
     assert_eq!((forwarded(&events), first.pipeline.is_closing()), (vec![1, 2], false));
     let (mut second, _handle) = connection(Arc::clone(&context));
     // The length prefix alone triggers the reservation.
-    second.host.input.extend_from_slice(&request(1, OpCode::SetData, &[0; 1000])[..4]);
-    second.iterate(None);
+    second.feed([request(1, OpCode::SetData, &[0; 1000]).slice(..4)]);
     assert_eq!((second.pipeline.is_closing(), metrics.large_requests_rejected.get()), (true, 1));
     drop(first);
     let (mut third, _handle) = connection(context);
-    third.host.input.extend_from_slice(&request(1, OpCode::SetData, &[0; 1000])[..4]);
-    third.iterate(None);
+    third.feed([request(1, OpCode::SetData, &[0; 1000]).slice(..4)]);
     assert!(!third.pipeline.is_closing(), "the first connection released its reservation");
 }
 
 /// Regression test: the audit record of a write listed a login that had arrived after the write.
 #[test]
 fn audit_records_have_the_identities_that_a_write_arrived_with() {
-    let (mut context, events) = context(&ThrottleConfig::default());
+    let (mut context, events) = default_context();
     let (audit, writer) = AuditLog::open();
     Arc::get_mut(&mut context).unwrap().audit = audit;
-    let (mut connection, handle) = connection(context);
+    let (mut connection, _handle) = connection(context);
     let set = SetDataRequest { path: "/".into(), data: None, version: -1 }.to_bytes();
-    for xid in 1..=2 {
-        connection.host.input.extend_from_slice(&request(xid, OpCode::SetData, &set));
-    }
-    connection.iterate(None);
+    connection.feed((1..=2).map(|xid| request(xid, OpCode::SetData, &set)));
     assert_eq!(forwarded(&events), [1, 2]);
-    let auth = Some("bob:secret".into());
-    connection.authenticate(-4, &AuthPacket { kind: 0, scheme: "digest".into(), auth }.to_bytes());
-    handle.queue(reply(1));
-    connection.iterate(None);
+    connection.authenticate(-4, &digest_login("bob:secret"));
+    connection.answer(1);
     // The second write is audited as unanswered.
     drop(connection);
     assert_eq!(writer.take_operations_and_users(), ["login bob,127.0.0.1", "setData 127.0.0.1", "setData 127.0.0.1"]);
@@ -501,16 +474,13 @@ fn audit_records_have_the_identities_that_a_write_arrived_with() {
 
 #[test]
 fn requests_update_connection_stats_and_metrics() {
-    let (context, _events) = context(&ThrottleConfig::default());
-    let metrics = Arc::clone(&context.metrics);
-    let (mut connection, handle) = connection(context);
-    connection.host.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
-    connection.iterate(None);
+    let (mut connection, handle, _events) = default_connection();
+    let metrics = Arc::clone(&connection.host.context.metrics);
+    connection.feed([ping()]);
     let stats = handle.stats().clone();
     assert_eq!((stats.received, stats.sent, stats.last_op, stats.last_cxid), (1, 1, "PING", -1));
     assert_eq!((metrics.bytes_received.get(), metrics.response_bytes.get()), (12, 0));
-    connection.host.input.extend_from_slice(&write_request(7));
-    connection.iterate(None);
+    connection.feed([write_request(7)]);
     let refused = frame::encode(&ReplyHeader { xid: 7, zxid: Zxid(9), err: ErrorCode::NoNode.code() });
     handle.queue(ConnectionOutboxMessage::Reply { frames: refused, close: false });
     connection.iterate(None);
@@ -530,7 +500,7 @@ async fn write_progress_counts_as_a_heartbeat() {
     connection.pipeline.output().extend_from_slice(&vec![7; length]);
     handle.activity_ms.store(0, Ordering::Relaxed);
     let reader = tokio::spawn(async move {
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
         let mut taken = vec![0; length];
         client.read_exact(&mut taken).await.map(|_| client)
     });
@@ -557,9 +527,7 @@ async fn queued_replies_are_flushed_before_close() {
 }
 
 /// Spawns a connection task. Returns the client socket, the connection handle and the task.
-async fn spawn_connection(
-    context: Arc<ServerContext>,
-) -> (TcpStream, Arc<ConnectionHandle>, tokio::task::JoinHandle<ConnectionCloseInitiator>) {
+async fn spawn_connection(context: Arc<ServerContext>) -> SpawnedConnection {
     let (connection, handle) = connection(context);
     let (client, mut stream) = socket_pair().await;
     // The kernel buffer must hold more than the read-ahead limit.
@@ -568,9 +536,7 @@ async fn spawn_connection(
 }
 
 /// Spawns a connection that is paused by `globalOutstandingLimit`, with write 1 pending.
-async fn spawn_paused_connection(
-    context: Arc<ServerContext>,
-) -> (TcpStream, Arc<ConnectionHandle>, tokio::task::JoinHandle<ConnectionCloseInitiator>) {
+async fn spawn_paused_connection(context: Arc<ServerContext>) -> SpawnedConnection {
     context.outstanding.store(context.config.global_outstanding_limit as usize + 1, Ordering::Relaxed);
     let (mut client, handle, serving) = spawn_connection(context).await;
     client.write_all(&write_request(1)).await.unwrap();
@@ -578,10 +544,18 @@ async fn spawn_paused_connection(
     (client, handle, serving)
 }
 
+/// Sends write 2, which exceeds the read-ahead buffer, and waits until the session counts as active without any input.
+async fn fill_read_ahead_buffer(client: &mut TcpStream, handle: &ConnectionHandle) {
+    client.write_all(&request(2, OpCode::SetData, &vec![0; 100_000])).await.unwrap();
+    wait_until(|| handle.input_bytes.load(Ordering::Relaxed) >= 64 << 10).await;
+    handle.activity_ms.store(0, Ordering::Relaxed);
+    wait_until(|| handle.last_activity_ms() > 0).await;
+}
+
 /// Polls until `condition` holds. There is no timeout, so that slow machines do not fail.
 pub(super) async fn wait_until(condition: impl Fn() -> bool) {
     while !condition() {
-        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
 
@@ -590,12 +564,11 @@ pub(super) async fn wait_until(condition: impl Fn() -> bool) {
 #[test]
 fn ping_is_answered_during_a_backlog_of_events() {
     let (mut connection, handle, _events) = default_connection();
-    connection.host.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
     for _ in 0..2 {
         handle.queue(ConnectionOutboxMessage::Event(request(-1, OpCode::Ping, &vec![0; 256 << 10])));
     }
-    connection.iterate(None);
-    assert_eq!(output_xids(&mut connection), [-1, -2]);
+    connection.feed([ping()]);
+    assert_eq!(connection.output_xids(), [-1, -2]);
 }
 
 /// Regression test: a ping waited behind pipelined reads for as long as their replies took to transmit, so a client on
@@ -603,10 +576,8 @@ fn ping_is_answered_during_a_backlog_of_events() {
 #[test]
 fn ping_is_answered_during_a_backlog_of_reads() {
     let (mut connection, _handle, _events) = default_connection();
-    connection.host.input.extend_from_slice(&read_request(1).repeat(20_000));
-    connection.host.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
-    connection.iterate(None);
-    let xids = output_xids(&mut connection);
+    connection.feed([read_request(1).repeat(20_000), ping().to_vec()]);
+    let xids = connection.output_xids();
     assert!(xids.len() < 20_000 && xids.last() == Some(&-2));
 }
 
@@ -618,38 +589,36 @@ fn nothing_is_sent_after_a_dropped_event() {
     for event in [reply_frame(-1), vec![0; 16 << 20].into(), reply_frame(-1)] {
         handle.queue(ConnectionOutboxMessage::Event(event));
     }
-    connection.host.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
-    connection.iterate(None);
-    assert_eq!((output_xids(&mut connection), is_closed(&handle)), (vec![-1], true));
+    connection.feed([ping()]);
+    assert_eq!((connection.output_xids(), handle.is_closed()), (vec![-1], true));
 }
 
 /// Shutdown must also close connections that register after it began, because an open connection would block it.
 #[test]
 fn shutdown_closes_existing_and_late_connections() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let [early, late] = [(); 2].map(|()| connection(Arc::clone(&context)).1);
     context.registry.insert(1, Arc::clone(&early));
-    assert!(!is_closed(&early));
+    assert!(!early.is_closed());
     context.registry.close();
     context.registry.insert(2, Arc::clone(&late));
-    assert!(is_closed(&early) && is_closed(&late));
+    assert!(early.is_closed() && late.is_closed());
 }
 
 /// A connection is parked after each ping, and any activity must unpark it.
 #[tokio::test]
 async fn parked_connection_wakes_on_request_event_and_close() {
-    let (context, events) = context(&ThrottleConfig::default());
+    let (context, events) = default_context();
     let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
     // Only an unparked connection has a pipeline, which holds a reference to this counter.
     let is_parked = || Arc::strong_count(&context.outstanding) == 1;
     let mut sent = [0; 20];
     wait_until(is_parked).await;
-    handle.queue(ConnectionOutboxMessage::Event(reply_frame(-1)));
-    handle.wake();
+    deliver(&handle, ConnectionOutboxMessage::Event(reply_frame(-1)));
     client.read_exact(&mut sent).await.unwrap();
     assert_eq!((&sent[..], is_parked()), (&reply_frame(-1)[..], false));
     for _ in 0..3 {
-        client.write_all(&request(-2, OpCode::Ping, b"")).await.unwrap();
+        client.write_all(&ping()).await.unwrap();
         client.read_exact(&mut sent).await.unwrap();
         assert_eq!(sent[..], reply_frame(-2));
         wait_until(is_parked).await;
@@ -660,27 +629,24 @@ async fn parked_connection_wakes_on_request_event_and_close() {
 
 #[test]
 fn batched_replies_each_complete_a_request_and_release_its_permit() {
-    let (context, events) = context(&ThrottleConfig { max_requests: Some(2), ..Default::default() });
-    let (mut connection, handle) = connection(context);
-    (1..=5).for_each(|xid| connection.host.input.extend_from_slice(&write_request(xid)));
-    connection.iterate(None);
+    let throttle = ThrottleConfig { max_requests: Some(2), ..Default::default() };
+    let (mut connection, handle, events) = throttled_connection(&throttle);
+    connection.feed((1..=5).map(write_request));
     assert_eq!(forwarded(&events), [1, 2]);
-    handle.queue(ConnectionOutboxMessage::Reply {
-        frames: [reply_frame(1), reply_frame(2)].concat().into(),
-        close: false,
-    });
+    let frames = [reply_frame(1), reply_frame(2)].concat().into();
+    handle.queue(ConnectionOutboxMessage::Reply { frames, close: false });
     connection.iterate(None);
-    assert_eq!((output_xids(&mut connection), forwarded(&events), handle.stats().sent), (vec![1, 2], vec![3, 4], 2));
+    assert_eq!((connection.output_xids(), forwarded(&events), handle.stats().sent), (vec![1, 2], vec![3, 4], 2));
 }
 
 /// Regression test: two thirds of the live sessions expired during a 7 s fsync. Their pings counted towards
 /// `globalOutstandingLimit`, and above that limit no sockets were read.
 #[tokio::test]
 async fn pings_are_read_while_requests_are_paused() {
-    let (context, events) = context(&ThrottleConfig::default());
+    let (context, events) = default_context();
     let (mut client, handle, serving) = spawn_paused_connection(context).await;
     handle.activity_ms.store(0, Ordering::Relaxed);
-    client.write_all(&request(-2, OpCode::Ping, b"")).await.unwrap();
+    client.write_all(&ping()).await.unwrap();
     wait_until(|| handle.activity_ms.load(Ordering::Relaxed) > 0).await;
     assert_eq!(forwarded(&events), [1]);
     serving.abort();
@@ -689,13 +655,11 @@ async fn pings_are_read_while_requests_are_paused() {
 /// Regression test: pings were ignored while the server was blocked writing a large reply.
 #[tokio::test]
 async fn pings_are_read_while_output_is_blocked() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let (mut client, handle, serving) = spawn_connection(context).await;
-    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
-    handle.wake();
-    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    block_output(&handle).await;
     handle.activity_ms.store(0, Ordering::Relaxed);
-    client.write_all(&request(-2, OpCode::Ping, b"")).await.unwrap();
+    client.write_all(&ping()).await.unwrap();
     wait_until(|| handle.activity_ms.load(Ordering::Relaxed) > 0).await;
     serving.abort();
 }
@@ -704,14 +668,13 @@ async fn pings_are_read_while_output_is_blocked() {
 /// no session was left to expire.
 #[tokio::test(start_paused = true)]
 async fn blocked_connection_of_a_closed_session_times_out() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let (_client, handle, serving) = spawn_connection(context).await;
     handle.timeout_ms.store(30_000, Ordering::Relaxed);
     let start = tokio::time::Instant::now();
     handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
-    handle.queue(ConnectionOutboxMessage::Reply { frames: reply_frame(1), close: true });
-    handle.wake();
-    let closed_by = tokio::time::timeout(std::time::Duration::from_hours(24), serving).await.unwrap().unwrap();
+    deliver(&handle, ConnectionOutboxMessage::Reply { frames: reply_frame(1), close: true });
+    let closed_by = tokio::time::timeout(Duration::from_hours(24), serving).await.unwrap().unwrap();
     assert_eq!(closed_by, ConnectionCloseInitiator::Server);
     assert!(start.elapsed().as_secs() >= 30);
 }
@@ -719,15 +682,11 @@ async fn blocked_connection_of_a_closed_session_times_out() {
 /// Once the read-ahead buffer is full, the server cannot see pings, so it must not treat the client as silent.
 #[tokio::test]
 async fn session_stays_alive_while_the_read_ahead_buffer_is_full() {
-    let (context, events) = context(&ThrottleConfig::default());
+    let (context, events) = default_context();
     let (mut client, handle, serving) = spawn_paused_connection(context).await;
-    client.write_all(&request(2, OpCode::SetData, &vec![0; 100_000])).await.unwrap();
-    wait_until(|| handle.input_bytes.load(Ordering::Relaxed) >= 64 << 10).await;
-    handle.activity_ms.store(0, Ordering::Relaxed);
-    wait_until(|| handle.last_activity_ms() > 0).await;
+    fill_read_ahead_buffer(&mut client, &handle).await;
     // The reply to the first request resumes reading.
-    handle.queue(reply(1));
-    handle.wake();
+    deliver(&handle, reply(1));
     wait_until(|| handle.pending_bytes.load(Ordering::Relaxed) > 100_000).await;
     handle.activity_ms.store(0, Ordering::Relaxed);
     assert_eq!((handle.last_activity_ms(), forwarded(&events)), (0, vec![1, 2]));
@@ -738,15 +697,10 @@ async fn session_stays_alive_while_the_read_ahead_buffer_is_full() {
 /// kept the session alive for as long as the socket stayed open.
 #[tokio::test]
 async fn blocked_output_does_not_keep_a_paused_session_alive() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let (mut client, handle, serving) = spawn_paused_connection(context).await;
-    client.write_all(&request(2, OpCode::SetData, &vec![0; 100_000])).await.unwrap();
-    wait_until(|| handle.input_bytes.load(Ordering::Relaxed) >= 64 << 10).await;
-    handle.activity_ms.store(0, Ordering::Relaxed);
-    wait_until(|| handle.last_activity_ms() > 0).await;
-    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
-    handle.wake();
-    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    fill_read_ahead_buffer(&mut client, &handle).await;
+    block_output(&handle).await;
     handle.activity_ms.store(0, Ordering::Relaxed);
     assert_eq!(handle.last_activity_ms(), 0);
     serving.abort();
@@ -760,14 +714,11 @@ async fn blocked_output_releases_the_permits_of_answered_writes() {
     let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
     client.write_all(&[write_request(1), write_request(2), write_request(3)].concat()).await.unwrap();
     wait_until(|| handle.pending_requests.load(Ordering::Relaxed) == 3).await;
-    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
-    handle.wake();
-    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
-    handle.queue(reply(1));
-    handle.wake();
+    block_output(&handle).await;
+    deliver(&handle, reply(1));
     let mut other = context.write_throttle.waiter();
     assert!(other.try_acquire(1).is_none());
-    tokio::time::timeout(std::time::Duration::from_secs(50), other.ready()).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(50), other.ready()).await.unwrap();
     let permit = other.try_acquire(1).unwrap();
     assert!(context.write_throttle.waiter().try_acquire(1).is_none(), "the unanswered write must keep its permit");
     // Once the client reads again, its third write is dispatched.
@@ -782,21 +733,18 @@ async fn blocked_output_releases_the_permits_of_answered_writes() {
 /// other client was then limited to one request at a time, although the server was idle.
 #[tokio::test]
 async fn requests_behind_blocked_output_do_not_throttle_other_clients() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
     let count = context.config.global_outstanding_limit as usize + 1;
     client.write_all(&write_request(1).repeat(count)).await.unwrap();
     wait_until(|| handle.pending_requests.load(Ordering::Relaxed) == count).await;
     let accepted_of_three = || {
         let (mut other, _) = connection(Arc::clone(&context));
-        other.host.input.extend_from_slice(&write_request(1).repeat(3));
-        other.iterate(None);
+        other.feed([write_request(1).repeat(3)]);
         other.pipeline.pending_count()
     };
     assert_eq!(accepted_of_three(), 1);
-    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
-    handle.wake();
-    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    block_output(&handle).await;
     assert_eq!(accepted_of_three(), 3);
     client.read_exact(&mut vec![0; 15 << 20]).await.unwrap();
     wait_until(|| !handle.writing.load(Ordering::Relaxed)).await;
@@ -807,20 +755,18 @@ async fn requests_behind_blocked_output_do_not_throttle_other_clients() {
 /// A client may send its last requests, including `closeSession`, and disconnect immediately.
 #[tokio::test]
 async fn requests_sent_before_eof_are_executed_in_order() {
-    let (context, events) = context(&ThrottleConfig::default());
+    let (context, events) = default_context();
     let (mut client, handle, serving) = spawn_paused_connection(context).await;
     client.write_all(&request(2, OpCode::CloseSession, b"")).await.unwrap();
     wait_until(|| handle.input_bytes.load(Ordering::Relaxed) > 0).await;
     client.shutdown().await.unwrap();
-    handle.queue(reply(1));
-    handle.wake();
+    deliver(&handle, reply(1));
     let mut done = forwarded(&events);
     while done.len() < 2 {
-        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
         done.extend(forwarded(&events));
     }
-    handle.queue(ConnectionOutboxMessage::Reply { frames: reply_frame(2), close: true });
-    handle.wake();
+    deliver(&handle, ConnectionOutboxMessage::Reply { frames: reply_frame(2), close: true });
     assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Server);
     assert_eq!(done, [1, 2]);
 }
@@ -831,15 +777,13 @@ async fn requests_sent_before_eof_are_executed_in_order() {
 #[tokio::test]
 async fn close_session_is_executed_after_the_client_disconnects() {
     for is_output_blocked in [false, true] {
-        let (context, events) = context(&ThrottleConfig::default());
+        let (context, events) = default_context();
         let (mut client, handle, serving) = spawn_connection(context).await;
         client.write_all(&write_request(1)).await.unwrap();
         wait_until(|| handle.pending_requests.load(Ordering::Relaxed) == 1).await;
         if is_output_blocked {
             // Closing a socket with unread data resets the connection.
-            handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
-            handle.wake();
-            wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+            block_output(&handle).await;
         }
         // `whoAmI` is never forwarded, so it blocks the writes behind it.
         let last = [(2, OpCode::WhoAmI), (3, OpCode::SetData), (4, OpCode::CloseSession)];
@@ -848,11 +792,10 @@ async fn close_session_is_executed_after_the_client_disconnects() {
         let mut done = Vec::new();
         for (xid, close) in [(1, false), (3, false), (4, true)] {
             while !done.contains(&xid) {
-                tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+                tokio::time::sleep(Duration::from_millis(1)).await;
                 done.extend(forwarded(&events));
             }
-            handle.queue(ConnectionOutboxMessage::Reply { frames: reply_frame(xid), close });
-            handle.wake();
+            deliver(&handle, ConnectionOutboxMessage::Reply { frames: reply_frame(xid), close });
         }
         assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Server);
         assert_eq!(done, [1, 3, 4], "output blocked: {is_output_blocked}");
@@ -876,8 +819,7 @@ async fn closed_connection_drops_its_backlog_of_reads() {
 async fn queued_messages_are_sent_before_a_close_even_after_an_expensive_iteration() {
     let ((mut connection, handle, _events), (mut client, mut stream)) = (default_connection(), socket_pair().await);
     stream.tcp().writable().await.unwrap();
-    connection.host.input.extend_from_slice(&read_request(1).repeat(20_000));
-    connection.iterate(None);
+    connection.feed([read_request(1).repeat(20_000)]);
     connection.pipeline.output().clear();
     assert!(connection.pipeline.must_yield());
     handle.queue(ConnectionOutboxMessage::Event(reply_frame(-1)));
@@ -890,11 +832,9 @@ async fn queued_messages_are_sent_before_a_close_even_after_an_expensive_iterati
 /// seconds, so their client could not reconnect.
 #[tokio::test]
 async fn backlog_of_a_disconnected_client_is_truncated() {
-    let (context, events) = context(&ThrottleConfig::default());
+    let (context, events) = default_context();
     let (client, handle, serving) = spawn_connection(context).await;
-    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
-    handle.wake();
-    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    block_output(&handle).await;
     let backlog = write_request(1).repeat(1000);
     let mut sent = 0;
     while sent < 4 << 20 {
@@ -912,13 +852,11 @@ async fn backlog_of_a_disconnected_client_is_truncated() {
             handle.queue(reply(xid));
         }
         handle.wake();
-        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
     assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Client);
-    assert!(
-        done > 0 && done * (LENGTH_BYTES + REQUEST_HEADER_BYTES) <= 3 * MAX_READ_AHEAD_BYTES,
-        "{done} requests of {sent} bytes"
-    );
+    let done_bytes = done * (LENGTH_BYTES + REQUEST_HEADER_BYTES);
+    assert!(done > 0 && done_bytes <= 3 * MAX_READ_AHEAD_BYTES, "{done} requests of {sent} bytes");
 }
 
 /// Regression test: a small write kept its whole 1 MiB receive buffer alive, so a thousand of them used 1 GiB.
@@ -937,7 +875,7 @@ fn pending_request_does_not_retain_the_input_buffer() {
 /// Regression test: sixty connections of one client could each hold 16 MiB of unread events.
 #[test]
 fn slow_readers_are_closed_when_total_queued_output_is_too_large() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let handles: Vec<Arc<ConnectionHandle>> = (0..6).map(|_| connection(Arc::clone(&context)).1).collect();
     let event = |bytes: usize| ConnectionOutboxMessage::Event(vec![0; bytes].into());
     for handle in &handles[..5] {
@@ -945,35 +883,35 @@ fn slow_readers_are_closed_when_total_queued_output_is_too_large() {
     }
     handles[5].queue(event(1000));
     handles[5].queue(event(1000));
-    assert!(!handles.iter().any(|handle| is_closed(handle)));
+    assert!(!handles.iter().any(|handle| handle.is_closed()));
     handles[0].queue(event(1));
     for handle in &handles {
         handle.writing.store(true, Ordering::Relaxed);
     }
     handles[0].stall_deadline_ms.store(u64::MAX, Ordering::Relaxed);
     handles[0].queue(event(1));
-    assert!(!is_closed(&handles[0]), "its socket has not stalled yet");
+    assert!(!handles[0].is_closed(), "its socket has not stalled yet");
     handles[0].stall_deadline_ms.store(0, Ordering::Relaxed);
     handles[0].queue(event(1));
-    let closed: Vec<bool> = handles.iter().map(|handle| is_closed(handle)).collect();
+    let closed: Vec<bool> = handles.iter().map(|handle| handle.is_closed()).collect();
     assert_eq!(closed, [true, false, false, false, false, false]);
     // Dropping the closed connection releases its queued bytes.
     let mut handles = handles.into_iter();
     drop(handles.next());
     let next = handles.next().unwrap();
     next.queue(event(1));
-    assert!(!is_closed(&next));
+    assert!(!next.is_closed());
 }
 
 #[test]
 fn total_queued_output_is_bounded_even_if_no_socket_has_blocked() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let handles: Vec<Arc<ConnectionHandle>> = (0..20).map(|_| connection(Arc::clone(&context)).1).collect();
     let frame = Bytes::from(vec![0; 1 << 20]);
     for handle in handles.iter().cycle().take(15 * handles.len()) {
         handle.queue(ConnectionOutboxMessage::Event(frame.clone()));
     }
-    assert!(context.registry.queued_bytes() <= 256 << 20 && handles.iter().any(|handle| is_closed(handle)));
+    assert!(context.registry.queued_bytes() <= 256 << 20 && handles.iter().any(|handle| handle.is_closed()));
 }
 
 /// Regression test: the log named `jute.maxbuffer` for a frame that exceeded the fixed limit before a login.

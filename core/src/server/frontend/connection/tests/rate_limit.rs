@@ -2,8 +2,9 @@
 
 use super::*;
 
-/// Sets a rate limit on the address of the test connections.
-fn limit_rate(context: &ServerContext, per_second: u32) {
+/// Returns a server context with a rate limit on the address of the test connections.
+fn rate_limited_context(per_second: u32) -> (Arc<ServerContext>, Receiver<EventLoopInput>) {
+    let (context, events) = default_context();
     let mut tree = DataTree::new();
     for path in ["/zookeeper/limits", "/zookeeper/limits/ip:127.0.0.1"] {
         let (path, data) = (path.to_owned(), Some(Bytes::from(per_second.to_string())));
@@ -11,20 +12,20 @@ fn limit_rate(context: &ServerContext, per_second: u32) {
         tree.apply(&TxnHeader::default(), &Txn::Create(false, create), &mut Vec::new());
     }
     context.shared.replace(tree, BTreeMap::new());
+    (context, events)
 }
 
 /// Regression test: a client that keeps sending requests sends no pings. If many connections shared its rate limit, it
 /// received nothing until its read timeout, and all its queued requests failed.
 #[test]
 fn rate_limited_client_that_does_not_ping_gets_a_reply_in_time() {
-    let (context, _events) = context(&ThrottleConfig::default());
-    limit_rate(&context, 1);
+    let (context, _events) = rate_limited_context(1);
     let send = |client: &mut ClientConnection, now_ms: u64, frame: Bytes| {
         client.host.input.extend_from_slice(&frame);
         client.host.now_ms = now_ms;
         client.gate.begin_iteration(&client.host);
         client.submit_requests(&mut LazyTreeReadGuard::new(&context.shared));
-        output_xids(client)
+        client.output_xids()
     };
     let mut clients: Vec<_> = (0..60).map(|_| connection(Arc::clone(&context))).collect();
     for (client, handle) in &mut clients {
@@ -34,15 +35,14 @@ fn rate_limited_client_that_does_not_ping_gets_a_reply_in_time() {
     let (last, _) = clients.last_mut().unwrap();
     assert!(send(last, 2_500, read_request(2)).is_empty());
     assert_eq!(send(last, 3_500, read_request(3)), [1], "the client's read timeout is 4 s");
-    assert_eq!(send(last, 6_000, request(-2, OpCode::Ping, b"")), [-2]);
+    assert_eq!(send(last, 6_000, ping()), [-2]);
     assert!(send(last, 7_000, read_request(4)).is_empty(), "the reply to the ping was enough");
 }
 
 /// Regression test: when a client shut down its sending side, the requests that a rate limit was holding were dropped.
 #[tokio::test]
 async fn rate_limited_requests_are_answered_after_eof() {
-    let (context, _events) = context(&ThrottleConfig::default());
-    limit_rate(&context, 10);
+    let (context, _events) = rate_limited_context(10);
     let (mut client, handle, serving) = spawn_connection(context).await;
     handle.timeout_ms.store(30_000, Ordering::Relaxed);
     client.write_all(&[1, 2, 3, 4, 5].map(read_request).concat()).await.unwrap();
@@ -56,21 +56,19 @@ async fn rate_limited_requests_are_answered_after_eof() {
 /// Regression test: if a write failed while a request was delayed, a `closeSession` in the socket was never read.
 #[tokio::test]
 async fn rate_limited_connection_reads_its_close_after_a_failed_write() {
-    let (context, events) = context(&ThrottleConfig::default());
-    limit_rate(&context, 1);
+    let (context, events) = rate_limited_context(1);
     let (mut client, handle, serving) = spawn_connection(context).await;
     handle.timeout_ms.store(600_000, Ordering::Relaxed);
     client.write_all(&read_request(1).repeat(100)).await.unwrap();
     wait_until(|| !handle.reading.load(Ordering::Relaxed)).await;
     // Do not yield here, so that the connection handles the event before it notices the input.
     client.try_write(&request(2, OpCode::CloseSession, b"")).unwrap();
-    socket2::SockRef::from(&client).set_linger(Some(std::time::Duration::ZERO)).unwrap();
+    socket2::SockRef::from(&client).set_linger(Some(Duration::ZERO)).unwrap();
     drop(client);
-    handle.queue(ConnectionOutboxMessage::Event(vec![0; 100].into()));
-    handle.wake();
+    deliver(&handle, ConnectionOutboxMessage::Event(vec![0; 100].into()));
     while !forwarded(&events).contains(&2) {
         assert!(!serving.is_finished(), "the close was not forwarded");
-        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
     serving.abort();
 }
@@ -79,15 +77,14 @@ async fn rate_limited_connection_reads_its_close_after_a_failed_write() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn rate_limited_connection_is_closed_if_its_host_dies() {
-    let (context, _events) = context(&ThrottleConfig::default());
-    limit_rate(&context, 1);
+    let (context, _events) = rate_limited_context(1);
     let (mut client, handle, serving) = spawn_connection(context).await;
     handle.timeout_ms.store(500, Ordering::Relaxed);
     let request = read_request(1);
     client.write_all(&request.repeat(3 * MAX_READ_AHEAD_BYTES / 2 / request.len())).await.unwrap();
     wait_until(|| handle.input_bytes.load(Ordering::Relaxed) >= MAX_READ_AHEAD_BYTES).await;
     drop_incoming_packets(&client);
-    let closed_by = tokio::time::timeout(std::time::Duration::from_secs(50), serving).await;
+    let closed_by = tokio::time::timeout(Duration::from_secs(50), serving).await;
     assert_eq!(closed_by.unwrap().unwrap(), ConnectionCloseInitiator::Client);
 }
 
@@ -95,7 +92,7 @@ async fn rate_limited_connection_is_closed_if_its_host_dies() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn connection_with_delayed_reads_is_closed_if_its_host_dies() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let gate = &context.registry.read_gate;
     let permit = gate.acquire(usize::MAX).await;
     let (mut client, socket, handle, serving) = spawn_with_socket(Arc::clone(&context)).await;
@@ -104,10 +101,9 @@ async fn connection_with_delayed_reads_is_closed_if_its_host_dies() {
     wait_until(|| gate.waiting() == 1).await;
     drop_incoming_packets(&client);
     // The read stays delayed. The event stands for the reply to an earlier read of the backlog.
-    handle.queue(ConnectionOutboxMessage::Event(vec![0; 100].into()));
-    handle.wake();
+    deliver(&handle, ConnectionOutboxMessage::Event(vec![0; 100].into()));
     let disconnected = wait_until(|| socket.peer_addr().is_err());
-    tokio::time::timeout(std::time::Duration::from_secs(50), disconnected).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(50), disconnected).await.unwrap();
     drop(permit);
     assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Client);
 }
@@ -116,7 +112,7 @@ async fn connection_with_delayed_reads_is_closed_if_its_host_dies() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn tcp_timeout_applies_only_while_a_request_is_delayed_and_output_is_not_blocked() {
-    let (context, _events) = context(&ThrottleConfig::default());
+    let (context, _events) = default_context();
     let gate = &context.registry.read_gate;
     let (mut client, socket, handle, serving) = spawn_with_socket(Arc::clone(&context)).await;
     handle.timeout_ms.store(600_000, Ordering::Relaxed);
@@ -131,9 +127,7 @@ async fn tcp_timeout_applies_only_while_a_request_is_delayed_and_output_is_not_b
     let _permit = gate.acquire(usize::MAX).await;
     client.write_all(&expensive_read(2)).await.unwrap();
     wait_until(has_timeout).await;
-    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
-    handle.wake();
-    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    block_output(&handle).await;
     assert!(!has_timeout(), "the output is blocked");
     serving.abort();
 }

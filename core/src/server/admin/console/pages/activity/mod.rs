@@ -13,6 +13,8 @@ use crate::inspect::activity::{MemberLoadSample, MemberReport};
 use crate::server::admin::console::context::ConsoleRequest;
 use chart::{ConsoleChartSeries, chart, swatch};
 
+type MemberColumn<'a> = ConsoleTableColumn<'a, &'a ConsoleMemberStatus>;
+
 pub(super) fn page(request: &ConsoleRequest) -> Markup {
     let members = members::all(request);
     html! {
@@ -42,28 +44,20 @@ pub(super) fn page(request: &ConsoleRequest) -> Markup {
 fn load(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
     let fsync_ms = |report: &MemberReport| Some(report.load.fsync.p99_ms.max(report.disk.fsync_in_progress_ms as f64));
     let columns = vec![
-        ConsoleTableColumn::text(
+        MemberColumn::text(
             "Member",
-            |member: &&ConsoleMemberStatus| format!("{:020}", member.id),
-            |member: &&ConsoleMemberStatus| html! { span.time { (swatch(member.position)) (member.name()) } },
+            |member| format!("{:020}", member.id),
+            |member| html! { span.time { (swatch(member.position)) (member.name()) } },
         ),
-        ConsoleTableColumn::plain("Role", |member: &&ConsoleMemberStatus| member.role()),
+        MemberColumn::plain("Role", |member| member.role()),
         measure("Reads/s", |report| Some(report.load.reads_per_s), decimal),
         measure("Writes/s", |report| Some(report.load.writes_per_s), decimal),
         measure("Events/s", |report| Some(report.load.watch_events_per_s), decimal),
         measure("Read p99", |report| Some(report.load.read_latency.p99_ms), milliseconds),
         measure("Write p99", |report| Some(report.load.write_latency.p99_ms), milliseconds),
         measure("Fsync p99", fsync_ms, milliseconds),
-        ConsoleTableColumn::number(
-            "Lag",
-            |member: &&ConsoleMemberStatus| member.lag_txns.map(|lag| lag as f64),
-            number,
-        ),
-        ConsoleTableColumn::number(
-            "Clients",
-            |member: &&ConsoleMemberStatus| member.connections().map(|count| count as f64),
-            number,
-        ),
+        MemberColumn::number("Lag", |member| member.lag_txns.map(|lag| lag as f64), number),
+        MemberColumn::number("Clients", |member| member.connections().map(|count| count as f64), number),
         measure("Free disk", |report| report.disk.free_bytes.map(|free| free as f64), bytes),
     ];
     let (table, mut rows) = (SortableHtmlTable { id: "members", default: "Member", columns }, Vec::from_iter(members));
@@ -86,8 +80,8 @@ fn measure<'a>(
     name: &'static str,
     value: fn(&MemberReport) -> Option<f64>,
     format: fn(f64) -> String,
-) -> ConsoleTableColumn<'a, &'a ConsoleMemberStatus> {
-    ConsoleTableColumn::number(name, move |member: &&ConsoleMemberStatus| member.report().and_then(value), format)
+) -> MemberColumn<'a> {
+    MemberColumn::number(name, move |member| member.report().and_then(value), format)
 }
 
 fn graph(members: &[ConsoleMemberStatus], title: &str, unit: &str, value: fn(&MemberLoadSample) -> f64) -> Markup {

@@ -39,6 +39,9 @@ struct ConsoleSlowRequestRow<'a> {
     age_ms: i64,
 }
 
+type TrafficColumn<'a> = ConsoleTableColumn<'a, TrafficRow>;
+type SlowRequestColumn<'a> = ConsoleTableColumn<'a, ConsoleSlowRequestRow<'a>>;
+
 pub(super) fn cards(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
     let window = request.params.text("window");
     let reports = || members.iter().filter_map(|member| Some((member, member.report()?)));
@@ -81,18 +84,10 @@ fn clients(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficR
         })
     });
     let first = vec![
-        ConsoleTableColumn::text(
-            "Client",
-            |row: &TrafficRow| row.client.address.clone().unwrap_or_default(),
-            |row: &TrafficRow| client(&row.client),
-        ),
-        ConsoleTableColumn::text(
-            "Member",
-            |row: &TrafficRow| row.member.clone(),
-            |row: &TrafficRow| row.member.render(),
-        ),
+        TrafficColumn::text("Client", |row| row.client.address.clone().unwrap_or_default(), |row| client(&row.client)),
+        TrafficColumn::text("Member", |row| row.member.clone(), |row| row.member.render()),
     ];
-    let end = ConsoleTableColumn::plain("", |row: &TrafficRow| {
+    let end = TrafficColumn::plain("", |row| {
         let button = |session| operator::button(request, "end-session", &[("id", session)], "End session");
         row.client.session.as_deref().map(button).unwrap_or_default()
     });
@@ -109,13 +104,13 @@ fn identities(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &Traff
         ..TrafficRow::default()
     });
     let name = |row: &TrafficRow| row.client.identity.clone().unwrap_or_default();
-    let first = vec![ConsoleTableColumn::text("Identity", name, |row: &TrafficRow| {
+    let first = vec![TrafficColumn::text("Identity", name, |row| {
         html! {
             @if let Some(identity) = &row.client.identity { span.path { (shorten(identity, 80)) } }
             @else { small { "hidden identities" } }
         }
     })];
-    let limit = ConsoleTableColumn::plain("", |row: &TrafficRow| {
+    let limit = TrafficColumn::plain("", |row| {
         let button = |identity| operator::button(request, "limit", &[("identity", identity)], "Limit");
         row.client.identity.as_deref().map(button).unwrap_or_default()
     });
@@ -132,12 +127,12 @@ fn paths(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRan
         ..TrafficRow::default()
     });
     let name = |row: &TrafficRow| row.path.clone().unwrap_or_default();
-    let first = vec![ConsoleTableColumn::text("Path", name, |row: &TrafficRow| {
+    let first = vec![TrafficColumn::text("Path", name, |row| {
         html! { (path(row.path.as_deref())) @if row.is_subtree { " " small.time { "and below" } } }
     })];
     let last = [
-        ConsoleTableColumn::plain("Mostly", |row: &TrafficRow| row.op.render()),
-        ConsoleTableColumn::plain("Main writer", |row: &TrafficRow| {
+        TrafficColumn::plain("Mostly", |row| row.op.render()),
+        TrafficColumn::plain("Main writer", |row| {
             html! { @if row.client != ActivityReportClientInfo::default() { (client(&row.client)) } }
         }),
     ];
@@ -169,16 +164,16 @@ fn merge_by_path(rows: impl Iterator<Item = TrafficRow>) -> Vec<TrafficRow> {
 fn ranking<'a>(
     request: &ConsoleRequest,
     (id, title): (&'static str, &str),
-    mut first: Vec<ConsoleTableColumn<'a, TrafficRow>>,
-    last: [ConsoleTableColumn<'a, TrafficRow>; 2],
+    mut first: Vec<TrafficColumn<'a>>,
+    last: [TrafficColumn<'a>; 2],
     mut rows: Vec<TrafficRow>,
 ) -> Markup {
     first.extend([
-        ConsoleTableColumn::number("Messages/s", |row: &TrafficRow| Some(row.rates.messages_per_s()), decimal),
-        ConsoleTableColumn::number("Requests/s", |row: &TrafficRow| Some(row.rates.requests_per_s), decimal),
-        ConsoleTableColumn::number("Writes/s", |row: &TrafficRow| Some(row.rates.writes_per_s), decimal),
-        ConsoleTableColumn::number("Events/s", |row: &TrafficRow| Some(row.rates.watch_events_per_s), decimal),
-        ConsoleTableColumn::number("Bytes/s", |row: &TrafficRow| Some(row.rates.bytes_per_s), bytes),
+        TrafficColumn::number("Messages/s", |row| Some(row.rates.messages_per_s()), decimal),
+        TrafficColumn::number("Requests/s", |row| Some(row.rates.requests_per_s), decimal),
+        TrafficColumn::number("Writes/s", |row| Some(row.rates.writes_per_s), decimal),
+        TrafficColumn::number("Events/s", |row| Some(row.rates.watch_events_per_s), decimal),
+        TrafficColumn::number("Bytes/s", |row| Some(row.rates.bytes_per_s), bytes),
     ]);
     first.extend(last);
     let table = SortableHtmlTable { id, default: "Messages/s", columns: first };
@@ -189,8 +184,8 @@ fn ranking<'a>(
     }
 }
 
-fn mostly<'a>() -> ConsoleTableColumn<'a, TrafficRow> {
-    ConsoleTableColumn::plain("Mostly", |row: &TrafficRow| html! { (row.op) " " (path(row.path.as_deref())) })
+fn mostly<'a>() -> TrafficColumn<'a> {
+    TrafficColumn::plain("Mostly", |row| html! { (row.op) " " (path(row.path.as_deref())) })
 }
 
 fn slow_requests(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
@@ -204,33 +199,14 @@ fn slow_requests(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> M
     }
     rows.retain(|row| row.age_ms <= MAX_SLOW_AGE_MS);
     let stage = |name, of: fn(LatencyBreakdown) -> u64| {
-        ConsoleTableColumn::number(
-            name,
-            move |row: &ConsoleSlowRequestRow<'_>| row.request.split.map(|split| of(split) as f64),
-            milliseconds,
-        )
+        SlowRequestColumn::number(name, move |row| row.request.split.map(|split| of(split) as f64), milliseconds)
     };
     let columns = vec![
-        ConsoleTableColumn::plain(
-            "Request",
-            |row: &ConsoleSlowRequestRow<'_>| html! { (row.request.op) " " (path(row.request.path.as_deref())) },
-        ),
-        ConsoleTableColumn::plain("Client", |row: &ConsoleSlowRequestRow<'_>| client(&row.request.client)),
-        ConsoleTableColumn::text(
-            "Member",
-            |row: &ConsoleSlowRequestRow<'_>| row.member.clone(),
-            |row: &ConsoleSlowRequestRow<'_>| row.member.render(),
-        ),
-        ConsoleTableColumn::number(
-            "Age",
-            |row: &ConsoleSlowRequestRow<'_>| Some(row.age_ms as f64),
-            |ms| duration(ms as i64),
-        ),
-        ConsoleTableColumn::number(
-            "Total",
-            |row: &ConsoleSlowRequestRow<'_>| Some(row.request.total_ms as f64),
-            milliseconds,
-        ),
+        SlowRequestColumn::plain("Request", |row| html! { (row.request.op) " " (path(row.request.path.as_deref())) }),
+        SlowRequestColumn::plain("Client", |row| client(&row.request.client)),
+        SlowRequestColumn::text("Member", |row| row.member.clone(), |row| row.member.render()),
+        SlowRequestColumn::number("Age", |row| Some(row.age_ms as f64), |ms| duration(ms as i64)),
+        SlowRequestColumn::number("Total", |row| Some(row.request.total_ms as f64), milliseconds),
         stage("Queue", |split| split.queue_ms),
         stage("Fsync", |split| split.fsync_ms),
         stage("Quorum", |split| split.quorum_ms),
