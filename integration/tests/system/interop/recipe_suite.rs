@@ -110,7 +110,10 @@ fn run(environment: (&str, &str), filters: &[&str]) -> TestResult<usize> {
 fn test_sources() -> TestResult<String> {
     let mut text = String::new();
     for file in workspace::files("recipes/tests", "rs")? {
-        text += &workspace::read(file)?;
+        // The container tests are a separate binary.
+        if !file.starts_with("recipes/tests/containers") {
+            text += &workspace::read(file)?;
+        }
     }
     for (test, reason) in SKIPPED_TESTS {
         let name = test.rsplit(':').next().unwrap_or(test);
