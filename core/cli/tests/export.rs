@@ -611,6 +611,19 @@ async fn import_warns_if_it_cannot_restore_a_sequence_counter() {
     assert!(!warns("import q.jsonl /new"), "the counter is restored before the final ACL is set");
 }
 
+/// Regression test: a dry run into a new destination did not warn that a counter was too large to restore.
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_warns_about_a_counter_above_the_limit() {
+    let shell = CliFixture::start().await;
+    create_queue_without_its_head(&shell);
+    shell.run("export /q small.jsonl", 0);
+    shell.write("large.jsonl", &shell.read("small.jsonl").replace(r#""counter":2"#, r#""counter":2000000"#));
+    for options in ["-n", "-n -counters"] {
+        let warns = |file| stderr(&shell.run(&format!("import {options} {file} /r"), 0)).contains("counter of /r");
+        assert_eq!((warns("small.jsonl"), warns("large.jsonl")), (false, true), "{options}");
+    }
+}
+
 /// Regression test: after an import, new sequential znodes sorted before the imported ones. A new contender could then
 /// acquire a durable lock beside its holder.
 #[tokio::test(flavor = "multi_thread")]

@@ -53,7 +53,7 @@ fn non_utf8_argument_is_rejected() {
     }
 }
 
-/// Regression test: `import` reads its file three times. With a pipe, the later passes read nothing, and it still
+/// Regression test: `import` reads its file several times. With a pipe, the later passes read nothing, and it still
 /// reported success.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_from_a_pipe_is_refused() {

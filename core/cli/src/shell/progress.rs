@@ -1,4 +1,4 @@
-//! The progress line and the totals of `export` and `import`.
+//! The progress line and the totals of `export`, `import` and `cp`.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ pub(super) fn show_count(line: &ProgressBar, label: &str, znodes: u64) {
     show(line, || format!("{label} {}", count(znodes, "znode")));
 }
 
-fn show(line: &ProgressBar, message: impl FnOnce() -> String) {
+/// Shows `message`, if an update is due.
+pub(super) fn show(line: &ProgressBar, message: impl FnOnce() -> String) {
     if line.elapsed() >= UPDATE_INTERVAL {
         line.reset_elapsed();
         line.set_message(message());

@@ -17,7 +17,7 @@ use super::super::contents::{
 };
 use super::super::quota::quota_path;
 use super::super::record::counter;
-use super::counter::{SequenceCollisionFinder, advance};
+use super::counter::{SequenceCollisionFinder, advance, warn_not_restored};
 use super::{ExecutionResult, ShellExecutionError};
 use crate::shell::error::{PERMISSION_HINT, ShellError, describe, is_session_gone};
 
@@ -182,7 +182,7 @@ impl SubtreeCopyJob<'_> {
         for znode in znodes {
             *copied_children.entry(path::parent(&znode.path)).or_default() += 1;
         }
-        let mut collisions = SequenceCollisionFinder::default();
+        let (mut collisions, progress) = (SequenceCollisionFinder::default(), crate::progress::line());
         for znode in znodes {
             let Stat { cversion, num_children, .. } = znode.stat;
             let target = self.target(znode);
@@ -190,12 +190,12 @@ impl SubtreeCopyJob<'_> {
             let copied = copied_children.get(znode.path.as_str()).copied().unwrap_or(0);
             let Some(behind) = collisions.visit(&target, copied..counter(cversion, num_children)) else { continue };
             let cause = if is_connected {
-                let Err(error) = advance(self.client, parent, behind, false).await else { continue };
+                let Err(error) = advance(self.client, parent, behind, false, &progress).await else { continue };
                 describe(&error, parent)
             } else {
                 "the connection was lost".to_owned()
             };
-            note!("warning: sequential creates in {parent} can fail, because its counter was not restored: {cause}");
+            warn_not_restored(parent, &cause, &progress);
         }
     }
 

@@ -5,8 +5,11 @@
 
 use std::ops::Range;
 
+use indicatif::ProgressBar;
 use menagerie_core::client::{Client, CreateOptions, Error, Version};
 use menagerie_core::wire::path;
+
+use crate::shell::progress::show;
 
 /// Number of children created and deleted per transaction to advance a sequence counter.
 const BATCH: u32 = 100;
@@ -16,12 +19,18 @@ const SEQUENCE_DIGITS: usize = 10;
 
 /// Advances the sequence counter of `path` by `amount`, by creating and deleting children. Changes nothing in a dry
 /// run. Prints a warning instead if `amount` exceeds `MAX_ADVANCE`.
-pub(super) async fn advance(client: &Client, path: &str, mut amount: u32, is_dry_run: bool) -> Result<(), Error> {
+pub(super) async fn advance(
+    client: &Client,
+    path: &str,
+    mut amount: u32,
+    is_dry_run: bool,
+    progress: &ProgressBar,
+) -> Result<(), Error> {
     if amount > MAX_ADVANCE {
-        note!(
+        progress.suspend(|| note!(
             "warning: not restoring the sequence counter of {path}: it is {amount} behind, which exceeds the limit; \
              sequential creates there can repeat numbers or fail"
-        );
+        ));
         return Ok(());
     }
     let name = scratch_child(path);
@@ -33,8 +42,16 @@ pub(super) async fn advance(client: &Client, path: &str, mut amount: u32, is_dry
         }
         multi.commit().await?;
         amount -= batch;
+        show(progress, || format!("restoring the sequence counter of {path}: {amount} left"));
     }
     Ok(())
+}
+
+/// Prints the warning for a counter that [`advance`] failed to restore.
+pub(super) fn warn_not_restored(path: &str, cause: &str, progress: &ProgressBar) {
+    progress.suspend(|| {
+        note!("warning: sequential creates in {path} can fail, because its counter was not restored: {cause}")
+    });
 }
 
 /// Returns the path of the child that is created and deleted to advance the sequence counter of `parent`.

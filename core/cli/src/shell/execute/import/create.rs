@@ -217,7 +217,7 @@ impl SubtreeImport<'_> {
         Ok(has_others.then_some((existing, stat.aversion)))
     }
 
-    /// Returns the ACL that an overwritten znode has until the third pass. It covers both the old and the new data,
+    /// Returns the ACL that an overwritten znode has until the last pass. It covers both the old and the new data,
     /// so it keeps only the readers that both ACLs allow. This session's address may also read, to resume an
     /// interrupted import. The other permissions stay as in `existing`, because `wanted` may not let this session
     /// finish the import.

@@ -143,7 +143,7 @@ impl ExportFileReader {
 #[expect(clippy::disallowed_methods, reason = "reads a user's file, not server storage")]
 fn open_regular_file(name: &str) -> Result<File, ShellError> {
     let not_regular =
-        || cannot_read(name, &"not a regular file (import reads it three times); save it to a file first");
+        || cannot_read(name, &"not a regular file (import reads it several times); save it to a file first");
     if name == "-" {
         return Err(not_regular());
     }

@@ -1,8 +1,9 @@
-//! The third pass of an import, which sets the final ACLs and restores the sequence counters.
+//! The last step of an import, which restores the sequence counters and sets the final ACLs.
 
 use std::collections::VecDeque;
 
 use futures_util::FutureExt;
+use indicatif::ProgressBar;
 use menagerie_core::client::{Call, Error};
 use menagerie_core::wire::path::parent;
 use menagerie_core::wire::{Acl, Stat};
@@ -10,7 +11,7 @@ use menagerie_core::wire::{Acl, Stat};
 use super::super::super::contents::{has_masked_digest, is_denied};
 use super::super::super::progress::show_count;
 use super::super::super::record::{ExportedZnode, counter};
-use super::super::counter::{SequenceCollisionFinder, advance};
+use super::super::counter::{SequenceCollisionFinder, advance, warn_not_restored};
 use super::super::diff::{is_same_acl, may_differ_only_in_masked_digests};
 use super::{ExecutionResult, MAX_REPORTED, SubtreeImport, ZnodeImportOutcome, is_interruption};
 use crate::shell::error::{ShellError, describe};
@@ -54,7 +55,7 @@ impl SubtreeImport<'_> {
         let (mut reads, mut index) = (VecDeque::new(), 0);
         while let Some((record, path)) = self.next_record(&mut reader)? {
             if reads.len() >= MAX_INFLIGHT {
-                self.finish_one(reads.pop_front(), writes).await?;
+                self.finish_one(reads.pop_front(), writes, &progress).await?;
             }
             let call = self.client.get_acl(&path);
             reads.push_back(PendingAclRead { index, record, path, call });
@@ -62,7 +63,7 @@ impl SubtreeImport<'_> {
             show_count(&progress, "checking the ACLs of", index as u64);
         }
         while !reads.is_empty() {
-            self.finish_one(reads.pop_front(), writes).await?;
+            self.finish_one(reads.pop_front(), writes, &progress).await?;
         }
         self.complete_acl_writes(writes, 0).await
     }
@@ -73,11 +74,15 @@ impl SubtreeImport<'_> {
         &mut self,
         next: Option<PendingAclRead>,
         writes: &mut VecDeque<PendingAclWrite>,
+        progress: &ProgressBar,
     ) -> ExecutionResult {
         let Some(PendingAclRead { index, record, path, call }) = next else { return Ok(()) };
         let (existing, stat) = match call.await {
             Ok(answer) => answer,
             // The znode is missing because its create failed, or because this is a dry run.
+            Err(error) if error.is_no_node() && self.options.counters => {
+                return Ok(self.restore_counter(&path, None, record.counter, progress).await?);
+            }
             Err(error) if error.is_no_node() => return Ok(()),
             Err(error) => return self.record_failure(index, &path, error),
         };
@@ -87,7 +92,7 @@ impl SubtreeImport<'_> {
         }
         let lacks_exported_data = self.outcomes.get(index) == Some(&Some(ZnodeImportOutcome::Failed));
         if self.options.counters
-            && let Err(error) = self.restore_counter(&path, &stat, record.counter).await
+            && let Err(error) = self.restore_counter(&path, Some(&stat), record.counter, progress).await
         {
             self.record_failure(index, &path, error)?;
         }
@@ -155,12 +160,13 @@ impl SubtreeImport<'_> {
     /// may not let this session create and delete children.
     async fn restore_counters_of_numbered_children(&mut self) -> ExecutionResult {
         let (mut reader, mut collisions, mut failures) = (self.file.open()?, SequenceCollisionFinder::default(), 0);
+        let progress = crate::progress::line();
         while let Some((record, path)) = self.next_record(&mut reader)? {
             let Some(exported) = collisions.visit(&path, 0..record.counter) else { continue };
             let directory = parent(&path);
             let restored = match self.client.exists(directory).await {
-                Ok(Some(stat)) => self.restore_counter(directory, &stat, exported).await,
-                missing => missing.map(drop),
+                Ok(stat) => self.restore_counter(directory, stat.as_ref(), exported, &progress).await,
+                Err(error) => Err(error),
             };
             let Err(error) = restored else { continue };
             if is_interruption(&error) {
@@ -168,18 +174,26 @@ impl SubtreeImport<'_> {
             }
             failures += 1;
             if failures <= MAX_REPORTED {
-                let cause = describe(&error, directory);
-                note!(
-                    "warning: sequential creates in {directory} can fail, because its counter was not restored: {cause}"
-                );
+                warn_not_restored(directory, &describe(&error, directory), &progress);
             }
         }
         Ok(())
     }
 
-    /// Advances the sequence counter of `path` to `exported`, if it is behind.
-    async fn restore_counter(&self, path: &str, stat: &Stat, exported: u32) -> Result<(), Error> {
-        let behind = exported.saturating_sub(counter(stat.cversion, stat.num_children));
-        advance(self.client, path, behind, self.options.dry_run).await
+    /// Advances the sequence counter of `path` to `exported`, if it is behind. `stat` is `None` if the znode is missing.
+    async fn restore_counter(
+        &self,
+        path: &str,
+        stat: Option<&Stat>,
+        exported: u32,
+        progress: &ProgressBar,
+    ) -> Result<(), Error> {
+        let current = match stat {
+            Some(stat) => counter(stat.cversion, stat.num_children),
+            // A real import would have created the znode.
+            None if self.options.dry_run => 0,
+            None => return Ok(()),
+        };
+        advance(self.client, path, exported.saturating_sub(current), self.options.dry_run, progress).await
     }
 }

@@ -1,8 +1,12 @@
 //! The `import` command, which creates the znodes of an export.
 //!
-//! The file is streamed three times: to validate it, to create the znodes, and to set their ACLs. A znode's final ACL
-//! may forbid creating children, so until the last pass a new znode with a non-default ACL is accessible only from
-//! this session's IP address. If the server does not report or accept that address, the final ACL is set at creation.
+//! The file is streamed once for each pass: to validate it, to create the znodes, to restore sequence counters, and to
+//! set the ACLs. With `-counters`, the last two passes are one.
+//!
+//! A znode's final ACL may forbid creating children, so until the last pass a new znode with a non-default ACL is
+//! accessible only from this session's IP address. If the server does not report or accept that address, the final ACL
+//! is set at creation.
+//!
 //! With `-o`, the second pass restricts the readers of an existing znode before it writes the data.
 
 mod create;
