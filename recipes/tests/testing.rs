@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use crate::support::{
     LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    create_znode, eventually, four_letter_word, poll_times, soon, start_ensemble, start_with_client, start_with_proxy,
+    create_znode, eventually, four_letter_word, poll_once, poll_times, soon, start_ensemble, start_with_client,
+    start_with_proxy,
 };
-use menagerie_core::client::{Client, Version};
+use menagerie_core::client::{Client, SessionState, Version};
+use menagerie_core::wire::jute::Encode;
+use menagerie_core::wire::proto::ConnectResponse;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::{GuardLossPolicy, GuardLossReason, Lock};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -63,6 +66,33 @@ async fn expire_ends_the_session_on_server_and_client() -> TestResult {
     assert_eq!(soon("the holder sees the loss", guard.lost()).await?, GuardLossReason::SessionExpired);
     let again = service.expire(guard.client()).await;
     assert!(again.is_err(), "expiring an expired session must fail");
+    Ok(())
+}
+
+/// Regression test: a client whose new connection had become silent noticed the expiry only after its read timeout.
+#[tokio::test]
+async fn expire_reaches_a_client_whose_new_connection_is_silent() -> TestResult {
+    let service = TestService::server().await?;
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let builder = Client::builder().hosts(listener.local_addr()?.to_string()).session_timeout(LONG_SESSION_TIMEOUT);
+    let forward_next = async || -> TestResult {
+        let (mut client, mut server) = (listener.accept().await?.0, TcpStream::connect(service.hosts()).await?);
+        tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+        Ok(())
+    };
+    let (client, forwarded) = tokio::join!(builder.single_session().dedicated_thread(false).connect(), forward_next());
+    let (client, ()) = (client?, forwarded?);
+
+    let session_id = client.session_id();
+    let expiring = poll_once(service.expire(&client)).await;
+    let (mut silent, _) = soon("the client reconnects", listener.accept()).await??;
+    // The long session timeout keeps the client from leaving this connection by itself.
+    let response = ConnectResponse { session_id, timeout_ms: 3_600_000, ..ConnectResponse::default() }.to_bytes();
+    silent.write_all(&[&(response.len() as u32).to_be_bytes(), &response[..]].concat()).await?;
+    eventually("the client resumes", async || Ok(client.status().connections), |count| *count == 2).await?;
+    expiring.await?;
+    soon("the client reconnects again", forward_next()).await??;
+    assert_eq!(soon("the session ends", client.states().ended()).await?, SessionState::Expired);
     Ok(())
 }
 

@@ -170,7 +170,6 @@ fn client_stays_when_other_servers_are_removed() {
     assert_eq!(harness.log(), ["Suspended".to_owned(), format!("connect {port}")]);
 }
 
-/// Regression test: on ZooKeeper, a client could notice `TestService::expire` only after its read timeout.
 #[test]
 fn only_a_newer_connection_is_replaced_on_request() {
     let mut harness = ClientSessionHarness::connected(1);
