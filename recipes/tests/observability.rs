@@ -220,8 +220,8 @@ async fn removed_orphan_znode_is_counted() -> TestResult {
     // Drop the acquisition after the server has applied its create but before the reply arrives.
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));
     tokio::select! {
-            _ = Lock::acquire(&path).on(&client).into_future() => return Err("acquired without a reply".into()),
-    fired = wait_for_fault(&proxy) => fired?,
+        _ = Lock::acquire(&path).on(&client).into_future() => return Err("acquired without a reply".into()),
+        fired = wait_for_fault(&proxy) => fired?,
     }
     assert!(recorder.values(ORPHANS).is_empty());
     proxy.heal();

@@ -158,9 +158,9 @@ async fn frequent_sets_do_not_prevent_recreation_after_expiry() -> TestResult {
         }
     };
     tokio::select! {
-    () = set => {}
-    back = wait_for_new_session(node.status(), old) => drop(back?),
-        }
+        () = set => {}
+        back = wait_for_new_session(node.status(), old) => drop(back?),
+    }
     node.set("last").await?;
     assert_eq!(data(&service.client().await?, node.path()).await?.as_deref(), Some("last"));
     Ok(())
@@ -248,9 +248,9 @@ async fn promise_08_ttl_znode_is_removed_when_its_process_dies() -> TestResult {
     let keep =
         PersistentNode::start("/kept", PersistentNodeKind::Ttl(2 * check_interval), "here").on(&client).into_future();
     tokio::select! {
-            kept = keep => return Err(format!("returned {kept:?} while partitioned").into()),
-    fired = wait_for_fault(&proxy) => fired?,
-        }
+        kept = keep => return Err(format!("returned {kept:?} while partitioned").into()),
+        fired = wait_for_fault(&proxy) => fired?,
+    }
     eventually("the znode is removed", || data(&other, "/kept"), Option::is_none).await?;
     Ok(())
 }

@@ -7,6 +7,7 @@ use menagerie_core::server::Server;
 use menagerie_core::wire::{CreateMode, ErrorCode};
 use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::queue::QueueLayout;
+use menagerie_recipes::schedule::ScheduleTickOutcome;
 use menagerie_recipes::shared::SharedValue;
 use menagerie_recipes::{HandlerError, Lock, Queue, RwLock};
 use tokio::sync::{mpsc, watch};
@@ -159,6 +160,7 @@ async fn schedule_waits_for_quota_until_shutdown() -> TestResult {
     assert!(hourly.started.1.is_empty(), "a tick must be recorded before it starts");
     quota.set_limits(UNLIMITED, UNLIMITED).await?;
     drop(hourly.next_run().await?);
+    hourly.outcomes(&[ScheduleTickOutcome::Succeeded]).await?;
 
     quota.set_limits(UNLIMITED, 1).await?;
     hourly.clock.send_replace(at(2 * HOUR));

@@ -166,7 +166,8 @@ impl PartitionMemberTask {
         let member_ids = members.iter().map(|member| member.id.clone()).collect();
         self.assignment.send_modify(|assignment| {
             assignment.round += 1;
-            (assignment.members, assignment.items) = (member_ids, assigned_items.clone());
+            assignment.members = member_ids;
+            assignment.items = assigned_items.clone();
         });
         self.item_tasks.set_assigned(assigned_items.clone());
         for item in assigned_items {

@@ -70,8 +70,17 @@ impl<T> QueueDelivery<T> {
     /// Creates a delivery. `data` is the item's raw data, from which `payloads` were decoded.
     pub(super) fn new(claimed: ClaimedQueueItem, config: Arc<QueueConfig>, data: Bytes, payloads: Vec<T>) -> Self {
         let ClaimedQueueItem { held, item, version, prefetched_by } = claimed;
-        let (lock_version, has_outage_limit) = (LOCK_VERSION, true);
-        QueueDelivery { held, config, item, data, version, lock_version, prefetched_by, has_outage_limit, payloads }
+        QueueDelivery {
+            held,
+            config,
+            item,
+            data,
+            version,
+            lock_version: LOCK_VERSION,
+            prefetched_by,
+            has_outage_limit: true,
+            payloads,
+        }
     }
 
     /// Increments a prefetched item's delivery count on the server. Returns `false` if this consumer has lost the

@@ -130,7 +130,10 @@ pub(super) fn is_denied(error: &Error) -> bool {
 pub(super) async fn next_readable(walk: &mut TreeWalk, denied: &mut u64) -> Result<Option<VisitedNode>, Error> {
     loop {
         match walk.next().await {
-            Some(Err(error)) => denied_path(error).map(|_| *denied += 1)?,
+            Some(Err(error)) => {
+                denied_path(error)?;
+                *denied += 1;
+            }
             node => return node.transpose(),
         }
     }

@@ -131,7 +131,7 @@ async fn ensemble_without_a_safe_quorum_says_why_until_the_loss_is_accepted() ->
     }
     offline::run(&["accept-loss"], &[&ensemble.member(2).config_path()])?.assert_exit(1, "no loss is recorded");
     offline::run(&["accept-loss"], &[&ensemble.member(1).config_path()])?.assert_exit(1, "--empty");
-    assert_eq!(offline::run(&["accept-loss", "--empty"], &[&ensemble.member(1).config_path()])?.code, 0);
+    offline::run(&["accept-loss", "--empty"], &[&ensemble.member(1).config_path()])?.assert_exit(0, "");
     assert_eq!(ensemble.wait_until_all_serve()?, 2);
     let client = ensemble.connect_to(&[1, 2]).await?;
     create_znodes(&client, 1).await?;
@@ -155,7 +155,7 @@ async fn member_that_returns_after_an_accepted_loss_keeps_the_writes_and_says_so
     fs::remove_dir_all(MemberDataFiles::of(&ensemble, 1)?.log_dir)?;
     ensemble.start_members(&[1, 2])?;
     wait_for_no_vote(&mut ensemble)?;
-    assert_eq!(offline::run(&["accept-loss", "--empty"], &[&ensemble.member(1).config_path()])?.code, 0);
+    offline::run(&["accept-loss", "--empty"], &[&ensemble.member(1).config_path()])?.assert_exit(0, "");
     ensemble.wait_until_all_serve()?;
     let logs = MemberDataFiles::of(&ensemble, 3)?.logs;
     ensemble.start_members(&[3])?;

@@ -66,9 +66,9 @@ async fn console_shows_members_that_accept_only_tls_and_hides_unreadable_paths()
         let kept: Vec<&str> = config.lines().filter(|line| !line.starts_with("clientPort")).collect();
         std::fs::write(member.config_path(), kept.join("\n"))?;
     }
+    let tls = TlsConfig::trusting(authority.trust_store()?).identity(authority.key_store("app")?);
     ensemble.start_all()?;
 
-    let tls = TlsConfig::trusting(authority.trust_store()?).identity(authority.key_store("app")?);
     let builder = Client::builder().hosts(format!("localhost:{}", secure[1])).tls(tls).auth("digest", "app:secret");
     let client = builder.connect_timeout(WAIT_TIMEOUT).wait_for_servers().connect().await?;
     client.create("/tenants", "", CreateMode::Persistent).await?;

@@ -28,8 +28,9 @@ const KINDS: [(WatcherKind, &str); 4] = [
     (WatcherKind::PersistentRecursive, "recursive"),
 ];
 
-/// A column whose rows are a session id and its timeout in milliseconds.
-type SessionColumn<'a> = ConsoleTableColumn<'a, (i64, i32)>;
+/// A session id and its timeout in milliseconds.
+type SessionRow = (i64, i32);
+type SessionColumn<'a> = ConsoleTableColumn<'a, SessionRow>;
 
 pub(super) fn list(request: &ConsoleRequest) -> Markup {
     let (clients, wanted) = (SessionConnectionLookup::with_rates(request), request.params.text("filter").trim());
@@ -59,13 +60,13 @@ pub(super) fn list(request: &ConsoleRequest) -> Markup {
     }
 }
 
-/// Returns the columns of the list. A row is a session id and its timeout in milliseconds.
+/// Returns the columns of the list.
 fn columns<'a>(request: &'a ConsoleRequest, clients: &'a SessionConnectionLookup) -> Vec<SessionColumn<'a>> {
-    type Row = (i64, i32);
     let (shared, now_ms) = (&request.context.shared, request.context.clock.monotonic_ms());
-    let ephemerals = move |row: &Row| Some(shared.tree().ephemeral_count_of(row.0) as f64);
-    let watches = move |row: &Row| Some(shared.watches().path_count_of(clients.local.get(&row.0)?.0) as f64);
-    let idle_ms = move |row: &Row| Some(now_ms.saturating_sub(clients.local.get(&row.0)?.1.last_activity_ms()) as f64);
+    let ephemerals = move |row: &SessionRow| Some(shared.tree().ephemeral_count_of(row.0) as f64);
+    let watches = move |row: &SessionRow| Some(shared.watches().path_count_of(clients.local.get(&row.0)?.0) as f64);
+    let idle_ms =
+        move |row: &SessionRow| Some(now_ms.saturating_sub(clients.local.get(&row.0)?.1.last_activity_ms()) as f64);
     vec![
         SessionColumn::text("Session", |row| format!("{:016x}", row.0), |row| session_link(row.0)),
         SessionColumn::text(
