@@ -741,7 +741,6 @@ mod tests {
         }
     }
 
-    /// Returns the configuration of a server with its data in `directory`, on a free loopback port.
     /// Returns the configuration of member `id`, with `reconfigEnabled`.
     fn member_config(id: i64, members: EnsembleConfig, directory: &Path) -> ServerConfig {
         ServerConfig {
