@@ -12,9 +12,9 @@ use std::sync::Arc;
 use menagerie::shell::{Shell, ShellOptions, ShellOutputMode};
 use menagerie_book::Result;
 use menagerie_core::embedded::{Ensemble, Server};
+use menagerie_core::four_letter;
 use menagerie_core::server::ServerConfig;
 use menagerie_core::wire::ErrorCode;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::shell_snippets::shell_options;
@@ -182,14 +182,9 @@ fn every_dependency_is_on_its_page() -> Result {
 
 /// Sends a four-letter word and returns the response, which is empty if the server just closes the connection.
 async fn four_letter_word(server: SocketAddr, word: &str) -> Result<String> {
-    let mut connection = TcpStream::connect(server).await?;
-    connection.write_all(word.as_bytes()).await?;
-    if word == "stmk" {
-        connection.write_all(&306_i64.to_be_bytes()).await?;
-    }
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).await?;
-    Ok(answer)
+    // `stmk` is followed by a trace mask of eight bytes, here 306.
+    let request = if word == "stmk" { "stmk\0\0\0\0\0\0\x01\x32" } else { word };
+    Ok(four_letter::send(TcpStream::connect(server).await?, server, request).await?)
 }
 
 fn code_spans(text: &str) -> impl Iterator<Item = &str> {

@@ -53,6 +53,17 @@ pub(crate) async fn lookup_host(host: &str, port: u16) -> io::Result<vec::IntoIt
     SHARED_POOL.run(move || target.to_socket_addrs()).await
 }
 
+/// Orders the addresses of a host name for binding or for connecting to a member, IPv4 first.
+///
+/// The system's resolver usually lists IPv6 first. ZooKeeper binds the first IPv4 address of a name, which is Java's
+/// default, and connects to no other address of a member.
+#[cfg(feature = "server")]
+pub(crate) fn ipv4_first(addresses: impl Iterator<Item = SocketAddr>) -> vec::IntoIter<SocketAddr> {
+    let mut addresses: Vec<SocketAddr> = addresses.collect();
+    addresses.sort_by_key(SocketAddr::is_ipv6);
+    addresses.into_iter()
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -64,6 +75,13 @@ mod tests {
 
     fn poll_once_and_cancel(future: impl Future) {
         assert!(pin!(future).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    }
+
+    #[cfg(feature = "server")]
+    #[test]
+    fn ipv4_addresses_come_first_in_their_original_order() {
+        let [v6, first, second] = ["[::1]:1", "127.0.0.2:1", "127.0.0.1:1"].map(|it| it.parse::<SocketAddr>().unwrap());
+        assert_eq!(ipv4_first([v6, first, second].into_iter()).collect::<Vec<_>>(), [first, second, v6]);
     }
 
     #[tokio::test]

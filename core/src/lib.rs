@@ -84,7 +84,10 @@ pub mod security;
 pub mod server;
 pub mod wire;
 
-// Internals. They are public only for the `menagerie` program, the simulator and the benchmarks.
+// Internals. They are public only for the `menagerie` program, the test helpers, the simulator and the benchmarks.
+#[cfg(any(feature = "client", feature = "server"))]
+#[doc(hidden)]
+pub mod four_letter;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod inspect;

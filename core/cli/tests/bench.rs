@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::{Server, port};
-use menagerie_core::server::FourLetterClient;
+use menagerie_core::four_letter::FourLetterClient;
 use menagerie_core::wire::proto::Create2Response;
 use menagerie_core::wire::{Acl, HostPort, OpCode, Perms, Stat};
 use rustix::process::Signal;

@@ -67,9 +67,6 @@ use start::ServerSelfRestartState;
 pub use config::directories::version_dir;
 pub use config::server::ServerConfig;
 pub use error::ServerError;
-#[cfg(feature = "admin")]
-#[doc(hidden)]
-pub use monitor::four_letter_client::FourLetterClient;
 #[doc(hidden)]
 pub use telemetry::log_queue::LogMessageQueue;
 

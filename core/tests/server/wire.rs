@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use menagerie_core::embedded::Server;
+use menagerie_core::four_letter;
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, GetDataResponse, MultiOp,
@@ -145,11 +146,7 @@ async fn abandoned_connection_does_not_take_over_the_session() {
 
 /// Returns the answer to the four-letter word `word`.
 async fn four_letter_answer(server: SocketAddr, word: &str) -> String {
-    let mut connection = TcpStream::connect(server).await.unwrap();
-    connection.write_all(word.as_bytes()).await.unwrap();
-    let mut text = String::new();
-    connection.read_to_string(&mut text).await.unwrap();
-    text
+    four_letter::send(TcpStream::connect(server).await.unwrap(), server, word).await.unwrap()
 }
 
 /// Returns the value of the `mntr` metric `name`.

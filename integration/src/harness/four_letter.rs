@@ -1,10 +1,13 @@
-//! Sends four-letter words to a client port and parses the responses.
+//! Sends four-letter words to a client port with blocking I/O, for tests that have no async runtime.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
+use menagerie_core::four_letter::{srvr_field, srvr_zxid};
 use menagerie_core::wire::Zxid;
+
+pub use menagerie_core::four_letter::metric;
 
 /// The default timeout for a response. It is generous to allow for slow machines.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,11 +27,6 @@ pub fn send_to(address: SocketAddr, word: &str, timeout: Duration) -> io::Result
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     Ok(response)
-}
-
-/// Returns the value of `zk_NAME` in a response to `mntr`.
-pub fn metric<'a>(mntr: &'a str, name: &str) -> Option<&'a str> {
-    mntr.lines().find_map(|line| line.strip_prefix("zk_")?.strip_prefix(name)?.strip_prefix('\t'))
 }
 
 /// Like [`metric`], for an integer that must be present.
@@ -51,12 +49,10 @@ pub struct SrvrStatus {
 impl SrvrStatus {
     /// Parses a response to `srvr`. Returns `None` if the server is not serving requests.
     pub fn parse(srvr: &str) -> Option<Self> {
-        let value = |name: &str| srvr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
-        let zxid = i64::from_str_radix(value("Zxid")?.strip_prefix("0x")?, 16).ok()?;
         Some(SrvrStatus {
-            mode: value("Mode")?.to_owned(),
-            zxid: Zxid(zxid),
-            znodes: value("Node count")?.parse().ok()?,
+            mode: srvr_field(srvr, "Mode")?.to_owned(),
+            zxid: srvr_zxid(srvr)?,
+            znodes: srvr_field(srvr, "Node count")?.parse().ok()?,
         })
     }
 }

@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::{Mutex, PoisonError};
 
 use menagerie_core::client::Client;
+use menagerie_core::four_letter;
 use menagerie_core::wire::{EphemeralOwnerCodec, path};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::client::split_connect_string;
@@ -33,9 +33,9 @@ impl TestService {
         let mut total = 0;
         for server in self.hosts().split(',') {
             let metrics = four_letter_word(server, "mntr").await?;
-            let count = metrics.lines().find_map(|line| line.strip_prefix("zk_watch_count\t"));
+            let count = four_letter::metric(&metrics, "watch_count");
             let count = count.ok_or_else(|| format!("{server} reports no watch count; check that it is serving"))?;
-            total += count.trim().parse::<usize>()?;
+            total += count.parse::<usize>()?;
         }
         Ok(total)
     }
@@ -159,16 +159,10 @@ async fn orphans(client: &Client, root: &str) -> Result<Vec<LeakedNode>> {
 }
 
 pub(super) async fn four_letter_word(server: &str, word: &str) -> Result<String> {
-    let mut text = String::new();
-    let query = async {
-        let mut socket = TcpStream::connect(server).await?;
-        socket.write_all(word.as_bytes()).await?;
-        socket.read_to_string(&mut text).await
-    };
-    soon(&format!("the answer of {server} to {word}"), query)
-        .await?
-        .map_err(|error| format!("{server} did not answer {word}: {error}; check that it is running"))?;
-    Ok(text)
+    // A truncated list of watches could hide a leak.
+    let query = async { four_letter::send_with_limit(TcpStream::connect(server).await?, server, word, u64::MAX).await };
+    let response = soon(&format!("the answer of {server} to {word}"), query).await?;
+    Ok(response.map_err(|error| format!("{server} did not answer {word}: {error}; check that it is running"))?)
 }
 
 #[cfg(test)]

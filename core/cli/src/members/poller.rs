@@ -345,7 +345,10 @@ fn with_members(
 }
 
 fn failed(failure: &SrvrFailure) -> PolledMemberStatus {
-    let rejects_query = matches!(failure, SrvrFailure::Tls(_) | SrvrFailure::Closed | SrvrFailure::Invalid(_));
+    let rejects_query = matches!(
+        failure,
+        SrvrFailure::Tls(_) | SrvrFailure::WrongProtocol(_) | SrvrFailure::Closed | SrvrFailure::Invalid(_)
+    );
     let role = if rejects_query || matches!(failure, SrvrFailure::NoAnswer(_)) { DOWN } else { LOOKING };
     PolledMemberStatus {
         role: role.to_owned(),

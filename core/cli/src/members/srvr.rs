@@ -2,6 +2,7 @@
 
 use std::io;
 
+use menagerie_core::four_letter::{NOT_SERVING, srvr_field, srvr_zxid};
 use menagerie_core::security::tls::TlsHandshakeFailureReason;
 use menagerie_core::server::{DAMAGE_NOTICE_PREFIX, DISK_FULL_NOTICE};
 
@@ -27,6 +28,8 @@ pub(crate) enum SrvrFailure {
     NoAnswer(io::Error),
     #[error("the TLS handshake failed: {0}")]
     Tls(String),
+    #[error("{0}")]
+    WrongProtocol(io::Error),
     #[error(
         "no answer: the server closed the connection; for a TLS port, pass --client-configuration, otherwise check \
          maxClientCnxns and maxCnxns"
@@ -49,6 +52,8 @@ impl From<io::Error> for SrvrFailure {
     fn from(error: io::Error) -> Self {
         if TlsHandshakeFailureReason::from_io_error(&error).is_some() {
             SrvrFailure::Tls(TlsHandshakeFailureReason::describe(&error))
+        } else if error.kind() == io::ErrorKind::InvalidData {
+            SrvrFailure::WrongProtocol(error)
         } else if matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe) {
             SrvrFailure::Closed
         } else {
@@ -60,28 +65,28 @@ impl From<io::Error> for SrvrFailure {
 impl SrvrSummary {
     pub(crate) fn parse(answer: io::Result<String>) -> Result<Self, SrvrFailure> {
         let answer = answer?;
-        let field = |prefix: &str| answer.lines().find_map(|line| line.strip_prefix(prefix));
-        if let Some(reason) = field(DAMAGE_NOTICE_PREFIX) {
+        let field = |name| srvr_field(&answer, name);
+        if let Some(reason) = answer.lines().find_map(|line| line.strip_prefix(DAMAGE_NOTICE_PREFIX)) {
             return Err(SrvrFailure::Damaged(reason.to_owned()));
         }
-        let Some(mode) = field("Mode: ") else {
+        let Some(mode) = field("Mode") else {
             return Err(match answer.lines().next() {
                 None => SrvrFailure::Closed,
                 Some(_) if answer.contains(DISK_FULL_NOTICE) => SrvrFailure::DiskFull,
-                Some(_) if answer.contains("not currently serving") => SrvrFailure::NoLeader,
+                Some(_) if answer.contains(NOT_SERVING) => SrvrFailure::NoLeader,
                 Some(line) => SrvrFailure::Invalid(line.chars().take(MAX_QUOTED_CHARS).collect()),
             });
         };
-        let version = field("Zookeeper version: ").and_then(|line| line.split(',').next()).unwrap_or_default();
+        let version = field("Zookeeper version").and_then(|line| line.split(',').next()).unwrap_or_default();
         Ok(SrvrSummary {
             mode: mode.to_owned(),
             version: match version.split_once("-menagerie-") {
                 Some((_, own)) => format!("Menagerie {own}"),
                 None => format!("ZooKeeper {}", version.split('-').next().unwrap_or_default()),
             },
-            zxid: field("Zxid: 0x").and_then(|hex| i64::from_str_radix(hex, 16).ok()),
-            znodes: field("Node count: ").and_then(|count| count.parse().ok()),
-            connections: field("Connections: ").and_then(|count| count.parse().ok()),
+            zxid: srvr_zxid(&answer).map(|zxid| zxid.0),
+            znodes: field("Node count").and_then(|count| count.parse().ok()),
+            connections: field("Connections").and_then(|count| count.parse().ok()),
             is_disk_full: answer.contains(DISK_FULL_NOTICE),
         })
     }
@@ -125,6 +130,7 @@ mod tests {
             (Ok(format!("{not_serving}\n{DISK_FULL_NOTICE}")), "disk is almost full"),
             (Ok(format!("Mode: read-only\n{DISK_FULL_NOTICE}")), "disk is almost full"),
             (Ok("srvr is not executed because it is not in the whitelist.\n".to_owned()), "not in the whitelist"),
+            (Err(io::Error::new(io::ErrorKind::InvalidData, "the port requires TLS")), "requires TLS"),
             (Ok(String::new()), "maxClientCnxns"),
             (Err(io::Error::from(io::ErrorKind::ConnectionReset)), "maxClientCnxns"),
         ] {

@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use menagerie_core::four_letter::FourLetterClient;
 use menagerie_core::properties::{self, PropertyEntry};
+use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::DEFAULT_CLIENT_PORT;
-use menagerie_core::server::{FourLetterClient, ServerConfig};
 use menagerie_core::storage::{Disk, RealDisk};
 use menagerie_core::wire::ensemble::{self, EnsembleConfig};
 use menagerie_core::wire::{HostPort, is_wildcard_host};

@@ -38,7 +38,7 @@ mod text;
 use std::time::Duration;
 
 use collect::MigrationSurveyTargets;
-use menagerie_core::server::FourLetterClient;
+use menagerie_core::four_letter::FourLetterClient;
 use reporter::MigrationReporter;
 use server_info::{FourLetterQueryResult, ServerImplementation};
 use survey::EnsembleSurvey;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use menagerie_core::server::FourLetterClient;
+use menagerie_core::four_letter::{FourLetterClient, metric, srvr_field, srvr_zxid};
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::{HostPort, Zxid};
 
@@ -77,20 +77,18 @@ impl ParsedFourLetterResponses {
     /// Parses a `srvr` response. Returns `None` if the server is not serving requests or the text is not a `srvr`
     /// response.
     pub(super) fn parse_srvr(text: &str) -> Option<Self> {
-        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-        let version = field("Zookeeper version:")?;
+        let version = srvr_field(text, "Zookeeper version")?;
         let implementation =
             if version.contains("menagerie") { ServerImplementation::Menagerie } else { ServerImplementation::Apache };
-        let zxid = field("Zxid:")?.strip_prefix("0x")?;
         Some(Self {
             implementation,
             version: match version.split_once("menagerie-") {
                 Some((_, menagerie)) => menagerie.split([',', ' ']).next().unwrap_or_default().to_owned(),
                 None => version.split(['-', ',', ' ']).next().unwrap_or_default().to_owned(),
             },
-            mode: field("Mode:")?.to_owned(),
-            zxid: Zxid(u64::from_str_radix(zxid, 16).ok()? as i64),
-            outstanding: field("Outstanding:").and_then(|count| count.parse().ok()).unwrap_or(0),
+            mode: srvr_field(text, "Mode")?.to_owned(),
+            zxid: srvr_zxid(text)?,
+            outstanding: srvr_field(text, "Outstanding").and_then(|count| count.parse().ok()).unwrap_or(0),
             mntr: None,
             conf: None,
             digests: None,
@@ -115,13 +113,10 @@ impl ParsedFourLetterResponses {
 impl MntrResponse {
     /// Parses a `mntr` response. Returns `None` if the server refused the command.
     pub(super) fn parse_mntr(text: &str) -> Option<Self> {
-        let value = |name: &str| {
-            let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
-            line.and_then(|value| value.trim().parse().ok())
-        };
+        let value = |name| metric(text, name)?.parse().ok();
         text.starts_with("zk_version").then(|| Self {
-            synced_followers: value("zk_synced_followers"),
-            digest_mismatches: value("zk_digest_mismatches_count"),
+            synced_followers: value("synced_followers"),
+            digest_mismatches: value("digest_mismatches_count"),
         })
     }
 }

@@ -98,9 +98,9 @@ impl ClientBuilder {
     ) -> Result<Vec<(crate::wire::HostPort, std::io::Result<String>)>, Error> {
         let (connector, mut responses) = (self.build_connector()?, Vec::new());
         for host in connect_string::parse(&self.hosts)?.0 {
-            let query = crate::client::net::four_letter::send_command(connector.clone(), host.clone(), b"srvr");
+            let query = crate::client::net::probe::query(connector.clone(), host.clone(), "srvr");
             let response = tokio::time::timeout(timeout, query).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
-            responses.push((host, response.map(|response| String::from_utf8_lossy(&response).into_owned())));
+            responses.push((host, response));
         }
         Ok(responses)
     }

@@ -2,11 +2,11 @@
 
 pub(crate) mod connect_string;
 pub(crate) mod connector;
-pub(crate) mod four_letter;
 pub(crate) mod hosts;
 #[cfg(feature = "kerberos")]
 pub(crate) mod kerberos;
 pub(crate) mod login;
+pub(crate) mod probe;
 pub(crate) mod resolver;
 #[cfg(feature = "sasl")]
 pub(crate) mod sasl;

@@ -3,7 +3,7 @@
 use std::sync::PoisonError;
 
 use crate::client::Client;
-use crate::client::net::four_letter::send_command_on;
+use crate::four_letter;
 use crate::wire::HostPort;
 
 /// Limit on the size of a `cons` response. Enough for 100,000 connections.
@@ -21,12 +21,6 @@ impl Client {
         let connector = &self.inner.connector;
         let stream =
             connector.open(HostPort { host: address.ip().to_string(), port: address.port() }, &name).await.ok()?;
-        let mut cons = send_command_on(stream, b"cons", MAX_RESPONSE_BYTES + 1).await.ok()?;
-        if cons.len() as u64 > MAX_RESPONSE_BYTES {
-            tracing::warn!(%address, limit = MAX_RESPONSE_BYTES, "cons response too long; truncating");
-            cons.pop();
-            cons.truncate(cons.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1));
-        }
-        String::from_utf8(cons).ok()
+        four_letter::send_with_limit(stream, address, "cons", MAX_RESPONSE_BYTES).await.ok()
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::request::{ApplicationWatchSink, CallResponder, TimeSinceSessionStart};
 use super::warning_schedule::LongWaitWarningSchedule;
 use super::{ClientSessionStateMachine, SessionOutput};
-use crate::client::net::four_letter::SrvrServingState;
+use crate::client::net::probe::SrvrServingState;
 use crate::client::{ConnectFailure, SessionState};
 use crate::wire::HostPort;
 

@@ -23,7 +23,7 @@ use super::shared::{SessionDriverCommand, SessionDriverCommandReceiver, SharedSe
 use crate::client::SessionState;
 use crate::client::error::unavailable;
 use crate::client::net::connector::{ClientTransportStream, ServerConnector, StreamAndSaslExchange, next_completed};
-use crate::client::net::four_letter::{self, SrvrServingState};
+use crate::client::net::probe::{self, SrvrServingState};
 use crate::client::session::request::{ApplicationWatchSink, CallResponder, SessionCommand, TimeSinceSessionStart};
 use crate::client::session::{ClientSessionStateMachine, SessionOutput, SessionStateMachineStatus};
 use crate::wire::HostPort;
@@ -268,11 +268,11 @@ impl SessionDriver {
                 SessionOutput::Disconnect => self.disconnect(),
                 SessionOutput::CancelSpareAttempts => self.spare_attempts.clear(),
                 SessionOutput::ProbeWritable(host) => {
-                    let is_writable = four_letter::probe_writable(self.connector.clone(), host);
+                    let is_writable = probe::is_writable(self.connector.clone(), host);
                     self.probe = Some(Box::pin(async { FourLetterProbeResult::Writable(is_writable.await) }));
                 }
                 SessionOutput::ProbeState(host) => {
-                    let state = four_letter::probe_state(self.connector.clone(), host);
+                    let state = probe::serving_state(self.connector.clone(), host);
                     self.probe = Some(Box::pin(async { FourLetterProbeResult::State(state.await) }));
                 }
                 SessionOutput::Failures(failures) => {
@@ -557,7 +557,7 @@ mod tests {
             stream.read_exact(&mut [0; 4]).await.unwrap();
             stream.write_all(b"rw").await.unwrap();
         };
-        let probe = four_letter::probe_writable(driver.connector.clone(), added);
+        let probe = probe::is_writable(driver.connector.clone(), added);
         let (is_writable, ()) = tokio::time::timeout(timeout, async { tokio::join!(probe, server) }).await.unwrap();
         assert!(is_writable);
     }

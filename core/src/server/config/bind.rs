@@ -19,16 +19,6 @@ pub(crate) fn listen(address: SocketAddr, backlog: u32) -> io::Result<TcpListene
     bind(address, backlog)
 }
 
-/// Orders the addresses of a host name for binding or for connecting to a member, IPv4 first.
-///
-/// The system's resolver usually lists IPv6 first. ZooKeeper binds the first IPv4 address of a name, which is Java's
-/// default, and connects to no other address of a member.
-pub(crate) fn ipv4_first(addresses: impl Iterator<Item = SocketAddr>) -> std::vec::IntoIter<SocketAddr> {
-    let mut addresses: Vec<SocketAddr> = addresses.collect();
-    addresses.sort_by_key(SocketAddr::is_ipv6);
-    addresses.into_iter()
-}
-
 fn bind(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     if address.is_ipv6() && address.ip().is_unspecified() {
@@ -44,12 +34,6 @@ mod tests {
     use std::net::{IpAddr, Ipv4Addr, TcpStream};
 
     use super::*;
-
-    #[test]
-    fn ipv4_addresses_come_first_in_their_original_order() {
-        let [v6, first, second] = ["[::1]:1", "127.0.0.2:1", "127.0.0.1:1"].map(|it| it.parse::<SocketAddr>().unwrap());
-        assert_eq!(ipv4_first([v6, first, second].into_iter()).collect::<Vec<_>>(), [first, second, v6]);
-    }
 
     /// Regression test: IPv6 clients were refused after Menagerie replaced a ZooKeeper server.
     #[tokio::test]

@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::dns::lookup_host;
+use crate::dns::{ipv4_first, lookup_host};
 use crate::server::ServerError;
 use crate::server::config::{ConfigError, ServerConfig, bind};
 use crate::server::context::client_tls::ClientPortTlsMode;
@@ -152,7 +152,7 @@ impl PendingPortRebind {
 }
 
 async fn resolve(target: HostPort) -> io::Result<SocketAddr> {
-    let mut addresses = bind::ipv4_first(lookup_host(&target.host, target.port).await?);
+    let mut addresses = ipv4_first(lookup_host(&target.host, target.port).await?);
     addresses.next().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the name has no address"))
 }
 

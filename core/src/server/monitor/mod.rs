@@ -8,8 +8,6 @@ pub(super) mod activity;
 #[cfg(feature = "tls")]
 pub(super) mod certificates;
 pub(crate) mod four_letter;
-#[cfg(feature = "admin")]
-pub(crate) mod four_letter_client;
 mod locks;
 pub(crate) mod namespaces;
 pub(crate) mod report;

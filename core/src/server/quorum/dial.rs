@@ -12,7 +12,6 @@ use tokio::task::JoinSet;
 use super::QuorumTransportState;
 use super::security::{PeerStream, QuorumTlsMode, minimize_send_delay};
 use crate::dns::{self, DnsLookupPool};
-use crate::server::config::bind;
 use crate::server::nonpoison::Mutex;
 use crate::wire::HostPort;
 
@@ -120,7 +119,7 @@ async fn open(security: &QuorumTlsMode, resolved: Vec<SocketAddr>, host: &str, p
 /// in parallel with the next one, because packets to its address may be dropped. If all fail, returns the first error.
 async fn connect_in_order(addresses: Vec<SocketAddr>, port: u16) -> io::Result<TcpStream> {
     let (mut attempts, mut failure) = (JoinSet::new(), None);
-    let mut untried = bind::ipv4_first(addresses.into_iter());
+    let mut untried = dns::ipv4_first(addresses.into_iter());
     loop {
         if let Some(mut address) = untried.next() {
             address.set_port(port);

@@ -14,7 +14,7 @@ use super::QuorumTransportState;
 use super::election_port::ElectionPortHandle;
 use super::links::QuorumLinks;
 use super::security::{PeerStream, minimize_send_delay};
-use crate::dns::lookup_host;
+use crate::dns::{ipv4_first, lookup_host};
 use crate::server::ServerError;
 use crate::server::capacity::descriptors::FileDescriptorBudget;
 use crate::server::capacity::slots::{EvictingConnectionLimiter, PortConnectionPermit};
@@ -229,7 +229,7 @@ fn open(
 /// Binds the first address of `host` that this machine has, preferring IPv4.
 async fn bind(host: &str, number: u16) -> io::Result<TcpListener> {
     let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "the host name resolves to no address");
-    for address in bind::ipv4_first(lookup_host(host, number).await?) {
+    for address in ipv4_first(lookup_host(host, number).await?) {
         match bind::listen(address, BACKLOG) {
             Ok(listener) => return Ok(listener),
             // Do not fall back to the host's next address. Peers try the addresses in the same order, so they would

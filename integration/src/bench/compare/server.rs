@@ -15,9 +15,10 @@ use std::time::{Duration, Instant};
 use menagerie::bench::BenchError;
 use menagerie_core::client::Client;
 use menagerie_core::embedded::port;
+use menagerie_core::four_letter::FourLetterClient;
+use menagerie_core::wire::HostPort;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
@@ -203,14 +204,8 @@ impl BenchMemberProcess {
 
     /// Returns the member's response to `srvr`, or `None` if the query fails or times out.
     async fn srvr(&self, timeout: Duration) -> Option<String> {
-        let query = async {
-            let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).await?;
-            stream.write_all(b"srvr").await?;
-            let mut answer = String::new();
-            stream.read_to_string(&mut answer).await?;
-            io::Result::Ok(answer)
-        };
-        tokio::time::timeout(timeout, query).await.ok()?.ok()
+        let address = HostPort { host: Ipv4Addr::LOCALHOST.to_string(), port: self.port };
+        FourLetterClient::Plain.query(&address, "srvr", timeout).await.ok()
     }
 
     /// Waits until the member accepts a session.

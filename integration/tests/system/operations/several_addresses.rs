@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use menagerie_core::client::{Client, ConnectFailure};
-use menagerie_core::server::FourLetterClient;
+use menagerie_core::four_letter::FourLetterClient;
 use menagerie_core::wire::{CreateMode, HostPort};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::binary::{self, menagerie_run};

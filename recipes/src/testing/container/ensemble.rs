@@ -281,7 +281,7 @@ impl DockerEnsembleMember {
     async fn mode(&self) -> Option<String> {
         let response =
             tokio::time::timeout(SRVR_TIMEOUT, four_letter_word(&self.address(), "srvr")).await.ok()?.ok()?;
-        response.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
+        menagerie_core::four_letter::srvr_field(&response, "Mode").map(str::to_owned)
     }
 }
 

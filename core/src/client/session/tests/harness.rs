@@ -10,9 +10,9 @@ use bytes::{Bytes, BytesMut};
 use super::super::{ClientSessionStateMachine, ClientSideConnectionPhase, SessionConfig, SessionOutput};
 use crate::client::error::ClientErrorCause;
 use crate::client::event::{WatchedEvent, WatchedEventKind};
-use crate::client::net::four_letter::SrvrServingState;
 use crate::client::net::hosts::HostList;
 use crate::client::net::login::SaslExchange;
+use crate::client::net::probe::SrvrServingState;
 use crate::client::session::request::{
     ApplicationWatchSink, CallResponder, EmptyRecord, RawCallResult, SessionCommand, SessionControlRequestKind,
     TimeSinceSessionStart, UnsentRequest, WatchId, WatchKind, WatchRegistration,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use self::FakeServerBehavior::{Closes, Hangs, Refuses, Serves, Unreachable};
 use super::harness::{ClientSessionHarness, TIMEOUT};
-use crate::client::net::four_letter::SrvrServingState;
+use crate::client::net::probe::SrvrServingState;
 use crate::client::{ConnectFailure, SessionState};
 use crate::wire::Zxid;
 

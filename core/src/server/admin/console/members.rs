@@ -13,13 +13,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::task::JoinSet;
 
+use crate::four_letter::FourLetterClient;
 use crate::inspect::activity::MemberReport;
 use crate::inspect::connections;
 use crate::inspect::split::SplitBrainCheckServerInfo;
 use crate::server::monitor::{four_letter, report};
 use crate::server::nonpoison::Mutex;
 use crate::server::quorum::PeerDiagnosticsExchange;
-use crate::server::{FourLetterClient, ServerContext, ServerId};
+use crate::server::{ServerContext, ServerId};
 use crate::wire::{HostPort, Id, Zxid};
 
 /// How long a page waits for the response to a four-letter word.

@@ -5,7 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use super::ServerConfigDraft;
 use super::keys::WRONG_CASE_HINT;
 use super::values::InvalidConfigValue;
-use crate::server::config::{ConfigError, ConfigWarning, ServerConfig, bind};
+use crate::dns::ipv4_first;
+use crate::server::config::{ConfigError, ConfigWarning, ServerConfig};
 use crate::wire::HostPort;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 
@@ -185,7 +186,7 @@ impl ServerConfigDraft {
     /// the system's resolver accepts is allowed.
     pub(super) fn resolve(&self, key: &str, host: &str, port: u16) -> Result<SocketAddr, ConfigError> {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        let mut addresses = bind::ipv4_first((bare, port).to_socket_addrs().into_iter().flatten());
+        let mut addresses = ipv4_first((bare, port).to_socket_addrs().into_iter().flatten());
         addresses.next().ok_or_else(|| {
             if may_resolve_later(bare) {
                 ConfigError::UnresolvedHost { origin: self.file.clone(), key: key.to_owned(), host: host.to_owned() }
