@@ -91,9 +91,6 @@ pub mod four_letter;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod inspect;
-#[cfg(any(feature = "server", feature = "tls"))]
-#[doc(hidden)]
-pub mod properties;
 #[cfg(feature = "replica")]
 #[doc(hidden)]
 pub mod replica;

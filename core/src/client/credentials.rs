@@ -8,10 +8,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::builder::ClientBuilder;
-use crate::properties;
 use crate::security::kerberos::{KerberosEnvVars, KerberosError};
 use crate::security::sasl::{DigestMd5Credentials, JaasConfig, KerberosConfig};
 use crate::security::tls::{TlsConfig, TlsConfigError};
+use crate::wire::properties;
 
 /// A JAAS or properties file that is unreadable or invalid.
 #[derive(Debug, thiserror::Error)]

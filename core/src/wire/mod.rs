@@ -28,6 +28,9 @@ pub mod frame;
 pub mod jute;
 #[doc(hidden)]
 pub mod persistence;
+#[cfg(any(feature = "server", feature = "tls"))]
+#[doc(hidden)]
+pub mod properties;
 #[doc(hidden)]
 pub mod proto;
 #[doc(hidden)]

@@ -167,7 +167,7 @@ impl PartitionMemberTask {
         self.assignment.send_modify(|assignment| {
             assignment.round += 1;
             assignment.members = member_ids;
-            assignment.items = assigned_items.clone();
+            assignment.items.clone_from(&assigned_items);
         });
         self.item_tasks.set_assigned(assigned_items.clone());
         for item in assigned_items {

@@ -11,9 +11,9 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use menagerie_core::properties::{self, PropertyEntry};
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::{ConfigError, ConfigWarning};
+use menagerie_core::wire::properties::{self, PropertyEntry};
 
 use settings::ContainerZooCfgBuilder;
 use variables::{ContainerEnvVars, contradiction, flag_value, warning};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use menagerie_core::properties::{PropertyEntry, escape_value};
 use menagerie_core::server::config::ConfigError;
 use menagerie_core::storage::{Disk, RealDisk, log_files};
+use menagerie_core::wire::properties::{PropertyEntry, escape_value};
 
 use super::variables::{ContainerEnvVars, contradiction, split_list};
 

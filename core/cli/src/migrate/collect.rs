@@ -9,11 +9,11 @@ use std::time::Duration;
 use std::{fs, io};
 
 use menagerie_core::four_letter::FourLetterClient;
-use menagerie_core::properties::{self, PropertyEntry};
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::DEFAULT_CLIENT_PORT;
 use menagerie_core::storage::{Disk, RealDisk};
 use menagerie_core::wire::ensemble::{self, EnsembleConfig};
+use menagerie_core::wire::properties::{self, PropertyEntry};
 use menagerie_core::wire::{HostPort, is_wildcard_host};
 use rustix::fs::Access;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::error::TlsConfigError;
 use super::settings::{CertificateStoreConfig, CertificateStoreSource, ClientAuth, TlsConfig, TlsVersion};
-use crate::properties;
+use crate::wire::properties;
 
 /// The outcome of applying a property that has a valid value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use super::directories::disk;
 use super::zoo_cfg::dynamic_file_version;
-use crate::properties;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberVotingRole};
+use crate::wire::properties;
 
 /// `zoo.cfg` keys that are removed when the dynamic configuration is written.
 const SUPERSEDED_KEYS: [&str; 2] = ["dynamicConfigFile", "peerType"];

@@ -2,8 +2,8 @@
 
 use super::ServerConfigDraft;
 use super::values::{ConfigKeySetter, InvalidConfigValue, MAX_INT, RawConfigValue, is_secret, put, words};
-use crate::properties::PropertyEntry;
 use crate::server::config::ConfigError;
+use crate::wire::properties::PropertyEntry;
 
 /// The HTTP port's keys and their setters, in the format of [`super::keys`].
 #[rustfmt::skip]

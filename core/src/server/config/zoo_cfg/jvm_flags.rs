@@ -2,7 +2,7 @@
 //! The caller reads the environment.
 
 use super::keys;
-use crate::properties::PropertyEntry;
+use crate::wire::properties::PropertyEntry;
 
 /// The line number of a setting that came from a flag instead of a file.
 pub(super) const NO_LINE: usize = 0;

@@ -14,13 +14,13 @@ use super::values::{
     ConfigKeyOutcome, ConfigKeySetter, InvalidConfigValue, MAX_INT, MAX_TICK_MS, RawConfigValue, optional_limit, put,
     words,
 };
-use crate::properties::PropertyEntry;
 use crate::server::config::{
     AuditFormat, FourLetterWhitelist, PurgeInterval, QuorumProtocolConfig, WatchLimitProxyAddresses,
 };
 use crate::state::auth::{DigestAlgorithm, UnknownDigestAlgorithm};
 use crate::storage::snapshot::SnapshotCompression;
 use crate::wire::ensemble::MemberVotingRole;
+use crate::wire::properties::PropertyEntry;
 
 /// The end of the warning for a key that differs from a known key only in case.
 pub(super) const WRONG_CASE_HINT: &str = "Case matters";

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use super::values::InvalidConfigValue;
 use super::{dynamic_file_version, parse_properties, reject_trailing_comment};
-use crate::properties::PropertyEntry;
 use crate::server::config::ConfigError;
 use crate::wire::ensemble::EnsembleConfig;
+use crate::wire::properties::PropertyEntry;
 
 /// Returns true if `key` belongs to the server list instead of this server's own settings.
 pub(super) fn is_member_key(key: &str) -> bool {

@@ -1,6 +1,6 @@
 //! Reads ZooKeeper's configuration file, `zoo.cfg`, into a [`ServerConfig`].
 //!
-//! [`crate::properties`] parses the syntax. Each key is then applied to a `ServerConfigDraft`, which is finally
+//! [`crate::wire::properties`] parses the syntax. Each key is then applied to a `ServerConfigDraft`, which is finally
 //! validated as a whole. Loading only reads files; it creates and starts nothing.
 
 #[cfg(test)]
@@ -25,10 +25,10 @@ use quorum_auth_keys::QuorumAuthConfigDraft;
 use sasl_keys::SaslConfigDraft;
 
 use super::{ConfigError, ConfigWarning, ServerConfig};
-use crate::properties::{self, PropertyEntry};
 use crate::security::sasl::JaasConfig;
 use crate::state::auth::DigestAlgorithm;
 use crate::wire::ensemble::MemberVotingRole;
+use crate::wire::properties::{self, PropertyEntry};
 use admin_keys::AdminConfigDraft;
 use values::{ConfigKeyOutcome, InvalidConfigValue, RawConfigValue, is_secret};
 
