@@ -29,6 +29,7 @@ impl CacheMirrorScope {
 
     /// Makes a reload that cannot read the root keep the previous snapshot and retry, instead of publishing an empty
     /// one. No watch event would report that the root is readable again.
+    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only service discovery uses it"))]
     pub(crate) fn retrying_refused_root(self) -> Self {
         CacheMirrorScope { retries_refused_root: true, ..self }
     }
