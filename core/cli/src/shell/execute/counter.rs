@@ -50,7 +50,7 @@ pub(super) async fn advance(
 /// Prints the warning for a counter that [`advance`] failed to restore.
 pub(super) fn warn_not_restored(path: &str, cause: &str, progress: &ProgressBar) {
     progress.suspend(|| {
-        note!("warning: sequential creates in {path} can fail, because its counter was not restored: {cause}")
+        note!("warning: sequential creates in {path} can fail, because its counter was not restored: {cause}");
     });
 }
 
