@@ -14,6 +14,7 @@ use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::{GuardLossPolicy, GuardLossReason, Lock};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 
 /// Regression test: a second fault on a pipelined request replaced the first, whose reply was then delivered.
 #[tokio::test]
@@ -75,9 +76,10 @@ async fn expire_reaches_a_client_whose_new_connection_is_silent() -> TestResult 
     let service = TestService::server().await?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let builder = Client::builder().hosts(listener.local_addr()?.to_string()).session_timeout(LONG_SESSION_TIMEOUT);
-    let forward_next = async || -> TestResult {
+    let mut relays = JoinSet::new();
+    let mut forward_next = async || -> TestResult {
         let (mut client, mut server) = (listener.accept().await?.0, TcpStream::connect(service.hosts()).await?);
-        tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+        relays.spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
         Ok(())
     };
     let (client, forwarded) = tokio::join!(builder.single_session().dedicated_thread(false).connect(), forward_next());
