@@ -136,7 +136,7 @@ impl PersistentNode {
         self.node.set(data.into())?.await
     }
 
-    /// Returns a receiver that reports whether the znode currently exists.
+    /// Returns a receiver for the znode's last known status.
     pub fn status(&self) -> watch::Receiver<PersistentNodeStatus> {
         self.node.status()
     }

@@ -229,7 +229,7 @@ async fn request_revoke_finds_holders_that_acquired_through_another_member() -> 
     Ok(())
 }
 
-/// Regression test: an upgrade or downgrade cancelled a grace period that was already running.
+/// Regression test: after a revocation request, an upgrade or downgrade cancelled the running `revoke_after` timer.
 #[tokio::test]
 async fn converting_a_lock_does_not_restart_the_grace_period() -> TestResult {
     let (service, client) = start_with_client().await?;

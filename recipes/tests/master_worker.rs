@@ -103,7 +103,8 @@ async fn earlier_attempt_is_fenced_when_the_task_returns_to_the_same_worker() ->
     let handle = submit.backoff(Duration::from_hours(1), Duration::from_hours(1)).await?;
     let first = worker.started().await?;
     eventually("the attempt times out", || cluster.assignments(), Vec::is_empty).await?;
-    // An operator removes the backoff and the timeout.
+    // Overwrite the task's znode without the backoff and the timeout that were set above, so that a second attempt
+    // starts and keeps running.
     let (operator, task) = (cluster.service.client().await?, cluster.task_path(&handle));
     operator.set_data(&task, "failures=1 hang", Version::Any).await?;
     let second = worker.started().await?;

@@ -25,7 +25,7 @@ impl TestService {
     ///
     /// # Errors
     /// Fails if a server is unreachable, does not answer within [`WAIT_TIMEOUT`](super::WAIT_TIMEOUT), or does not
-    /// allow the four-letter words `mntr` and `wchp`.
+    /// allow the four-letter word `mntr` (embedded servers) or `wchp` (an external service).
     pub async fn watches(&self) -> Result<usize> {
         if self.shared_service_root().is_some() {
             return Ok(self.watched().await?.len());

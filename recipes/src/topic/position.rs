@@ -39,8 +39,9 @@ impl TopicReaderPosition {
             TopicStartPosition::Token(token) => (token.epoch, token.sequence + 1),
         };
         let successor = match from {
-            // The token's message is deleted, so its zxid and its successor's synthetic number are unknown. Expect the
-            // directory's first synthetic number, so that any higher one is reported as a possible gap.
+            // After a counter overflow, a message's number is derived from the previous message's zxid. The token's
+            // message is deleted, so that zxid is unknown. Expect the lowest number that can be derived in this
+            // directory, so that any higher one is reported as a possible gap.
             TopicStartPosition::Token(token) if !listed.contains_key(&token.sequence) => {
                 synthetic_number(Zxid(epoch), 0)
             }

@@ -311,12 +311,7 @@ impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
         }
         let lineage = self.shared.get().map_or(SnapshotLineage::Unknown, |shared| shared.lineage(received.tree()));
         if let SnapshotLineage::Conflict { path } = &lineage {
-            tracing::warn!(
-                link,
-                path,
-                "the leader's snapshot conflicts with a znode that this member has committed; refusing it \
-                 unless this member may have lost data"
-            );
+            tracing::warn!(link, path, "the leader's snapshot conflicts with a znode that this member has committed");
             let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
         }
         if let Some(slot) = self.waiting.lock().get_mut(&link) {

@@ -140,7 +140,8 @@ pub(crate) fn check_resume(
     ids: &[Id],
 ) -> SessionResumeAuthDecision {
     let (session, config) = (request.session_id, &context.config);
-    // The replica rejects a wrong password or an ended session, without any effect.
+    // The next two cases need no identity check. The replica opens a new session, and it rejects an ended session or a
+    // wrong password without side effects.
     if session == 0 || !context.shared.has_session(session) {
         // A read-only session has no record of its owner's identity, so have the replica report it as expired.
         if context.is_read_only() && requires_identity(context) {

@@ -18,7 +18,8 @@ pub(super) struct PendingQuotaZnodeStates {
     states: BTreeMap<Arc<str>, VecDeque<ParsedQuotaZnodes>>,
     /// The zxid and subject of each entry in `states`, in zxid order.
     by_zxid: VecDeque<(Zxid, Arc<str>)>,
-    /// The number of entries that the write being validated has added.
+    /// The number of quota states that the write being validated has appended to `states` and `by_zxid`. `roll_back`
+    /// removes them if the write fails.
     new_states: usize,
     /// See [`PendingTreeOverlay::recounted_znodes`].
     recounted_znodes: u64,
