@@ -180,7 +180,7 @@ impl SubtreeImport<'_> {
         Ok(())
     }
 
-    /// Advances the sequence counter of `path` to `exported`, if it is behind. `stat` is `None` if the znode is missing.
+    /// Advances the sequence counter of `path` to `exported`, if it is behind. A missing znode has no `stat`.
     async fn restore_counter(
         &self,
         path: &str,
