@@ -9,8 +9,8 @@ use crate::support::{
     start_with_proxy_and_other, start_with_two_clients, wait_for_disconnect, wait_for_fault, wait_for_partition,
     wait_for_requests, with_fault,
 };
-use futures_util::StreamExt;
 use futures_util::future::select_all;
+use futures_util::{StreamExt, stream};
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::codec::JsonCodec;
@@ -141,6 +141,25 @@ async fn replaced_member_does_not_take_its_name_back_until_it_is_free() -> TestR
     assert_eq!((&data[..], stat.ephemeral_owner), (&b"second"[..], second.session_id()));
     replacing.leave().await?;
     wait_until_present(&mut status).await
+}
+
+/// Regression test: the replacement checked the version of the old znode, so it failed for as long as the old owner
+/// kept writing.
+#[tokio::test]
+async fn member_replaces_an_owner_that_keeps_updating_its_znode() -> TestResult {
+    let (service, client, proxy, owner) = start_with_proxy_and_other().await?;
+    let (group, path) = (create_znode(&service, "group").await?, service.path("group/host-7"));
+    owner.create(&path, "old", CreateMode::Ephemeral).await?;
+    let updates =
+        stream::repeat_with(|| owner.set_data(&path, "old", Version::Any)).buffered(64).for_each(async |_| ());
+    let join = Group::join(&group, "host-7").on(&client).on_conflict(NodeConflictPolicy::Replace);
+    let member = tokio::select! {
+        () = updates => unreachable!("the stream is endless"),
+        joined = soon("the member joins", join.into_future()) => joined??,
+    };
+    assert_eq!(client.get_data(member.path()).await?.1.ephemeral_owner, client.session_id());
+    assert!(proxy.request_count(OpCode::Multi) <= 2, "{} attempts", proxy.request_count(OpCode::Multi));
+    Ok(())
 }
 
 #[tokio::test]

@@ -373,10 +373,11 @@ impl NodeReconciler {
     /// it in between, every time.
     async fn replace(&mut self, stat: &Stat) -> Result<(), Error> {
         let was_in_doubt = self.begin_create().await;
-        self.replaced = Some(stat.czxid);
+        let is_retry = self.replaced.replace(stat.czxid) == Some(stat.czxid);
+        // An owner that keeps writing would make every versioned delete fail, so a retry ignores the version.
+        let version = if is_retry && stat.version != 0 { Version::Any } else { Version::Is(stat.version) };
         let MaintainedZnodeSpec { client, path, data, .. } = &self.spec;
-        let mut multi =
-            client.multi().delete(path, Version::Is(stat.version)).create(path, data.clone(), self.spec.options());
+        let mut multi = client.multi().delete(path, version).create(path, data.clone(), self.spec.options());
         if stat.version == 0 {
             // Give the new znode a different version from the old one, so that an in-flight delete from the old owner
             // fails.
