@@ -12,7 +12,7 @@ use super::ConnId;
 
 /// The state of the extensions, shared between the replica and the connection tasks.
 #[derive(Debug, Default)]
-pub(super) struct ProtocolExtensionsState {
+pub(super) struct MemberExtensionFlags {
     is_offered: AtomicBool,
     has_keeper_flags: AtomicBool,
     /// The open connections that have read Keeper's feature flags.
@@ -21,7 +21,7 @@ pub(super) struct ProtocolExtensionsState {
     had_keeper_client: AtomicBool,
 }
 
-impl ProtocolExtensionsState {
+impl MemberExtensionFlags {
     pub(super) fn update(&self, is_offered: bool, keeper_feature_flags: bool) {
         self.is_offered.store(is_offered, Ordering::Relaxed);
         self.has_keeper_flags.store(is_offered && keeper_feature_flags, Ordering::Relaxed);

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 use bytes::Bytes;
 
 use super::ConnId;
-use super::extension_state::ProtocolExtensionsState;
+use super::extension_state::MemberExtensionFlags;
 use super::fairness::SessionFairnessTracker;
 use crate::state::auth::AclVerdictCache;
 use crate::state::session::SessionPasswordTable;
@@ -71,7 +71,7 @@ pub struct SharedReplicaState {
     blocked_connections: Mutex<BTreeSet<ConnId>>,
     sink: Box<dyn ReplyAndWatchEventSink>,
     counters: ReplicaCounters,
-    extensions: ProtocolExtensionsState,
+    extensions: MemberExtensionFlags,
     load: SessionFairnessTracker,
     /// The monotonic time, in milliseconds, from which the tree may be more than `syncLimit` behind.
     fresh_until_ms: AtomicU64,
@@ -170,7 +170,7 @@ impl SharedReplicaState {
             blocked_connections: Mutex::default(),
             sink,
             counters: ReplicaCounters::default(),
-            extensions: ProtocolExtensionsState::default(),
+            extensions: MemberExtensionFlags::default(),
             load: SessionFairnessTracker::default(),
             committed: AtomicI64::new(0),
             tree_status: Mutex::new(TreeIntegrityStatus::Exact),
@@ -321,7 +321,7 @@ impl SharedReplicaState {
         self.tree.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn extensions(&self) -> &ProtocolExtensionsState {
+    pub(super) fn extensions(&self) -> &MemberExtensionFlags {
         &self.extensions
     }
 

@@ -61,7 +61,7 @@ use crate::executor::ServerTaskExecutor;
 use context::ServerContext;
 use mailbox::EventLoopInput;
 use quorum::QuorumTransport;
-use start::ServerSelfRestartState;
+use start::StateKeptAcrossRestart;
 
 #[doc(hidden)]
 pub use config::directories::version_dir;
@@ -111,7 +111,7 @@ impl Server {
     /// # Panics
     /// Panics if called outside a tokio runtime.
     pub async fn start(config: ServerConfig) -> Result<Self, ServerError> {
-        start_boxed(config, ServerSelfRestartState::default()).await
+        start_boxed(config, StateKeptAcrossRestart::default()).await
     }
 
     /// Returns the client address, which a reconfiguration may change. A TLS-only server returns
@@ -244,7 +244,7 @@ impl std::fmt::Debug for Server {
 /// compile it again, together with the tasks that it spawns.
 fn start_boxed(
     config: ServerConfig,
-    kept: ServerSelfRestartState,
+    kept: StateKeptAcrossRestart,
 ) -> Pin<Box<dyn Future<Output = Result<Server, ServerError>> + Send>> {
     Box::pin(start::start(config, kept))
 }
@@ -270,7 +270,7 @@ pub async fn run(
 ) -> Result<(), ServerError> {
     capacity::descriptors::raise_soft_limit();
     let mut shutdown = std::pin::pin!(shutdown);
-    let mut kept = ServerSelfRestartState::default();
+    let mut kept = StateKeptAcrossRestart::default();
     loop {
         let server = tokio::select! {
             started = start_boxed(config.clone(), kept.clone()) => started?,

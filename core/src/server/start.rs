@@ -43,7 +43,7 @@ use super::telemetry::audit::{self, AuditLog};
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::{RequestActivityMetrics, ServerMetrics, ZabMetricsRecorder};
 use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError};
-use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, ServerTaskSpawner};
+use crate::executor::{ServerTaskExecutor, ServerTaskSpawner, TaskSchedulingClass};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
 use crate::storage::{self, DataDirMarkerKind, LogRollOrSnapshotAction, SnapshotPolicy, SnapshotTrigger};
@@ -53,14 +53,14 @@ use crate::zab;
 
 /// State that a server keeps when it restarts itself, and that [`ServerConfig`] cannot express.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ServerSelfRestartState {
+pub(super) struct StateKeptAcrossRestart {
     /// The client address from the latest reconfiguration. It differs from the bound address while a rebind fails.
     client_address: watch::Sender<Option<HostPort>>,
     /// This server's last entry in a member list. The active list omits a joining or removed server.
     pub(super) own_member: Option<ConfiguredMember>,
 }
 
-pub(super) async fn start(mut config: ServerConfig, kept: ServerSelfRestartState) -> Result<Server, ServerError> {
+pub(super) async fn start(mut config: ServerConfig, kept: StateKeptAcrossRestart) -> Result<Server, ServerError> {
     config.validate()?;
     config.auth.x509 |= config.tls.accepts_client_tls();
     for warning in &config.warnings {
@@ -561,7 +561,7 @@ fn start_write_path(
 ) -> Result<std::thread::JoinHandle<()>, ServerError> {
     let (locks, snapshotter) = (std::mem::take(&mut writer.locks), Arc::clone(&writer.snapshotter));
     let (disk, disk_failed) = (SharedDiskWriter::new(writer), failed.clone().drop_guard());
-    executor.spawn(ExecutorTaskClass::Log, disk.clone().run_log_task(executor.clone()));
+    executor.spawn(TaskSchedulingClass::Log, disk.clone().run_log_task(executor.clone()));
     let disk_thread = spawn("menagerie-disk", move || {
         if let Err(error) = disk.run_thread() {
             tracing::error!(%error, "disk operation failed; stopping the server");
@@ -573,7 +573,7 @@ fn start_write_path(
         drop(locks);
     })?;
     let (loop_ended, spawner) = (failed.clone().drop_guard(), executor.clone());
-    executor.spawn(ExecutorTaskClass::Batch, async move {
+    executor.spawn(TaskSchedulingClass::Batch, async move {
         let _ended = loop_ended;
         loop_task::run(event_loop, event_receiver, spawner).await;
     });

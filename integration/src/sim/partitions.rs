@@ -4,7 +4,7 @@
 //! the second's quorum port. If the graph has a *hub*, a member that a quorum reaches on both ports, a leader must
 //! commit within `initLimit` and keep committing. The consensus oracle checks safety throughout.
 
-use self::NetworkPartitionOnset::{Reset, Restart, Silent};
+use self::NetworkPartitionCause::{Reset, Restart, Silent};
 use super::command::RunnableSimulation;
 use super::consensus::{ConsensusSimOptions, ConsensusSimState};
 use super::consensus_bugs::ConsensusSimBug;
@@ -25,7 +25,7 @@ const STEP_MS: u64 = 250;
 
 /// How the partition begins, which determines when the members notice it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum NetworkPartitionOnset {
+enum NetworkPartitionCause {
     /// Packets are dropped, so members wait for `syncLimit`.
     Silent,
     /// All connections are reset.
@@ -130,7 +130,7 @@ impl SimWorld<ConsensusSimState> {
         self.inject(SimFault::Heal)
     }
 
-    fn partition(&mut self, graph: &ConnectivityGraph, onset: NetworkPartitionOnset) -> Result<(), SimViolation> {
+    fn partition(&mut self, graph: &ConnectivityGraph, onset: NetworkPartitionCause) -> Result<(), SimViolation> {
         for (from, to) in pairs(graph.members) {
             if !graph.election.contains(&(from, to)) {
                 self.network.block_votes(from, to);
@@ -172,7 +172,7 @@ impl SimWorld<ConsensusSimState> {
     fn run_partitioned(
         &mut self,
         graph: &ConnectivityGraph,
-        onset: NetworkPartitionOnset,
+        onset: NetworkPartitionCause,
     ) -> Result<u64, SimViolation> {
         self.diverge_logs()?;
         self.partition(graph, onset)?;
@@ -211,7 +211,7 @@ impl NetworkPartitionSimulation {
     }
 }
 
-const ONSETS: [NetworkPartitionOnset; 3] = [Silent, Reset, Restart];
+const ONSETS: [NetworkPartitionCause; 3] = [Silent, Reset, Restart];
 
 impl RunnableSimulation for NetworkPartitionSimulation {
     type Bug = ConsensusSimBug;

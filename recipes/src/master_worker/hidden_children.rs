@@ -13,13 +13,13 @@ const QUIET_INTERVAL: Duration = Duration::from_secs(10);
 /// A timer for comparing a directory's number of children with the number that watch events have reported.
 ///
 /// It fires only while no znodes are created or deleted, because the numbers also differ while events are in flight.
-pub(super) struct UnreadableChildrenCheckTimer {
+pub(super) struct ChildCountCheckTimer {
     pub(super) due: Instant,
 }
 
-impl UnreadableChildrenCheckTimer {
+impl ChildCountCheckTimer {
     pub(super) fn new() -> Self {
-        UnreadableChildrenCheckTimer { due: Instant::now() + QUIET_INTERVAL }
+        ChildCountCheckTimer { due: Instant::now() + QUIET_INTERVAL }
     }
 
     /// Restarts the timer if the event is a creation or a deletion.

@@ -80,7 +80,7 @@ type QueueBacklogCacheKey = (String, String, String, usize);
 
 #[derive(Debug, Default)]
 pub(super) struct QueueBacklogCache {
-    state: Mutex<QueueBacklogState>,
+    state: Mutex<QueueItemCacheState>,
     notifier: Arc<WaitingQueueTakesWaker>,
     /// The path of the items directory, including the chroot.
     directory: String,
@@ -100,7 +100,7 @@ struct OversizedQueueItem {
 }
 
 #[derive(Debug, Default)]
-struct QueueBacklogState {
+struct QueueItemCacheState {
     /// The cached items and locks. `None` before the first listing, after an invalidation, and while a take is
     /// refreshing the view.
     view: Option<Box<CachedQueueView>>,
@@ -319,7 +319,7 @@ impl QueueBacklogCache {
         })))
     }
 
-    fn state(&self) -> MutexGuard<'_, QueueBacklogState> {
+    fn state(&self) -> MutexGuard<'_, QueueItemCacheState> {
         // Poisoning is ignored: the state is consistent after every statement.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -343,7 +343,7 @@ impl Drop for QueueViewRefreshGuard<'_> {
     }
 }
 
-impl QueueBacklogState {
+impl QueueItemCacheState {
     /// Makes other takes wait while the caller refreshes `view`.
     fn start_refresh(&mut self, view: Box<CachedQueueView>) -> QueueStateToFetch {
         self.refresh_deadline = Some(Instant::now() + REFRESH_TIMEOUT);

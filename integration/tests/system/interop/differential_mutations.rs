@@ -38,53 +38,53 @@ a closeSession
 ";
 
 /// A mutation of server frames, and the script step at which it must be detected.
-struct FrameMutationTestCase {
+struct DifferentialSuiteMutant {
     name: &'static str,
     step: &'static str,
     /// Mutates the frame in place. Returns `false` to drop the frame.
     mutate: fn(&mut Vec<u8>) -> bool,
 }
 
-const MUTATIONS: &[FrameMutationTestCase] = &[
-    FrameMutationTestCase {
+const MUTATIONS: &[DifferentialSuiteMutant] = &[
+    DifferentialSuiteMutant {
         name: "another error code",
         step: "a create /x \"data\" open persistent",
         mutate: |frame| replace_int(frame, ERR, ErrorCode::NodeExists.code(), ErrorCode::NoNode.code()),
     },
-    FrameMutationTestCase {
+    DifferentialSuiteMutant {
         name: "no error",
         step: "b getACL /x",
         mutate: |frame| replace_int(frame, ERR, ErrorCode::NoNode.code(), 0),
     },
-    FrameMutationTestCase {
+    DifferentialSuiteMutant {
         name: "a zxid that is one too high",
         step: "a setData /x \"more\" any",
         mutate: |frame| replace_int(frame, ZXID + 4, 5, 6),
     },
-    FrameMutationTestCase {
+    DifferentialSuiteMutant {
         name: "one bit of the data",
         step: "a getData /x -",
         mutate: |frame| flip_bit_if(frame.get(BODY + 4..BODY + 8) == Some(b"more") && is_reply(frame), frame, BODY + 4),
     },
-    FrameMutationTestCase {
+    DifferentialSuiteMutant {
         name: "a version in a Stat",
         step: "a setData /x \"more\" any",
         // In a `Stat`, `version` follows two zxids and two timestamps.
         mutate: |frame| frame.len() != BODY + 68 || replace_int(frame, BODY + 32, 1, 2),
     },
-    FrameMutationTestCase {
+    DifferentialSuiteMutant {
         name: "an owner in a Stat",
         step: "b exists /x/c -",
         // `ephemeralOwner` follows `version`, `cversion` and `aversion`.
         mutate: |frame| flip_bit_if(frame.len() == BODY + 68 && frame[BODY + 44] != 0, frame, BODY + 51),
     },
-    FrameMutationTestCase {
+    DifferentialSuiteMutant {
         name: "a time in a Stat",
         step: "b getData /x watch",
         // `ctime` follows the length-prefixed four bytes of data and two zxids.
         mutate: |frame| flip_bit_if(frame.len() == BODY + 8 + 68, frame, BODY + 8 + 16 + 7),
     },
-    FrameMutationTestCase {
+    DifferentialSuiteMutant {
         name: "a child",
         step: "b getChildren2 /x watch",
         mutate: |frame| {
@@ -92,12 +92,12 @@ const MUTATIONS: &[FrameMutationTestCase] = &[
             flip_bit_if(has_one_child && is_reply(frame), frame, BODY + 8)
         },
     },
-    FrameMutationTestCase {
+    DifferentialSuiteMutant {
         name: "the kind of an event",
         step: "a setData /x \"more\" any",
         mutate: |frame| is_reply(frame) || replace_int(frame, BODY, 3, 2),
     },
-    FrameMutationTestCase {
+    DifferentialSuiteMutant {
         name: "no event",
         step: "a delete /x/c any",
         mutate: |frame| is_reply(frame) || frame[BODY + 3] != 4,

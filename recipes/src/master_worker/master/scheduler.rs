@@ -29,7 +29,7 @@ use crate::master_worker::batch::{
     ZnodeReadResult, is_conflict,
 };
 use crate::master_worker::event::{MasterEvent, MasterWorkerEventCallback};
-use crate::master_worker::hidden_children::UnreadableChildrenCheckTimer;
+use crate::master_worker::hidden_children::ChildCountCheckTimer;
 use crate::master_worker::record::{TaskRecord, WorkerRegistrationData};
 use crate::master_worker::transition::{is_finished, is_obsolete, repair_id};
 
@@ -55,7 +55,7 @@ pub(super) struct MasterTaskScheduler<'a> {
     reader: ZnodeBatchReader,
     writer: SizeLimitedMultiWriter,
     needs_listing: bool,
-    hidden_tasks: UnreadableChildrenCheckTimer,
+    hidden_tasks: ChildCountCheckTimer,
     /// The czxid of `/tasks`. If it changes, the directory was recreated, and a known name may belong to a new task.
     tasks_czxid: Option<Zxid>,
     /// The tasks whose last read or write was rejected by an ACL or a quota. The master reads them again at the next
@@ -98,7 +98,7 @@ impl<'a> MasterTaskScheduler<'a> {
             reader: ZnodeBatchReader::new(),
             writer: SizeLimitedMultiWriter::new(),
             needs_listing: true,
-            hidden_tasks: UnreadableChildrenCheckTimer::new(),
+            hidden_tasks: ChildCountCheckTimer::new(),
             tasks_czxid: None,
             deferred: BTreeSet::new(),
             retried: BTreeSet::new(),

@@ -33,7 +33,7 @@ use crate::master_worker::batch::{
     MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader, ZnodeReadResult,
 };
 use crate::master_worker::event::WorkerEvent;
-use crate::master_worker::hidden_children::UnreadableChildrenCheckTimer;
+use crate::master_worker::hidden_children::ChildCountCheckTimer;
 use crate::master_worker::paths::{ensure_directory, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRegistrationData, encode_progress};
 use crate::master_worker::transition::{PreparedAssignmentEnd, TaskAssignment, is_finished, is_obsolete};
@@ -55,7 +55,7 @@ pub(super) struct WorkerInboxLoop<'a> {
     marked_czxid: Option<Zxid>,
     watch: Option<PersistentWatch>,
     needs_listing: bool,
-    hidden_assignments: UnreadableChildrenCheckTimer,
+    hidden_assignments: ChildCountCheckTimer,
     entries: BTreeMap<String, AssignmentInboxEntry>,
     /// The tasks whose assignment must be read.
     stale: BTreeSet<String>,
@@ -199,7 +199,7 @@ impl<'a> WorkerInboxLoop<'a> {
             marked_czxid: None,
             watch: None,
             needs_listing: true,
-            hidden_assignments: UnreadableChildrenCheckTimer::new(),
+            hidden_assignments: ChildCountCheckTimer::new(),
             entries: BTreeMap::new(),
             stale: BTreeSet::new(),
             deferred: BTreeSet::new(),

@@ -34,12 +34,12 @@ pub(super) struct NextRequestGate {
     scanned_bytes: usize,
     /// Whether the input buffer contains a `closeSession`. If so, the requests ahead of it bypass the rate limit.
     has_close: bool,
-    action: Option<Box<RunningOperatorAction>>,
+    action: Option<Box<PendingOperatorRequest>>,
 }
 
 /// An [`OperatorAction`] in progress. Its request stays at the front of the input buffer until it is answered.
 #[derive(Debug)]
-struct RunningOperatorAction {
+struct PendingOperatorRequest {
     receiver: oneshot::Receiver<Result<String, OperatorActionError>>,
     result: Option<Result<String, OperatorActionError>>,
     lists_limits: bool,
@@ -69,7 +69,7 @@ impl NextRequestGate {
     }
 }
 
-impl RunningOperatorAction {
+impl PendingOperatorRequest {
     async fn finish(&mut self) {
         if self.result.is_none() {
             self.result = Some((&mut self.receiver).await.unwrap_or_else(|_| Err(OperatorActionError::stopping())));
@@ -156,7 +156,7 @@ impl ClientConnection {
                 (false, receiver)
             }
         };
-        self.gate.action = Some(Box::new(RunningOperatorAction { receiver, result: None, lists_limits }));
+        self.gate.action = Some(Box::new(PendingOperatorRequest { receiver, result: None, lists_limits }));
         false
     }
 
