@@ -152,13 +152,15 @@ async fn member_replaces_an_owner_that_keeps_updating_its_znode() -> TestResult 
     owner.create(&path, "old", CreateMode::Ephemeral).await?;
     let updates =
         stream::repeat_with(|| owner.set_data(&path, "old", Version::Any)).buffered(64).for_each(async |_| ());
-    let join = Group::join(&group, "host-7").on(&client).on_conflict(NodeConflictPolicy::Replace);
+    // The updates also reach the new znode. With a different payload, the member would have to outrun them.
+    let join = Group::join(&group, "host-7").on(&client).payload("old").on_conflict(NodeConflictPolicy::Replace);
     let member = tokio::select! {
         () = updates => unreachable!("the stream is endless"),
         joined = soon("the member joins", join.into_future()) => joined??,
     };
     assert_eq!(client.get_data(member.path()).await?.1.ephemeral_owner, client.session_id());
-    assert!(proxy.request_count(OpCode::Multi) <= 2, "{} attempts", proxy.request_count(OpCode::Multi));
+    // Each failed attempt means that the version has grown, and it is ignored from version 2 on.
+    assert!(proxy.request_count(OpCode::Multi) <= 3, "{} attempts", proxy.request_count(OpCode::Multi));
     Ok(())
 }
 

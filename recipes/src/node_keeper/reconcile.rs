@@ -40,8 +40,8 @@ pub(crate) struct NodeReconciler {
     /// The czxid of the last znode that had the desired data. `NodeConflictPolicy::Replace` applies only while this is
     /// `None`.
     established: Option<Zxid>,
-    /// The czxid of the znode that the unconfirmed create was meant to replace. This reconciler does not own that
-    /// znode, even if its session does.
+    /// The czxid of the znode that the last create was meant to replace. This reconciler does not own that znode, even
+    /// if its session does.
     replaced: Option<Zxid>,
     /// The highest zxid that the client had seen before the first unconfirmed create. A znode with a czxid up to this
     /// one does not come from that create.
@@ -374,13 +374,16 @@ impl NodeReconciler {
     async fn replace(&mut self, stat: &Stat) -> Result<(), Error> {
         let was_in_doubt = self.begin_create().await;
         let is_retry = self.replaced.replace(stat.czxid) == Some(stat.czxid);
-        // An owner that keeps writing would make every versioned delete fail, so a retry ignores the version.
-        let version = if is_retry && stat.version != 0 { Version::Any } else { Version::Is(stat.version) };
+        // An owner that keeps writing would make every versioned delete fail, so a retry ignores the version. The old
+        // znode must be past version 1, which the new one gets below. A keeper of a persistent znode always checks the
+        // version, or it could delete another keeper's new znode that it should adopt.
+        let ignores_version = is_retry && stat.version > 1 && self.is_ephemeral();
+        let version = if ignores_version { Version::Any } else { Version::Is(stat.version) };
         let MaintainedZnodeSpec { client, path, data, .. } = &self.spec;
         let mut multi = client.multi().delete(path, version).create(path, data.clone(), self.spec.options());
-        if stat.version == 0 {
-            // Give the new znode a different version from the old one, so that an in-flight delete from the old owner
-            // fails.
+        if stat.version == 0 || ignores_version {
+            // The deleted znode may be at version 0. Give the new znode a different version, so that an in-flight
+            // delete from the old owner fails.
             multi = multi.set_data(path, data.clone(), Version::Is(0));
         }
         match multi.commit().await {

@@ -45,6 +45,9 @@ pub enum NodeConflictPolicy {
     Wait,
     /// Replaces the other znode, so that the newest process owns the path. This happens only at startup: a process that
     /// is itself replaced later waits.
+    ///
+    /// If the requested znode is not ephemeral, the replacement has to fall between two updates of the other znode, so
+    /// an owner that writes constantly delays it.
     Replace,
 }
 
