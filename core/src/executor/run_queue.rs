@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The wait after which an [`TaskSchedulingClass::Batch`] or log task runs ahead of the other classes. Running tasks are
+/// The wait after which a [`TaskSchedulingClass::Batch`] or log task runs ahead of the other classes. Running tasks are
 /// not preempted, and `PRIORITY_QUOTA` takes precedence.
 const MAX_BATCH_DELAY: Duration = Duration::from_micros(200);
 /// The period over which CPU time is accounted.
