@@ -675,8 +675,9 @@ async fn unreadable_vote_aborts_the_transaction_at_the_timeout() -> TestResult {
     let tx = transactions.coordinate(["a", "b"]).timeout(ZERO_TIMEOUT).begin().await?;
     let participants = join(&transactions, &tx, &["a"]).await?;
     vote(&participants, TwoPhaseVote::Yes).await?;
-    service.set_permissions(&format!("{}/b", tx.path()), "wa").await?;
-    client.sync(tx.path()).await?;
+    let unreadable = format!("{}/b", tx.path());
+    service.set_permissions(&unreadable, "wa").await?;
+    client.set_data(&unreadable, "a vote", Version::Any).await?;
     let expected = aborted("an ACL denies reading a vote");
     assert_eq!(soon("the participant decides", participants[0].decision()).await??, expected);
     assert_eq!(soon("the coordinator reads the decision", tx.decision()).await??, expected);
