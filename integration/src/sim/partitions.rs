@@ -130,7 +130,7 @@ impl SimWorld<ConsensusSimState> {
         self.inject(SimFault::Heal)
     }
 
-    fn partition(&mut self, graph: &ConnectivityGraph, onset: NetworkPartitionCause) -> Result<(), SimViolation> {
+    fn partition(&mut self, graph: &ConnectivityGraph, cause: NetworkPartitionCause) -> Result<(), SimViolation> {
         for (from, to) in pairs(graph.members) {
             if !graph.election.contains(&(from, to)) {
                 self.network.block_votes(from, to);
@@ -139,7 +139,7 @@ impl SimWorld<ConsensusSimState> {
                 self.network.block_quorum_port(from, to, SimConnectFailureMode::draw(&mut self.rng));
             }
         }
-        match onset {
+        match cause {
             Silent => {}
             Reset => (0..graph.members).try_for_each(|at| self.inject(SimFault::BreakLinks(at)))?,
             Restart => self.inject(SimFault::CrashAll).and_then(|()| self.inject(SimFault::StartAll))?,
@@ -172,15 +172,15 @@ impl SimWorld<ConsensusSimState> {
     fn run_partitioned(
         &mut self,
         graph: &ConnectivityGraph,
-        onset: NetworkPartitionCause,
+        cause: NetworkPartitionCause,
     ) -> Result<u64, SimViolation> {
         self.diverge_logs()?;
-        self.partition(graph, onset)?;
+        self.partition(graph, cause)?;
         let first_commit_ms = self.run_until_commit(ONSET_MS + INIT_LIMIT_MS)?;
         if !graph.has_hub(&self.quorum()) {
             return Ok(0);
         }
-        let detail = format!("{onset:?} onset of {graph:?} with {:?}", self.quorum());
+        let detail = format!("{cause:?} cause of {graph:?} with {:?}", self.quorum());
         let Some(first_commit_ms) = first_commit_ms else {
             return violated(self.now_ms, "a hub yields a leader", detail);
         };
@@ -211,7 +211,7 @@ impl NetworkPartitionSimulation {
     }
 }
 
-const ONSETS: [NetworkPartitionCause; 3] = [Silent, Reset, Restart];
+const CAUSES: [NetworkPartitionCause; 3] = [Silent, Reset, Restart];
 
 impl RunnableSimulation for NetworkPartitionSimulation {
     type Bug = ConsensusSimBug;
@@ -220,12 +220,12 @@ impl RunnableSimulation for NetworkPartitionSimulation {
     fn run(&self, seed: u64, planted_bug: Option<ConsensusSimBug>) -> Result<NetworkPartitionSimReport, SimViolation> {
         let graph = ConnectivityGraph::for_seed(seed);
         let mut report = NetworkPartitionSimReport::default();
-        for onset in ONSETS {
+        for cause in CAUSES {
             let mut world = SimWorld::for_graph(&graph, &self.options(seed, planted_bug, false));
             report.with_hub = graph.has_hub(&world.quorum()).into();
-            let outage_ms = world.run_partitioned(&graph, onset)?;
+            let outage_ms = world.run_partitioned(&graph, cause)?;
             report.history_copies += world.history_copies;
-            match onset {
+            match cause {
                 Silent => report.max_silent_outage_ms = outage_ms,
                 _ => report.max_outage_ms = report.max_outage_ms.max(outage_ms),
             }
@@ -235,9 +235,9 @@ impl RunnableSimulation for NetworkPartitionSimulation {
 
     fn trace(&self, seed: u64, planted_bug: Option<ConsensusSimBug>) -> Vec<String> {
         let graph = ConnectivityGraph::for_seed(seed);
-        let failing = ONSETS.into_iter().find_map(|onset| {
+        let failing = CAUSES.into_iter().find_map(|cause| {
             let mut world = SimWorld::for_graph(&graph, &self.options(seed, planted_bug, true));
-            world.run_partitioned(&graph, onset).is_err().then(|| world.into_trace())
+            world.run_partitioned(&graph, cause).is_err().then(|| world.into_trace())
         });
         failing.unwrap_or_default()
     }

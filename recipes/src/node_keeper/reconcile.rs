@@ -374,9 +374,9 @@ impl NodeReconciler {
     async fn replace(&mut self, stat: &Stat) -> Result<(), Error> {
         let was_in_doubt = self.begin_create().await;
         let is_retry = self.replaced.replace(stat.czxid) == Some(stat.czxid);
-        // An owner that keeps writing would make every versioned delete fail, so a retry ignores the version. The old
-        // znode must be past version 1, which the new one gets below. A keeper of a persistent znode always checks the
-        // version, or it could delete another keeper's new znode that it should adopt.
+        // An owner that keeps writing would make every versioned delete fail, so a retry ignores the version, unless:
+        // - the old znode is at version 0 or 1. The new one gets version 1, so the old owner's writes could match it.
+        // - the new znode is not ephemeral. The delete could remove another keeper's znode that should be adopted.
         let ignores_version = is_retry && stat.version > 1 && self.is_ephemeral();
         let version = if ignores_version { Version::Any } else { Version::Is(stat.version) };
         let MaintainedZnodeSpec { client, path, data, .. } = &self.spec;
