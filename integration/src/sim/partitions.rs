@@ -180,7 +180,7 @@ impl SimWorld<ConsensusSimState> {
         if !graph.has_hub(&self.quorum()) {
             return Ok(0);
         }
-        let detail = format!("{cause:?} cause of {graph:?} with {:?}", self.quorum());
+        let detail = format!("{cause:?} partition into {graph:?} with {:?}", self.quorum());
         let Some(first_commit_ms) = first_commit_ms else {
             return violated(self.now_ms, "a hub yields a leader", detail);
         };
