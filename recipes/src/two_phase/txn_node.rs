@@ -269,6 +269,7 @@ impl TwoPhaseTxnZnode {
         &self,
         scope: TwoPhaseAckScope<'_>,
     ) -> Result<Option<WatchedTwoPhaseRecord>, Error> {
+        let mut may_check = true;
         loop {
             let state = match self.read_latest().await {
                 Err(Error::Client(error)) if error.is_no_node() => return Ok(None),
@@ -289,7 +290,7 @@ impl TwoPhaseTxnZnode {
                 return Ok(Some(state));
             }
             let multi = paths.iter().fold(self.client.multi(), |multi, path| multi.delete(path, Version::Any));
-            let readable: Vec<_> = remaining.iter().filter(|(_, has_voted)| has_voted.is_some()).collect();
+            let readable: Vec<_> = remaining.iter().filter(|(_, has_voted)| may_check && has_voted.is_some()).collect();
             let multi = if is_last {
                 multi.delete(&self.path, Version::Is(state.stat.version))
             } else if readable.is_empty() {
@@ -306,6 +307,8 @@ impl TwoPhaseTxnZnode {
                 Ok(_) if !is_last && readable.is_empty() => {}
                 Ok(_) => return Ok((!is_last).then_some(state)),
                 Err(error) if error.is_retryable() => retry::pause_after(&error).await,
+                // An ACL may have denied the check. If it denied a delete, the retry returns that error.
+                Err(error) if error.code() == Some(ErrorCode::NoAuth) && !readable.is_empty() => may_check = false,
                 Err(error) if is_concurrent_ack(&error) => {
                     debug!(path = self.path, %error, "concurrent acknowledgement; retrying");
                 }
