@@ -327,6 +327,31 @@ fn runtime_shutdown_fails_pending_calls() {
     assert_eq!(client.state(), SessionState::Closed);
 }
 
+/// Regression test: a runtime that shut down closed the socket right after it had written `closeSession`. ZooKeeper
+/// often discarded that request, and kept the session's ephemeral znodes until the session expired.
+#[test]
+fn runtime_shutdown_waits_for_the_server_to_handle_close_session() {
+    let current_thread = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let multi_thread = tokio::runtime::Runtime::new().unwrap();
+    let server_runtime = tokio::runtime::Runtime::new().unwrap();
+    for (runtime, has_thread) in [(current_thread(), false), (multi_thread, false), (current_thread(), true)] {
+        let server = server_runtime.block_on(ScriptedServer::start());
+        let builder = server.builder().dedicated_thread(has_thread);
+        let closed_at = server_runtime.spawn(async move {
+            let (mut connection, _) = server.accept_session().await;
+            connection.expect(OpCode::CloseSession).await;
+            while connection.receive().await {}
+            std::time::Instant::now()
+        });
+        let _client = runtime.block_on(builder.connect()).unwrap();
+        let start = std::time::Instant::now();
+        drop(runtime);
+        // This server never answers, so both the shutdown and the socket wait for the whole time limit.
+        assert!(start.elapsed() >= Duration::from_secs(1));
+        assert!(server_runtime.block_on(closed_at).unwrap() - start >= Duration::from_secs(1));
+    }
+}
+
 /// Regression test: `getEphemerals` matches by string prefix, so a client with chroot `/app` also received ephemeral
 /// znodes under `/apple`.
 #[tokio::test]

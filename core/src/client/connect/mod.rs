@@ -154,7 +154,8 @@ impl ClientBuilder {
         let first = UnstartedSession::new(SessionConfig { resume, ..settings.next_config() });
         let chain = Arc::new(CrossSessionClientState::new(Arc::clone(&first.shared), settings, self.clock));
         let renewal = if self.single_session { SessionRenewalPolicy::Never } else { renewal };
-        executor.spawn(transport::run(first, Arc::clone(&chain), connector.clone(), renewal));
+        let lingering = executor.lingering_sockets();
+        executor.spawn(transport::run(first, Arc::clone(&chain), connector.clone(), renewal, lingering));
         let defaults = RequestDefaults { max_request_bytes, acl, renews_sessions: !self.single_session };
         let client = Client::new(chain, chroot, defaults, executor, connector);
         if let Some(chroot_status) = client.inner.chroot_status.clone() {

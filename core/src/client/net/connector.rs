@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
+use super::linger::{LingeringSocket, LingeringSocketSet};
 use super::login::{SaslExchange, SaslMechanism};
 use super::resolver::HostResolver;
 use crate::wire::HostPort;
@@ -85,11 +87,34 @@ pub(crate) enum ClientTransportStream {
 }
 
 impl ClientTransportStream {
-    /// Writes as much of `bytes` as the stream accepts without blocking. Called just before the stream is closed.
+    /// Sends `bytes` as the last bytes of the stream, without blocking and without the runtime's I/O driver.
+    ///
+    /// A socket moves to `lingering`, which completes the write. A custom stream can depend on the runtime, so it is
+    /// closed at once.
+    pub(crate) fn close_after(mut self, bytes: Bytes, lingering: &LingeringSocketSet) -> io::Result<()> {
+        match self {
+            ClientTransportStream::Tcp(stream) => lingering.push(LingeringSocket::new(stream.into_std()?, bytes)),
+            #[cfg(feature = "tls")]
+            ClientTransportStream::Tls(stream) => {
+                let (transport, mut tls) = stream.into_inner();
+                tls.set_buffer_limit(None);
+                io::Write::write_all(&mut tls.writer(), &bytes)?;
+                let mut records = Vec::new();
+                while tls.wants_write() {
+                    tls.write_tls(&mut records)?;
+                }
+                transport.close_after(records.into(), lingering)?;
+            }
+            ClientTransportStream::Other(_) => self.write_before_close(&bytes),
+        }
+        Ok(())
+    }
+
+    /// Writes as much of `bytes` as the stream accepts without blocking.
     ///
     /// Also drains unread input: closing a socket with unread data resets the connection, which can discard the bytes
     /// just written.
-    pub(crate) fn write_before_close(&mut self, mut bytes: &[u8]) {
+    fn write_before_close(&mut self, mut bytes: &[u8]) {
         let mut context = Context::from_waker(Waker::noop());
         while !bytes.is_empty()
             && let Poll::Ready(Ok(wrote @ 1..)) = Pin::new(&mut *self).poll_write(&mut context, bytes)

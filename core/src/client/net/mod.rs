@@ -5,6 +5,7 @@ pub(crate) mod connector;
 pub(crate) mod hosts;
 #[cfg(feature = "kerberos")]
 pub(crate) mod kerberos;
+pub(crate) mod linger;
 pub(crate) mod login;
 pub(crate) mod probe;
 pub(crate) mod resolver;

@@ -85,7 +85,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
 
     /// Appends a `closeSession` request to `out` if the session is connected, and returns whether it did.
     ///
-    /// Used when the driver is dropped and cannot wait for a reply. Nothing may be transmitted afterwards.
+    /// Used when the driver is dropped and cannot handle a reply. Nothing may be transmitted afterwards.
     pub(in crate::client) fn write_final_close(&mut self, now: TimeSinceSessionStart, out: &mut BytesMut) -> bool {
         let is_connected = matches!(self.connection_state, ClientSideConnectionPhase::Up { .. });
         if is_connected {

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 
 use super::close_delay::{ClientCloseDelayGuard, CloseDelayGuardCounter, MAX_CLOSE_DELAY};
 use crate::client::Error;
+use crate::client::net::linger::LingeringSocketSet;
 
 /// Time allowed beyond [`MAX_CLOSE_DELAY`] for each client thread (session and background) to exit when the
 /// application's runtime shuts down. It can be short: the session thread only has to write close requests, and other
@@ -60,6 +61,8 @@ struct RuntimeThreadStopGuard {
     stop_tx: Option<oneshot::Sender<Infallible>>,
     /// Disconnects when the thread has finished.
     done_rx: mpsc::Receiver<Infallible>,
+    /// Outlives the session tasks' references, so that the wait for their sockets is part of the runtime's shutdown.
+    _lingering: Arc<LingeringSocketSet>,
 }
 
 impl Drop for RuntimeThreadStopGuard {
@@ -87,6 +90,11 @@ impl ClientTaskSpawner {
             threads: Some(threads),
             close_delays: CloseDelayGuardCounter::default(),
         })
+    }
+
+    /// Returns the set that takes over the client's socket when the runtime that created the client shuts down.
+    pub(crate) fn lingering_sockets(&self) -> Arc<LingeringSocketSet> {
+        LingeringSocketSet::of(self.threads.as_ref().map_or(&self.runtime, |threads| &threads.parent))
     }
 
     pub(crate) fn delay_close(&self) -> ClientCloseDelayGuard {
@@ -188,7 +196,7 @@ fn spawn_thread(name: &str, parent: &Handle, close_delays: CloseDelayGuardCounte
         drop((done_tx, exited_tx));
     })?;
     let runtime = handle_rx.recv().map_err(io::Error::other)??;
-    let guard = RuntimeThreadStopGuard { stop_tx: Some(stop_tx), done_rx };
+    let guard = RuntimeThreadStopGuard { stop_tx: Some(stop_tx), done_rx, _lingering: LingeringSocketSet::of(parent) };
     drop(parent.spawn(async move {
         let _ended = exited_rx.await;
         drop(guard);

@@ -23,6 +23,7 @@ use super::shared::{SessionDriverCommand, SessionDriverCommandReceiver, SharedSe
 use crate::client::SessionState;
 use crate::client::error::unavailable;
 use crate::client::net::connector::{ClientTransportStream, ServerConnector, StreamAndSaslExchange, next_completed};
+use crate::client::net::linger::LingeringSocketSet;
 use crate::client::net::probe::{self, SrvrServingState};
 use crate::client::session::request::{ApplicationWatchSink, CallResponder, SessionCommand, TimeSinceSessionStart};
 use crate::client::session::{ClientSessionStateMachine, SessionOutput, SessionStateMachineStatus};
@@ -62,8 +63,9 @@ pub(crate) fn run(
     chain: Arc<CrossSessionClientState>,
     connector: ServerConnector,
     renewal: SessionRenewalPolicy,
+    lingering: Arc<LingeringSocketSet>,
 ) -> impl Future<Output = ()> + Send + use<> {
-    let mut next = Some(Box::new(SessionDriver::new(first, chain, connector, renewal)));
+    let mut next = Some(Box::new(SessionDriver::new(first, chain, connector, renewal, lingering)));
     async move {
         while let Some(mut driver) = next {
             driver.run().await;
@@ -97,6 +99,8 @@ struct SessionDriver {
     /// Address of the connected server.
     server: Option<SocketAddr>,
     published: Option<(Option<SocketAddr>, SessionStateMachineStatus)>,
+    /// Takes over the socket if the runtime drops this driver while it is connected.
+    lingering: Arc<LingeringSocketSet>,
 }
 
 type FourLetterProbeFuture = Pin<Box<dyn Future<Output = FourLetterProbeResult> + Send>>;
@@ -158,6 +162,7 @@ impl SessionDriver {
         chain: Arc<CrossSessionClientState>,
         connector: ServerConnector,
         renewal: SessionRenewalPolicy,
+        lingering: Arc<LingeringSocketSet>,
     ) -> Self {
         let UnstartedSession { config, shared, commands } = session;
         SessionDriver {
@@ -179,6 +184,7 @@ impl SessionDriver {
             probe: None,
             server: None,
             published: None,
+            lingering,
         }
     }
 
@@ -239,8 +245,8 @@ impl SessionDriver {
         // Unlike `snapshot.last_zxid`, the credentials include the zxids of watch events.
         let last_zxid = snapshot.credentials.map_or(snapshot.last_zxid, |credentials| credentials.last_zxid);
         let next = self.chain.renew(last_zxid, self.now().saturating_sub(self.delay));
-        let driver =
-            SessionDriver::new(next, Arc::clone(&self.chain), self.connector.clone(), SessionRenewalPolicy::Always);
+        let (chain, lingering) = (Arc::clone(&self.chain), Arc::clone(&self.lingering));
+        let driver = SessionDriver::new(next, chain, self.connector.clone(), SessionRenewalPolicy::Always, lingering);
         self.successor = Some(Box::new(driver));
     }
 
@@ -419,8 +425,8 @@ impl SessionDriver {
     }
 }
 
-/// Completes every remaining call and watch, so that none hangs. If the runtime drops the task early, also sends
-/// `closeSession` if it can do so without waiting.
+/// Completes every remaining call and watch, so that none hangs. If the runtime drops the task while it is connected,
+/// also sends `closeSession`.
 impl Drop for SessionDriver {
     fn drop(&mut self) {
         // Queue the remaining calls, such as the delete that releases a lock, so that they can be sent before
@@ -428,13 +434,14 @@ impl Drop for SessionDriver {
         while let Ok(command) = self.commands.try_recv() {
             self.session.handle(self.now(), command);
         }
-        if matches!(self.stream_state, ClientTransportState::Open(_)) {
+        let stream_state = std::mem::replace(&mut self.stream_state, ClientTransportState::Down(Vec::new()));
+        if let ClientTransportState::Open(stream) = stream_state {
             self.session.transmit(self.now(), &mut self.out);
-        }
-        if let ClientTransportState::Open(stream) = &mut self.stream_state
-            && self.session.write_final_close(self.start.elapsed(), &mut self.out)
-        {
-            stream.write_before_close(&self.out);
+            if self.session.write_final_close(self.now(), &mut self.out)
+                && let Err(error) = stream.close_after(self.out.split().freeze(), &self.lingering)
+            {
+                tracing::warn!(%error, "cannot send closeSession; ephemeral znodes remain until the session expires");
+            }
         }
         self.session.abort();
         // Publish the last state before closing the channel, because a failed send reports that state.
@@ -546,8 +553,9 @@ mod tests {
         let resume = Some(SessionCredentials { id: 1, password: [0; 16], last_zxid: Zxid::ZERO });
         let first = UnstartedSession::new(SessionConfig { resume, ..settings.next_config() });
         let chain = CrossSessionClientState::new(Arc::clone(&first.shared), settings, SystemSuspendClock::system());
+        let (chain, lingering) = (Arc::new(chain), LingeringSocketSet::of(&tokio::runtime::Handle::current()));
         let mut driver =
-            SessionDriver::new(first, Arc::new(chain), ServerConnector::default(), SessionRenewalPolicy::Never);
+            SessionDriver::new(first, chain, ServerConnector::default(), SessionRenewalPolicy::Never, lingering);
         // The driver does not run, so only the prefetch can look up the name.
         driver.on_command(SessionCommand::SetHosts(vec![added.clone()]));
         driver.drain_outputs();

@@ -16,6 +16,10 @@ const SETTINGS: [(&str, &str); 2] = [("extendedTypesEnabled", "true"), ("maxSess
 /// Name prefix of the tests for failure scenarios known from other recipe libraries.
 const SCENARIO_PREFIX: &str = "scenario_";
 
+/// Other tests that the regular runs include. Each has found a bug that appears only on ZooKeeper.
+const ZOOKEEPER_REGRESSION_TESTS: [&str; 2] =
+    ["promise_04_exiting_with_an_error_releases_everything", "unreadable_vote_aborts_the_transaction_at_the_timeout"];
+
 /// A test's name and the reason for skipping it.
 type SkippedTest = (&'static str, &'static str);
 
@@ -68,13 +72,16 @@ fn all_recipe_tests_pass_on_embedded_ensembles() -> TestResult {
     run_all(("MENAGERIE_TEST_SERVICE", "ensemble"))
 }
 
-/// Runs the scenario tests (lost replies, session expiries and partitions) with the given environment variable.
+/// Runs the scenario tests (lost replies, session expiries and partitions) and `ZOOKEEPER_REGRESSION_TESTS` with the
+/// given environment variable.
 fn run_scenarios(environment: (&str, &str)) -> TestResult {
-    let filters: Vec<_> = std::iter::once(SCENARIO_PREFIX).chain(skip_args()).collect();
+    let filters: Vec<_> =
+        std::iter::once(SCENARIO_PREFIX).chain(ZOOKEEPER_REGRESSION_TESTS).chain(skip_args()).collect();
     let passed = run(environment, &filters)?;
     let skipped = SKIPPED_TESTS.iter().filter(|(test, _)| test.contains(SCENARIO_PREFIX)).count();
     let is_scenario = |line: &&str| line.split_once("fn ").is_some_and(|(_, name)| name.contains(SCENARIO_PREFIX));
-    assert_eq!(passed, test_sources()?.lines().filter(is_scenario).count() - skipped, "not all scenarios ran");
+    let scenarios = test_sources()?.lines().filter(is_scenario).count() - skipped;
+    assert_eq!(passed, scenarios + ZOOKEEPER_REGRESSION_TESTS.len(), "not all selected tests ran");
     Ok(())
 }
 

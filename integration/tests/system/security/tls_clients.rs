@@ -65,6 +65,30 @@ async fn check_identities(software: ServerSoftware) -> TestResult {
     Ok(())
 }
 
+#[test]
+fn runtime_shutdown_closes_tls_sessions_on_both_servers() -> TestResult {
+    for software in [Some(ServerSoftware::menagerie()?), ServerSoftware::zookeeper()?].into_iter().flatten() {
+        let secured = TlsTestServer::start(software, &[("maxSessionTimeout", "3600000")])?;
+        let builder = Client::builder().hosts(secured.hosts()).tls(secured.client_config("alice")?);
+        let runtime = tokio::runtime::Runtime::new()?;
+        let observer = runtime.block_on(builder.clone().connect())?;
+        runtime.block_on(observer.create("/members", "", CreateMode::Persistent))?;
+        let short_lived = tokio::runtime::Runtime::new()?;
+        let mut members = Vec::new();
+        for index in 0..8 {
+            // These sessions cannot expire during the test.
+            let builder = builder.clone().session_timeout(Duration::from_hours(1)).dedicated_thread(index % 2 == 0);
+            let member = short_lived.block_on(builder.connect())?;
+            short_lived.block_on(member.create(&format!("/members/{index}"), "", CreateMode::Ephemeral))?;
+            members.push(member);
+        }
+        drop(short_lived);
+        let is_empty = async || Ok(observer.get_children("/members").await?.is_empty());
+        assert!(runtime.block_on(wait::until_async(Duration::from_secs(30), is_empty))?, "a session is still open");
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn client_identity_can_be_the_certificate_uri() -> TestResult {
     let secured = TlsTestServer::menagerie(&[("X509AuthenticationProvider.identity", "uri")])?;
