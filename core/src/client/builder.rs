@@ -324,8 +324,7 @@ impl ClientBuilder {
     /// The session then stays alive, and holders of locks are notified of its loss, even while the application's tasks
     /// block their threads. It follows that a process whose tasks hang keeps its session, and so its locks. The cost is
     /// two extra thread switches per call. All clients that are created in one runtime share the thread, and their
-    /// sessions close when that runtime shuts down. The shutdown waits up to one second for the servers to handle the
-    /// close requests, except over a custom [`connector`](Self::connector).
+    /// sessions close when that runtime shuts down.
     ///
     /// With `false`, the client's tasks run in the runtime that created it, where a task that runs for a long time
     /// without an `await` can make the session expire. Use that in tests that pause tokio's clock, and in load

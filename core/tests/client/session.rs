@@ -352,6 +352,28 @@ fn runtime_shutdown_waits_for_the_server_to_handle_close_session() {
     }
 }
 
+/// Regression test: a runtime that shut down sent only the first batch of the queued calls. A lost delete could leave a
+/// durable lock held.
+#[test]
+fn runtime_shutdown_sends_all_queued_calls() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let server_runtime = tokio::runtime::Runtime::new().unwrap();
+    let server = server_runtime.block_on(ScriptedServer::start());
+    let builder = server.builder().dedicated_thread(false);
+    let accepted = server_runtime.spawn(async move { server.accept_session().await.0 });
+    let client = runtime.block_on(builder.connect()).unwrap();
+    let mut connection = server_runtime.block_on(accepted).unwrap();
+    // The runtime is idle, so both calls stay queued. The first one fills a batch.
+    let _calls = (client.set_data("/a", vec![0; 130 * 1024], Version::Any), client.delete("/lock", Version::Any));
+    let received = server_runtime.spawn(async move {
+        for op in [OpCode::SetData, OpCode::Delete, OpCode::CloseSession] {
+            connection.expect(op).await;
+        }
+    });
+    drop(runtime);
+    server_runtime.block_on(received).unwrap();
+}
+
 /// Regression test: `getEphemerals` matches by string prefix, so a client with chroot `/app` also received ephemeral
 /// znodes under `/apple`.
 #[tokio::test]

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
-use tokio::runtime::Handle;
+use tokio::runtime::{self, Handle};
 
 /// The longest time for which the sockets of one runtime, taken together, delay its shutdown.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -18,7 +18,7 @@ const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The socket set of each runtime that has clients.
-static SETS: Mutex<Vec<Weak<LingeringSocketSet>>> = Mutex::new(Vec::new());
+static SETS: Mutex<Vec<(runtime::Id, Weak<LingeringSocketSet>)>> = Mutex::new(Vec::new());
 
 /// A non-blocking socket whose last bytes are being sent, and which stays open until the server closes it.
 #[derive(Debug)]
@@ -53,8 +53,8 @@ fn transferred(result: io::Result<usize>) -> Option<usize> {
 
 /// Collects the sockets of the clients that were created in one runtime, as that runtime drops their tasks.
 ///
-/// Every session task holds a reference. Dropping the last one waits for all sockets at once, so the delay does not
-/// grow with the number of clients.
+/// Every session task holds a reference, and so does the guard that stops a dedicated thread. Dropping the last
+/// reference waits for all sockets at once, so the delay does not grow with the number of clients.
 #[derive(Debug)]
 pub(crate) struct LingeringSocketSet {
     runtime: Handle,
@@ -66,12 +66,13 @@ impl LingeringSocketSet {
     /// Returns the set of `runtime`.
     pub(crate) fn of(runtime: &Handle) -> Arc<Self> {
         let mut sets = SETS.lock().unwrap_or_else(PoisonError::into_inner);
-        sets.retain(|set| set.strong_count() > 0);
-        if let Some(set) = sets.iter().filter_map(Weak::upgrade).find(|set| set.runtime.id() == runtime.id()) {
+        sets.retain(|(_, set)| set.strong_count() > 0);
+        // Do not upgrade the sets of other runtimes: dropping the last reference to a set can block.
+        if let Some(set) = sets.iter().filter(|(id, _)| *id == runtime.id()).find_map(|(_, set)| set.upgrade()) {
             return set;
         }
         let set = Arc::new(Self { runtime: runtime.clone(), timeout: LINGER_TIMEOUT, sockets: Mutex::default() });
-        sets.push(Arc::downgrade(&set));
+        sets.push((runtime.id(), Arc::downgrade(&set)));
         set
     }
 
@@ -90,8 +91,8 @@ impl Drop for LingeringSocketSet {
             return;
         }
         // The peer may be a task that this thread has yet to drop, such as a proxy in a test. So wait in the blocking
-        // pool, which a runtime joins after it has dropped its tasks. A pool that is shutting down drops the closure
-        // instead of calling it, which waits too.
+        // pool, which a runtime joins after it has dropped its tasks. The pool of a multi-thread runtime has usually
+        // shut down by now. Tokio then drops the closure, so this thread waits while the other workers drop the tasks.
         let guard = LingerOnDropGuard { sockets, timeout: self.timeout };
         drop(self.runtime.spawn_blocking(move || drop(guard)));
     }
@@ -110,15 +111,8 @@ impl Drop for LingerOnDropGuard {
         loop {
             let mut has_progressed = false;
             self.sockets.retain_mut(|socket| socket.advance().inspect(|moved| has_progressed |= moved).is_some());
-            if self.sockets.is_empty() {
-                return;
-            }
-            if Instant::now() >= deadline {
-                tracing::warn!(
-                    sessions = self.sockets.len(),
-                    "runtime shut down before the server confirmed the session close; ephemeral znodes may remain \
-                     until the session expires"
-                );
+            // A timeout is not logged, because a thread-local destructor may get here, where a subscriber can panic.
+            if self.sockets.is_empty() || Instant::now() >= deadline {
                 return;
             }
             if !has_progressed {

@@ -83,12 +83,21 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         }
     }
 
-    /// Appends a `closeSession` request to `out` if the session is connected, and returns whether it did.
+    /// Appends the queued requests and a `closeSession` to `out` if the session is connected. Returns whether it did.
     ///
     /// Used when the driver is dropped and cannot handle a reply. Nothing may be transmitted afterwards.
     pub(in crate::client) fn write_final_close(&mut self, now: TimeSinceSessionStart, out: &mut BytesMut) -> bool {
         let is_connected = matches!(self.connection_state, ClientSideConnectionPhase::Up { .. });
         if is_connected {
+            let mut batch = BytesMut::new();
+            while self.wants_to_transmit() {
+                self.transmit(now, &mut batch);
+                if batch.is_empty() {
+                    break;
+                }
+                out.extend_from_slice(&batch);
+                batch.clear();
+            }
             self.pending.write(close_request(), now, out);
         }
         is_connected

@@ -61,7 +61,7 @@ struct RuntimeThreadStopGuard {
     stop_tx: Option<oneshot::Sender<Infallible>>,
     /// Disconnects when the thread has finished.
     done_rx: mpsc::Receiver<Infallible>,
-    /// Outlives the session tasks' references, so that the wait for their sockets is part of the runtime's shutdown.
+    /// Keeps the set alive until the thread has exited, so that the application's runtime waits for the sockets.
     _lingering: Arc<LingeringSocketSet>,
 }
 

@@ -435,13 +435,11 @@ impl Drop for SessionDriver {
             self.session.handle(self.now(), command);
         }
         let stream_state = std::mem::replace(&mut self.stream_state, ClientTransportState::Down(Vec::new()));
-        if let ClientTransportState::Open(stream) = stream_state {
-            self.session.transmit(self.now(), &mut self.out);
-            if self.session.write_final_close(self.now(), &mut self.out)
-                && let Err(error) = stream.close_after(self.out.split().freeze(), &self.lingering)
-            {
-                tracing::warn!(%error, "cannot send closeSession; ephemeral znodes remain until the session expires");
-            }
+        if let ClientTransportState::Open(stream) = stream_state
+            && self.session.write_final_close(self.now(), &mut self.out)
+        {
+            // If the write fails, the session expires instead.
+            let _sent = stream.close_after(self.out.split().freeze(), &self.lingering);
         }
         self.session.abort();
         // Publish the last state before closing the channel, because a failed send reports that state.
