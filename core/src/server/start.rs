@@ -28,7 +28,7 @@ use super::disk::reclaim::DiskSpaceReclaimer;
 use super::disk::recover::{RecoveredServerState, directories, recover, recover_options};
 use super::disk::scrubber::{DiskScrubber, DiskScrubberContext};
 use super::disk::snapshotter::Snapshotter;
-use super::disk::space::DiskSpaceMonitor;
+use super::disk::space::DiskSpaceBudget;
 use super::disk::writer::DiskWriter;
 use super::driver::event_loop::EventLoop;
 use super::driver::group_commit::AdaptiveGroupCommitState;
@@ -412,7 +412,7 @@ fn open_replica(
     let replica = make_replica(config, member.zip(history), &shared, clock.now())?;
     let snapshotter = Arc::new(Snapshotter::new(config, purge, Arc::clone(&shared), Arc::clone(metrics)));
     finish_recovery(config, &snapshotter, needs_snapshot)?;
-    let space = DiskSpaceMonitor::new(config, Arc::clone(metrics));
+    let space = DiskSpaceBudget::new(config, Arc::clone(metrics));
     let mut writer = DiskWriter {
         queue: Arc::default(),
         events: events.clone(),

@@ -19,7 +19,7 @@ pub(crate) const MIN_SERVER_LIMIT_BYTES: usize = 4096;
 const PROBE_OVERHEAD_BYTES: usize = 72;
 
 /// Adds the operations that give a probe its size.
-type AddProbeOpsFn = Box<dyn Fn(MultiBuilder) -> MultiBuilder + Send>;
+type AddSizeProbeOpsFn = Box<dyn Fn(MultiBuilder) -> MultiBuilder + Send>;
 
 /// Serializes the probes of a session. An oversized probe would otherwise make a concurrent smaller one fail too.
 #[derive(Default)]
@@ -64,13 +64,13 @@ pub(crate) async fn probe(client: &Client, error: &client::Error) -> Result<(), 
 ///
 /// Sends the multi up to `SIZE_PROBES` times, and returns `false` as soon as the server accepts its size. Before each
 /// try, waits for the reply to a small multi, so that an outage is not mistaken for a size limit.
-pub(crate) async fn exceeds_server_limit(client: &Client, add_ops: AddProbeOpsFn) -> bool {
+pub(crate) async fn exceeds_server_limit(client: &Client, add_ops: AddSizeProbeOpsFn) -> bool {
     probe_in_background(client, None, add_ops).await
 }
 
 /// Runs [`send_probes`] in a task of the client, until this future is dropped. The caller may stop polling this future,
 /// and the probes of all other callers would then wait for the mutex forever.
-async fn probe_in_background(client: &Client, bytes: Option<usize>, add_ops: AddProbeOpsFn) -> bool {
+async fn probe_in_background(client: &Client, bytes: Option<usize>, add_ops: AddSizeProbeOpsFn) -> bool {
     let ((mut result, is_too_large), session) = (oneshot::channel(), client.clone());
     client.spawn(async move {
         let is_too_large = tokio::select! {
@@ -86,7 +86,7 @@ async fn probe_in_background(client: &Client, bytes: Option<usize>, add_ops: Add
 
 /// Implements [`exceeds_server_limit`]. If the size of the multi is known as `bytes`, sends nothing on a connection
 /// that has already accepted a probe of that size.
-async fn send_probes(client: &Client, bytes: Option<usize>, add_ops: AddProbeOpsFn) -> bool {
+async fn send_probes(client: &Client, bytes: Option<usize>, add_ops: AddSizeProbeOpsFn) -> bool {
     let lock = client.extension(RequestSizeProbeMutex::default);
     let mut accepted = lock.0.lock().await;
     if accepted.connection == connection_id(client) && bytes.is_some_and(|bytes| bytes <= accepted.bytes) {

@@ -26,7 +26,7 @@ const MAX_POOLED_DIRECTORIES: usize = 64;
 pub(super) struct CommitWitnessZnodeGuard {
     node: CommitWitnessZnode,
     pool: Arc<CommitWitnessZnodePool>,
-    key: CommitWitnessPoolKey,
+    key: ChrootAndParentPath,
 }
 
 #[derive(Debug)]
@@ -38,14 +38,14 @@ struct CommitWitnessZnode {
 
 /// The key of a session's pool of witnesses, the ephemeral znodes that show whether a commit with a lost reply was
 /// applied. It holds the chroot and the witnesses' parent path, because clients with different chroots share a session.
-type CommitWitnessPoolKey = (String, String);
+type ChrootAndParentPath = (String, String);
 
 /// The unused witnesses of one session.
 #[derive(Debug, Default)]
 struct CommitWitnessZnodePool(Mutex<UnusedWitnessZnodesByDir>);
 
 /// The most recently used directory comes first.
-type UnusedWitnessZnodesByDir = VecDeque<(CommitWitnessPoolKey, Vec<CommitWitnessZnode>)>;
+type UnusedWitnessZnodesByDir = VecDeque<(ChrootAndParentPath, Vec<CommitWitnessZnode>)>;
 
 impl CommitWitnessZnodeGuard {
     /// Takes an unused witness from the session's pool, or creates one.

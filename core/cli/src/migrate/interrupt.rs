@@ -13,26 +13,26 @@ const SIGNAL_GRACE_PERIOD: Duration = Duration::from_millis(200);
 
 /// The signal that interrupted the migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum MigrationInterruptSignal {
+pub(super) enum InterruptingSignal {
     #[error("interrupted")]
     Interrupt,
     #[error("terminated (SIGTERM)")]
     Terminate,
 }
 
-impl MigrationInterruptSignal {
+impl InterruptingSignal {
     /// Returns the exit code that shells use for a process killed by this signal.
     pub(super) fn exit_code(self) -> u8 {
         match self {
-            MigrationInterruptSignal::Interrupt => exit_code::INTERRUPTED,
-            MigrationInterruptSignal::Terminate => exit_code::TERMINATED,
+            InterruptingSignal::Interrupt => exit_code::INTERRUPTED,
+            InterruptingSignal::Terminate => exit_code::TERMINATED,
         }
     }
 }
 
 /// The reason why an interruptible operation did not succeed.
 pub(super) enum MigrateCommandStepError<E> {
-    Signal(MigrationInterruptSignal),
+    Signal(InterruptingSignal),
     Failed(E),
 }
 
@@ -63,11 +63,11 @@ impl InterruptListener {
         Err(late.map_or(MigrateCommandStepError::Failed(failed), MigrateCommandStepError::Signal))
     }
 
-    async fn next(&mut self) -> MigrationInterruptSignal {
+    async fn next(&mut self) -> InterruptingSignal {
         if self.0.recv().await == SignalKind::interrupt() {
-            MigrationInterruptSignal::Interrupt
+            InterruptingSignal::Interrupt
         } else {
-            MigrationInterruptSignal::Terminate
+            InterruptingSignal::Terminate
         }
     }
 }

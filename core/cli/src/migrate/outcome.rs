@@ -4,7 +4,7 @@ use menagerie_core::wire::Zxid;
 use serde_json::json;
 
 use super::finding::MigrationFinding;
-use super::interrupt::MigrationInterruptSignal;
+use super::interrupt::InterruptingSignal;
 
 /// The reason why `--apply` stopped before finishing.
 #[derive(Debug, thiserror::Error)]
@@ -26,7 +26,7 @@ pub(super) enum EnsembleMigrationError {
     /// SIGINT or SIGTERM was received.
     #[error("{signal}: {description}")]
     Interrupted {
-        signal: MigrationInterruptSignal,
+        signal: InterruptingSignal,
         /// The action that was in progress, and the commands that roll it back.
         description: String,
     },

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use super::snapshotter::{Snapshotter, log_outcome, retry_backoff, uncompressed_bytes};
 use super::space::{
-    DiskSpaceMonitor, FreeAndReservedSpace, FreeDiskSpaceProbe, MEASUREMENT_TTL, SnapshotSpaceReservation,
+    DiskSpaceBudget, FreeAndReservedSpace, FreeDiskSpaceProbe, MEASUREMENT_TTL, SnapshotSpaceReservation,
     allocated_bytes, file_sizes, resume_margin,
 };
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
@@ -88,7 +88,7 @@ struct DiskReclaimFeasibility {
 impl DiskSpaceReclaimer {
     pub(crate) fn new(
         config: &ServerConfig,
-        space: &DiskSpaceMonitor,
+        space: &DiskSpaceBudget,
         shared: &Arc<SharedReplicaState>,
         metrics: &Arc<ServerMetrics>,
     ) -> Self {
@@ -195,7 +195,7 @@ impl DiskSpaceReclaimer {
     pub(super) fn start(
         &mut self,
         snapshotter: &Arc<Snapshotter>,
-        space: &mut DiskSpaceMonitor,
+        space: &mut DiskSpaceBudget,
         events: &EventLoopInputSender,
     ) {
         // Reserve disk space for the new snapshot now. The background job first verifies the previous snapshot, and the
@@ -470,7 +470,7 @@ mod tests {
             let (LowSpaceServer { config, shared, .. }, metrics) = (self, Arc::default());
             let schedule = Some(PurgeSchedule { delay: Duration::ZERO, interval: Duration::MAX });
             let snapshotter = Arc::new(Snapshotter::new(config, schedule, Arc::clone(shared), Arc::clone(&metrics)));
-            let mut space = DiskSpaceMonitor::new(config, Arc::clone(&metrics));
+            let mut space = DiskSpaceBudget::new(config, Arc::clone(&metrics));
             space.gauge.stats = |_| Some([100_000, 1 << 20, u64::MAX]);
             let mut reclaimer = DiskSpaceReclaimer::new(config, &space, shared, &metrics);
             reclaimer.job.compressed_permille.store(permille, Ordering::Relaxed);
@@ -583,7 +583,7 @@ mod tests {
         let config = ServerConfig::for_tests(home.path());
         let (shared, metrics) = (Arc::new(SharedReplicaState::for_tests()), Arc::default());
         let snapshotter = Snapshotter::new(&config, None, Arc::clone(&shared), Arc::clone(&metrics));
-        let space = DiskSpaceMonitor::new(&config, Arc::clone(&metrics));
+        let space = DiskSpaceBudget::new(&config, Arc::clone(&metrics));
         let mut reclaimer = DiskSpaceReclaimer::new(&config, &space, &shared, &metrics);
         let distant = Instant::now() + Duration::from_hours(1);
         for (bytes, is_checked) in [(CHECK_INTERVAL_BYTES - 1, false), (1, true), (1, false)] {

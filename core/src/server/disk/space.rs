@@ -26,8 +26,8 @@ const AMPLE_ALLOWANCE: u64 = 1 << 30;
 
 type FileSystemStatsFn = fn(&Path) -> Option<[u64; 3]>;
 
-/// The disk thread's cached view of the free disk space.
-pub(crate) struct DiskSpaceMonitor {
+/// Decides whether a log write or a snapshot fits on the disk, from a cached measurement of the free space.
+pub(crate) struct DiskSpaceBudget {
     pub(super) gauge: FreeDiskSpaceProbe,
     /// Bytes that may be written before measuring again. Expires at `valid_until`.
     allowance: u64,
@@ -80,11 +80,11 @@ impl Drop for SnapshotSpaceReservation {
     }
 }
 
-impl DiskSpaceMonitor {
+impl DiskSpaceBudget {
     pub(crate) fn new(config: &ServerConfig, metrics: Arc<ServerMetrics>) -> Self {
         let gauge = FreeDiskSpaceProbe::new(config);
         gauge.publish(&metrics);
-        DiskSpaceMonitor { gauge, allowance: 0, valid_until: Instant::now(), metrics }
+        DiskSpaceBudget { gauge, allowance: 0, valid_until: Instant::now(), metrics }
     }
 
     /// Returns whether `bytes` fit on the log's file system if the log may use the reserve (`minFreeDiskInKb`) too.
@@ -117,7 +117,7 @@ impl DiskSpaceMonitor {
         fits
     }
 
-    /// Returns the number of bytes that may be written without calling [`DiskSpaceMonitor::admit`]. Never purges.
+    /// Returns the number of bytes that may be written without calling [`DiskSpaceBudget::admit`]. Never purges.
     pub(super) fn inline_allowance(&mut self) -> u64 {
         if self.metrics.disk_is_full.load(Ordering::Relaxed) {
             return 0;
@@ -129,7 +129,7 @@ impl DiskSpaceMonitor {
         self.allowance
     }
 
-    /// Measures how many bytes may be logged after [`DiskSpaceMonitor::admit`] has refused a larger write.
+    /// Measures how many bytes may be logged after [`DiskSpaceBudget::admit`] has refused a larger write.
     pub(super) fn allowance_while_paused(&self) -> u64 {
         self.fullest(true).map_or(u64::MAX, |space| space.allowance(true))
     }
@@ -342,10 +342,10 @@ pub(super) fn resume_margin(reserve: u64, is_paused: bool) -> u64 {
 mod tests {
     use super::*;
 
-    /// Returns a monitor for a server in `home`, on a file system that reports `stats`.
-    fn monitor(home: &Path, stats: FileSystemStatsFn) -> DiskSpaceMonitor {
+    /// Returns a budget for a server in `home`, on a file system that reports `stats`.
+    fn budget(home: &Path, stats: FileSystemStatsFn) -> DiskSpaceBudget {
         let gauge = FreeDiskSpaceProbe::with_stats(&ServerConfig::for_tests(home), stats);
-        DiskSpaceMonitor { gauge, allowance: 0, valid_until: Instant::now(), metrics: Arc::default() }
+        DiskSpaceBudget { gauge, allowance: 0, valid_until: Instant::now(), metrics: Arc::default() }
     }
 
     /// Returns a new data directory and its `version-2` subdirectory.
@@ -359,7 +359,7 @@ mod tests {
     #[test]
     fn zero_free_inodes_are_ignored_only_if_a_file_can_be_created() {
         let home = tempfile::tempdir().unwrap();
-        let admits = || monitor(home.path(), |_| Some([1 << 40, 1 << 40, 0])).admit(1, || ());
+        let admits = || budget(home.path(), |_| Some([1 << 40, 1 << 40, 0])).admit(1, || ());
         assert!(!admits(), "no file can be created without the directory");
         std::fs::create_dir(version_dir(home.path())).unwrap();
         assert!(admits());
@@ -371,15 +371,15 @@ mod tests {
     #[test]
     fn reserve_is_not_used_without_free_inodes() {
         let home = tempfile::tempdir().unwrap();
-        assert!(monitor(home.path(), |_| Some([1 << 40, 1 << 40, 8])).fits_in_reserve(1));
-        assert!(!monitor(home.path(), |_| Some([1 << 40, 1 << 40, 0])).fits_in_reserve(1));
+        assert!(budget(home.path(), |_| Some([1 << 40, 1 << 40, 8])).fits_in_reserve(1));
+        assert!(!budget(home.path(), |_| Some([1 << 40, 1 << 40, 0])).fits_in_reserve(1));
     }
 
     #[test]
     fn low_disk_space_triggers_a_purge_and_blocks_writes() {
         let (home, _) = data_dir();
         let config = ServerConfig { min_free_disk_kb: Some(u64::MAX), ..ServerConfig::for_tests(home.path()) };
-        let (mut space, mut purges) = (DiskSpaceMonitor::new(&config, Arc::default()), 0);
+        let (mut space, mut purges) = (DiskSpaceBudget::new(&config, Arc::default()), 0);
         assert!(!space.admit(1, || purges += 1) && !space.admit(0, || purges += 1));
         assert!(space.admit_snapshot(0..=0, || purges += 1).is_none());
         assert!(space.metrics.disk_is_full.load(Ordering::Relaxed));
@@ -405,7 +405,7 @@ mod tests {
         fastrand::fill(&mut entries);
         log.write_all(&entries).unwrap();
         log.sync_data().unwrap();
-        let mut space = monitor(home.path(), |_| Some([11 << 30, 1 << 40, 1 << 20]));
+        let mut space = budget(home.path(), |_| Some([11 << 30, 1 << 40, 1 << 20]));
         space.gauge.reserve = Some(10 << 30);
         space.metrics.disk_is_full.store(true, Ordering::Relaxed);
         assert!(!space.admit(1, || ()));
@@ -422,7 +422,7 @@ mod tests {
         let (home, directory) = data_dir();
         // The last snapshot replaces one with the same zxid.
         for name in ["snapshot.1", "snapshot.2", "snapshot.2"] {
-            let mut space = monitor(home.path(), |_| Some([5_000, 20_000, 100]));
+            let mut space = budget(home.path(), |_| Some([5_000, 20_000, 100]));
             let _reservation = space.admit_snapshot(3_000..=3_000, || ()).unwrap();
             assert!(!space.admit(2_000, || ()));
             let temporary = directory.join(format!("tmp.{name}"));
@@ -438,7 +438,7 @@ mod tests {
         let stats: [FileSystemStatsFn; 2] = [|_| Some([1 << 30, 1 << 40, 100]), |_| Some([1 << 40, 1 << 40, 100])];
         let notices_progress = stats.map(|stats| {
             let (home, directory) = data_dir();
-            let mut space = monitor(home.path(), stats);
+            let mut space = budget(home.path(), stats);
             let _reservation = space.reserve_for_snapshot(3_000);
             let free = || space.fullest(false).unwrap().free;
             let before = free();
@@ -454,7 +454,7 @@ mod tests {
     fn snapshot_of_a_shrunken_tree_is_admitted() {
         let (home, directory) = data_dir();
         std::fs::write(directory.join("snapshot.1"), [1; 5_000]).unwrap();
-        let mut space = monitor(home.path(), |_| Some([5_000, 20_000, 100]));
+        let mut space = budget(home.path(), |_| Some([5_000, 20_000, 100]));
         assert!(space.admit_snapshot(3_000..=6_000, || ()).is_none());
         assert!(space.admit_snapshot(1_000..=2_000, || ()).is_some());
     }

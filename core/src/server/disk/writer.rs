@@ -14,7 +14,7 @@ use super::missing::MissingDataFileCheck;
 use super::queue::{DiskTask, DiskTaskQueue, NonAppendDiskOperation, TxnLogBatch, take_prefix};
 use super::reclaim::DiskSpaceReclaimer;
 use super::snapshotter::Snapshotter;
-use super::space::{DiskSpaceMonitor, MEASUREMENT_TTL};
+use super::space::{DiskSpaceBudget, MEASUREMENT_TTL};
 use crate::server::config::directories::disk;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, LogRollRequest};
 use crate::server::telemetry::clock::UptimeClock;
@@ -58,7 +58,7 @@ pub(crate) struct DiskWriter {
     /// the disk thread when it starts, because a snapshot can outlive this writer.
     pub(crate) locks: Vec<DirLock>,
     pub(crate) trigger: SnapshotTrigger,
-    pub(crate) space: DiskSpaceMonitor,
+    pub(crate) space: DiskSpaceBudget,
     pub(crate) reclaimer: DiskSpaceReclaimer,
     pub(crate) commits: CommittedZxidRecorder,
     pub(crate) missing: MissingDataFileCheck,
@@ -218,7 +218,7 @@ impl DiskWriter {
         self.timed(|writer| writer.store.roll())
     }
 
-    /// Calls [`DiskSpaceMonitor::admit`]. Times the measurement like [`DiskWriter::timed`], but not the purge.
+    /// Calls [`DiskSpaceBudget::admit`]. Times the measurement like [`DiskWriter::timed`], but not the purge.
     fn admit(&mut self, bytes: u64) -> bool {
         let (snapshotter, metrics, clock) = (&self.snapshotter, &self.metrics, self.clock);
         timed_except_purge(snapshotter, metrics, clock, |purge| self.space.admit(bytes, purge))
@@ -651,7 +651,7 @@ mod tests {
         let recovered = recover(&config, None).unwrap();
         let (shared, metrics) = (Arc::new(SharedReplicaState::for_tests()), Arc::new(ServerMetrics::default()));
         let snapshotter = Snapshotter::new(&config, recovered.purge, Arc::clone(&shared), Arc::clone(&metrics));
-        let space = DiskSpaceMonitor::new(&config, Arc::clone(&metrics));
+        let space = DiskSpaceBudget::new(&config, Arc::clone(&metrics));
         let writer = DiskWriter {
             queue: Arc::default(),
             events,

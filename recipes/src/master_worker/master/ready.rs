@@ -49,11 +49,11 @@ pub(super) struct ReadyTaskSortKey {
 }
 
 /// Maps each task to the time since which it has been ready.
-type ReadyTaskQueue = BTreeMap<ReadyTaskSortKey, Instant>;
+type AssignableTaskQueue = BTreeMap<ReadyTaskSortKey, Instant>;
 
 /// One queue for each kind and each [`PoisonTaskSuspicion`].
 #[derive(Debug, Default)]
-pub(super) struct AssignableTaskQueues(BTreeMap<TaskKindName, [ReadyTaskQueue; 3]>);
+pub(super) struct AssignableTaskQueues(BTreeMap<TaskKindName, [AssignableTaskQueue; 3]>);
 
 impl AssignableTaskQueues {
     pub(super) fn insert(
@@ -115,7 +115,7 @@ impl Drop for AssignableTaskQueues {
 }
 
 /// Returns the earliest ready time among the first tasks of each priority.
-fn oldest_head(queue: &ReadyTaskQueue) -> Option<Instant> {
+fn oldest_head(queue: &AssignableTaskQueue) -> Option<Instant> {
     let heads = std::iter::successors(queue.first_key_value(), |(rank, _)| {
         let priority = Reverse(rank.priority.0.checked_sub(1)?);
         queue.range(ReadyTaskSortKey { priority, czxid: Zxid(i64::MIN), task: TaskName::default() }..).next()
