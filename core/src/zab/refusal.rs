@@ -16,7 +16,7 @@ const QUIET_REFUSALS: u32 = 2;
 
 impl ZabPeer {
     /// Returns whether this member's last refusal since it served clients was for a leader's unrelated or older
-    /// history. The first two refusals of a leader that may only be lagging do not count.
+    /// history. The first few refusals of a leader that may only be lagging, or may have been replaced, do not count.
     pub fn has_refused_leader(&self) -> bool {
         self.refusals.is_reported
     }
@@ -32,18 +32,22 @@ impl ZabPeer {
         let ZabRoleState::Learning(learner) = &self.state else { return };
         let (leader, config, epochs) = (learner.leader(), &self.core.config, self.core.epochs);
         let is_voter = self.core.members.quorums().is_voter(config.server_id);
+        // A leader with an older epoch may simply have been replaced. It detects that within `syncLimit`, after up to
+        // `initLimit` if its learners are still syncing. So it is reported only once the backoffs add up to more.
+        let older_epoch = |first_backoff_ms: u64| {
+            let waited_ms = first_backoff_ms.saturating_mul(2_u64.saturating_pow(self.refusals.count) - 1);
+            (first_backoff_ms, waited_ms > config.init_ms().saturating_add(config.sync_ms()))
+        };
         let (first_backoff_ms, is_reported) = match reason {
             RoleExitReason::LeaderBehind { .. } => (config.tick_ms, self.refusals.count >= QUIET_REFUSALS),
             // This member has synced in a later epoch than the leader's, but has lost data since. It cannot be elected,
             // so the leader does not step down for it, and an immediate retry would fail too.
             RoleExitReason::StaleLeader { proposed, .. } if !epochs.has_history() && proposed < epochs.current() => {
-                (config.tick_ms, self.refusals.count >= QUIET_REFUSALS)
+                older_epoch(config.tick_ms)
             }
             // This non-voter has synced in a later epoch than the leader's, and a leader does not step down for that.
-            // The leader may simply have been replaced, which it can take `syncLimit` to detect. So the backoffs before
-            // the first error report must add up to more than `syncLimit`.
             RoleExitReason::StaleLeader { proposed, .. } if !is_voter && proposed < epochs.current() => {
-                (config.sync_ms() / 2, self.refusals.count >= QUIET_REFUSALS)
+                older_epoch(config.sync_ms().div_ceil(2))
             }
             RoleExitReason::WouldLoseCommitted { .. }
             | RoleExitReason::DifferentTransaction(_)

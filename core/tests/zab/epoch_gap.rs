@@ -75,6 +75,23 @@ fn observer_with_a_newer_history_refuses_the_leader() {
     }
 }
 
+/// Regression test: a replaced leader that was still waiting for its learners to sync was reported as having an
+/// unrelated history. Such a leader steps down only after `initLimit`.
+#[test]
+fn older_epoch_is_not_reported_before_a_replaced_leader_would_step_down() {
+    let observer = (OBSERVER, ZabEpochState::new(9, 9).unwrap(), Zxid::new(9, 7));
+    let damaged_voter = (3, ZabEpochState::new(9, 9).unwrap().with_history_lost(), Zxid::ZERO);
+    for (id, epochs, last) in [observer, damaged_voter] {
+        let mut net = ensemble_joined_by(id, epochs, last, 0);
+        let joined_ms = net.now_ms;
+        run_until(&mut net, |net| net.members[&id].peer.has_refused_leader());
+        let config = ZabConfig::new(id, ensemble());
+        let waited_ms = net.now_ms - joined_ms;
+        let step_down_ms = (config.init_limit + config.sync_limit) * config.tick_ms;
+        assert!(waited_ms > step_down_ms, "member {id} reported after {waited_ms} ms");
+    }
+}
+
 /// Lets member 2 lead member 1 in epoch 2, and then starts member `id` with `epochs` and a log that ends at `last`.
 fn ensemble_joined_by(id: ServerId, epochs: ZabEpochState, last: Zxid, seed: u64) -> InMemoryZabNetwork {
     let peers = (1..=2).map(|id| start(id, ZabEpochState::new(1, 1).unwrap(), Zxid::new(1, 1), 0));
@@ -85,12 +102,14 @@ fn ensemble_joined_by(id: ServerId, epochs: ZabEpochState, last: Zxid, seed: u64
     net
 }
 
+fn ensemble() -> EnsembleConfig {
+    "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer".parse().unwrap()
+}
+
 fn start(id: ServerId, epochs: ZabEpochState, last: Zxid, now_ms: u64) -> ZabPeer {
-    let ensemble: EnsembleConfig =
-        "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer".parse().unwrap();
     let log = InMemoryTxnLogTail::new(last, Vec::new(), 99, usize::MAX);
     let recovered = RecoveredZabState { epochs, log, oldest_snapshot: Zxid::ZERO };
-    ZabPeer::new(ZabConfig::new(id, ensemble), recovered, now_ms).unwrap()
+    ZabPeer::new(ZabConfig::new(id, ensemble()), recovered, now_ms).unwrap()
 }
 
 fn run_until(net: &mut InMemoryZabNetwork, is_done: impl Fn(&InMemoryZabNetwork) -> bool) {
