@@ -52,6 +52,7 @@ impl ZabOutputBacklog {
         }
     }
 
+    #[inline]
     pub(super) fn push(&mut self, output: zab::ZabOutput) {
         self.bytes += payload_bytes(&output);
         self.role_changes += usize::from(matches!(output, zab::ZabOutput::RoleChanged(_)));
@@ -71,6 +72,7 @@ impl ZabOutputBacklog {
     }
 
     /// Removes and returns the oldest entry if it satisfies `predicate`.
+    #[inline]
     pub(super) fn pop_if(&mut self, predicate: impl FnOnce(&zab::ZabOutput) -> bool) -> Option<zab::ZabOutput> {
         let output = self.entries.pop_front_if(|output| predicate(output))?;
         let (popped_bytes, (entries, bytes)) = (payload_bytes(&output), self.twice_exempt);

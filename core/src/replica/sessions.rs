@@ -303,6 +303,7 @@ impl SessionCloseQueue {
         }
     }
 
+    #[inline]
     fn pop(&mut self) -> Option<i64> {
         loop {
             let session = self.order.pop_front()?;

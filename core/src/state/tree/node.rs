@@ -209,6 +209,7 @@ impl<'a> NodeRef<'a> {
     }
 
     /// Returns the `Stat` as clients see it.
+    #[inline]
     pub fn stat(&self) -> Stat {
         let stat = self.node.stat();
         let num_children = self.node.children().len() as i32;
