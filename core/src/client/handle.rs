@@ -43,7 +43,8 @@ const SPAWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Clones share the client, as do handles returned by [`Client::chroot`]. Dropping the last handle closes the client in
 /// the background; [`Client::close`] closes it and waits. The client is tied to the tokio runtime that created it. When
 /// that runtime shuts down, a connected client sends its queued requests and a close request. The shutdown waits up to
-/// one second for the server to handle them.
+/// one second for the server to handle them, except over a custom connector, or in `shutdown_background` on a
+/// multi-thread runtime. In both cases, call [`Client::close`] first.
 ///
 /// Every operation queues its request when it is *called*, not when it is awaited. Requests are sent and executed in
 /// call order, and stay queued while there is no connection. When the connection is lost, requests that were already

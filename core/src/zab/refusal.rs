@@ -32,8 +32,8 @@ impl ZabPeer {
         let ZabRoleState::Learning(learner) = &self.state else { return };
         let (leader, config, epochs) = (learner.leader(), &self.core.config, self.core.epochs);
         let is_voter = self.core.members.quorums().is_voter(config.server_id);
-        // A leader with an older epoch may simply have been replaced. It detects that within `syncLimit`, after up to
-        // `initLimit` if its learners are still syncing. So it is reported only once the backoffs add up to more.
+        // A leader with an older epoch may simply have been replaced. Such a leader can take `initLimit` plus
+        // `syncLimit` to step down, so the refusal is reported only once the earlier backoffs exceed that time.
         let older_epoch = |first_backoff_ms: u64| {
             let waited_ms = first_backoff_ms.saturating_mul(2_u64.saturating_pow(self.refusals.count) - 1);
             (first_backoff_ms, waited_ms > config.init_ms().saturating_add(config.sync_ms()))
