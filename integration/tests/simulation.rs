@@ -103,6 +103,17 @@ fn hub_of_five_members_gets_its_turn_in_time() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a learner whose ACK of NEWLEADER was lost never timed out while the leader kept sending it new
+/// transactions, from memory (the first two seeds) or from the on-disk log. It could sustain a replaced leader.
+#[test]
+fn ensemble_recovers_if_an_ack_of_newleader_is_lost() -> TestResult {
+    for seed in [8_408_933, 8_409_528, 8_410_488] {
+        sim::run(&ConsensusSimOptions { has_random_settings: true, ..ConsensusSimOptions::for_seed(seed) })
+            .map_err(|violation| format!("seed {seed}: {violation}"))?;
+    }
+    Ok(())
+}
+
 #[test]
 fn runs_are_deterministic() -> TestResult {
     let options = ConsensusSimOptions::for_seed(7);

@@ -24,6 +24,8 @@ pub(super) struct LearnerSendState {
     /// The last zxid that the learner knows to be committed, or whose commit has been sent.
     pub(super) last_commit_sent: Zxid,
     inflight: LearnerInflightBytes,
+    /// Once NEWLEADER is queued, the number of `Flush` completions until it is known to have been written.
+    flushes_until_new_leader: usize,
     /// Whether a read of the on-disk log is in progress for this learner.
     pub(super) is_reading_log: bool,
     /// The time of the first tick during that read, in monotonic milliseconds.
@@ -123,7 +125,14 @@ impl Leader {
             // A learner cannot send its first ACK until it has read the data queued before, so restart its ACK timeout.
             learner.awaiting_ack_since_ms = learner.awaiting_ack_since_ms.map(|_| now_ms);
         }
-        self.record_activity(core, now_ms, link);
+        // Data behind NEWLEADER is not progress of the sync. If it counted, a learner whose ACK never arrives would
+        // not time out under steady writes, and would sustain a leader that has lost its quorum.
+        let is_ack_due = matches!(learner.stage, LearnerHandlerStage::NewLeaderSent { .. })
+            && learner.feed.flushes_until_new_leader == 0;
+        learner.feed.flushes_until_new_leader = learner.feed.flushes_until_new_leader.saturating_sub(1);
+        if !is_ack_due {
+            self.record_activity(core, now_ms, link);
+        }
         self.feed(core, link);
     }
 
@@ -196,6 +205,7 @@ impl LearnerHandler {
             return;
         }
         self.stage = LearnerHandlerStage::NewLeaderSent { by_snapshot };
+        self.feed.flushes_until_new_leader = self.feed.inflight.marked.len() + 1;
         let config = Some(core.members.config_for_new_leader(context.is_established).to_string().into());
         core.send(link, ZabPacket::NewLeader { zxid: Zxid::new(context.epoch, 0), config });
     }

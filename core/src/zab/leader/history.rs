@@ -69,8 +69,11 @@ impl Leader {
         for entry in entries {
             learner.send_entry(core, link, entry, &context);
         }
-        // This batch was requested because the learner had consumed the previous data, so the learner is alive.
-        self.record_activity(core, now_ms, link);
+        // This batch was requested because the learner had consumed the previous data, so the learner is alive. But
+        // data behind NEWLEADER is not progress of the sync: see `on_flushed`.
+        if !matches!(learner.stage, LearnerHandlerStage::NewLeaderSent { .. }) {
+            self.record_activity(core, now_ms, link);
+        }
         self.feed(core, link);
     }
 
