@@ -79,6 +79,9 @@ pub struct SimDisk {
     forgotten: BTreeSet<SimEncodedTxn>,
     /// True from a storage fault until the member has synced with a leader.
     has_forgotten: bool,
+    /// The state before that storage fault, until the member's next write. A later fault can undo the loss, by deleting
+    /// a damaged log that a snapshot covers.
+    before_loss: Option<SimDiskDurableState>,
     /// The contents of the file `committedZxid`.
     committed: Zxid,
 }
@@ -130,6 +133,9 @@ impl SimDisk {
     /// Makes this disk match the files that the real storage code recovered after a crash, by keeping the shortest
     /// prefix of the unsynced writes that results in `found`. Returns false if no prefix does.
     pub fn crash_to(&mut self, found: RecoveredEpochsAndZxid) -> bool {
+        if let Some(state) = self.before_loss.take_if(|state| state.matches(found)) {
+            (self.durable, self.has_forgotten) = (state, false);
+        }
         while !self.durable.matches(found) {
             let Some(next) = self.queue.pop_front() else { return false };
             if let Some(ZabDiskWrite::Truncate { to }) = next.write
@@ -151,8 +157,11 @@ impl SimDisk {
     pub fn forget(&mut self, is_detected: bool) {
         self.forgotten.extend(self.durable_txns());
         self.queue.clear();
-        (self.durable, self.has_forgotten) =
-            (SimDiskDurableState { is_lost: is_detected, ..SimDiskDurableState::default() }, true);
+        let empty = SimDiskDurableState { is_lost: is_detected, ..SimDiskDurableState::default() };
+        let before = std::mem::replace(&mut self.durable, empty);
+        if !std::mem::replace(&mut self.has_forgotten, true) {
+            self.before_loss = Some(before);
+        }
     }
 
     /// Returns true if the member has lost data and has not received a leader's history since. That history need not be
@@ -267,6 +276,7 @@ impl SimDisk {
     fn apply(&mut self, SimUnsyncedDiskWrite { write, state, .. }: SimUnsyncedDiskWrite) {
         let durable = &mut self.durable;
         let Some(write) = write else { return };
+        self.before_loss = None;
         match write {
             ZabDiskWrite::AcceptedEpoch(epoch) => durable.accepted = epoch,
             ZabDiskWrite::CurrentEpoch(epoch) => {
