@@ -272,6 +272,39 @@ fn deleted_myid_and_marker_files_are_recreated() {
     assert!(service.restart(&three).contains(LISTENING));
 }
 
+/// Regression test: a server recreated its emptied `dataDir` without the file `autopurge`, so it no longer purged after
+/// its next start.
+#[test]
+fn autopurge_marker_is_recreated_with_the_data() {
+    let clients = port::free().unwrap();
+    let service = SdNotifyServerProcess::start(&single_member(clients));
+    run_when_healthy(clients, "create /a");
+    fs::remove_file(service.path("autopurge")).unwrap();
+    fs::rename(service.path("version-2"), service.path("deleted")).unwrap();
+    service.wait_for_file("autopurge");
+}
+
+/// Regression test: a start without the logs deleted `committedZxid`. Once the logs were back, the member would have
+/// followed a leader that lacks committed transactions.
+#[test]
+fn start_without_the_logs_keeps_the_committed_zxid() {
+    let clients = port::free().unwrap();
+    let alone = single_member(clients);
+    let mut service = SdNotifyServerProcess::start(&alone);
+    run_when_healthy(clients, "create /a");
+    service.wait_for_file("version-2/committedZxid");
+    service.stop();
+    let committed = fs::read_to_string(service.path("version-2/committedZxid")).unwrap();
+    for entry in fs::read_dir(service.path("version-2")).unwrap().map(Result::unwrap) {
+        if entry.file_name().to_string_lossy().starts_with("log.") {
+            fs::remove_file(entry.path()).unwrap();
+        }
+    }
+    let log = service.restart(&format!("{alone}{UNREACHABLE_PEERS}"));
+    assert!(log.contains("may have lost data") && log.contains(LISTENING), "{log}");
+    assert_eq!(fs::read_to_string(service.path("version-2/committedZxid")).ok(), Some(committed));
+}
+
 /// `myid` holds no transactions, so a failure to recreate it must not prevent the final snapshot.
 #[test]
 fn stop_saves_the_data_although_myid_cannot_be_recreated() {

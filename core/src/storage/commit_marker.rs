@@ -18,8 +18,8 @@ const MAX_FILE_BYTES: u64 = 64;
 
 /// Returns the recorded zxid, or zero if there is none. `last_logged` is the zxid at which the log ends.
 ///
-/// A record beyond `last_logged` is removed. The log was rolled back, so transactions logged from now on may have lower
-/// zxids without being committed.
+/// A record beyond `last_logged` is removed, because transactions logged from now on may have lower zxids without being
+/// committed. So do not call this for a log that is shorter only because files are missing.
 ///
 /// # Errors
 /// Returns [`Error::Io`] if the file cannot be read or removed.

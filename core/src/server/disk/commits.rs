@@ -32,8 +32,10 @@ impl CommittedZxidRecorder {
         last: Zxid,
         member: Option<&mut RecoveredZabState>,
     ) -> Result<Self, storage::Error> {
-        let recorded = commit_marker::recover(disk().as_ref(), snapshot_dir, last)?;
         let has_history = member.as_ref().is_none_or(|member| member.epochs.has_history());
+        // After a loss, leave the file alone. It is valid again if the operator puts the missing files back.
+        let recorded =
+            if has_history { commit_marker::recover(disk().as_ref(), snapshot_dir, last)? } else { Zxid::ZERO };
         if let Some(member) = member {
             member.log.assume_committed(recorded);
         }

@@ -74,6 +74,8 @@ pub(crate) struct MissingDataFileCheck {
     current: [Option<DirDeviceAndInode>; 4],
     /// The path and the value of `myid`, if this server is a member and had that file at startup.
     my_id: Option<(PathBuf, i64)>,
+    /// Whether `dataDir` had the file `autopurge` at startup.
+    had_autopurge_marker: bool,
     /// Whether the last check could not write `myid` or a marker file. Repeated failures are not logged.
     has_logged_write_error: bool,
     next_check: Instant,
@@ -94,6 +96,7 @@ impl MissingDataFileCheck {
             original,
             current: original,
             my_id,
+            had_autopurge_marker: storage::has_autopurge_marker(disk().as_ref(), &config.data_dir).unwrap_or(false),
             has_logged_write_error: false,
             next_check,
         }
@@ -122,6 +125,9 @@ impl MissingDataFileCheck {
     ) -> Result<bool, Error> {
         let is_log_missing = store.is_log_missing();
         let recreated = self.recreate_dirs(durable).and_then(|has_new_dir| {
+            if has_new_dir {
+                self.recreate_autopurge_marker();
+            }
             let is_rewritten = store.rewrite_missing(with_epochs)?;
             self.recreate_member_files();
             Ok(is_rewritten || has_new_dir)
@@ -146,6 +152,16 @@ impl MissingDataFileCheck {
             store.roll()?;
         }
         Ok(recreated.is_ok())
+    }
+
+    /// Rewrites the file `autopurge`, if it existed at startup. Call this only after a directory was lost, because an
+    /// operator may delete that file alone to turn the default purging off.
+    fn recreate_autopurge_marker(&self) {
+        if self.had_autopurge_marker
+            && let Err(error) = storage::write_autopurge_marker(disk().as_ref(), &self.parents[0])
+        {
+            tracing::warn!(%error, "cannot recreate the file `autopurge`; set autopurge.purgeInterval to keep purging");
+        }
     }
 
     /// Recreates missing marker files and `myid`. They hold no transactions, so their loss needs no scrub, and a
