@@ -235,6 +235,8 @@ fn bad_value_error_names_file_line_key_and_allowed_values() {
         ("electionAlg=0", "expected 3"),
         ("standaloneEnabled=yes", "expected true or false"),
         ("forceSync=false", "expected yes or no"),
+        ("forceSync=No", "expected yes or no, in lower case"),
+        ("skipACL=YES", "expected yes or no, in lower case"),
         ("minSessionTimeout=-2", "or -1 for the default"),
         ("autopurge.purgeInterval=soon", "a number of hours, or one with a unit"),
         ("DigestAuthenticationProvider.superDigest=super", "user:base64(sha1(user:password))"),

@@ -51,13 +51,13 @@ impl RawConfigValue<'_> {
         self.keyword(&[("true", true), ("false", false)])
     }
 
-    /// Parses `yes` or `no`, ignoring case. ZooKeeper takes any other word for the key's `default`, so `true` or
-    /// `false` is accepted only if it means that default.
+    /// Parses `yes` or `no`. ZooKeeper changes the key's `default` only for the exact lower-case word, so other
+    /// spellings, such as `YES` or `true`, are accepted only if they mean that default.
     pub(super) fn yes_no(self, default: bool) -> Result<bool, InvalidConfigValue> {
-        if self.boolean().is_ok_and(|value| value == default) {
-            return Ok(default);
+        match self.keyword(&[("yes", true), ("no", false), ("true", true), ("false", false)]) {
+            Ok(value) if value == default || matches!(self.0, "yes" | "no") => Ok(value),
+            _ => Err(InvalidConfigValue("yes or no, in lower case".to_owned())),
         }
-        self.keyword(&[("yes", true), ("no", false)])
     }
 
     /// Parses an integer from `min` to `max`, in decimal or in hexadecimal with a `0x` prefix.
@@ -223,7 +223,7 @@ mod tests {
     #[test]
     fn keywords_ignore_case_and_reject_other_values() {
         assert!(RawConfigValue("TRUE").boolean().unwrap());
-        assert!(!RawConfigValue("No").yes_no(true).unwrap());
+        assert!(!RawConfigValue("No").yes_no(false).unwrap());
         for bad in ["yes", "1", ""] {
             assert!(RawConfigValue(bad).boolean().is_err(), "{bad}");
         }
