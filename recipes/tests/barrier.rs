@@ -203,6 +203,28 @@ async fn scenario_16_slow_participant_enters_after_the_others_have_left() -> Tes
     Ok(())
 }
 
+/// Regression test: a participant entered although its znode had been deleted, if the others had opened the barrier
+/// without it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleted_participant_does_not_enter_an_opened_barrier() -> TestResult {
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let path = service.path("double");
+    service.create_znode(&path).await?;
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::GetChildren2));
+    let replace = async || -> TestResult {
+        for member in other.get_children(&path).await? {
+            other.delete(&format!("{path}/{member}"), Version::Any).await?;
+        }
+        let (first, second) = enter_both([&other, &other], &path).await?;
+        soon("the others leave", async { tokio::try_join!(first.leave(), second.leave()) }).await??;
+        Ok(())
+    };
+    let entering = DoubleBarrier::enter(&path, 2).on(&client).into_future();
+    let (entered, ()) = during_partition(&proxy, &client, entering, replace).await?;
+    assert_matches!(entered, Err(Error::Lost { .. }));
+    Ok(())
+}
+
 #[tokio::test]
 async fn scenario_16_stale_ready_znode_does_not_open_the_barrier() -> TestResult {
     let (service, client, dying) = start_with_two_clients().await?;

@@ -224,6 +224,10 @@ impl WaitingBarrierMember {
             let deleted_error = || Error::lost(&self.node.path, GuardLossReason::NodeDeleted);
             let (stat, watches) = self.watch(&ready).await?.ok_or_else(deleted_error)?;
             let state = DoubleBarrierSnapshot::read(&self.client, &self.directory).await?.ok_or_else(deleted_error)?;
+            // `admitted_at` compares only zxids, so it would accept an opening that did not count a deleted member.
+            if !state.members.iter().any(|name| name == path::name(&self.node.path)) {
+                return Err(deleted_error());
+            }
             if let Some(opened) = self.admitted_at(&state, stat.as_ref()) {
                 return Ok(opened);
             }
