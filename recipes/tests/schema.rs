@@ -90,6 +90,8 @@ fn star_does_not_match_the_root() -> TestResult {
     assert!(schema.check_create("/", &data, CreateMode::Persistent).is_err());
     // A sequential create with the path `/` creates a child of the root.
     schema.check_create("/", &data, CreateMode::PersistentSequential)?;
+    let root_only = Schema::strict().rule("/", |rule| rule)?;
+    assert!(root_only.check_create("/", &data, CreateMode::PersistentSequential).is_err());
     for pattern in ["/", "/**"] {
         Schema::strict().rule(pattern, |rule| rule)?.check_set_data("/", &data)?;
     }

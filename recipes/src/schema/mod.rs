@@ -142,10 +142,11 @@ impl Schema {
         check: impl FnOnce(&SchemaRule) -> Result<(), String>,
     ) -> Result<(), Error> {
         let violation = |rule: &str, detail| Error::Schema { path: path.to_owned(), rule: rule.to_owned(), detail };
-        // For a sequential create, the path `/` names a child of the root.
-        let is_root = path == "/" && !is_sequential;
-        let applies =
-            |rule: &&SchemaRule| if is_root { rule.pattern.matches_root() } else { rule.pattern.matches(path) };
+        let applies = |rule: &&SchemaRule| match path {
+            "/" if is_sequential => rule.pattern.matches_unnamed_child_of_root(),
+            "/" => rule.pattern.matches_root(),
+            _ => rule.pattern.matches(path),
+        };
         match self.rules.iter().find(applies) {
             Some(rule) => check(rule).map_err(|problem| violation(rule.pattern.as_str(), problem)),
             None if self.is_strict => Err(violation(NO_RULE, "writes are not allowed".to_owned())),

@@ -54,6 +54,11 @@ impl SchemaPathPattern {
         matches!(self.text.as_str(), "/" | "/**")
     }
 
+    /// Returns `true` if the pattern matches the child of the root that a sequential create of `/` makes.
+    pub(super) fn matches_unnamed_child_of_root(&self) -> bool {
+        self.text != "/" && self.matches("/")
+    }
+
     pub(super) fn matches(&self, path: &str) -> bool {
         let Some(rest) = path.strip_prefix('/') else { return false };
         let mut parts = rest.split('/');
