@@ -506,7 +506,7 @@ async fn selector_shares_a_queue_with_a_lock_and_rejects_a_latch() -> TestResult
     let guard = Lock::acquire(&path).on(&client).payload("a").await?;
     let leaders = election.observe_as(ElectionNamingScheme::Selector).await?;
     wait_for_leader(&leaders, Some("a")).await?;
-    let waiting = spawn(election.campaign("b").profile(ElectionNamingScheme::Selector).into_future());
+    let waiting = spawn(election.campaign("b").naming(ElectionNamingScheme::Selector).into_future());
     wait_for_children(&service, &path, 2).await?;
     assert!(!waiting.is_finished());
     assert_matches!(election.campaign("c").await, Err(Error::ForeignNames { .. }));

@@ -309,16 +309,16 @@ async fn contender_stream_includes_a_holder_that_is_replaced_during_the_read() -
 #[tokio::test]
 async fn candidates_are_listed_and_watched_in_queue_order() -> TestResult {
     let (service, client, other) = start_with_two_clients().await?;
-    for (name, profile) in [("latch", ElectionNamingScheme::Latch), ("selector", ElectionNamingScheme::Selector)] {
+    for (name, naming) in [("latch", ElectionNamingScheme::Latch), ("selector", ElectionNamingScheme::Selector)] {
         let path = service.path(name);
         let election = Election::at(&path).on(&client);
-        let mut contenders = Election::at(&path).on(&other).watch_candidates_as(profile).await?;
+        let mut contenders = Election::at(&path).on(&other).watch_candidates_as(naming).await?;
         assert_eq!(next(&mut contenders).await?, Vec::<String>::new());
-        let first = election.campaign("a").profile(profile).await?;
+        let first = election.campaign("a").naming(naming).await?;
         assert_eq!(next(&mut contenders).await?, ["a"]);
-        let second = spawn(election.campaign("b").profile(profile).into_future());
+        let second = spawn(election.campaign("b").naming(naming).into_future());
         assert_eq!(next(&mut contenders).await?, ["a", "b"]);
-        let queue = Election::at(&path).on(&other).candidates_as(profile).await?;
+        let queue = Election::at(&path).on(&other).candidates_as(naming).await?;
         assert!(queue.iter().all(|one| one.session == client.session_id() && one.revocation.is_none()));
         assert_eq!((queue[0].path.as_str(), queue[0].token), (first.path(), first.epoch()));
         first.resign().await?;

@@ -76,9 +76,10 @@ impl IntoFuture for CampaignBuilder {
     /// of the queue again in the new session.
     ///
     /// # Errors
-    /// - [`Error::ForeignNames`] if the path is used by another recipe or profile.
+    /// - [`Error::ForeignNames`] if the path is used by another recipe or naming scheme.
     /// - [`Error::Timeout`] if the timeout elapses.
     /// - [`Error::Client`] if the server rejects a request.
+    /// - [`Error::Invalid`] if the id starts with `__DURABLE__` or contains the line `__REVOKE__`.
     /// - [`Error::Client`] or [`Error::Indeterminate`] if the id is [too large](Error#oversized-writes).
     ///
     /// # Cancel safety

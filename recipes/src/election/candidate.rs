@@ -19,7 +19,7 @@ use crate::wait_queue::queue::{WaitQueue, WaitQueueEntry};
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::election::{Election, ElectionNamingScheme};
 /// let election = Election::at("/leader").on(&client);
-/// let leadership = election.campaign("host-7").profile(ElectionNamingScheme::Selector).await?;
+/// let leadership = election.campaign("host-7").naming(ElectionNamingScheme::Selector).await?;
 /// assert!(leadership.path().ends_with("-lock-0000000000"));
 /// assert_eq!(election.candidates_as(ElectionNamingScheme::Selector).await?[0].payload, "host-7");
 /// # drop(leadership);
@@ -36,7 +36,7 @@ pub enum ElectionNamingScheme {
 }
 
 impl ElectionNamingScheme {
-    pub(super) fn naming(self) -> LockNaming {
+    pub(super) fn lock_naming(self) -> LockNaming {
         match self {
             ElectionNamingScheme::Latch => LockNaming::Custom { before: "_c_".into(), marker: "-latch-".into() },
             ElectionNamingScheme::Selector => LockNaming::Curator,
@@ -50,7 +50,7 @@ pub(super) struct CandidateOptions {
     pub(super) client: Option<Client>,
     pub(super) path: String,
     pub(super) id: String,
-    pub(super) profile: ElectionNamingScheme,
+    pub(super) naming: ElectionNamingScheme,
     pub(super) parents: MissingParentPolicy,
     pub(super) hold_options: GuardLifetimeOptions,
     pub(super) jitter: Option<ElectionJoinJitter>,
@@ -59,9 +59,9 @@ pub(super) struct CandidateOptions {
 
 impl CandidateOptions {
     pub(super) fn new(client: Option<Client>, path: String, id: String) -> Self {
-        let (profile, parents, hold_options) =
+        let (naming, parents, hold_options) =
             (ElectionNamingScheme::default(), MissingParentPolicy::default(), GuardLifetimeOptions::new("election"));
-        CandidateOptions { client, path, id, profile, parents, hold_options, jitter: None, resume: false }
+        CandidateOptions { client, path, id, naming, parents, hold_options, jitter: None, resume: false }
     }
 
     /// Returns the configured client, or else the ambient one.
@@ -81,7 +81,7 @@ impl CandidateOptions {
         let queue = WaitQueue {
             client: client.clone(),
             directory: self.path.clone(),
-            naming: self.profile.naming(),
+            naming: self.naming.lock_naming(),
             payload: Bytes::copy_from_slice(self.id.as_bytes()),
             parents: self.parents,
             recipe: self.hold_options.recipe,
@@ -113,8 +113,8 @@ macro_rules! candidate_options {
 
         /// Sets the naming scheme for the election's znodes. Defaults to
         /// [`ElectionNamingScheme::Latch`](super::ElectionNamingScheme::Latch).
-        pub fn profile(mut self, profile: super::ElectionNamingScheme) -> Self {
-            self.candidate.profile = profile;
+        pub fn naming(mut self, naming: super::ElectionNamingScheme) -> Self {
+            self.candidate.naming = naming;
             self
         }
 

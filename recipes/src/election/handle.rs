@@ -145,7 +145,7 @@ impl ElectionHandle {
     /// If the election znode does not exist, there is no leader.
     ///
     /// # Errors
-    /// - [`Error::ForeignNames`] if the path is used by another recipe or profile.
+    /// - [`Error::ForeignNames`] if the path is used by another recipe or naming scheme.
     /// - [`Error::Client`] if the server rejects a request.
     ///
     /// # Cancel safety
@@ -154,10 +154,10 @@ impl ElectionHandle {
         self.observe_as(ElectionNamingScheme::default()).await
     }
 
-    /// Like [`ElectionHandle::observe`], but for candidates that use `profile`.
-    pub async fn observe_as(&self, profile: ElectionNamingScheme) -> Result<LeaderWatcher, Error> {
+    /// Like [`ElectionHandle::observe`], but for candidates that use `naming`.
+    pub async fn observe_as(&self, naming: ElectionNamingScheme) -> Result<LeaderWatcher, Error> {
         let client = self.client().await?;
-        LeaderWatcher::open(client, self.path.clone(), profile).await
+        LeaderWatcher::open(client, self.path.clone(), naming).await
     }
 
     /// Lists the candidates in the order in which they will lead, starting with the current leader. Each candidate's
@@ -169,9 +169,9 @@ impl ElectionHandle {
         self.candidates_as(ElectionNamingScheme::default()).await
     }
 
-    /// Like [`ElectionHandle::candidates`], but for candidates that use `profile`.
-    pub async fn candidates_as(&self, profile: ElectionNamingScheme) -> Result<Vec<ContenderInfo>, Error> {
-        list(&self.client().await?, &self.path, &profile.naming()).await
+    /// Like [`ElectionHandle::candidates`], but for candidates that use `naming`.
+    pub async fn candidates_as(&self, naming: ElectionNamingScheme) -> Result<Vec<ContenderInfo>, Error> {
+        list(&self.client().await?, &self.path, &naming.lock_naming()).await
     }
 
     /// Returns a stream that yields the list from [`ElectionHandle::candidates`] now and after each change.
@@ -194,9 +194,9 @@ impl ElectionHandle {
         self.watch_candidates_as(ElectionNamingScheme::default()).await
     }
 
-    /// Like [`ElectionHandle::watch_candidates`], but for candidates that use `profile`.
-    pub async fn watch_candidates_as(&self, profile: ElectionNamingScheme) -> Result<ContenderStream, Error> {
-        Ok(watch_contenders(self.client().await?, self.path.clone(), profile.naming()))
+    /// Like [`ElectionHandle::watch_candidates`], but for candidates that use `naming`.
+    pub async fn watch_candidates_as(&self, naming: ElectionNamingScheme) -> Result<ContenderStream, Error> {
+        Ok(watch_contenders(self.client().await?, self.path.clone(), naming.lock_naming()))
     }
 
     /// Asks the current leader to resign. Returns that leader, or `None` if there is none.
@@ -212,13 +212,14 @@ impl ElectionHandle {
         self.request_revoke_as(ElectionNamingScheme::default(), reason).await
     }
 
-    /// Like [`ElectionHandle::request_revoke`], but for candidates that use `profile`.
+    /// Like [`ElectionHandle::request_revoke`], but for candidates that use `naming`.
     pub async fn request_revoke_as(
         &self,
-        profile: ElectionNamingScheme,
+        naming: ElectionNamingScheme,
         reason: &str,
     ) -> Result<Option<ContenderInfo>, Error> {
-        request_first(&self.client().await?, &self.path, &profile.naming(), RevocationWriteMode::Append, reason).await
+        request_first(&self.client().await?, &self.path, &naming.lock_naming(), RevocationWriteMode::Append, reason)
+            .await
     }
 
     fn candidate(&self, id: impl Into<String>) -> CandidateOptions {

@@ -63,8 +63,8 @@ pub struct LeaderInfo {
 ///
 /// While disconnected, the watcher keeps its last value. After session expiry, it continues in a new session. The
 /// stream ends when the client is closed, the server rejects a read, or a listing finds znodes of another recipe or
-/// profile. The last two causes are logged as a warning. The children are not listed while the leader stays the same.
-/// At the server's limit on watches, the watcher logs a warning, keeps its last value and retries.
+/// naming scheme. The last two causes are logged as a warning. The children are not listed while the leader stays the
+/// same. At the server's limit on watches, the watcher logs a warning, keeps its last value and retries.
 ///
 /// The watches are removed once the watcher and all its receivers are dropped.
 ///
@@ -83,8 +83,8 @@ pub struct LeaderInfo {
 pub struct LeaderWatcher(DerivedStateWatcher<Option<LeaderInfo>>);
 
 impl LeaderWatcher {
-    pub(super) async fn open(client: Client, path: String, profile: ElectionNamingScheme) -> Result<Self, Error> {
-        let (naming, watches, candidates) = (profile.naming(), Vec::new(), VecDeque::new());
+    pub(super) async fn open(client: Client, path: String, naming: ElectionNamingScheme) -> Result<Self, Error> {
+        let (naming, watches, candidates) = (naming.lock_naming(), Vec::new(), VecDeque::new());
         let reader = CurrentLeaderReader { client, path: path.clone(), naming, watches, candidates };
         DerivedStateWatcher::open(path, reader).await.map(LeaderWatcher)
     }

@@ -155,10 +155,11 @@ where
     /// Runs the election until the work returns `ControlFlow::Break`, and returns that value.
     ///
     /// # Errors
-    /// - [`Error::ForeignNames`] if the path is used by another recipe or profile.
+    /// - [`Error::ForeignNames`] if the path is used by another recipe or naming scheme.
     /// - [`Error::Client`] if the client was closed or the server rejects a request. If it rejects the resignation
     ///   after `ControlFlow::Continue` or a revocation, the leader's znode remains until the ACL is repaired or the
     ///   session ends.
+    /// - [`Error::Invalid`] if the id starts with `__DURABLE__` or contains the line `__REVOKE__`.
     /// - [`Error::Client`] or [`Error::Indeterminate`] if the id is [too large](Error#oversized-writes).
     /// - [`Error::Lost`] with [`GuardLossReason::WatchRefused`] if the leader cannot watch its own znode.
     ///

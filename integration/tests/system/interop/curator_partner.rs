@@ -145,14 +145,14 @@ async fn znode_layout(client: &Client, path: &str) -> TestResult<(Bytes, i64, Ve
 async fn leader_selector_and_lock_revocation_are_compatible() -> TestResult {
     let Some(mut fixture) = CuratorFixture::start().await? else { return Ok(()) };
     let election = Election::at("/leader").on(&fixture.client);
-    let leadership = election.campaign("rust").profile(ElectionNamingScheme::Selector).await?;
+    let leadership = election.campaign("rust").naming(ElectionNamingScheme::Selector).await?;
     fixture.begin("campaign /leader java")?;
     while election.candidates_as(ElectionNamingScheme::Selector).await?.len() < 2 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     leadership.resign().await?;
     assert_eq!(fixture.result("campaign /leader")?, "java");
-    let next = tokio::spawn(election.campaign("rust").profile(ElectionNamingScheme::Selector).into_future());
+    let next = tokio::spawn(election.campaign("rust").naming(ElectionNamingScheme::Selector).into_future());
     assert_eq!(fixture.run("resign /leader")?, "done");
     next.await??.resign().await?;
 
