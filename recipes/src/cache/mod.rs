@@ -108,7 +108,7 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Cache<T> {
 }
 
 impl<T: Send + Sync + 'static> Cache<T> {
-    /// Waits until the whole subtree has been loaded once without a disconnection.
+    /// Waits until the first load of the whole subtree has completed. A load that a disconnect interrupts starts again.
     ///
     /// # Errors
     /// Returns [`Error::Client`] if the client was closed or the server rejects the watch, and `Error::Unsupported` if

@@ -14,8 +14,8 @@ const READY: &str = "ready";
 
 /// The data written to the barrier znode at each opening. Only the write matters, not the value.
 const OPENED: &str = "open";
-/// The znode version that can wrap around to -1 at the next write. Version checks treat -1 as "any version", so `open`
-/// writes twice to skip it.
+/// The znode version that the next write would turn into -1. Version checks treat -1 as "any version", so `open` writes
+/// twice to skip it.
 const VERSION_BEFORE_ANY: i32 = -2;
 
 /// Returns the path of the `ready` znode, which exists from the opening of the barrier until the admitted members have
@@ -108,8 +108,8 @@ pub(super) async fn member_stats(
     let reads: Vec<_> =
         members.iter().map(|name| path::join(directory, name)).map(|member| (client.exists(&member), member)).collect();
     let mut found = Vec::new();
-    for ((reads, member), name) in reads.into_iter().zip(members) {
-        let stat = match await_or_retry(reads, || client.exists(&member)).await {
+    for ((read, member), name) in reads.into_iter().zip(members) {
+        let stat = match await_or_retry(read, || client.exists(&member)).await {
             // Members are named with a UUID, so this unreadable child is not one.
             Err(error) if error.code() == Some(ErrorCode::NoAuth) && Uuid::try_parse(name).is_err() => None,
             stat => stat?,

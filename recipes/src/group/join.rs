@@ -147,7 +147,7 @@ impl<T> fmt::Debug for GroupJoinBuilder<T> {
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::Group;
 /// let member = Group::join("/workers", "host-7").on(&client).payload("idle").await?;
-/// member.set("busy").await?; // now visible to all observers
+/// member.set("busy").await?; // written; observers see it shortly
 /// assert_eq!(client.get_data(member.path()).await?.0, "busy");
 /// member.leave().await?;
 /// assert!(client.exists("/workers/host-7").await?.is_none());

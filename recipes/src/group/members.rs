@@ -234,12 +234,13 @@ impl<T: 'static> WatchedStateSource for GroupMemberListAssembler<T> {
 
     async fn read(&mut self) -> Result<GroupMemberList<T>, Error> {
         let GroupMemberListAssembler { children, list: GroupMemberList(members), codec } = self;
-        let update = |id: &str, child: Option<(&Bytes, &Stat)>| match child.and_then(|child| peer(id, child, codec)) {
-            // Leave the map untouched if nothing changed, because `is_same` compares it by identity.
-            member if member.as_ref() == members.get(id) => {}
-            Some(member) => members.insert_mut(id.to_owned(), member),
-            None => drop(members.remove_mut(id)),
-        };
+        let update =
+            |id: &str, child: Option<(&Bytes, &Stat)>| match child.and_then(|child| member_info(id, child, codec)) {
+                // Leave the map untouched if nothing changed, because `is_same` compares it by identity.
+                member if member.as_ref() == members.get(id) => {}
+                Some(member) => members.insert_mut(id.to_owned(), member),
+                None => drop(members.remove_mut(id)),
+            };
         children.refresh_with(update).await?;
         Ok(self.list.clone())
     }
@@ -254,7 +255,7 @@ impl<T: 'static> WatchedStateSource for GroupMemberListAssembler<T> {
 }
 
 /// Returns the member that a child znode represents, or `None` if the znode is not ephemeral or is a receipt.
-fn peer<T>(id: &str, (payload, stat): (&Bytes, &Stat), codec: &DynCodec<T>) -> Option<GroupMemberInfo<T>> {
+fn member_info<T>(id: &str, (payload, stat): (&Bytes, &Stat), codec: &DynCodec<T>) -> Option<GroupMemberInfo<T>> {
     (stat.ephemeral_owner != 0 && !is_receipt(id)).then(|| GroupMemberInfo {
         id: id.to_owned(),
         payload: payload.clone(),

@@ -77,7 +77,7 @@ impl ChildChangeWatch {
                     if event.path == self.directory {
                         break None;
                     } else if path::parent(&event.path) == self.directory {
-                        break read(&event);
+                        break child_change(&event);
                     }
                 }
                 _ => {
@@ -188,7 +188,7 @@ impl ChildChangeWatch {
     }
 }
 
-fn read(event: &WatchedEvent) -> Option<ChildChange> {
+fn child_change(event: &WatchedEvent) -> Option<ChildChange> {
     let name = path::name(&event.path).to_owned();
     match event.kind {
         WatchedEventKind::NodeCreated => Some(ChildChange::Created(name)),

@@ -56,7 +56,7 @@ pub(crate) fn is_http_on_loopback(config: &ServerConfig) -> bool {
     config.admin.address.is_some_and(|address| address.ip().is_loopback())
 }
 
-/// Returns whether a client without a certificate or a login can send requests, from any address.
+/// Returns whether no authentication scheme is enforced and some client port, even on loopback, needs no certificate.
 pub(crate) fn admits_anonymous_clients(config: &ServerConfig, plain: Option<SocketAddr>) -> bool {
     config.auth.enforced_schemes.is_empty() && addresses_without_client_auth(config, plain).next().is_some()
 }

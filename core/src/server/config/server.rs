@@ -270,7 +270,7 @@ impl ServerConfig {
         self.max_txn_bytes().max(DEFAULT_MAX_ENTRY_BYTES)
     }
 
-    /// Checks the configuration for invalid values. The `zoo.cfg` parser does the same checks, so this matters for
+    /// Checks the configuration for invalid values. The `zoo.cfg` parser does the same checks, so this matters only for
     /// configurations built in code.
     ///
     /// # Errors

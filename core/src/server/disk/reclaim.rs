@@ -58,7 +58,7 @@ pub(crate) struct DiskSpaceReclaimer {
 }
 
 struct DiskSpaceReclaimJob {
-    gauge: FreeDiskSpaceProbe,
+    probe: FreeDiskSpaceProbe,
     shared: Arc<SharedReplicaState>,
     metrics: Arc<ServerMetrics>,
     max_entry_bytes: usize,
@@ -93,7 +93,7 @@ impl DiskSpaceReclaimer {
         metrics: &Arc<ServerMetrics>,
     ) -> Self {
         let job = DiskSpaceReclaimJob {
-            gauge: space.gauge.clone(),
+            probe: space.probe.clone(),
             shared: Arc::clone(shared),
             metrics: Arc::clone(metrics),
             max_entry_bytes: config.max_entry_bytes(),
@@ -200,8 +200,8 @@ impl DiskSpaceReclaimer {
     ) {
         // Reserve disk space for the new snapshot now. The background job first verifies the previous snapshot, and the
         // transaction log could fill the disk meanwhile.
-        let (gauge, bytes) = (&self.job.gauge, self.estimate.0);
-        let fits = gauge.measure(&gauge.snapshot_dir).is_some_and(|measured| measured.snapshot_fits(bytes));
+        let (probe, bytes) = (&self.job.probe, self.estimate.0);
+        let fits = probe.measure(&probe.snapshot_dir).is_some_and(|measured| measured.snapshot_fits(bytes));
         let reservation = space.reserve_for_snapshot(if fits { bytes } else { 0 });
         self.last_attempt = Instant::now();
         // Expire the cached estimate of the snapshot size, because the job may measure a new compression ratio.
@@ -212,7 +212,7 @@ impl DiskSpaceReclaimer {
         if job.shared.tree_status() == TreeIntegrityStatus::Fuzzy {
             // No snapshot can be taken, and the tree stays fuzzy until there is space to log more transactions. Free
             // that space by deleting the files that the leader's snapshot has replaced, and the older snapshots.
-            let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &job.gauge;
+            let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &job.probe;
             snapshotter.run_purge(|| {
                 storage::purge_superseded(disk().as_ref(), snapshot_dir, log_dir);
                 Ok(())
@@ -235,7 +235,7 @@ impl DiskSpaceReclaimJob {
         reservation: SnapshotSpaceReservation,
     ) {
         let has_closed_logs = || {
-            let logs = storage::log_files(disk().as_ref(), &self.gauge.log_dir).unwrap_or_default();
+            let logs = storage::log_files(disk().as_ref(), &self.probe.log_dir).unwrap_or_default();
             logs.first().is_some_and(|(first, _)| *first <= log_end)
         };
         let had_closed_logs = has_closed_logs();
@@ -262,7 +262,7 @@ impl DiskSpaceReclaimJob {
         }
         if remaining.is_some_and(|shortage| !shortage.snapshot_fits) {
             tracing::warn!(
-                directory = %self.gauge.snapshot_dir.display(),
+                directory = %self.probe.snapshot_dir.display(),
                 snapshot_kb = self.snapshot_bytes() / 1024,
                 "disk space is low, and the logs cannot be purged because a snapshot does not fit. Add space"
             );
@@ -275,7 +275,7 @@ impl DiskSpaceReclaimJob {
             self.failures.store(0, Ordering::Relaxed);
             self.metrics.low_space_purges.add(1);
             let snapshots_kept =
-                storage::snapshot_files(disk().as_ref(), &self.gauge.snapshot_dir).map_or(0, |files| files.len());
+                storage::snapshot_files(disk().as_ref(), &self.probe.snapshot_dir).map_or(0, |files| files.len());
             tracing::warn!(snapshots_kept, "disk space was low; purged old snapshots and logs early");
         }
     }
@@ -287,7 +287,7 @@ impl DiskSpaceReclaimJob {
         events: &EventLoopInputSender,
         log_end: Zxid,
     ) -> Result<(), storage::Error> {
-        let (disk, FreeDiskSpaceProbe { snapshot_dir, log_dir, .. }) = (disk(), &self.gauge);
+        let (disk, FreeDiskSpaceProbe { snapshot_dir, log_dir, .. }) = (disk(), &self.probe);
         let Some(configured) = snapshotter.retained_snapshots() else { return Ok(()) };
         storage::purge_superseded(disk.as_ref(), snapshot_dir, log_dir);
         let snapshots = storage::snapshot_files(disk.as_ref(), snapshot_dir)?;
@@ -315,7 +315,7 @@ impl DiskSpaceReclaimJob {
 
     /// Returns whether the first transaction after `zxid` starts a log file. Returns false if it cannot be read.
     fn is_log_rolled_at(&self, zxid: Zxid) -> bool {
-        let (disk, log_dir) = (disk(), &self.gauge.log_dir);
+        let (disk, log_dir) = (disk(), &self.probe.log_dir);
         let log = LogIterator::from_zxid(&disk, log_dir, zxid.next(), self.max_entry_bytes);
         let Ok(Some(next)) = log.and_then(|mut log| log.next_entry()) else { return false };
         storage::log_files(disk.as_ref(), log_dir).is_ok_and(|logs| logs.iter().any(|(first, _)| *first == next.zxid))
@@ -351,7 +351,7 @@ impl DiskSpaceReclaimJob {
     /// compression is on and that snapshot has another format, like an uncompressed one from the leader.
     fn measure_compression(&self) -> Option<u64> {
         let (disk, compression) = (disk(), self.compression?);
-        let newest = storage::snapshot_files(disk.as_ref(), &self.gauge.snapshot_dir).ok()?.pop();
+        let newest = storage::snapshot_files(disk.as_ref(), &self.probe.snapshot_dir).ok()?.pop();
         let file = newest.filter(|file| file.compression != self.compression)?;
         let (uncompressed, compressed) = sizes_with_compression(disk.as_ref(), &file, compression).ok()?;
         Some((compressed * UNCOMPRESSED_PERMILLE).div_ceil(uncompressed.max(1)))
@@ -363,18 +363,18 @@ impl DiskSpaceReclaimJob {
         let bytes = uncompressed_bytes(&self.shared.tree());
         let permille = self.compressed_permille.load(Ordering::Relaxed);
         let relies_on_compression = permille < UNCOMPRESSED_PERMILLE
-            && self.gauge.measure(&self.gauge.snapshot_dir).is_some_and(|space| !space.snapshot_fits(bytes));
+            && self.probe.measure(&self.probe.snapshot_dir).is_some_and(|space| !space.snapshot_fits(bytes));
         if relies_on_compression { bytes * permille / UNCOMPRESSED_PERMILLE } else { bytes }
     }
 
     /// Measures the free space of the data directories. Returns `None` if there is enough, if the check is disabled, or
     /// if a file system reports no size.
     fn low_space(&self, snapshot_bytes: u64) -> Option<LowDiskSpace<'_>> {
-        let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &self.gauge;
-        let (snapshots, logs) = (self.gauge.measure(snapshot_dir)?, self.gauge.measure(log_dir)?);
+        let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &self.probe;
+        let (snapshots, logs) = (self.probe.measure(snapshot_dir)?, self.probe.measure(log_dir)?);
         // Count the log entries that wait for space too, because a sync with the leader can queue more bytes at once
         // than `MARGIN_IN_RESERVES` allows for.
-        let waiting_bytes = self.gauge.waiting_bytes.load(Ordering::Relaxed);
+        let waiting_bytes = self.probe.waiting_bytes.load(Ordering::Relaxed);
         let is_paused = self.metrics.disk_is_full.load(Ordering::Relaxed);
         let margin = |space: &FreeAndReservedSpace<'_>| {
             (MARGIN_IN_RESERVES * space.default_reserve).max(resume_margin(space.reserve, is_paused))
@@ -386,7 +386,7 @@ impl DiskSpaceReclaimJob {
 
     /// Measures the old files if space is [low](Self::low_space), and otherwise returns `None`.
     fn shortage(&self, snapshot_bytes: u64) -> Option<DiskReclaimFeasibility> {
-        let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &self.gauge;
+        let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &self.probe;
         let LowDiskSpace { snapshots, logs, is_snapshot_low, is_log_low } = self.low_space(snapshot_bytes)?;
         let superseded = |dir: &Path| -> u64 {
             storage::superseded_directories(dir).iter().flat_map(|dir| file_sizes(dir, "")).sum()
@@ -471,7 +471,7 @@ mod tests {
             let schedule = Some(PurgeSchedule { delay: Duration::ZERO, interval: Duration::MAX });
             let snapshotter = Arc::new(Snapshotter::new(config, schedule, Arc::clone(shared), Arc::clone(&metrics)));
             let mut space = DiskSpaceBudget::new(config, Arc::clone(&metrics));
-            space.gauge.stats = |_| Some([100_000, 1 << 20, u64::MAX]);
+            space.probe.stats = |_| Some([100_000, 1 << 20, u64::MAX]);
             let mut reclaimer = DiskSpaceReclaimer::new(config, &space, shared, &metrics);
             reclaimer.job.compressed_permille.store(permille, Ordering::Relaxed);
             let is_due = reclaimer.is_due(&snapshotter);

@@ -28,7 +28,7 @@ type FileSystemStatsFn = fn(&Path) -> Option<[u64; 3]>;
 
 /// Decides whether a log write or a snapshot fits on the disk, from a cached measurement of the free space.
 pub(crate) struct DiskSpaceBudget {
-    pub(super) gauge: FreeDiskSpaceProbe,
+    pub(super) probe: FreeDiskSpaceProbe,
     /// Bytes that may be written before measuring again. Expires at `valid_until`.
     allowance: u64,
     valid_until: Instant,
@@ -82,24 +82,24 @@ impl Drop for SnapshotSpaceReservation {
 
 impl DiskSpaceBudget {
     pub(crate) fn new(config: &ServerConfig, metrics: Arc<ServerMetrics>) -> Self {
-        let gauge = FreeDiskSpaceProbe::new(config);
-        gauge.publish(&metrics);
-        DiskSpaceBudget { gauge, allowance: 0, valid_until: Instant::now(), metrics }
+        let probe = FreeDiskSpaceProbe::new(config);
+        probe.publish(&metrics);
+        DiskSpaceBudget { probe, allowance: 0, valid_until: Instant::now(), metrics }
     }
 
     /// Returns whether `bytes` fit on the log's file system if the log may use the reserve (`minFreeDiskInKb`) too.
     /// Only an eighth of the default reserve, and of the reserved inodes, must stay free.
     pub(super) fn fits_in_reserve(&self, bytes: u64) -> bool {
-        self.fits_in_reserve_of(&self.gauge.log_dir, bytes)
+        self.fits_in_reserve_of(&self.probe.log_dir, bytes)
     }
 
     /// Returns whether both file systems have the minimum of [`Self::fits_in_reserve`] left, to move files aside.
     pub(super) fn can_install_snapshot(&self) -> bool {
-        self.fits_in_reserve(0) && self.fits_in_reserve_of(&self.gauge.snapshot_dir, 0)
+        self.fits_in_reserve(0) && self.fits_in_reserve_of(&self.probe.snapshot_dir, 0)
     }
 
     fn fits_in_reserve_of(&self, directory: &Path, bytes: u64) -> bool {
-        self.gauge.measure(directory).is_none_or(|space| {
+        self.probe.measure(directory).is_none_or(|space| {
             space.free > bytes + space.default_reserve / 8 && space.free_inodes > RESERVED_INODES / 8
         })
     }
@@ -112,7 +112,7 @@ impl DiskSpaceBudget {
             self.valid_until = Instant::now() + MEASUREMENT_TTL;
         }
         let fits = bytes < self.allowance;
-        self.gauge.waiting_bytes.store(if fits { 0 } else { bytes }, Ordering::Relaxed);
+        self.probe.waiting_bytes.store(if fits { 0 } else { bytes }, Ordering::Relaxed);
         self.consume(bytes);
         fits
     }
@@ -146,10 +146,10 @@ impl DiskSpaceBudget {
         expected_bytes: RangeInclusive<u64>,
         purge: impl FnOnce(),
     ) -> Option<SnapshotSpaceReservation> {
-        let snapshot_dir = &self.gauge.snapshot_dir;
-        let last_bytes = self.gauge.newest_snapshot().map_or(0, |file| file.len());
+        let snapshot_dir = &self.probe.snapshot_dir;
+        let last_bytes = self.probe.newest_snapshot().map_or(0, |file| file.len());
         let bytes = last_bytes.clamp(*expected_bytes.start(), *expected_bytes.end());
-        let fits = || self.gauge.measure(snapshot_dir).is_none_or(|space| space.usable() > bytes);
+        let fits = || self.probe.measure(snapshot_dir).is_none_or(|space| space.usable() > bytes);
         if !fits() {
             purge();
             if !fits() {
@@ -164,9 +164,9 @@ impl DiskSpaceBudget {
     /// Reserves `bytes` for the snapshot that is about to be written.
     pub(super) fn reserve_for_snapshot(&mut self, bytes: u64) -> SnapshotSpaceReservation {
         self.consume(bytes);
-        self.gauge.previous_snapshot_inode.store(self.gauge.newest_snapshot_inode(), Ordering::Relaxed);
-        self.gauge.running_snapshot_bytes.store(bytes, Ordering::Relaxed);
-        SnapshotSpaceReservation(Arc::clone(&self.gauge.running_snapshot_bytes))
+        self.probe.previous_snapshot_inode.store(self.probe.newest_snapshot_inode(), Ordering::Relaxed);
+        self.probe.running_snapshot_bytes.store(bytes, Ordering::Relaxed);
+        SnapshotSpaceReservation(Arc::clone(&self.probe.running_snapshot_bytes))
     }
 
     fn measure_allowance(&self, bytes: u64, purge: impl FnOnce()) -> u64 {
@@ -196,16 +196,16 @@ impl DiskSpaceBudget {
     }
 
     fn fullest(&self, was_full: bool) -> Option<FreeAndReservedSpace<'_>> {
-        self.gauge.publish(&self.metrics);
-        let FreeDiskSpaceProbe { snapshot_dir, log_dir, running_snapshot_bytes, .. } = &self.gauge;
-        let mut snapshots = self.gauge.measure(snapshot_dir);
+        self.probe.publish(&self.metrics);
+        let FreeDiskSpaceProbe { snapshot_dir, log_dir, running_snapshot_bytes, .. } = &self.probe;
+        let mut snapshots = self.probe.measure(snapshot_dir);
         if let (Some(space), expected @ 1..) = (&mut snapshots, running_snapshot_bytes.load(Ordering::Relaxed)) {
             // Measuring the snapshot's progress lists its directory, which delays the log if there are many files.
             let is_ample = space.allowance(was_full) > expected.saturating_add(AMPLE_ALLOWANCE);
-            let unwritten = if is_ample { expected } else { self.gauge.unwritten_snapshot_bytes(expected) };
+            let unwritten = if is_ample { expected } else { self.probe.unwritten_snapshot_bytes(expected) };
             space.free = space.free.saturating_sub(unwritten);
         }
-        self.gauge.measure(log_dir).into_iter().chain(snapshots).min_by_key(|space| space.allowance(was_full))
+        self.probe.measure(log_dir).into_iter().chain(snapshots).min_by_key(|space| space.allowance(was_full))
     }
 }
 
@@ -344,8 +344,8 @@ mod tests {
 
     /// Returns a budget for a server in `home`, on a file system that reports `stats`.
     fn budget(home: &Path, stats: FileSystemStatsFn) -> DiskSpaceBudget {
-        let gauge = FreeDiskSpaceProbe::with_stats(&ServerConfig::for_tests(home), stats);
-        DiskSpaceBudget { gauge, allowance: 0, valid_until: Instant::now(), metrics: Arc::default() }
+        let probe = FreeDiskSpaceProbe::with_stats(&ServerConfig::for_tests(home), stats);
+        DiskSpaceBudget { probe, allowance: 0, valid_until: Instant::now(), metrics: Arc::default() }
     }
 
     /// Returns a new data directory and its `version-2` subdirectory.
@@ -384,13 +384,13 @@ mod tests {
         assert!(space.admit_snapshot(0..=0, || purges += 1).is_none());
         assert!(space.metrics.disk_is_full.load(Ordering::Relaxed));
 
-        space.gauge.reserve = Some(1);
+        space.probe.reserve = Some(1);
         assert!(space.admit(1, || purges += 1) && space.admit_snapshot(0..=0, || purges += 1).is_some());
         assert!(!space.metrics.disk_is_full.load(Ordering::Relaxed));
         assert_eq!(purges, 2);
 
         assert!(!space.admit(1 << 62, || ()), "larger than any disk");
-        space.gauge.reserve = Some(0);
+        space.probe.reserve = Some(0);
         assert!(space.admit(1 << 62, || ()), "a reserve of 0 disables the check");
     }
 
@@ -406,7 +406,7 @@ mod tests {
         log.write_all(&entries).unwrap();
         log.sync_data().unwrap();
         let mut space = budget(home.path(), |_| Some([11 << 30, 1 << 40, 1 << 20]));
-        space.gauge.reserve = Some(10 << 30);
+        space.probe.reserve = Some(10 << 30);
         space.metrics.disk_is_full.store(true, Ordering::Relaxed);
         assert!(!space.admit(1, || ()));
         let (config, shared) = (ServerConfig::default(), Arc::new(crate::replica::SharedReplicaState::for_tests()));

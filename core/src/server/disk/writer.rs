@@ -208,7 +208,7 @@ impl DiskWriter {
             return Ok(());
         }
         let source = std::io::Error::other(self.snapshotter.missing.failure.lock().clone().unwrap_or_default());
-        Err(Error::Io { action: "continue the log in", path: self.space.gauge.log_dir.clone(), source })
+        Err(Error::Io { action: "continue the log in", path: self.space.probe.log_dir.clone(), source })
     }
 
     /// Rolls the log, after checking for deleted or replaced data files and directories. The check comes first because
@@ -739,8 +739,8 @@ mod tests {
     fn log_leaves_room_for_a_running_snapshot() {
         let (home, _received, mut writer) = new_writer(None);
         // 4,000 bytes are free above the reserve. Measure another directory, so that the snapshot counts as unwritten.
-        writer.space.gauge.stats = |_| Some([4_020, 400, 100]);
-        writer.space.gauge.snapshot_dir = home.path().join("other");
+        writer.space.probe.stats = |_| Some([4_020, 400, 100]);
+        writer.space.probe.snapshot_dir = home.path().join("other");
         assert!(writer.admit(0));
         // The empty tree is at zxid 0, so the snapshot waits for the log until the shutdown.
         writer.snapshotter.set_durable(Zxid(-1));
@@ -802,7 +802,7 @@ mod tests {
     fn log_leaves_room_for_a_snapshot_from_the_start_of_an_early_purge() {
         let (_home, _received, mut writer) = new_writer(None);
         // 3,000 bytes are free above the reserve, which counts as low.
-        writer.space.gauge.stats = |_| Some([4_000, 20_000, 100]);
+        writer.space.probe.stats = |_| Some([4_000, 20_000, 100]);
         let (shared, snapshotter) = (Arc::new(SharedReplicaState::for_tests()), Arc::clone(&writer.snapshotter));
         writer.reclaimer = DiskSpaceReclaimer::new(&ServerConfig::default(), &writer.space, &shared, &writer.metrics);
         assert!(writer.log(&[batch(1, 8192)]).is_ok() && writer.admit(0));
@@ -843,7 +843,7 @@ mod tests {
     fn queue_that_exceeds_the_free_space_is_logged_in_parts() {
         let (_home, received, mut writer) = new_writer(None);
         // 87,500 bytes may be logged while writes are paused, which is 43 of these entries.
-        writer.space.gauge.stats = |_| Some([100_000, 200_000, 100]);
+        writer.space.probe.stats = |_| Some([100_000, 200_000, 100]);
         let entries = (1..=100).map(|zxid| (Zxid(zxid), Bytes::from(vec![1_u8; 2000]))).collect();
         let sender = queue_batch(&writer, TxnLogBatch { entries, through: 107, sent_ms: 0 });
         // A closed queue ends any wait for space.
@@ -882,7 +882,7 @@ mod tests {
         for (sync_limit, should_restart) in [(Duration::MAX, false), (Duration::ZERO, true)] {
             let (_home, _received, mut writer) = new_writer(None);
             (writer.restart_requested, writer.sync_limit) = (Some(Arc::default()), sync_limit);
-            writer.space.gauge.stats = |_| Some([0, 400, 100]);
+            writer.space.probe.stats = |_| Some([0, 400, 100]);
             writer.reclaimer.record_failures_for_tests();
             writer.snapshotter.set_durable(Zxid(1));
             drop(queue_batch(&writer, batch(2, 2048)));
@@ -896,7 +896,7 @@ mod tests {
     fn queue_install(writer: &DiskWriter, zxid: Zxid, appends: Vec<DiskTask>) {
         let (tree, mut image) = (DataTree::new(), Vec::new());
         snapshot::write_stream(&mut image, SnapshotCursor::new(&tree), &BTreeMap::new(), |visit| visit(&tree)).unwrap();
-        let (dir, options) = (&writer.space.gauge.snapshot_dir, storage::StorageRecoveryOptions::default());
+        let (dir, options) = (&writer.space.probe.snapshot_dir, storage::StorageRecoveryOptions::default());
         let received = storage::receive_snapshot(&disk(), dir, 1, zxid, &mut &image[..], &options).unwrap();
         let operation = NonAppendDiskOperation::Install(Box::new(received), SnapshotLineage::Descendant);
         let mut tasks = vec![DiskTask::Operation { seq: 1, operation, reload: true }];
@@ -909,7 +909,7 @@ mod tests {
     #[test]
     fn received_snapshot_is_installed_while_writes_are_paused() {
         let (_home, _received, mut writer) = new_writer(None);
-        writer.space.gauge.stats = |_| Some([10_000, 400_000, 100]);
+        writer.space.probe.stats = |_| Some([10_000, 400_000, 100]);
         queue_install(&writer, Zxid(1), vec![DiskTask::Append(TxnLogBatch { through: 2, ..batch(2, 100) })]);
         assert!(matches!(writer.run_queued(), Err(DiskThreadExit::EventLoopStopped)));
         assert_eq!(writer.snapshotter.durable(), Zxid(1), "the snapshot is installed, and the append still waits");

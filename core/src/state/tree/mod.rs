@@ -43,7 +43,7 @@ use acl_table::AclTable;
 use arena::NodeArena;
 use digest_log::TreeDigestHistory;
 use effect::{NewZnodeContents, internal_path};
-use owners::EphemeralOwnerIndex;
+use owners::NodeKindIndex;
 use quota::PathsWithQuota;
 use wait_queues::EphemeralSequentialIndex;
 
@@ -56,7 +56,7 @@ pub struct DataTree {
     seed: u64,
     arena: NodeArena,
     acls: AclTable,
-    owners: EphemeralOwnerIndex,
+    owners: NodeKindIndex,
     wait_queues: EphemeralSequentialIndex,
     quotas: PathsWithQuota,
     /// Sum of all nodes' digests, modulo 2^64.
@@ -95,7 +95,7 @@ impl DataTree {
             seed,
             arena: NodeArena::new(seed),
             acls: AclTable::new(),
-            owners: EphemeralOwnerIndex::default(),
+            owners: NodeKindIndex::default(),
             wait_queues: EphemeralSequentialIndex::default(),
             quotas: PathsWithQuota::default(),
             digest: 0,

@@ -23,14 +23,14 @@ pub enum ReaperCursor {
 /// The slots of ephemeral znodes (by session), containers and TTL znodes. The sets are ordered so that iteration is
 /// deterministic.
 #[derive(Debug, Default)]
-pub(super) struct EphemeralOwnerIndex {
+pub(super) struct NodeKindIndex {
     ephemerals: BTreeMap<i64, BTreeSet<u32>>,
     ephemeral_count: usize,
     containers: BTreeSet<u32>,
     ttl_nodes: BTreeSet<u32>,
 }
 
-impl EphemeralOwnerIndex {
+impl NodeKindIndex {
     pub(super) fn add(&mut self, kind: NodeKind, slot: u32) {
         match kind {
             NodeKind::Persistent => {}

@@ -246,8 +246,8 @@ impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
         self.view.borrow().snapshot.clone()
     }
 
-    /// Reads the znodes at `paths`, and the descendants of any that `listed` does not [cover](Self::was_listed), or of
-    /// all if it is `None`. Unchanged znodes reuse their entry from `known`.
+    /// Reads the znodes at `paths`, and their descendants. Skips the descendants of a znode that
+    /// [was listed](Self::was_listed) in `listed`. Unchanged znodes reuse their entry from `known`.
     async fn read(
         &self,
         client: &Client,

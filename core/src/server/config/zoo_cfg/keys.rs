@@ -126,7 +126,7 @@ const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("nio.sessionlessCnxnTimeout", |d, v| put(&mut d.config.sessionless_cnxn_timeout_ms, v.int(1, MAX_INT))),
     ("DigestAuthenticationProvider.superDigest", |d, v| put(&mut d.config.auth.super_digest, super_digest(v).map(|text| text.map(Into::into)))),
     ("DigestAuthenticationProvider.digestAlg", |d, v| put(&mut d.digest_algorithm, digest_algorithm(v))),
-    ("DigestAuthenticationProvider.enabled", |d, v| put(&mut d.digest_enabled, v.boolean())),
+    ("DigestAuthenticationProvider.enabled", |d, v| put(&mut d.digest_auth_enabled, v.boolean())),
     ("enforce.auth.enabled", |d, v| put(&mut d.enforce_auth, v.boolean())),
     ("enforce.auth.schemes", |d, v| put(&mut d.config.auth.enforced_schemes, Ok(words(v)))),
     ("emulate353TTLNodes", |_, v| only_false(v, NO_OLD_TTL)),

@@ -148,7 +148,8 @@ struct ServerConfigDraft {
     max_session_timeout_ms: Option<u32>,
     /// `peerType`. The server list takes precedence over it.
     peer_type: Option<MemberVotingRole>,
-    digest_enabled: bool,
+    /// `DigestAuthenticationProvider.enabled`.
+    digest_auth_enabled: bool,
     digest_algorithm: DigestAlgorithm,
     enforce_auth: bool,
     admin: AdminConfigDraft,
@@ -178,7 +179,7 @@ impl ServerConfigDraft {
 
     fn parse(file: &str, bytes: &[u8], flags: &str) -> Result<Self, ConfigError> {
         let blank = ServerConfig { client_address: None, data_dir: PathBuf::new(), ..ServerConfig::default() };
-        let mut draft = Self { file: file.to_owned(), config: blank, digest_enabled: true, ..Self::default() };
+        let mut draft = Self { file: file.to_owned(), config: blank, digest_auth_enabled: true, ..Self::default() };
         let mut properties = parse_properties(file, bytes)?;
         let in_flags = jvm_flags::settings(flags).into_iter();
         let not_in_file = in_flags.filter(|setting| properties.iter().all(|property| property.key != setting.key));

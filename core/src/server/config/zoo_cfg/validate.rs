@@ -110,7 +110,7 @@ impl ServerConfigDraft {
     /// Derives the authentication settings. Schemes are enforced only with `enforce.auth.enabled`, and each must be
     /// available, or no client could connect.
     fn authentication(&mut self) -> Result<(), ConfigError> {
-        self.config.auth.digest = self.digest_enabled.then_some(self.digest_algorithm);
+        self.config.auth.digest = self.digest_auth_enabled.then_some(self.digest_algorithm);
         self.configure_sasl()?;
         if !self.enforce_auth {
             self.config.auth.enforced_schemes.clear();
