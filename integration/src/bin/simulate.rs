@@ -7,6 +7,7 @@ use menagerie_integration::TestResult;
 use menagerie_integration::scenarios::recipes;
 use menagerie_integration::sim::command::SimulateArgs;
 use menagerie_integration::sim::consensus::ConsensusSimulation;
+use menagerie_integration::sim::minority::FaultyMinoritySimulation;
 use menagerie_integration::sim::partitions::NetworkPartitionSimulation;
 use menagerie_integration::sim::recipes::command::RunnableRecipeSim;
 use menagerie_integration::sim::service::ServerSimulation;
@@ -18,6 +19,9 @@ fn main() -> TestResult<ExitCode> {
     }
     if arguments.partitions {
         return arguments.search(&NetworkPartitionSimulation { has_unusual_quorums: arguments.unusual_quorums }, "");
+    }
+    if arguments.faulty_minority {
+        return arguments.search(&FaultyMinoritySimulation(ConsensusSimulation(&arguments)), "");
     }
     let Some(names) = &arguments.recipes else { return arguments.search(&ConsensusSimulation(&arguments), "") };
     for scenario in recipes::named(names.as_deref())? {

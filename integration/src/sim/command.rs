@@ -33,6 +33,9 @@ pub struct SimulateArgs {
     /// Simulate lasting partial partitions: seeds 1 to 4096 are all graphs of 3 members, later ones have 5
     #[arg(long, conflicts_with_all = ["service", "recipes"])]
     pub partitions: bool,
+    /// Simulate consensus while a minority of the members never stops failing
+    #[arg(long, conflicts_with_all = ["service", "recipes", "partitions"])]
+    pub faulty_minority: bool,
     /// Run the named recipes (comma-separated), or all recipes, on real clients of simulated members
     #[arg(long, value_name = "NAME")]
     #[allow(clippy::option_option, reason = "clap's type for a flag with an optional value")]
@@ -127,6 +130,7 @@ impl SimulateArgs {
             (self.storage_faults, " --storage-faults"),
             (self.extended, " --extended"),
             (self.partitions, " --partitions"),
+            (self.faulty_minority, " --faulty-minority"),
             (self.unusual_quorums, " --unusual-quorums"),
             (self.random_settings, " --random-settings"),
         ];

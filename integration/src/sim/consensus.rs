@@ -453,7 +453,7 @@ impl SimWorld<ConsensusSimState> {
 pub struct ConsensusSimulation<'a>(pub &'a SimulateArgs);
 
 impl ConsensusSimulation<'_> {
-    fn options(&self, seed: u64, planted_bug: Option<ConsensusSimBug>) -> ConsensusSimOptions {
+    pub(super) fn options(&self, seed: u64, planted_bug: Option<ConsensusSimBug>) -> ConsensusSimOptions {
         let has_random_settings = self.0.random_settings;
         let options = ConsensusSimOptions { has_random_settings, planted_bug, ..ConsensusSimOptions::for_seed(seed) };
         if self.0.unusual_quorums { options.with_unusual_quorums() } else { options }

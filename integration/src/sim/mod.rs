@@ -12,6 +12,7 @@
 //! | [`command`] | the command line |
 //! | [`consensus`] | the simulation of Zab alone, with its [`oracle`], reconfigurations and planted bugs |
 //! | [`partitions`] | Zab under lasting partial partitions |
+//! | [`minority`] | Zab while a minority of the members keeps failing |
 //! | [`service`] | the simulation of complete members with clients |
 //! | [`recipes`] | recipes on real clients, against the service simulation |
 
@@ -21,6 +22,7 @@ pub mod consensus_bugs;
 pub mod disk;
 pub mod event_queue;
 mod hierarchy;
+pub mod minority;
 pub mod nemesis;
 pub mod network;
 pub mod options;

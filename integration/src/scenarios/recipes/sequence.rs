@@ -40,7 +40,11 @@ impl RecipeScenario for SequenceScenario {
         }
         let calls = calls::of(history, NAME).len();
         // A call whose znode is deleted with its session takes another number in the next session.
-        let lost = commits.log.iter().filter(|record| ends_session_with_a_number(&record.txn)).count();
+        let lost = (commits.log.iter())
+            .filter(|record| {
+                may_delete_a_number(&record.txn) && creators.values().any(|id| *id == record.header.client_id)
+            })
+            .count();
         let numbers = creators.len();
         ensure!(numbers <= calls + lost, "{calls} calls and {lost} lost sessions consumed {numbers} numbers");
         check_gaps(history, &creators)
@@ -71,9 +75,11 @@ fn check_gaps(history: &RecipeHistory, creators: &BTreeMap<i64, i64>) -> Scenari
     Ok(())
 }
 
-fn ends_session_with_a_number(txn: &Txn) -> bool {
+/// Returns whether `txn` closes a session that may own a sequential znode. With `closeSessionTxn.enabled=false`, the
+/// transaction does not list the session's znodes.
+fn may_delete_a_number(txn: &Txn) -> bool {
     let Txn::CloseSession { paths } = txn else { return false };
-    paths.iter().flatten().any(|path| path.starts_with("/sequence/"))
+    paths.as_ref().is_none_or(|paths| paths.iter().any(|path| path.starts_with("/sequence/")))
 }
 
 fn sequence_number(txn: &Txn) -> Option<i64> {
