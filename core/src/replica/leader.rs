@@ -266,8 +266,8 @@ impl Replica {
         let ephemeral_error = if is_internal { None } else { self.check_write_session(request.session)? };
         let write = DecodedWriteRequest::decode(&self.config, request.op, &request.body)?;
         let members = match &write {
-            DecodedWriteRequest::Reconfig(reconfig) => self.validate_reconfig(reconfig).map_err(|it| it.code)?,
-            _ => EnsembleConfig::default(),
+            DecodedWriteRequest::Reconfig(reconfig) => self.validate_reconfig(reconfig),
+            _ => Ok(EnsembleConfig::default()),
         };
         let tree = self.shared.tree();
         let mut validator = WriteValidator {
@@ -290,7 +290,7 @@ impl Replica {
             DecodedWriteRequest::SetData(set) => validator.set_data(set),
             DecodedWriteRequest::SetAcl(set) => validator.set_acl(set),
             DecodedWriteRequest::Reap(node) => validator.reap(&node.path),
-            DecodedWriteRequest::Reconfig(_) => validator.reconfig(&members),
+            DecodedWriteRequest::Reconfig(_) => validator.reconfig(members),
             DecodedWriteRequest::Multi(multi) => {
                 *steps = reply_steps(&multi);
                 let budget = validator.walk_budget;

@@ -1,7 +1,8 @@
 //! Validation of reconfig requests, and upkeep of the `/zookeeper/config` znode.
 //!
-//! The checks run in the same order as in ZooKeeper, because the first one to fail determines the error code. Zab
-//! activates a new configuration; the server updates its files and listening addresses.
+//! The checks run in the same order as in ZooKeeper, because the first one to fail determines the error code. The
+//! checks that ZooKeeper lacks count only if the client has permission, which ZooKeeper checks last. Zab activates a
+//! new configuration; the server updates its files and listening addresses.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -50,15 +51,21 @@ pub fn decode_reconfig(payload: &Bytes) -> Option<EnsembleConfig> {
 pub(super) struct ReconfigRejection {
     pub(super) code: ErrorCode,
     pub(super) reason: String,
+    /// Whether ZooKeeper lacks the failed check. A client without permission then gets `NOAUTH` instead of `code`.
+    pub(super) is_menagerie_only: bool,
 }
 
 impl ReconfigRejection {
     fn new(code: ErrorCode, reason: impl Into<String>) -> Self {
-        ReconfigRejection { code, reason: reason.into() }
+        ReconfigRejection { code, reason: reason.into(), is_menagerie_only: false }
     }
 
     fn bad_arguments(reason: impl Into<String>) -> Self {
         ReconfigRejection::new(ErrorCode::BadArguments, reason)
+    }
+
+    fn menagerie_only(code: ErrorCode, reason: String) -> Self {
+        ReconfigRejection { code, reason, is_menagerie_only: true }
     }
 }
 
@@ -112,12 +119,13 @@ impl Replica {
         let stored = self.shared.tree().node(CONFIG_PATH).map_or(Zxid::ZERO, |node| node.persisted().mzxid);
         let newest = stored.max(Zxid(current.version));
         if newest >= self.peer.next_zxid() {
-            return Err(ReconfigRejection::bad_arguments(format!(
+            let reason = format!(
                 "config version {:x} is ahead of the data, so the members would ignore the change: stop the clients, \
                  take a backup, and restore it with --epochs-ahead {}",
                 newest.0,
                 newest.epoch()
-            )));
+            );
+            return Err(ReconfigRejection::menagerie_only(ErrorCode::BadArguments, reason));
         }
         if let Err(reason @ ProposeError::ReconfigInProgress) = self.peer.check_reconfig(current) {
             return Err(ReconfigRejection::new(ErrorCode::ReconfigInProgress, reason.to_string()));
@@ -128,6 +136,8 @@ impl Replica {
                 format!("the request expects config version {expected:x}, but the current version is {actual:x}");
             return Err(ReconfigRejection::new(ErrorCode::BadVersion, reason));
         }
+        check_size_and_ids(current, request)
+            .map_err(|reason| ReconfigRejection::menagerie_only(ErrorCode::BadArguments, reason))?;
         let mut next = requested_config(current, request).map_err(ReconfigRejection::bad_arguments)?;
         next.version = self.peer.next_zxid().0;
         let (voters, min_voters) = (next.participant_count(), if self.config.standalone_enabled { 2 } else { 1 });
@@ -148,12 +158,18 @@ impl Replica {
                  it out, and set secureClientPort in that server's zoo.cfg"
             )));
         }
-        self.peer.check_reconfig(&next).map_err(|reason| match reason {
+        self.check_members_are_ready(&next)?;
+        Ok(next)
+    }
+
+    /// Checks that the servers of the configuration `next` are connected and able to apply it.
+    fn check_members_are_ready(&self, next: &EnsembleConfig) -> Result<(), ReconfigRejection> {
+        self.peer.check_reconfig(next).map_err(|reason| match reason {
             ProposeError::ReconfigInProgress => {
                 ReconfigRejection::new(ErrorCode::ReconfigInProgress, reason.to_string())
             }
             ProposeError::IgnoredByLearner(_) => {
-                ReconfigRejection::new(ErrorCode::ReconfigDisabled, reason.to_string())
+                ReconfigRejection::menagerie_only(ErrorCode::ReconfigDisabled, reason.to_string())
             }
             _ => {
                 let advice = "start the new servers first. An observer does not count towards the new quorum: remove \
@@ -164,12 +180,13 @@ impl Replica {
         // Require every new voter to be synced, although ZooKeeper requires only a quorum of the new configuration. An
         // absent voter can make the quorum larger without helping to reach it, so that the next failure stops the
         // ensemble.
-        let mut new_voters = next.members.keys().filter(|id| is_voter(&next, **id) && !is_voter(current, **id));
+        let current = self.peer.members();
+        let mut new_voters = next.members.keys().filter(|id| is_voter(next, **id) && !is_voter(current, **id));
         if let Some(id) = new_voters.find(|id| !self.peer.has_caught_up(**id)) {
             let reason = format!("server.{id} would vote, but has not synced with the leader: start it first");
-            return Err(ReconfigRejection::new(ErrorCode::NewConfigNoQuorum, reason));
+            return Err(ReconfigRejection::menagerie_only(ErrorCode::NewConfigNoQuorum, reason));
         }
-        Ok(next)
+        Ok(())
     }
 
     /// Writes `members` to the config znode, unless the znode already has this version or a newer one.
@@ -194,11 +211,13 @@ impl Replica {
 }
 
 impl WriteValidator<'_> {
-    /// Checks the caller's permission and builds the reconfig transaction for `members`.
-    pub(super) fn reconfig(&mut self, members: &EnsembleConfig) -> Result<Txn, ErrorCode> {
-        let data = Some(Bytes::from(members.to_string()));
+    /// Checks the caller's permission, and builds the transaction from the result of [`Replica::validate_reconfig`].
+    pub(super) fn reconfig(&mut self, members: Result<EnsembleConfig, ReconfigRejection>) -> Result<Txn, ErrorCode> {
+        if members.as_ref().err().is_none_or(|rejection| rejection.is_menagerie_only) {
+            self.checked_node(CONFIG_PATH, Perms::WRITE)?;
+        }
+        let data = Some(Bytes::from(members.map_err(|rejection| rejection.code)?.to_string()));
         // The znode's data version is always -1. The configuration's version is part of its text.
-        self.checked_node(CONFIG_PATH, Perms::WRITE)?;
         Ok(self.stage(Txn::Reconfig { path: CONFIG_PATH.to_owned(), data, version: -1 }))
     }
 }
@@ -206,14 +225,9 @@ impl WriteValidator<'_> {
 /// Builds the configuration that `request` describes, or returns a message explaining why it is invalid. The caller
 /// sets the new version.
 fn requested_config(current: &EnsembleConfig, request: &ReconfigRequest) -> Result<EnsembleConfig, String> {
-    let lists = [&request.joining, &request.leaving, &request.new_members];
-    if lists.into_iter().flatten().map(String::len).sum::<usize>() > MAX_LIST_BYTES {
-        return Err(format!("the member lists exceed {MAX_LIST_BYTES} bytes"));
-    }
     if let Some(all) = &request.new_members {
         let lines = all.replace(',', "\n");
         let members: EnsembleConfig = lines.parse().map_err(|expected| format!("expected {expected}"))?;
-        check_ids(current, lines.lines())?;
         let used = used_addresses(&members);
         members.members.iter().try_for_each(|(id, member)| check_address_conflicts(&used, *id, member))?;
         return Ok(members);
@@ -226,7 +240,6 @@ fn requested_config(current: &EnsembleConfig, request: &ReconfigRequest) -> Resu
         let id = id.parse().map_err(|_| format!("cannot remove `{id}`: not a numeric server id"))?;
         next.members.remove(&id);
     }
-    check_ids(current, entries(request.joining.as_ref()))?;
     let mut used = used_addresses(&next);
     for server in entries(request.joining.as_ref()) {
         let (id, member) =
@@ -267,11 +280,19 @@ fn entries(list: Option<&String>) -> impl Iterator<Item = &str> {
     list.map(String::as_str).unwrap_or_default().split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
-/// Checks the ids in the `server.N` entries among `lines`. A current member keeps its id even if it is out of range,
-/// because that member runs ZooKeeper.
-fn check_ids<'a>(current: &EnsembleConfig, lines: impl Iterator<Item = &'a str>) -> Result<(), String> {
+/// Checks the size of the request's lists, and the ids in their `server.N` entries. A current member keeps its id even
+/// if it is out of range, because that member runs ZooKeeper.
+fn check_size_and_ids(current: &EnsembleConfig, request: &ReconfigRequest) -> Result<(), String> {
+    let lists = [&request.joining, &request.leaving, &request.new_members];
+    if lists.into_iter().flatten().map(String::len).sum::<usize>() > MAX_LIST_BYTES {
+        return Err(format!("the member lists exceed {MAX_LIST_BYTES} bytes"));
+    }
+    let lines: Vec<&str> = match &request.new_members {
+        Some(all) => all.split(',').flat_map(str::lines).collect(),
+        None => entries(request.joining.as_ref()).collect(),
+    };
     let mut seen = BTreeSet::new();
-    for (id, _) in lines.filter_map(|line| parse_server(line).ok()) {
+    for (id, _) in lines.into_iter().filter_map(|line| parse_server(line).ok()) {
         if !seen.insert(id) {
             return Err(format!("server.{id} is listed twice: each id must be unique"));
         }

@@ -248,6 +248,22 @@ fn reconfig_requires_write_permission_and_reconfig_enabled() {
     assert_eq!(err(&reconfig(&mut ensemble, follower, &request)), ErrorCode::ReconfigDisabled);
 }
 
+/// Regression test: checks that ZooKeeper lacks ran before the ACL check, so a client without permission did not get
+/// ZooKeeper's `NOAUTH`. Kazoo's test suite sends the first request.
+#[test]
+fn permission_is_checked_after_zookeepers_checks_and_before_the_stricter_ones() {
+    let mut ensemble = ReplicaTestEnsemble::with(|config| config.reconfig_enabled = true);
+    for (request, expected) in [
+        (joining("server.999=d:1:2:observer;2181"), ErrorCode::NoAuth),
+        (joining("server.4=d:1:2:observer;2181,server.4=e:1:2:observer;2181"), ErrorCode::NoAuth),
+        (joining("server.4=d:1:2;2181"), ErrorCode::NoAuth),
+        (joining("nonsense"), ErrorCode::BadArguments),
+        (ReconfigRequest { config_version: 7, ..joining("server.4=d:1:2:observer;2181") }, ErrorCode::BadVersion),
+    ] {
+        assert_eq!(reconfig_on_leader(&mut ensemble, &request), expected, "{request:?}");
+    }
+}
+
 #[test]
 fn second_reconfig_is_rejected_while_the_first_is_pending() {
     let mut ensemble = reconfigurable_ensemble();
