@@ -1,8 +1,8 @@
 //! Validation of reconfig requests, and upkeep of the `/zookeeper/config` znode.
 //!
-//! The checks run in the same order as in ZooKeeper, because the first one to fail determines the error code. The
-//! checks that ZooKeeper lacks count only if the client has permission, which ZooKeeper checks last. Zab activates a
-//! new configuration; the server updates its files and listening addresses.
+//! The checks run in the same order as in ZooKeeper, because the first one to fail determines the error code.
+//! ZooKeeper checks the client's permission last, so `NOAUTH` replaces a rejection that is marked `is_menagerie_only`.
+//! Zab activates a new configuration; the server updates its files and listening addresses.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

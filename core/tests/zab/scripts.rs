@@ -69,6 +69,7 @@ scenarios! {
     leader_rejects_learner_with_more_recent_history
     leader_steps_down_for_a_higher_accepted_epoch
     leader_steps_down_without_a_quorum
+    leader_times_out_a_follower_that_is_silent_after_its_sync
     leader_times_out_a_learner_that_never_acks_newleader
     leader_waits_for_slow_snapshot_needed_for_quorum
     leader_with_slow_disk_hands_over

@@ -233,17 +233,19 @@ mod tests {
     /// clients, but still counted towards the leader's quorum.
     #[test]
     fn learner_is_disconnected_if_its_log_read_hangs() {
-        let (mut core, mut leader) = searching_leader();
-        leader.learners.get_mut(&6).unwrap().stage = LearnerHandlerStage::Active;
-        let limit_ms = core.config.init_ms();
-        leader.abandon_slow_log_reads(&mut core, 0);
-        leader.learners.get_mut(&6).unwrap().request_log_read(&mut core, 6);
-        for now_ms in [limit_ms, 2 * limit_ms - 1] {
-            leader.abandon_slow_log_reads(&mut core, now_ms);
-            assert!(leader.learners.contains_key(&6), "each read has its own timeout");
+        for stage in [LearnerHandlerStage::Synced, LearnerHandlerStage::Active] {
+            let (mut core, mut leader) = searching_leader();
+            leader.learners.get_mut(&6).unwrap().stage = stage;
+            let limit_ms = core.config.init_ms();
+            leader.abandon_slow_log_reads(&mut core, 0);
+            leader.learners.get_mut(&6).unwrap().request_log_read(&mut core, 6);
+            for now_ms in [limit_ms, 2 * limit_ms - 1] {
+                leader.abandon_slow_log_reads(&mut core, now_ms);
+                assert!(leader.learners.contains_key(&6), "each read has its own timeout");
+            }
+            leader.abandon_slow_log_reads(&mut core, 2 * limit_ms);
+            assert!(!leader.learners.contains_key(&6), "{stage:?}");
         }
-        leader.abandon_slow_log_reads(&mut core, 2 * limit_ms);
-        assert!(!leader.learners.contains_key(&6));
     }
 
     fn read_from_disk(core: &mut ZabPeerCore, leader: &mut Leader, counter: u32) {

@@ -24,8 +24,8 @@ pub(super) struct LearnerSendState {
     /// The last zxid that the learner knows to be committed, or whose commit has been sent.
     pub(super) last_commit_sent: Zxid,
     inflight: LearnerInflightBytes,
-    /// Once NEWLEADER is queued, the number of `Flush` completions until it is known to have been written.
-    flushes_until_new_leader: usize,
+    /// The number of `Flush` completions until the last NEWLEADER or UPTODATE is known to have been written.
+    sync_flushes: usize,
     /// Whether a read of the on-disk log is in progress for this learner.
     pub(super) is_reading_log: bool,
     /// The time of the first tick during that read, in monotonic milliseconds.
@@ -40,6 +40,11 @@ impl LearnerSendState {
     /// Starts the feed for a learner that has the log up to `zxid` and knows it is committed.
     pub(super) fn begin_after(&mut self, zxid: Zxid) {
         (self.sent, self.last_commit_sent) = (zxid, zxid);
+    }
+
+    /// Records that the data queued so far belongs to the sync. Call this when NEWLEADER or UPTODATE is queued.
+    pub(super) fn mark_end_of_sync_data(&mut self) {
+        self.sync_flushes = self.inflight.marked.len() + 1;
     }
 }
 
@@ -125,12 +130,9 @@ impl Leader {
             // A learner cannot send its first ACK until it has read the data queued before, so restart its ACK timeout.
             learner.awaiting_ack_since_ms = learner.awaiting_ack_since_ms.map(|_| now_ms);
         }
-        // Data behind NEWLEADER is not progress of the sync. If it counted, a learner whose ACK never arrives would
-        // not time out under steady writes, and would sustain a leader that has lost its quorum.
-        let is_ack_due = matches!(learner.stage, LearnerHandlerStage::NewLeaderSent { .. })
-            && learner.feed.flushes_until_new_leader == 0;
-        learner.feed.flushes_until_new_leader = learner.feed.flushes_until_new_leader.saturating_sub(1);
-        if !is_ack_due {
+        let is_sync_data = learner.feed.sync_flushes > 0;
+        learner.feed.sync_flushes = learner.feed.sync_flushes.saturating_sub(1);
+        if is_sync_data || !learner.needs_reply_to_stay_connected() {
             self.record_activity(core, now_ms, link);
         }
         self.feed(core, link);
@@ -205,7 +207,7 @@ impl LearnerHandler {
             return;
         }
         self.stage = LearnerHandlerStage::NewLeaderSent { by_snapshot };
-        self.feed.flushes_until_new_leader = self.feed.inflight.marked.len() + 1;
+        self.feed.mark_end_of_sync_data();
         let config = Some(core.members.config_for_new_leader(context.is_established).to_string().into());
         core.send(link, ZabPacket::NewLeader { zxid: Zxid::new(context.epoch, 0), config });
     }

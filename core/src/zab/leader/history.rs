@@ -69,9 +69,8 @@ impl Leader {
         for entry in entries {
             learner.send_entry(core, link, entry, &context);
         }
-        // This batch was requested because the learner had consumed the previous data, so the learner is alive. But
-        // data behind NEWLEADER is not progress of the sync: see `on_flushed`.
-        if !matches!(learner.stage, LearnerHandlerStage::NewLeaderSent { .. }) {
+        // This batch was requested because the learner had consumed the previous data, so the learner is alive.
+        if !learner.needs_reply_to_stay_connected() {
             self.record_activity(core, now_ms, link);
         }
         self.feed(core, link);
@@ -98,7 +97,7 @@ impl Leader {
         }
         let mut stalled = Vec::new();
         for (link, learner) in &mut self.learners {
-            if learner.stage == LearnerHandlerStage::Active
+            if matches!(learner.stage, LearnerHandlerStage::Synced | LearnerHandlerStage::Active)
                 && learner.feed.is_reading_log
                 && now_ms >= *learner.feed.reading_since_ms.get_or_insert(now_ms) + core.config.init_ms()
             {

@@ -123,6 +123,17 @@ impl LearnerHandler {
         }
     }
 
+    /// Returns whether sending new transactions must not restart this learner's timeout, because the ACK of NEWLEADER
+    /// or a follower's first ACK of a proposal is still missing. No other timeout applies until then, so under steady
+    /// writes a silent learner would stay connected, and could sustain a leader that has lost its quorum.
+    fn needs_reply_to_stay_connected(&self) -> bool {
+        match self.stage {
+            LearnerHandlerStage::NewLeaderSent { .. } => true,
+            LearnerHandlerStage::Active => !self.observer && self.acked == Zxid::ZERO,
+            _ => false,
+        }
+    }
+
     /// Returns whether this is a follower that has finished syncing and acknowledges proposals.
     fn is_synced(&self) -> bool {
         !self.observer && matches!(self.stage, LearnerHandlerStage::Synced | LearnerHandlerStage::Active)

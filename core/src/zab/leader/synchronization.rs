@@ -174,6 +174,7 @@ impl Leader {
         handler.stage = LearnerHandlerStage::Active;
         let awaits_ack = !handler.observer && handler.feed.sent > core.log.delivered();
         handler.awaiting_ack_since_ms = awaits_ack.then_some(now_ms);
+        handler.feed.mark_end_of_sync_data();
         core.send(link, ZabPacket::UpToDate);
         self.record_activity(core, now_ms, link);
         self.compare_digests_soon(core);
