@@ -71,7 +71,8 @@ impl NodeArena {
     pub(super) fn find(&self, path: &str) -> Option<u32> {
         let hash = self.hash(path);
         self.index[shard_index(hash)]
-            .find(spread(hash), |entry| self.matches_path(*entry, hash, path))
+            .iter_hash(spread(hash))
+            .find(|entry| self.matches_path(**entry, hash, path))
             .map(|entry| entry.slot)
     }
 
