@@ -44,8 +44,8 @@ fn restore_refuses_while_a_snapshot_is_pending() {
     assert!(dir.join("install.4b").exists());
 }
 
-/// Regression test: a restore to a zxid below the version of the member list stored no list in the data. Members that
-/// later started with an outdated `zoo.cfg` elected a second leader.
+/// Regression test: if the restored zxid was below the config version (the zxid of the last reconfig), the restored
+/// data did not contain the member list. Members that later started with an outdated `zoo.cfg` elected a second leader.
 #[test]
 fn restore_refuses_a_zxid_below_the_member_list_version() {
     let (home, backup) = (tempfile::tempdir().unwrap(), offline_files::vectors().join("snapshot.4b"));

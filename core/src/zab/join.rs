@@ -84,7 +84,8 @@ impl ZabPeer {
             ZabRoleState::Looking if self.early_learners.is_empty() => None,
             ZabRoleState::Looking => return Some(self.early_learners_since_ms + self.election.turn_ms()),
             ZabRoleState::Leading(leader) => leader.quorum_missing_since_ms(),
-            // A server that reports LEADING may need time for its disk, and notifies its voters if it gives up.
+            // No deadline: a server that reports LEADING may be waiting for its disk, and notifies its voters if it
+            // stops leading.
             ZabRoleState::Learning(learner) if learner.link().is_some() && self.election.is_leader_confirmed() => None,
             ZabRoleState::Learning(learner) => learner.awaits_leader_info().then_some(self.role_started_ms),
         }?;

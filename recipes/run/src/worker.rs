@@ -134,7 +134,8 @@ struct TaskCommandRunner {
 }
 
 impl TaskCommandRunner {
-    /// Runs one attempt. An outage that the session survives must not fail it, so the command then runs again.
+    /// Runs one attempt. The command is stopped if the session might be about to expire. If the session survives, the
+    /// command runs again within the same attempt, so that the outage does not count as a failure.
     async fn execute(self, input: Bytes, context: TaskContext) -> Result<Bytes, HandlerError> {
         // If the session expires, the worker cancels the attempt.
         while !context.is_cancelled() {

@@ -386,7 +386,8 @@ mod tests {
         assert_eq!(outcomes(&mut meta(), Ok(reply(results))).unwrap(), expected);
     }
 
-    /// The extra operations needed for version −1 must be invisible to the caller.
+    /// A znode's version can wrap around to −1, which means "any version" on the wire. The client adds operations to
+    /// check for that version, and they must be invisible to the caller.
     #[test]
     fn hidden_operations_do_not_appear_in_results() {
         let mut steps = MultiOpsToSend::default();

@@ -25,7 +25,8 @@ pub(crate) async fn run(mut event_loop: EventLoop, inbox: EventLoopInputReceiver
     let mut queues = EventLoopInputQueues::default();
     let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
     let mut timer_ms = 0;
-    // The least queued output since the last wait. Clients that have stopped reading keep it above zero.
+    // The baseline for `MAX_OUTPUT_GROWTH_BYTES`: the minimum number of bytes queued for clients since the loop last
+    // waited for their connections to run. Clients that have stopped reading keep it above zero.
     let mut min_output_bytes = 0;
     loop {
         let drained = inbox.queue.try_iter().take(MAX_DRAIN_BATCH).map(|event| queues.push(event)).count();

@@ -38,7 +38,7 @@ use crate::master_worker::transition::{is_finished, is_obsolete, repair_id};
 const TICK: Duration = Duration::from_secs(1);
 /// How often the master lists the workers, to find any that no watch event has reported.
 const WORKER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// How often one task's repair may conflict before it is deferred.
+/// The number of times that one task's repair may conflict before it is deferred.
 const MAX_REPAIR_CONFLICTS: u32 = 3;
 
 /// The index of the task's version check among the operations of an assignment.
