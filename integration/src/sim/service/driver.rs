@@ -324,7 +324,7 @@ impl ServerSimWorld {
                 // Also check the transactions that the member applied just before this role change.
                 self.verify(at)?;
                 if let Some(running) = &mut self.members[at].running {
-                    (running.role, running.role_since_ms) = (role, self.now_ms);
+                    running.role = role;
                 }
                 if let ZabRole::Leading { epoch } = role {
                     self.oracle.commits.record_leader(self.now_ms, at, epoch)?;

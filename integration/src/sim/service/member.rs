@@ -69,8 +69,6 @@ pub struct SimMemberVolatileState {
     pub touched: BTreeMap<i64, u64>,
     /// The member's current role.
     pub role: ZabRole,
-    /// The time at which the member took that role, in milliseconds.
-    pub role_since_ms: u64,
     /// True while the member has announced read-only mode.
     pub is_read_only: bool,
 }
@@ -177,7 +175,6 @@ impl ServerSimMember {
             connections: BTreeMap::new(),
             touched: BTreeMap::new(),
             role: ZabRole::Looking,
-            role_since_ms: now_ms,
             is_read_only: false,
         });
         Ok(())

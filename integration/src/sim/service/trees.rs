@@ -22,8 +22,6 @@ use crate::sim::world::{SimEvent, SimLinkMessage};
 
 /// The znode that the corruption fault changes. It is part of the tree's digest, and no client uses it.
 const CORRUPTED_PATH: &str = "/zookeeper";
-/// The time that the members get to settle a dispute after a correct member has joined, in milliseconds.
-const VERDICT_MS: u64 = 1_000;
 
 /// The snapshots in transit, and the state of the injected fault that corrupts one member's tree: whether it waits for
 /// the next snapshot, whether it has spread to all voters, and how often each member has discarded its tree.
@@ -192,9 +190,7 @@ impl ServerSimWorld {
             let mut members = self.members.iter().filter(|member| member.id == id);
             members.any(|member| {
                 let is_correct = member.running.as_ref().is_some_and(|it| !is_corrupt(it));
-                let has_had_time =
-                    member.running.as_ref().is_some_and(|it| it.role_since_ms + VERDICT_MS <= self.now_ms);
-                is_correct && has_had_time && role(member) != ZabRole::Looking && !member.config.is_unconfirmed_copy
+                is_correct && role(member) != ZabRole::Looking && !member.config.is_unconfirmed_copy
             })
         };
         let leader = running().find(|it| matches!(it.role, ZabRole::Leading { .. }));
