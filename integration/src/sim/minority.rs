@@ -1,7 +1,7 @@
 //! The simulation of a faulty minority: Zab while some members never stop failing.
 //!
-//! A run starts with the fault phase of the consensus simulation. Then only a random quorum is repaired for good. The
-//! other members keep crashing, losing connections and stalling, and must not keep that quorum from committing.
+//! A run starts with the fault phase of the consensus simulation. Then all faults are repaired, but only a random
+//! quorum stays healthy. The other members keep crashing, losing connections and stalling. The quorum must commit.
 
 use menagerie_core::zab::{DiskWriteSeq, QuorumVerifier, ZabDiskWrite};
 

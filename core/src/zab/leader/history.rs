@@ -69,7 +69,8 @@ impl Leader {
         for entry in entries {
             learner.send_entry(core, link, entry, &context);
         }
-        // This batch was requested because the learner had consumed the previous data, so the learner is alive.
+        // This batch was requested because the learner had consumed the previous data. That counts as activity,
+        // unless the leader is waiting for a reply.
         if !learner.needs_reply_to_stay_connected() {
             self.record_activity(core, now_ms, link);
         }

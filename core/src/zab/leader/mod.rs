@@ -123,9 +123,10 @@ impl LearnerHandler {
         }
     }
 
-    /// Returns whether sending new transactions must not restart this learner's timeout, because the ACK of NEWLEADER
-    /// or a follower's first ACK of a proposal is still missing. No other timeout applies until then, so under steady
-    /// writes a silent learner would stay connected, and could sustain a leader that has lost its quorum.
+    /// Returns whether the leader still waits for the ACK of NEWLEADER, or for a follower's first ACK of a proposal.
+    ///
+    /// Sending new transactions must not restart the learner's timeout meanwhile. Otherwise a silent learner would stay
+    /// connected under steady writes, and a leader that has lost its quorum would not step down.
     fn needs_reply_to_stay_connected(&self) -> bool {
         match self.stage {
             LearnerHandlerStage::NewLeaderSent { .. } => true,
