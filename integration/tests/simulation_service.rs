@@ -58,6 +58,16 @@ fn client_whose_writes_all_conflict_is_not_stuck() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the member with the deciding vote joined 16 ms before the end of the run, and the checker reported
+/// that a corrupt tree had survived.
+#[test]
+fn corrupt_tree_is_replaced_when_the_deciding_member_joins_late() -> TestResult {
+    let options =
+        ServerSimOptions { has_random_settings: true, is_extended: true, ..ServerSimOptions::for_seed(8_110_259) };
+    assert!(service::run(&options.with_unusual_quorums())?.outvoted > 0);
+    Ok(())
+}
+
 #[test]
 fn invariants_hold_while_the_leader_is_moved() -> TestResult {
     for seed in 1..=SEEDS / 4 {

@@ -113,6 +113,11 @@ pub struct SimClients {
 }
 
 impl SimClients {
+    /// Makes the clients send their final requests again, at the new end of an extended run.
+    pub(super) fn repeat_final_requests(&mut self) {
+        self.all.iter_mut().for_each(|client| client.sent_final_requests = false);
+    }
+
     /// Returns each client's log of requests, replies and watch events. Omits read-only clients, which may see
     /// uncommitted transactions.
     pub fn logs(&self) -> Vec<ClientHistory> {

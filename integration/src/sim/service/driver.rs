@@ -166,6 +166,9 @@ impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
     }
 
     fn finish(&mut self) -> Result<ServerSimReport, SimViolation> {
+        if self.is_repair_unfinished() {
+            self.repeat_recovery_phase()?;
+        }
         self.check_recovered()?;
         if self.options.is_extended {
             self.check_extended()?;
@@ -175,6 +178,15 @@ impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
 }
 
 impl ServerSimWorld {
+    /// Extends a run that has reached its end by a second recovery phase of the same length.
+    fn repeat_recovery_phase(&mut self) -> Result<(), SimViolation> {
+        self.options.recovery_ms *= 2;
+        self.model.clients.repeat_final_requests();
+        // Timers that were due after the original end have not been scheduled.
+        (0..self.members.len()).for_each(|at| self.schedule(0, SimEvent::Timer(at)));
+        self.run_until(self.ends_ms())
+    }
+
     /// Checks that the member has not refused a leader. Also stores its last committed zxid on its disk, as a real
     /// server does.
     fn check_refusal(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {

@@ -15,7 +15,7 @@ use super::member::{ServerSimMember, SimMemberVolatileState};
 use super::options::ServerSimBug;
 use super::oracle::violated;
 use super::txns::SimTreeSnapshot;
-use super::{ServerSimEvent, ServerSimWorld, SimViolation};
+use super::{QUIET_MS, ServerSimEvent, ServerSimWorld, SimViolation};
 use crate::sim::disk::SimEncodedTxn;
 use crate::sim::network::SimMemberIndex;
 use crate::sim::world::{SimEvent, SimLinkMessage};
@@ -39,6 +39,8 @@ pub struct SimSnapshotTransfersAndTreeFault {
     is_truth_lost: bool,
     /// For each member and incarnation, how often it has discarded its tree because a quorum agreed on a different one.
     pub(super) outvoted: BTreeMap<(SimMemberIndex, u64), u64>,
+    /// The last time at which a member discarded its tree, in milliseconds.
+    last_outvoted_ms: Option<u64>,
 }
 
 impl ServerSimWorld {
@@ -173,10 +175,22 @@ impl ServerSimWorld {
             trees.is_truth_lost |= voters.all(|member| member.running.as_ref().is_some_and(is_corrupt));
         }
         let before = trees.outvoted.insert((at, member.incarnation), counters.outvoted()).unwrap_or(0);
-        if counters.outvoted() > before && !is_corrupt(running) && !trees.is_truth_lost {
-            return violated(self.now_ms, "correct trees are kept", format!("member {at} gave up a correct tree"));
+        if counters.outvoted() > before {
+            trees.last_outvoted_ms = Some(self.now_ms);
+            if !is_corrupt(running) && !trees.is_truth_lost {
+                return violated(self.now_ms, "correct trees are kept", format!("member {at} gave up a correct tree"));
+            }
         }
         Ok(())
+    }
+
+    /// Returns whether a quorum can outvote a corrupt tree but has not yet, or did so within the last [`QUIET_MS`].
+    ///
+    /// The repair can start at any time in the recovery phase. A leader with a disputed tree sends no snapshots, and
+    /// its simulated log reads fail at random, so the member with the deciding vote may need many attempts to join.
+    pub(super) fn is_repair_unfinished(&self) -> bool {
+        self.check_corruption_repaired().is_err()
+            || self.model.trees.last_outvoted_ms.is_some_and(|at_ms| at_ms + QUIET_MS >= self.now_ms)
     }
 
     /// Checks that a corrupt tree survives a run only if no quorum of correct trees can outvote it. Returns whether the
