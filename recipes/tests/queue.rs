@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
 use crate::support::{
@@ -11,7 +12,7 @@ use crate::support::{
     wait_for_requests, with_fault,
 };
 use bytes::Bytes;
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::codec::{Codec, CodecError, TextCodec};
@@ -92,6 +93,34 @@ async fn items_are_delivered_in_fifo_order_in_every_layout() -> TestResult {
         again.ack().await?;
         assert_eq!(drain(&queue).await?, ["c", "d"], "{layout:?}");
         assert!(queue.is_empty().await?);
+    }
+    Ok(())
+}
+
+/// Regression test: a consumer took the deletion of the item that it had picked as a sign of competition, and then
+/// picked its next 64 items at random.
+#[tokio::test]
+async fn only_consumer_keeps_the_order_when_its_next_item_is_deleted() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let payloads: Vec<String> = (0..40).map(|number| number.to_string()).collect();
+    for is_read_first in [false, true] {
+        let path = service.path(&format!("read-first-{is_read_first}"));
+        let queue = queue(&client, &path, QueueLayout::Curator);
+        queue.put_all(&payloads).await?;
+        // After two takes, the consumer has current lists of the items and the locks.
+        take(&queue).await?.ack().await?;
+        take(&queue).await?.ack().await?;
+        let names = client.get_children(&path).await?;
+        let next = format!("{path}/{}", names.iter().min().ok_or("the queue is empty")?);
+        // Requests run in order, so the delete precedes either the take's read of the item or its claim.
+        let mut taking = pin!(queue.take());
+        if is_read_first {
+            assert!(taking.as_mut().now_or_never().is_none());
+        }
+        let (deleted, taken) = tokio::join!(client.delete(&next, Version::Any), taking);
+        deleted?;
+        taken?.nack().await?;
+        assert_eq!(drain(&queue).await?, payloads[3..], "is_read_first: {is_read_first}");
     }
     Ok(())
 }

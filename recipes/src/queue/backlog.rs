@@ -145,7 +145,10 @@ pub(super) struct QueueItemReservation {
 }
 
 impl QueueItemReservation {
-    /// Records that another consumer got the item first.
+    /// Records that another consumer claimed the item first, which makes the next picks random.
+    ///
+    /// A deleted item must not count. A queue's only consumer also finds items deleted, by `Queue::remove` or by its
+    /// own acknowledgement whose watch event is still pending, and it must keep the order.
     pub(super) fn record_lost_race(&self) {
         self.backlog.state().contended_takes = CONTENDED_TAKES;
     }

@@ -36,12 +36,21 @@ pub(super) struct ClaimedQueueItem {
     pub(super) prefetched_by: Option<Bytes>,
 }
 
+/// The reason why an item that appeared to be free could not be claimed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum ItemClaimFailure {
+    /// Another consumer holds the lock, or has claimed or modified the item since it was read.
+    Contended,
+    /// The item no longer exists.
+    Deleted,
+}
+
 /// The outcome of one claiming multi.
 enum ItemClaimOutcome {
     /// The claim succeeded. Holds the czxid of the lock znode.
     Won(Zxid),
-    /// Another consumer has locked the item, or the item was modified or deleted since it was read.
-    Lost,
+    /// The item is not free.
+    Lost(ItemClaimFailure),
     /// The claim must be checked and retried, for example after a lost reply or a missing locks directory.
     Unknown,
 }
@@ -58,28 +67,30 @@ pub(super) struct QueueItemClaimAttempt<'a> {
 }
 
 impl QueueItemClaimAttempt<'_> {
-    /// Claims the item. Returns `None` if it is locked, or has changed since it was read. Dropping the future leaves
-    /// the item free.
-    pub(super) async fn acquire(self) -> Result<Option<ClaimedQueueItem>, Error> {
+    /// Claims the item, unless it is locked or has changed since it was read. Dropping the future leaves the item free.
+    pub(super) async fn acquire(self) -> Result<Result<ClaimedQueueItem, ItemClaimFailure>, Error> {
         let (lock, item) = (path::join(&self.config.locks(), self.name), path::join(&self.config.items(), self.name));
         let mark = mark::new();
         let owner = mark::append(self.config.consumer.as_bytes(), &mark);
         until_writable(self.client).await;
         let cleanup = ZnodeCleanupGuard::arm(self.client, ZnodeCleanupTarget::Marked { path: lock.clone(), mark });
         let mut may_own_lock = false;
-        let Some(czxid) = self.try_until_known(&lock, &item, &owner, &mut may_own_lock).await? else {
-            // An armed cleanup waits until the lock is readable, and deletes it only if this claim created it.
-            if !may_own_lock {
-                cleanup.disarm();
+        let czxid = match self.try_until_known(&lock, &item, &owner, &mut may_own_lock).await? {
+            Ok(czxid) => czxid,
+            Err(failure) => {
+                // An armed cleanup waits until the lock is readable, and deletes it only if this claim created it.
+                if !may_own_lock {
+                    cleanup.disarm();
+                }
+                return Ok(Err(failure));
             }
-            return Ok(None);
         };
         let node = CreatedZnodeId { path: lock, czxid };
         let hold_options =
             GuardLifetimeOptions { loss_policy: self.config.loss_policy, ..GuardLifetimeOptions::new("queue") };
         let held = HeldResource::from_marked(self.client, node, cleanup, hold_options);
         let prefetched_by = self.is_prefetch.then_some(owner);
-        Ok(Some(ClaimedQueueItem { held, item, version: self.stat.version.wrapping_add(1), prefetched_by }))
+        Ok(Ok(ClaimedQueueItem { held, item, version: self.stat.version.wrapping_add(1), prefetched_by }))
     }
 
     /// Retries the claim until its outcome is known. Returns the lock's czxid if the claim succeeded.
@@ -91,7 +102,7 @@ impl QueueItemClaimAttempt<'_> {
         item: &str,
         owner: &Bytes,
         may_own_lock: &mut bool,
-    ) -> Result<Option<Zxid>, Error> {
+    ) -> Result<Result<Zxid, ItemClaimFailure>, Error> {
         let mut backoff = Backoff::new();
         loop {
             let multi = self.client.multi();
@@ -110,12 +121,12 @@ impl QueueItemClaimAttempt<'_> {
                 Err(error) => self.classify_error(error).await?,
             };
             match outcome {
-                ItemClaimOutcome::Won(czxid) => return Ok(Some(czxid)),
-                ItemClaimOutcome::Lost => return Ok(None),
+                ItemClaimOutcome::Won(czxid) => return Ok(Ok(czxid)),
+                ItemClaimOutcome::Lost(failure) => return Ok(Err(failure)),
                 ItemClaimOutcome::Unknown => {}
             }
             match self.find_own_lock(lock, owner).await {
-                Ok(Some(czxid)) => return Ok(Some(czxid)),
+                Ok(Some(czxid)) => return Ok(Ok(czxid)),
                 Ok(None) => {}
                 // The lock most likely belongs to another consumer, so the take must not fail.
                 Err(error) if error.code() == Some(ErrorCode::NoAuth) => *may_own_lock = true,
@@ -131,8 +142,10 @@ impl QueueItemClaimAttempt<'_> {
                 self.config.create_missing_dir(self.client, &self.config.locks(), error).await?;
                 Ok(ItemClaimOutcome::Unknown)
             }
-            // Another consumer holds the lock, or the item was claimed, modified or deleted since it was read.
-            Some((_, ErrorCode::NodeExists | ErrorCode::BadVersion | ErrorCode::NoNode)) => Ok(ItemClaimOutcome::Lost),
+            Some((_, ErrorCode::NoNode)) => Ok(ItemClaimOutcome::Lost(ItemClaimFailure::Deleted)),
+            Some((_, ErrorCode::NodeExists | ErrorCode::BadVersion)) => {
+                Ok(ItemClaimOutcome::Lost(ItemClaimFailure::Contended))
+            }
             _ if error.may_have_applied() || error.is_retryable() => {
                 // `probe` fails if the request seems to exceed the server's size limit. Returning is safe even if the
                 // claim was applied, because the cleanup guard in `acquire` then deletes the lock.

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tracing::{Instrument, debug_span, warn};
 
 use super::backlog::{QueueBacklogCache, QueueBacklogKeepAlive, QueueItemReservation, QueueItemSearchResult};
-use super::claim::{QueueItemClaimAttempt, is_item_denied};
+use super::claim::{ItemClaimFailure, QueueItemClaimAttempt, is_item_denied};
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
 use super::delivery::QueueDelivery;
@@ -147,7 +147,6 @@ impl<T> QueueItemTaker<T> {
         let path = path::join(&self.config.items(), &reserved.name);
         let (data, stat) = match until_answered(|| client.get_data(&path)).await {
             Err(error) if error.is_no_node() => {
-                reserved.record_lost_race();
                 reserved.record_miss();
                 return Ok(QueueTakeOutcome::Missed);
             }
@@ -204,11 +203,12 @@ impl<T> QueueItemTaker<T> {
         };
         let attempt = QueueItemClaimAttempt { client, config, name, data: data.clone(), stat, is_prefetch };
         let claimed = match attempt.acquire().await {
-            Ok(Some(claimed)) => claimed,
-            Ok(None) => {
+            Ok(Ok(claimed)) => claimed,
+            Ok(Err(ItemClaimFailure::Contended)) => {
                 reserved.record_lost_race();
                 return Ok(QueueTakeOutcome::Missed);
             }
+            Ok(Err(ItemClaimFailure::Deleted)) => return Ok(QueueTakeOutcome::Missed),
             Err(Error::Client(error)) if is_item_denied(&error) => {
                 reserved.backlog.skip_denied(name, &error);
                 return Ok(QueueTakeOutcome::Missed);
