@@ -145,6 +145,13 @@ impl StorageStartupContext<'_> {
         }
         let data = self.load()?;
         self.check_epoch_files()?;
+        if data.last_zxid == Zxid::ZERO
+            && damage::is_damaged(disk, snap_dir)?
+            && EpochFile::accepted(snap_dir).read(disk)?.is_none()
+        {
+            // `read_epochs` would create the epoch files of a new member, which forgets the recorded loss.
+            return Err(self.mismatch("acceptedEpoch is missing, and the file damaged records a loss".to_owned()));
+        }
         let epochs = read_epochs(disk, snap_dir, data.last_zxid)?;
         let (accepted, current) = (epochs.accepted, epochs.current.unwrap_or(0));
         if data.report.is_fresh() && current > 0 && !is_new {

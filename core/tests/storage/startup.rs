@@ -123,6 +123,19 @@ fn loss_of_any_needed_file_is_detected_and_undone_by_putting_it_back() {
     }
 }
 
+/// Regression test: a wiped member that knew of its loss passed for a new one after it lost its epoch files too.
+#[test]
+fn damaged_file_alone_shows_that_an_empty_member_is_not_new() {
+    let mem = disk_with(&[SNAP, LOG]);
+    start(&mem).store.mark_history_lost("the ensemble already has a history").unwrap();
+    for path in ["/data/acceptedEpoch", "/data/currentEpoch", "/data/watermarks"] {
+        remove(&mem, path);
+    }
+    assert!(is_lost(&mem) && is_lost(&mem));
+    let declared_new = StorageStartOptions { is_declared_new: true, ..options() };
+    assert_eq!(start_with(&mem, &declared_new).unwrap().history, Intact { accepted: 0, current: 0 });
+}
+
 #[test]
 fn log_cut_at_any_byte_is_detected() {
     let (mem, _) = member();
