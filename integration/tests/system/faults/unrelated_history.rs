@@ -45,6 +45,7 @@ async fn standalone_server_refuses_an_empty_zookeeper_leader() -> TestResult {
     let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("oot")?.prepare()?;
     run_standalone(ensemble.member(1)).await?;
+    ensemble.member(2).delay_fallback_elections()?;
     assert_eq!(start_unrelated(&mut ensemble, 1).await?, 3);
     assert_refuses(&mut ensemble)
 }

@@ -98,8 +98,9 @@ async fn move_a_client_port(software: &ServerSoftware) -> TestResult {
     assert!(existing_client.session_id() == session && existing_client.state() == SessionState::Connected);
 
     ensemble.member_mut(moving).restart()?;
-    ensemble
-        .wait("the member does not listen on the new port after a restart", |_| four_letter::send(new, "srvr").ok())?;
+    ensemble.wait("the member does not serve on the new port after a restart", |_| {
+        four_letter::SrvrStatus::parse(&four_letter::send(new, "srvr").ok()?)
+    })?;
     let moved = Client::builder().hosts(format!("127.0.0.1:{new}")).connect().await?;
     moved.sync("/").await?;
     assert!(moved.exists("/written").await?.is_some());

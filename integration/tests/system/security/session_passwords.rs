@@ -186,6 +186,7 @@ fn follower_of_a_zookeeper_leader_returns_to_its_passwords() -> TestResult {
     // Member 3 has the whole history and the higher id, so it wins the election.
     ensemble.member_mut(3).set_software(pair.zookeeper.clone());
     ensemble.member(3).set(&[("digest.enabled".to_owned(), "true".to_owned())])?;
+    ensemble.member(1).delay_fallback_elections()?;
     assert_eq!(ensemble.start_and_wait(&[1, 3])?, 3);
     let renewed = ensemble.wait("the session keeps its password", |ensemble| {
         resume(port(ensemble, 1), opened.session_id, issued(&opened)).ok().map(|it| it.1).filter(is_guessable)
