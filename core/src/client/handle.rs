@@ -482,10 +482,10 @@ impl Client {
         }
         let (completion, receiver) = CallResultSender::channel(self.trace(op, path));
         let chroot_status = self.inner.chroot_status.clone();
-        let is_chroot_check = |chroot_status: &Arc<ChrootStatus>| {
-            op == OpCode::Exists && *self.chroot.to_server_path(path) == *chroot_status.path()
-        };
         let is_create = matches!(op, OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl);
+        let is_chroot_check = |chroot_status: &Arc<ChrootStatus>| {
+            (op == OpCode::Exists || is_create) && *self.chroot.to_server_path(path) == *chroot_status.path()
+        };
         let withdrawn = is_create.then(Arc::default);
         request.responder = Some(
             completion

@@ -374,6 +374,70 @@ fn runtime_shutdown_sends_all_queued_calls() {
     server_runtime.block_on(received).unwrap();
 }
 
+/// Regression test: a runtime that shut down closed the session without sending the calls that waited for a move to
+/// another server.
+#[test]
+fn runtime_shutdown_sends_the_calls_that_wait_for_a_server_switch() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let server_runtime = tokio::runtime::Runtime::new().unwrap();
+    let server = server_runtime.block_on(ScriptedServer::start());
+    let builder = server.builder().dedicated_thread(false);
+    let accepted = server_runtime.spawn(async move { server.accept_session().await.0 });
+    let client = runtime.block_on(builder.connect()).unwrap();
+    let mut connection = server_runtime.block_on(accepted).unwrap();
+    // The client stays connected, because this call has no reply yet.
+    let _unanswered = client.exists("/a");
+    let sent = server_runtime.spawn(async move { (connection.expect(OpCode::Exists).await, connection) });
+    let (_, mut connection) = runtime.block_on(sent).unwrap();
+    client.set_hosts("127.0.0.1:1").unwrap();
+    let _queued = client.delete("/lock", Version::Any);
+    let received = server_runtime.spawn(async move {
+        connection.expect(OpCode::Delete).await;
+        connection.expect(OpCode::CloseSession).await;
+    });
+    drop(runtime);
+    server_runtime.block_on(received).unwrap();
+}
+
+/// Regression test: if a `Drop` during a runtime's shutdown was the first caller of `Client::spawn`, the shutdown
+/// stalled for five seconds and the work never ran.
+#[test]
+fn work_spawned_during_a_runtime_shutdown_runs() {
+    struct SpawnOnDrop(Client, std::sync::mpsc::Sender<()>);
+    impl Drop for SpawnOnDrop {
+        fn drop(&mut self) {
+            let (delay, done) = (self.0.delay_close(), self.1.clone());
+            self.0.spawn(async move { drop((done.send(()), delay)) });
+        }
+    }
+
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (_server, client, _connection) = runtime.block_on(ScriptedServer::with_client());
+    let (done, has_run) = std::sync::mpsc::channel();
+    let owned = SpawnOnDrop(client, done);
+    runtime.spawn(async move {
+        std::future::pending::<()>().await;
+        drop(owned);
+    });
+    drop(runtime);
+    has_run.recv_timeout(TEST_TIMEOUT).unwrap();
+}
+
+/// Regression test: a client that had just created its chroot reported it as missing for up to a second.
+#[tokio::test]
+async fn created_chroot_is_not_reported_as_missing() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) =
+        server.connect_with(server.builder().hosts(format!("{}/app", server.address()))).await;
+    let create = client.create("/", "", CreateMode::Persistent);
+    // The client's own check of the chroot comes before any call.
+    connection.expect_and_reply(OpCode::Exists, 1, NO_NODE).await;
+    let created = Create2Response { path: "/app".to_owned(), stat: Stat::default() };
+    connection.expect_and_answer(OpCode::Create2, 2, &created).await;
+    create.await.unwrap();
+    assert_eq!(client.unavailable_reason(), None);
+}
+
 /// Regression test: `getEphemerals` matches by string prefix, so a client with chroot `/app` also received ephemeral
 /// znodes under `/apple`.
 #[tokio::test]

@@ -48,11 +48,13 @@ impl ChrootStatus {
         server_path.strip_prefix(&*self.path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    /// Records the result of an `exists` call on the chroot. Called in reply order, so that errors of later calls can
-    /// name the missing chroot.
-    pub(crate) fn record_exists_result(&self, result: &RawCallResult) {
+    /// Records the result of an `exists` or a create of the chroot. Called in reply order, so that errors of later
+    /// calls can name the missing chroot.
+    pub(crate) fn record_result(&self, result: &RawCallResult) {
         match result {
-            Ok(_) => self.is_missing.store(false, Ordering::Relaxed),
+            Ok(_) | Err(ClientErrorCause::Code { code: ErrorCode::NodeExists, .. }) => {
+                self.is_missing.store(false, Ordering::Relaxed);
+            }
             Err(ClientErrorCause::Code { code: ErrorCode::NoNode, .. }) => {
                 self.is_missing.store(true, Ordering::Relaxed);
             }

@@ -15,7 +15,7 @@ use crate::wire::Zxid;
 pub(crate) struct CallResultSender {
     sender: oneshot::Sender<RawCallResult>,
     trace: Option<Box<RequestTracingSpan>>,
-    /// The status to update with the call's result, if the call is an `exists` on the connect string's chroot.
+    /// The status to update with the call's result, if it is an `exists` or a create of the connect string's chroot.
     chroot_status: Option<Arc<ChrootStatus>>,
     /// Cancellation flag of a create, set by `Call::withdraw`.
     withdrawn: Option<Arc<AtomicBool>>,
@@ -63,7 +63,7 @@ impl CallResponder for CallResultSender {
             trace.end(&result);
         }
         if let Some(chroot_status) = self.chroot_status {
-            chroot_status.record_exists_result(&result);
+            chroot_status.record_result(&result);
         }
         // Sending fails only if the call was dropped.
         let _ignored = self.sender.send(result);

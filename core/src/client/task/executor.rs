@@ -5,6 +5,7 @@
 //! use. Both stop when the last client has been dropped and its tasks have finished, or when that runtime shuts down.
 
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak, mpsc};
 use std::time::Duration;
 use std::{io, thread};
@@ -61,6 +62,8 @@ struct RuntimeThreadStopGuard {
     stop_tx: Option<oneshot::Sender<Infallible>>,
     /// Disconnects when the thread has finished.
     done_rx: mpsc::Receiver<Infallible>,
+    /// Set once the guard's task has been spawned. A runtime that is shutting down drops the task before that.
+    is_spawned: Arc<AtomicBool>,
     /// Keeps the set alive until the thread has exited, so that the application's runtime waits for the sockets.
     _lingering: Arc<LingeringSocketSet>,
 }
@@ -68,6 +71,11 @@ struct RuntimeThreadStopGuard {
 impl Drop for RuntimeThreadStopGuard {
     fn drop(&mut self) {
         self.stop_tx = None;
+        if !self.is_spawned.load(Ordering::Relaxed) {
+            // Waiting would block the caller of `spawn_thread`, whose work may hold a close delay that the new thread
+            // waits for. The guard of the session thread waits for the same delays.
+            return;
+        }
         // Nothing is ever sent, so this returns when the thread has finished or the timeout elapses.
         let _done = self.done_rx.recv_timeout(MAX_CLOSE_DELAY + SHUTDOWN_TIMEOUT);
     }
@@ -196,10 +204,17 @@ fn spawn_thread(name: &str, parent: &Handle, close_delays: CloseDelayGuardCounte
         drop((done_tx, exited_tx));
     })?;
     let runtime = handle_rx.recv().map_err(io::Error::other)??;
-    let guard = RuntimeThreadStopGuard { stop_tx: Some(stop_tx), done_rx, _lingering: LingeringSocketSet::of(parent) };
+    let is_spawned = Arc::new(AtomicBool::new(false));
+    let guard = RuntimeThreadStopGuard {
+        stop_tx: Some(stop_tx),
+        done_rx,
+        is_spawned: Arc::clone(&is_spawned),
+        _lingering: LingeringSocketSet::of(parent),
+    };
     drop(parent.spawn(async move {
         let _ended = exited_rx.await;
         drop(guard);
     }));
+    is_spawned.store(true, Ordering::Relaxed);
     Ok(ClientRuntimeThread { runtime, keep_alive: keep_alive_tx })
 }
