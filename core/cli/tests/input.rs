@@ -107,6 +107,14 @@ async fn every_form_of_failed_cd_disables_relative_paths() {
     }
 }
 
+/// Regression test: after a byte order mark, `cd` was an unknown command, and the rest of the script ran in the root.
+#[tokio::test(flavor = "multi_thread")]
+async fn byte_order_marks_of_concatenated_scripts_are_skipped() {
+    let output = CliFixture::start().await.run_script("\u{feff}create /app\r\n\u{feff}cd /app\r\npwd\r\n");
+    assert_eq!(output.stdout, b"Created /app\n/app\n", "{output:?}");
+    assert!(output.status.success(), "{output:?}");
+}
+
 /// Regression test: after a failed `cd` in a script, `pwd` printed an empty path.
 #[tokio::test(flavor = "multi_thread")]
 async fn pwd_fails_after_a_failed_cd() {

@@ -107,7 +107,8 @@ impl AdminHttpClientOptions {
         let Some(credentials) = credentials else {
             return Ok(self.client_configuration.as_ref().map(|_| HeaderValue::from_static("x509")));
         };
-        let value = HeaderValue::try_from(format!("digest {}", credentials.trim_end_matches(['\r', '\n']))).ok();
+        let credentials = credentials.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+        let value = HeaderValue::try_from(format!("digest {credentials}")).ok();
         value
             .filter(|_| credentials.contains(':'))
             .map(|mut header| {

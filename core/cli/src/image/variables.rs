@@ -59,7 +59,7 @@ impl ContainerEnvVars {
         for name in names {
             let direct = self.0.remove(*name);
             let from_file = self.0.remove(&format!("{name}_FILE")).map(|file| match fs::read_to_string(&file) {
-                Ok(text) => Ok(text.trim_end_matches(['\n', '\r']).to_owned()),
+                Ok(text) => Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']).to_owned()),
                 Err(source) => Err(ConfigError::Read { file: file.into(), source }),
             });
             values.extend(from_file.transpose()?.or(direct));

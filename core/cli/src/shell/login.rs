@@ -93,7 +93,7 @@ fn read_first_line(file: &Path) -> Result<String, ShellError> {
         ShellError::usage(format_args!("cannot read the password from {}: {reason}", file.display()))
     };
     let text = std::fs::read_to_string(file).map_err(|error| failed(&error))?;
-    let line = text.lines().next().filter(|line| !line.is_empty());
+    let line = text.trim_start_matches('\u{feff}').lines().next().filter(|line| !line.is_empty());
     line.map(str::to_owned).ok_or_else(|| failed(&"the first line is empty"))
 }
 

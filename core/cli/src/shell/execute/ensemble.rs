@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use menagerie_core::inspect::activity::MemberClientAddresses;
-use menagerie_core::wire::Stat;
-use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::wire::ensemble::{ConfiguredMember, EnsembleConfig};
+use menagerie_core::wire::{Stat, properties};
 use serde_json::json;
 
 use super::super::command::ReconfigArgs;
@@ -102,25 +102,38 @@ fn client_config_line(text: &str) -> ExecutionResult<String> {
 }
 
 /// Reads the membership lines of a configuration file, joined as a `reconfig` request expects them.
+///
+/// Other settings are skipped. A line that looks like a misspelled member is an error, because skipping it would remove
+/// that member from the ensemble.
 #[expect(clippy::disallowed_methods, reason = "reads a user's file, not server storage")]
 fn read_members_file(file: &str) -> Result<String, ShellError> {
     use std::io::Read;
     let failed = |reason: &dyn std::fmt::Display| ShellError::usage(format_args!("Error processing {file}: {reason}"));
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let opened = std::fs::File::open(file).map_err(|error| failed(&error))?;
-    let length = opened.take(MAX_FILE_BYTES + 1).read_to_string(&mut text).map_err(|error| failed(&error))?;
+    let length = opened.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(|error| failed(&error))?;
     if length as u64 > MAX_FILE_BYTES {
         return Err(failed(&"it is larger than 1 MiB"));
     }
-    let lines: Vec<_> = text.lines().map(str::trim).filter(|line| is_membership(line)).collect();
+    let mut lines = Vec::new();
+    for entry in properties::parse(&bytes).map_err(|error| failed(&error))? {
+        if is_membership(&entry.key) {
+            lines.push(format!("{}={}", entry.key, entry.value));
+        } else if is_membership(&entry.key.to_ascii_lowercase()) || entry.value.parse::<ConfiguredMember>().is_ok() {
+            return Err(failed(&format_args!(
+                "line {} has the unknown key {:?}; write server.N, group.N or weight.N, or remove the line",
+                entry.line, entry.key
+            )));
+        }
+    }
     if !lines.iter().any(|line| line.starts_with("server.")) {
         return Err(failed(&"it has no server.N line"));
     }
     Ok(lines.join("\n"))
 }
 
-fn is_membership(line: &str) -> bool {
-    ["server.", "group.", "weight."].iter().any(|prefix| line.starts_with(prefix))
+fn is_membership(key: &str) -> bool {
+    ["server.", "group.", "weight."].iter().any(|prefix| key.starts_with(prefix))
 }
 
 #[cfg(test)]
@@ -177,6 +190,18 @@ mod tests {
         assert_eq!(members.unwrap(), "server.1=a:1:2;3\ngroup.1=1:2");
         assert!(read_members("tickTime=2000\n").unwrap_err().contains("no server.N line"));
         assert!(read_members_file("/nowhere/x").unwrap_err().to_string().contains("Error processing /nowhere/x"));
+    }
+
+    /// Regression test: these lines were skipped, so their members were removed from the ensemble.
+    #[test]
+    fn no_member_of_a_file_is_skipped() {
+        for text in ["\u{feff}server.1=a:1:2\nserver.2=b:1:2", "server.1=a:1:2\rserver.2 = b\\:1\\:2\r"] {
+            assert_eq!(read_members(text).unwrap(), "server.1=a:1:2\nserver.2=b:1:2", "{text:?}");
+        }
+        for line in ["Server.2=b:1:2", "server2=b:1:2;3", "sever.2=b:1:2", "\u{feff}server.2=b:1:2", "Weight.1=0"] {
+            let error = read_members(&format!("server.1=a:1:2\n{line}\n")).unwrap_err();
+            assert!(error.contains("line 2 "), "{line}: {error}");
+        }
     }
 
     /// Regression test: the file was cut off at the limit, so members listed after it were removed from the ensemble.
