@@ -14,7 +14,8 @@
 //!
 //! The limiter behaves like a token bucket: it allows a burst of `count` permits and then grants permits at an even
 //! rate. In any interval `t` on the server's clock, it grants at most `count + count * t / per` permits. Callers of
-//! [`RateLimit::acquire`] on one client are served in order. There is no order between clients.
+//! [`RateLimit::acquire`] on one client are served in order, but a session expiry can reorder the waiting callers.
+//! There is no order between clients.
 //!
 //! A permit counts at the time when its write was first sent. If a disconnect delays that write or its reply, the
 //! caller gets the permit later, possibly together with the next burst.

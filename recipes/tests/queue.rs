@@ -6,10 +6,10 @@ use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
 use crate::support::{
-    FaultProxy, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, assert_matches, create_znode,
-    during_partition, eventually, expire_and_wait, lost_messages, poll_times, soon, spawn, start_with_client,
-    start_with_follower, start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_children,
-    wait_for_requests, with_fault,
+    FaultProxy, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_matches,
+    client_builder, create_znode, during_partition, eventually, expire_and_wait, lost_messages, poll_times, soon,
+    spawn, start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other,
+    start_with_two_clients, wait_for_children, wait_for_requests, with_fault,
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt};
@@ -121,6 +121,49 @@ async fn only_consumer_keeps_the_order_when_its_next_item_is_deleted() -> TestRe
         deleted?;
         taken?.nack().await?;
         assert_eq!(drain(&queue).await?, payloads[3..], "is_read_first: {is_read_first}");
+    }
+    Ok(())
+}
+
+/// Otherwise a consumer that is further from the servers than another would always find the first item finished.
+#[tokio::test]
+async fn consumer_picks_at_random_after_another_has_finished_its_next_item() -> TestResult {
+    let service = TestService::start().await?;
+    // The session runs on the test's thread, so it handles no event between the calls below and the take's pick.
+    let client = client_builder(service.hosts()).dedicated_thread(false).connect().await?;
+    let path = service.path("queue");
+    let queue = queue(&client, &path, QueueLayout::Kazoo);
+    let payloads: Vec<String> = (0..40).map(|number| number.to_string()).collect();
+    queue.put_all(&payloads).await?;
+    take(&queue).await?.ack().await?;
+    take(&queue).await?.ack().await?;
+    let name = client.get_children(&format!("{path}/entries")).await?.into_iter().min().ok_or("the queue is empty")?;
+    let (item, lock) = (format!("{path}/entries/{name}"), format!("{path}/taken/{name}"));
+    // Requests run in order, so the other consumer's claim and acknowledgement both precede the take's read.
+    let claim = client.multi().create(&lock, "", CreateMode::Ephemeral).set_data(&lock, "", 0).commit();
+    let ack = client.multi().delete(&lock, Version::Any).delete(&item, Version::Any).commit();
+    let (claimed, acknowledged, taken) = tokio::join!(claim, ack, queue.take());
+    claimed.and(acknowledged)?;
+    taken?.nack().await?;
+    let rest = drain(&queue).await?;
+    assert!(rest.len() == 37 && rest != payloads[3..], "{rest:?}");
+    Ok(())
+}
+
+/// Regression test: the lock of a cancelled take or a dropped delivery was deleted in the background, so the next take
+/// skipped that item.
+#[tokio::test]
+async fn only_consumer_keeps_the_order_after_a_cancelled_take() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    for polls in 1.. {
+        let queue = queue(&client, &service.path(&format!("queue-{polls}")), QueueLayout::Native);
+        put(&queue, &["a", "b", "c"]).await?;
+        take(&queue).await?.ack().await?;
+        let is_taken = matches!(poll_times(queue.take(), polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(_));
+        assert_eq!(drain(&queue).await?, ["b", "c"], "dropped after {polls} polls");
+        if is_taken {
+            break;
+        }
     }
     Ok(())
 }

@@ -22,6 +22,7 @@ use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::optional;
 use crate::common::weak_value_map::WeakValueMap;
+use crate::reliable_write::cleanup;
 use crate::watch::child_tracker::{ChildChange, ChildChangeWatch};
 
 /// Under contention, a consumer picks at random from this many of the first free items, so that consumers do not all
@@ -108,6 +109,8 @@ struct QueueItemCacheState {
     refresh_deadline: Option<Instant>,
     /// The items that takes in this process are currently claiming.
     claimed: BTreeSet<String>,
+    /// The items in `claimed` whose lock has been written since they were picked.
+    lock_written: BTreeSet<String>,
     /// The items that are skipped until the next listing, because they can be neither claimed nor moved.
     skipped: BTreeSet<String>,
     /// The time from which the next pick clears `skipped` and lists the items again.
@@ -147,15 +150,19 @@ pub(super) struct QueueItemReservation {
 impl QueueItemReservation {
     /// Records that another consumer claimed the item first, which makes the next picks random.
     ///
-    /// A deleted item must not count. A queue's only consumer also finds items deleted, by `Queue::remove` or by its
-    /// own acknowledgement whose watch event is still pending, and it must keep the order.
+    /// A deleted item alone must not count. A queue's only consumer also finds items deleted, by `Queue::remove` or by
+    /// its own acknowledgement whose watch event is still pending, and it must keep the order.
     pub(super) fn record_lost_race(&self) {
         self.backlog.state().contended_takes = CONTENDED_TAKES;
     }
 
     /// Records that the item seemed free but was not delivered, so that the next pick checks it for an unseen lock.
     pub(super) fn record_miss(&self) {
-        self.backlog.state().missed.insert(self.name.clone());
+        let mut state = self.backlog.state();
+        state.missed.insert(self.name.clone());
+        if state.lock_written.contains(&self.name) {
+            state.contended_takes = CONTENDED_TAKES;
+        }
     }
 
     /// Returns `true`, and skips the item until the next listing, if it was too large with this version and length.
@@ -172,7 +179,10 @@ impl QueueItemReservation {
 
 impl Drop for QueueItemReservation {
     fn drop(&mut self) {
-        self.backlog.state().claimed.remove(&self.name);
+        let mut state = self.backlog.state();
+        state.claimed.remove(&self.name);
+        state.lock_written.remove(&self.name);
+        drop(state);
         // Wake the takes that skipped this item and found no other.
         self.backlog.notifier.0.notify_waiters();
     }
@@ -255,6 +265,9 @@ impl QueueBacklogCache {
         tried: &BTreeSet<String>,
         is_waiting: bool,
     ) -> Result<QueueItemSearchResult, Error> {
+        // The lock of a cancelled take or a dropped delivery is deleted in the background. Picking before that would
+        // skip the item, or mistake the lock for another consumer's.
+        cleanup::until_children_deleted(client, &config.locks()).await;
         let mut now_ms = None;
         loop {
             let changed = self.changed();
@@ -307,7 +320,7 @@ impl QueueBacklogCache {
         let due_in = now_ms.and_then(|now_ms| view.index.promote_due(now_ms)).map(Duration::from_millis);
         let mut recheck_in = None;
         if view.index.has_due() {
-            if !view.apply_lock_events(&mut context, &mut state.missed) {
+            if !view.apply_lock_events(&mut context, &mut state) {
                 return Ok(Err(state.start_refresh(view)));
             }
             recheck_in = view.hidden.recheck_in();
@@ -351,6 +364,18 @@ impl QueueItemCacheState {
     fn start_refresh(&mut self, view: Box<CachedQueueView>) -> QueueStateToFetch {
         self.refresh_deadline = Some(Instant::now() + REFRESH_TIMEOUT);
         QueueStateToFetch::Lists(view)
+    }
+
+    /// Handles a write of the lock of the item `name`.
+    ///
+    /// A claim writes its lock, whereas `Queue::remove` only creates and deletes one. So a write after a pick that ends
+    /// in a miss shows that another consumer got the item, even if that consumer has already deleted it.
+    fn on_lock_written(&mut self, name: &str) {
+        if self.missed.contains(name) {
+            self.contended_takes = CONTENDED_TAKES;
+        } else if self.claimed.contains(name) {
+            self.lock_written.insert(name.to_owned());
+        }
     }
 
     /// Clears `skipped` if its time is up, and returns whether it was.
@@ -411,14 +436,15 @@ impl CachedQueueView {
         Ok(!self.items.is_stale())
     }
 
-    /// Applies the pending watch events for locks. An item in `missed` that no event explains is treated as locked.
+    /// Applies the pending watch events for locks. A missed item that no event explains is treated as locked.
     /// Returns `false` if the directory must be listed again.
-    fn apply_lock_events(&mut self, context: &mut Context<'_>, missed: &mut BTreeSet<String>) -> bool {
+    fn apply_lock_events(&mut self, context: &mut Context<'_>, state: &mut QueueItemCacheState) -> bool {
         if self.hidden.recheck_in() == Some(Duration::ZERO) {
             self.locks.invalidate();
         }
+        let mut explained = BTreeSet::new();
         while !self.locks.is_stale()
-            && let Poll::Ready(change) = self.locks.poll(context)
+            && let Poll::Ready(change) = self.locks.poll_with_writes(context, |name| state.on_lock_written(name))
         {
             match &change {
                 Some(ChildChange::Created(name)) => self.index.lock(name),
@@ -426,14 +452,15 @@ impl CachedQueueView {
                 None => {}
             }
             if let Some(ChildChange::Created(name) | ChildChange::Deleted(name)) = change {
-                missed.remove(&name);
                 self.hidden.remove(&name);
+                explained.extend(state.missed.get(&name).cloned());
             }
         }
+        state.missed.retain(|name| !explained.contains(name));
         if self.locks.is_stale() {
             return false;
         }
-        for name in std::mem::take(missed) {
+        for name in std::mem::take(&mut state.missed) {
             if self.index.is_free(&name) {
                 self.index.lock(&name);
                 self.hidden.add(name);
@@ -504,5 +531,25 @@ mod tests {
         let name = backlog.state().choose(&index, &BTreeSet::new()).unwrap();
         let reserved = QueueItemReservation { name, backlog };
         assert!(!reserved.skip_if_oversized((0, 5000)));
+    }
+
+    /// With prefetching, a pick can apply the lock's event while the claim of that item is still in flight.
+    #[test]
+    fn lock_write_during_a_claim_means_contention_only_after_a_miss() {
+        let (name, backlog) = ("qn-0000000001", Arc::new(QueueBacklogCache::default()));
+        let mut index = QueueItemIndex::new(QueueLayout::ZooKeeper);
+        index.add(name);
+        for (is_written, is_missed) in [(true, false), (false, true), (true, true)] {
+            backlog.state().missed.clear();
+            let name = backlog.state().choose(&index, &BTreeSet::new()).unwrap();
+            let reserved = QueueItemReservation { name, backlog: Arc::clone(&backlog) };
+            if is_written {
+                backlog.state().on_lock_written(&reserved.name);
+            }
+            if is_missed {
+                reserved.record_miss();
+            }
+            assert_eq!(backlog.state().contended_takes > 0, is_written && is_missed);
+        }
     }
 }

@@ -36,14 +36,15 @@ use crate::session::binding::across_sessions;
 ///
 /// Items are delivered by priority, and then in insertion order. An item that is returned to the queue keeps its
 /// position. With several consumers the order is approximate: a consumer that loses a race for an item picks one of the
-/// next items at random, to reduce contention.
+/// next items at random, to reduce contention. A dropped stream returns its prefetched items in the background, so a
+/// take that follows at once can skip them.
 ///
 /// [`QueueLayout::CuratorDelay`] orders items by due time instead, so a delayed retry changes an item's position.
 ///
 /// # Cancel safety
 ///
 /// Dropping the future of a take leaves no lock or watch behind. If its claim was already sent, it counts as a
-/// delivery.
+/// delivery, and the next take on this client waits until the item is free again.
 ///
 /// # Examples
 ///

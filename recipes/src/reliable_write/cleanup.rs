@@ -238,10 +238,25 @@ pub(crate) fn names_being_deleted(client: &Client) -> Vec<String> {
 
 /// Waits until this session's background deletes of its ephemeral znodes at `path` have a result. Cancel safe.
 pub(crate) async fn until_deleted(client: &Client, path: &str) {
-    let worker = CleanupWorkerHandle::of(client);
-    let mut pending = worker.paths.get_or_create(client.complete_path(path), || watch::Sender::new(())).subscribe();
+    until_finished(client, PendingCleanupScope::Znode(client.complete_path(path))).await;
+}
+
+/// Like [`until_deleted`], for all children of `directory`.
+pub(crate) async fn until_children_deleted(client: &Client, directory: &str) {
+    until_finished(client, PendingCleanupScope::Children(client.complete_path(directory))).await;
+}
+
+async fn until_finished(client: &Client, scope: PendingCleanupScope) {
+    let mut pending = CleanupWorkerHandle::of(client).register(scope).subscribe();
     // No value is ever sent. The channel closes when the last request drops the sender.
     let _closed = pending.changed().await;
+}
+
+/// The cleanups that a caller can wait for, by the path on the server, which includes any chroot.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum PendingCleanupScope {
+    Znode(String),
+    Children(String),
 }
 
 /// The handle to a session's cleanup task, stored with `Client::extension`.
@@ -250,8 +265,8 @@ struct CleanupWorkerHandle {
     requests: mpsc::UnboundedSender<ZnodeCleanupRequest>,
     /// See [`names_being_deleted`].
     names: WeakValueMap<String, ()>,
-    /// Keyed by the path on the server, which includes any chroot. See [`until_deleted`].
-    paths: WeakValueMap<String, watch::Sender<()>>,
+    /// See [`until_deleted`] and [`until_children_deleted`].
+    paths: WeakValueMap<PendingCleanupScope, watch::Sender<()>>,
     pending_marker: Arc<PendingCleanupCountToken>,
 }
 
@@ -274,8 +289,9 @@ struct ZnodeCleanupRequest {
     close_delay: Option<ClientCloseDelayGuard>,
     /// Keeps the target among the [`names_being_deleted`] from the submission until this request is dropped.
     registered_name: Option<Arc<()>>,
-    /// Makes [`until_deleted`] wait from the submission of this request until its result.
-    registered_path: Option<Arc<watch::Sender<()>>>,
+    /// Makes [`until_deleted`] and [`until_children_deleted`] wait from the submission of this request until its
+    /// result.
+    registered_path: Option<[Arc<watch::Sender<()>>; 2]>,
     /// Counts this request towards the session's backlog, from its submission until it is dropped.
     pending_marker: Option<Arc<PendingCleanupCountToken>>,
     done: watch::Sender<Option<BackgroundDeleteResult>>,
@@ -298,6 +314,10 @@ impl CleanupWorkerHandle {
         })
     }
 
+    fn register(&self, scope: PendingCleanupScope) -> Arc<watch::Sender<()>> {
+        self.paths.get_or_create(scope, || watch::Sender::new(()))
+    }
+
     fn submit(&self, mut request: ZnodeCleanupRequest) {
         request.pending_marker = Some(Arc::clone(&self.pending_marker));
         let name = match &request.target {
@@ -309,8 +329,9 @@ impl CleanupWorkerHandle {
         if let ZnodeCleanupTarget::Marked { path, .. } | ZnodeCleanupTarget::Ephemeral { path, .. } = &request.target
             && let Some(client) = request.client.upgrade()
         {
-            request.registered_path =
-                Some(self.paths.get_or_create(client.complete_path(path), || watch::Sender::new(())));
+            let path = client.complete_path(path);
+            let siblings = PendingCleanupScope::Children(path::parent(&path).to_owned());
+            request.registered_path = Some([self.register(siblings), self.register(PendingCleanupScope::Znode(path))]);
         }
         if let Err(refused) = self.requests.send(request) {
             // The send fails only if the runtime has shut down. The session then ends, which deletes its ephemeral

@@ -62,6 +62,16 @@ impl ChildChangeWatch {
     ///
     /// Returns `Ready(None)` if the change is unknown and the children must be listed again.
     pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<ChildChange>> {
+        self.poll_with_writes(context, |_| {})
+    }
+
+    /// Like [`ChildChangeWatch::poll`], but also calls `on_write` with the name of each child whose data was written.
+    /// One-shot watches report no writes.
+    pub(crate) fn poll_with_writes(
+        &mut self,
+        context: &mut Context<'_>,
+        mut on_write: impl FnMut(&str),
+    ) -> Poll<Option<ChildChange>> {
         let change = loop {
             let event = match &mut self.watch {
                 ChildTrackerWatch::Persistent(watch) => ready!(pin!(watch.next()).poll(context)),
@@ -72,7 +82,11 @@ impl ChildChangeWatch {
                 ChildTrackerWatch::Missing => None,
             };
             match event {
-                Some(event) if event.kind == WatchedEventKind::NodeDataChanged => {}
+                Some(event) if event.kind == WatchedEventKind::NodeDataChanged => {
+                    if event.path != self.directory && path::parent(&event.path) == self.directory {
+                        on_write(path::name(&event.path));
+                    }
+                }
                 Some(event) if !event.kind.is_final() => {
                     if event.path == self.directory {
                         break None;
