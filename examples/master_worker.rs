@@ -206,7 +206,7 @@ impl DemoEventReporter {
 /// The servers, masters and workers of the demo.
 struct MasterWorkerDemo {
     ensemble: Ensemble,
-    processes: BTreeMap<&'static str, DemoMasterOrWorker>,
+    processes: BTreeMap<&'static str, MasterOrWorkerRuntime>,
     report: Arc<DemoEventReporter>,
 }
 
@@ -220,12 +220,12 @@ impl MasterWorkerDemo {
         for name in ["master1", "master2"] {
             let report = Arc::clone(&report);
             processes
-                .insert(name, DemoMasterOrWorker::start(&hosts, move |client| master(client, name, report).run())?);
+                .insert(name, MasterOrWorkerRuntime::start(&hosts, move |client| master(client, name, report).run())?);
         }
         for name in WORKERS {
             let report = Arc::clone(&report);
             processes
-                .insert(name, DemoMasterOrWorker::start(&hosts, move |client| worker(client, name, report).run())?);
+                .insert(name, MasterOrWorkerRuntime::start(&hosts, move |client| worker(client, name, report).run())?);
         }
         Ok(MasterWorkerDemo { ensemble, processes, report })
     }
@@ -250,9 +250,9 @@ impl MasterWorkerDemo {
 }
 
 /// A master or worker on its own runtime. Dropping it breaks the connection without closing the session, like a crash.
-struct DemoMasterOrWorker(Option<Runtime>);
+struct MasterOrWorkerRuntime(Option<Runtime>);
 
-impl DemoMasterOrWorker {
+impl MasterOrWorkerRuntime {
     /// Connects a new client and runs `role` with it.
     fn start<F>(hosts: &str, role: impl FnOnce(&Client) -> F + Send + 'static) -> Result<Self>
     where
@@ -272,11 +272,11 @@ impl DemoMasterOrWorker {
             let Err(error) = role(&client).await;
             eprintln!("a master or worker has stopped: {error}");
         });
-        Ok(DemoMasterOrWorker(Some(runtime)))
+        Ok(MasterOrWorkerRuntime(Some(runtime)))
     }
 }
 
-impl Drop for DemoMasterOrWorker {
+impl Drop for MasterOrWorkerRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();

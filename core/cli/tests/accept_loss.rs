@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use menagerie_core::storage::{Backup, RealDisk};
+use menagerie_core::storage::{BackupContents, RealDisk};
 use menagerie_core::wire::Zxid;
 use tempfile::TempDir;
 
@@ -89,7 +89,8 @@ fn promoted_observer_with_an_outdated_list_may_accept_a_loss() {
     fs::write(dir.join("damaged"), "1\na log is missing").unwrap();
     let members = "server.1=127.0.0.1:2:3\nserver.2=127.0.0.1:4:5\nserver.3=127.0.0.1:6:7";
     let settings = format!("dataDir={}\nclientPort=1\ninitLimit=10\nsyncLimit=5", home.path().display());
-    let mut data = Backup::read(&RealDisk, &offline_files::vectors().join("snapshot.4b"), 1 << 20, 0, true).unwrap();
+    let mut data =
+        BackupContents::read(&RealDisk, &offline_files::vectors().join("snapshot.4b"), 1 << 20, 0, true).unwrap();
     for (is_dynamic, role, code) in [(true, "observer", 1), (false, "participant", 1), (true, "participant", 0)] {
         fs::write(&config, format!("{settings}\nreconfigEnabled={is_dynamic}\n{members}:observer\n")).unwrap();
         data.tree.set_config(format!("{members}:{role}\nversion=2").as_bytes(), Zxid(2), 0);

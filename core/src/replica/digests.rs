@@ -95,7 +95,7 @@ impl Replica {
                     leader_compares_digests = self.peer.compares_digests(),
                     "tree digest mismatch: this server's tree or the leader's has diverged; nothing is discarded \
                      unless a quorum agrees which tree is wrong. If the leader compares digests, this server refuses \
-                     new clients until it has done so"
+                     new clients until that comparison ends"
                 );
                 self.request_verdict();
             }

@@ -14,7 +14,7 @@ use crate::wire::{OpCode, Zxid};
 
 /// The data tree and the sessions as of one zxid.
 #[derive(Debug)]
-pub struct Backup {
+pub struct BackupContents {
     /// The data tree. Its last zxid is the zxid of the backup.
     pub tree: DataTree,
     /// Session timeouts in milliseconds, keyed by session id.
@@ -63,7 +63,7 @@ pub enum BackupError {
 /// unused.
 const RESTORE_EPOCH_LIMIT: u32 = 1 << 30;
 
-impl Backup {
+impl BackupContents {
     /// Reads a snapshot file and verifies its checksums and, unless `allow_fuzzy` is set, its digest and ACLs.
     ///
     /// The file may have any name and may be compressed. `max_length` is the maximum size of a string or buffer in
@@ -93,7 +93,7 @@ impl Backup {
         if tree.missing_acl_count() > 0 && !allow_fuzzy {
             return Err(BackupError::MissingAcls(tree.missing_acl_count()));
         }
-        let mut backup = Backup { tree, sessions };
+        let mut backup = BackupContents { tree, sessions };
         let exact = digest.filter(|recorded| recorded.digest == backup.tree.digest());
         backup.set_last_zxid(exact.map_or(max_node_zxid, |recorded| recorded.zxid));
         Ok(backup)
@@ -140,7 +140,7 @@ impl Backup {
     }
 
     /// Stores the restoring server's member list, if a reconfig before the new history produced it. Call this after
-    /// [`Backup::start_new_history`]. Changes neither the zxid nor the digest.
+    /// [`BackupContents::start_new_history`]. Changes neither the zxid nor the digest.
     ///
     /// The restore discards the log with that reconfig, and a member that starts with an outdated `zoo.cfg` must still
     /// find the current voters in its data.

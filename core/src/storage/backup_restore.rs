@@ -11,7 +11,7 @@
 use std::path::{Path, PathBuf};
 
 use super::aside::move_aside;
-use super::backup::Backup;
+use super::backup::BackupContents;
 use super::damage::forget_history;
 use super::disk::{Disk, remove_durably, sync_dir};
 use super::epoch_files::EpochFile;
@@ -29,7 +29,7 @@ const ASIDE_PREFIX: &str = "before-restore.";
 ///
 /// # Errors
 /// Returns [`Error::Io`] if the backup cannot be written.
-pub fn stage_restore(disk: &dyn Disk, snap_dir: &Path, backup: &Backup) -> Result<(), Error> {
+pub fn stage_restore(disk: &dyn Disk, snap_dir: &Path, backup: &BackupContents) -> Result<(), Error> {
     discard_staged_restore(disk, snap_dir)?;
     let dir = snap_dir.join(STAGING_DIR);
     disk.create_dir_all(&dir).map_err(Error::io("create", &dir))?;
@@ -76,7 +76,7 @@ pub fn commit_staged_restore(disk: &dyn Disk, snap_dir: &Path, zxid: Zxid) -> Re
 ///
 /// # Errors
 /// Returns [`Error::Io`] if the backup cannot be written.
-pub fn commit_restore(disk: &dyn Disk, snap_dir: &Path, backup: &Backup) -> Result<(), Error> {
+pub fn commit_restore(disk: &dyn Disk, snap_dir: &Path, backup: &BackupContents) -> Result<(), Error> {
     let dir = snap_dir.join(RESTORE_DIR);
     disk.create_dir_all(&dir).map_err(Error::io("create", &dir))?;
     backup.write(disk, &dir, false).map(drop).inspect_err(|_| {

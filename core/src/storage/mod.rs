@@ -60,7 +60,7 @@ mod txn_log;
 mod watermarks;
 
 pub use aside::move_aside;
-pub use backup::{Backup, BackupError, BackupRestoreOptions, remove_orphaned_ephemerals};
+pub use backup::{BackupContents, BackupError, BackupRestoreOptions, remove_orphaned_ephemerals};
 pub use backup_restore::{
     check_no_pending_snapshot, commit_restore, commit_staged_restore, discard_staged_restore, finish_restore,
     stage_restore, staged_restore,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::backup::Backup;
+use super::backup::BackupContents;
 use super::base_snapshot::base_snapshot;
 use super::disk::{self, TEMPORARY_PREFIX};
 use super::file_names::{list_file_names, log_files, snapshot_files};
@@ -130,7 +130,7 @@ pub(super) fn remove_empty_logs_beyond_end(
 #[derive(Debug)]
 pub struct SalvagedState {
     /// The tree and the sessions.
-    pub state: Backup,
+    pub state: BackupContents,
     /// Whether the tree may contain parts of the lost transactions, which ran while its snapshot was being written.
     pub is_fuzzy: bool,
 }
@@ -269,7 +269,7 @@ pub fn state_at(
     log_dir: &Path,
     options: &StorageRecoveryOptions,
     target_zxid: impl FnOnce() -> Zxid,
-) -> Result<Backup, Error> {
+) -> Result<BackupContents, Error> {
     let image = load_snapshot(disk.as_ref(), snap_dir, None, options, &mut RecoveryReport::default())?;
     let none = || Error::NoSnapshot { log_dir: log_dir.to_owned(), snap_dir: snap_dir.to_owned() };
     let (image, target_zxid) = (image.ok_or_else(none)?, target_zxid());
@@ -282,7 +282,7 @@ pub fn state_at(
         replay.apply(&entry.decode()?);
     }
     check_no_gap(log_dir, log.gaps())?;
-    Ok(Backup { tree: replay.tree, sessions: replay.sessions })
+    Ok(BackupContents { tree: replay.tree, sessions: replay.sessions })
 }
 
 type LogFileEndStates = Vec<(PathBuf, LogFileEndState)>;
@@ -530,7 +530,7 @@ impl LogReplay {
     }
 
     fn into_salvaged(self, is_fuzzy: bool) -> SalvagedState {
-        SalvagedState { state: Backup { tree: self.tree, sessions: self.sessions }, is_fuzzy }
+        SalvagedState { state: BackupContents { tree: self.tree, sessions: self.sessions }, is_fuzzy }
     }
 
     fn finish(mut self, mut report: RecoveryReport) -> RecoveredData {
@@ -795,7 +795,7 @@ mod tests {
         let ((memory, disk), dir) = (disk_with_dir("/data"), Path::new("/data"));
         let mut tree = DataTree::new();
         apply(&mut tree, 0x5000, &create("/restored"));
-        let path = Backup { tree, sessions: BTreeMap::new() }.write(disk.as_ref(), dir, true).unwrap().path;
+        let path = BackupContents { tree, sessions: BTreeMap::new() }.write(disk.as_ref(), dir, true).unwrap().path;
         let mut bytes = memory.contents(&path).unwrap();
         // The trailer: a digest of 20 bytes, a seal of 13, the last zxid and another seal.
         let digest = bytes.len() - 54;
@@ -807,7 +807,7 @@ mod tests {
         memory.insert_file(&path, &bytes);
         let recovered = recover(&disk, dir, dir, &StorageRecoveryOptions::default()).unwrap();
         assert!(recovered.last_zxid == Zxid(0x5000) && recovered.tree.node("/restored").is_some());
-        assert_eq!(Backup::read(disk.as_ref(), &path, 1000, 0, false).unwrap().tree.last_zxid(), Zxid(0x5000));
+        assert_eq!(BackupContents::read(disk.as_ref(), &path, 1000, 0, false).unwrap().tree.last_zxid(), Zxid(0x5000));
         disk.rename(&path, &dir.join("snapshot.6000")).unwrap();
         assert!(recover(&disk, dir, dir, &StorageRecoveryOptions::default()).is_err(), "the file was renamed");
     }

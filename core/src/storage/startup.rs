@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::backup::{Backup, BackupRestoreOptions};
+use super::backup::{BackupContents, BackupRestoreOptions};
 use super::backup_restore::{RESTORE_DIR, STAGING_DIR};
 use super::epochs::{read_epochs, set_history_lost};
 use super::file_names::{install_name, log_files, snapshot_files};
@@ -358,7 +358,7 @@ impl StorageStartupContext<'_> {
         damage::forget_history(disk, snap_dir)
     }
 
-    fn install(&self, state: &Backup) -> Result<(), Error> {
+    fn install(&self, state: &BackupContents) -> Result<(), Error> {
         let (disk, dir) = (self.disk.as_ref(), self.snap_dir.join(SALVAGE_DIR));
         disk.create_dir_all(&dir).map_err(Error::io("create", &dir))?;
         let written = state.write(disk, &dir, false)?;

@@ -59,7 +59,7 @@ impl ZabPeer {
             if delay_ms > 0 {
                 tracing::warn!(
                     delay_ms,
-                    "this member's copy of the leader's tree was outvoted; waiting before it rejoins"
+                    "the tree from the leader's snapshot does not match the quorum's; waiting before syncing again"
                 );
             }
             self.start_election(now_ms, now_ms + delay_ms);

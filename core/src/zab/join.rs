@@ -117,7 +117,10 @@ impl ZabPeer {
             ZabRoleState::Leading(leader) => {
                 leader.track_quorum(&self.core, now_ms);
                 let Some((link, donor)) = leader.history_donor(&self.core) else { return };
-                tracing::warn!(donor, "a learner has a more recent history but cannot lead; copying its history");
+                tracing::warn!(
+                    donor,
+                    "this member was elected, but a learner has newer transactions; copying them before leading"
+                );
                 let is_static = leader.ignores_reconfig(link);
                 let others = leader.links().filter(|other| *other != link);
                 self.core.outputs.extend(others.map(|link| ZabOutput::Disconnect { link }));

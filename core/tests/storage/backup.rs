@@ -9,7 +9,7 @@ use std::path::Path;
 
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::snapshot::{SnapshotCompression, SnapshotWriteOptions};
-use menagerie_core::storage::{self, Backup, BackupError, BackupRestoreOptions, Disk, MemDisk, TxnLog};
+use menagerie_core::storage::{self, BackupContents, BackupError, BackupRestoreOptions, Disk, MemDisk, TxnLog};
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::{SessionPassword, Txn, TxnHeader};
 
@@ -44,7 +44,7 @@ fn fuzzy_snapshot_is_accepted_only_on_request() {
         SnapshotWriteOptions { compression: Some(SnapshotCompression::Gzip), ..SnapshotWriteOptions::default() };
     let file = history.finish_snapshot(&disk, SNAP, cursor, &options);
     assert!(matches!(read(&disk, &file), Err(BackupError::Fuzzy)));
-    assert!(Backup::read(&disk, &file, 1 << 20, 0, true).is_ok());
+    assert!(BackupContents::read(&disk, &file, 1 << 20, 0, true).is_ok());
 }
 
 #[test]
@@ -157,12 +157,12 @@ fn step(at: u8) -> GeneratedClientOp {
     }
 }
 
-fn backup(steps: u8) -> Backup {
+fn backup(steps: u8) -> BackupContents {
     let mut history = TxnGenerator::new();
     (0..steps).for_each(|at| drop(history.step(&step(at))));
-    Backup { tree: history.tree, sessions: history.sessions }
+    BackupContents { tree: history.tree, sessions: history.sessions }
 }
 
-fn read(disk: &MemDisk, file: &Path) -> Result<Backup, BackupError> {
-    Backup::read(disk, file, 1 << 20, 0, false)
+fn read(disk: &MemDisk, file: &Path) -> Result<BackupContents, BackupError> {
+    BackupContents::read(disk, file, 1 << 20, 0, false)
 }

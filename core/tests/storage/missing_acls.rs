@@ -7,7 +7,7 @@ use std::path::Path;
 use bytes::{Bytes, BytesMut};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
-use menagerie_core::storage::{Backup, MemDisk, TxnLog};
+use menagerie_core::storage::{BackupContents, MemDisk, TxnLog};
 use menagerie_core::wire::jute::{Encode, JuteBufMutExt};
 use menagerie_core::wire::persistence::{FORMAT_VERSION, FileHeader, SNAPSHOT_MAGIC};
 use menagerie_core::wire::txn::DIGEST_VERSION;
@@ -54,9 +54,9 @@ fn backup_with_missing_acls_is_accepted_only_on_request() {
     history.step(&GeneratedClientOp::SetAcl { node: 1, acl: 3 });
     let own = history.finish_snapshot(&disk, DIR, cursor, &SnapshotWriteOptions::default());
     for file in [own.as_path(), Path::new(FILE)] {
-        let error = Backup::read(&disk, file, 1 << 20, 0, false).unwrap_err().to_string();
+        let error = BackupContents::read(&disk, file, 1 << 20, 0, false).unwrap_err().to_string();
         assert!(error.contains("lacks the ACLs"), "{error}");
-        assert!(Backup::read(&disk, file, 1 << 20, 0, true).is_ok());
+        assert!(BackupContents::read(&disk, file, 1 << 20, 0, true).is_ok());
     }
 }
 

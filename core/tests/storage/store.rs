@@ -27,7 +27,7 @@ const LOG: &str = "/logs/version-2";
 const LAST: i64 = 12;
 
 /// The last zxid, the znodes by path, and the session timeouts by session id.
-type DumpedStoreState = (Zxid, BTreeMap<String, DumpedNode>, BTreeMap<i64, i32>);
+type TreeAndSessionsDump = (Zxid, BTreeMap<String, DumpedNode>, BTreeMap<i64, i32>);
 
 /// A store with the transactions up to [`LAST`] in two log files, and snapshots at zxids 0 and 8. One more transaction
 /// is appended but not synced.
@@ -37,7 +37,7 @@ struct StoreFixture {
     log_dir: &'static str,
     store: LogAndSnapshotStore,
     /// The expected state after each transaction, indexed by zxid.
-    states: Vec<DumpedStoreState>,
+    states: Vec<TreeAndSessionsDump>,
 }
 
 impl StoreFixture {
@@ -96,11 +96,11 @@ fn step(at: i64) -> GeneratedClientOp {
     }
 }
 
-fn state_of(history: &TxnGenerator) -> DumpedStoreState {
+fn state_of(history: &TxnGenerator) -> TreeAndSessionsDump {
     (history.zxid, dump(&history.tree), history.sessions.clone())
 }
 
-fn state(recovered: &RecoveredData) -> DumpedStoreState {
+fn state(recovered: &RecoveredData) -> TreeAndSessionsDump {
     assert_eq!(recovered.report.digests.mismatched, 0, "{}", recovered.report);
     assert!(recovered.report.gaps.is_empty());
     (recovered.last_zxid, dump(&recovered.tree), recovered.sessions.clone())
@@ -110,7 +110,7 @@ fn state(recovered: &RecoveredData) -> DumpedStoreState {
 struct SnapSyncTestSnapshot {
     zxid: Zxid,
     bytes: Vec<u8>,
-    state: DumpedStoreState,
+    state: TreeAndSessionsDump,
 }
 
 impl SnapSyncTestSnapshot {
@@ -143,7 +143,7 @@ const CRASH_POLICIES: [fn(u64) -> u64; 4] = [|_| 0, |all| all, |all| all / 2, |a
 fn at_every_operation(
     log_dir: &'static str,
     act: impl Fn(&mut StoreFixture) -> Result<(), Error>,
-    check: impl Fn(&StoreFixture, bool, DumpedStoreState),
+    check: impl Fn(&StoreFixture, bool, TreeAndSessionsDump),
 ) -> u64 {
     for failing in 0.. {
         let mut is_done = false;
@@ -226,7 +226,7 @@ fn logged(fixture: &StoreFixture, suffixes: &[&str]) -> BTreeSet<i64> {
 #[test]
 fn sync_with_a_leader_loses_no_transaction_at_any_crash_point() {
     let check = |suffixes: &'static [&'static str]| {
-        move |fixture: &StoreFixture, _: bool, _: DumpedStoreState| {
+        move |fixture: &StoreFixture, _: bool, _: TreeAndSessionsDump| {
             assert!(logged(fixture, suffixes).is_superset(&(1..=LAST).collect()));
         }
     };

@@ -84,7 +84,7 @@ struct Cli {
 #[derive(Subcommand)]
 enum CliCommand {
     #[command(flatten)]
-    Service(LongRunningSubcommand),
+    Service(SignalHandlingSubcommand),
     #[command(flatten)]
     Task(TaskSubcommand),
     /// Print the completion script for a shell
@@ -99,7 +99,7 @@ enum CliCommand {
 
 // The subcommands that run a command or a master. They install signal handlers, so that they can stop cleanly.
 #[derive(Subcommand)]
-enum LongRunningSubcommand {
+enum SignalHandlingSubcommand {
     /// Run a command once, while holding a lock
     #[command(after_help = HOLDER_HELP)]
     Lock(lock::LockCliOptions),
@@ -189,7 +189,7 @@ fn try_run() -> SubcommandResult {
     outcome
 }
 
-async fn run_service(command: &LongRunningSubcommand, connect: &ConnectCliOptions) -> SubcommandResult {
+async fn run_service(command: &SignalHandlingSubcommand, connect: &ConnectCliOptions) -> SubcommandResult {
     let mut signals = ForwardedSignals::install()?;
     let outcome = Box::pin(connect_and_serve(command, connect, &mut signals)).await;
     signals.reraise_sigint(outcome.as_ref().map_or_else(MenagerieRunCliError::exit_code, |code| *code));
@@ -197,31 +197,31 @@ async fn run_service(command: &LongRunningSubcommand, connect: &ConnectCliOption
 }
 
 async fn connect_and_serve(
-    command: &LongRunningSubcommand,
+    command: &SignalHandlingSubcommand,
     connect: &ConnectCliOptions,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     // These subcommands may not start their command for days, so report a mistyped one now.
     match command {
-        LongRunningSubcommand::Lock(options) => options.command.check_executable()?,
-        LongRunningSubcommand::Leader(options) => options.command.check_executable()?,
-        LongRunningSubcommand::Cron(options) => options.command.check_executable()?,
-        LongRunningSubcommand::Worker(options) => options.command.check_executable()?,
+        SignalHandlingSubcommand::Lock(options) => options.command.check_executable()?,
+        SignalHandlingSubcommand::Leader(options) => options.command.check_executable()?,
+        SignalHandlingSubcommand::Cron(options) => options.command.check_executable()?,
+        SignalHandlingSubcommand::Worker(options) => options.command.check_executable()?,
         _ => {}
     }
     let session: &SyncConfirmedSession = &signals.unless_interrupted(connect.connect()).await??;
     // `lock` logs nothing by default: it shares standard error with a short command, and reports each failure itself.
-    if !matches!(command, LongRunningSubcommand::Lock(_)) {
+    if !matches!(command, SignalHandlingSubcommand::Lock(_)) {
         start_logging(Targets::new().with_default(LevelFilter::WARN));
     }
     let outcome = match command {
-        LongRunningSubcommand::Lock(options) => lock::lock(options, session, signals).boxed_local(),
-        LongRunningSubcommand::Leader(options) => lock::leader(options, session, signals).boxed_local(),
-        LongRunningSubcommand::Cron(options) => cron::cron(options, session, signals).boxed_local(),
-        LongRunningSubcommand::Register(options) => register::register(options, session, signals).boxed_local(),
-        LongRunningSubcommand::Watch(options) => watch::watch(options, session, signals).boxed_local(),
-        LongRunningSubcommand::Master(options) => worker::master(options, session, signals).boxed_local(),
-        LongRunningSubcommand::Worker(options) => worker::worker(options, session, signals).boxed_local(),
+        SignalHandlingSubcommand::Lock(options) => lock::lock(options, session, signals).boxed_local(),
+        SignalHandlingSubcommand::Leader(options) => lock::leader(options, session, signals).boxed_local(),
+        SignalHandlingSubcommand::Cron(options) => cron::cron(options, session, signals).boxed_local(),
+        SignalHandlingSubcommand::Register(options) => register::register(options, session, signals).boxed_local(),
+        SignalHandlingSubcommand::Watch(options) => watch::watch(options, session, signals).boxed_local(),
+        SignalHandlingSubcommand::Master(options) => worker::master(options, session, signals).boxed_local(),
+        SignalHandlingSubcommand::Worker(options) => worker::worker(options, session, signals).boxed_local(),
     }
     .await;
     session.close().await;

@@ -423,7 +423,7 @@ impl ScheduleLeaderTerm<'_> {
                         warn!(
                             path = self.schedule.path,
                             %error,
-                            "writing the schedule's status keeps losing the connection, so it probably exceeds \
+                            "each write of the schedule's status loses the connection, so the status probably exceeds \
                              jute.maxbuffer; retrying with half of the run history"
                         );
                         let ended =

@@ -320,7 +320,7 @@ impl TwoPhaseTxnZnode {
     /// Returns the participants that have not acknowledged, each with whether it has voted. That is `None` if an ACL
     /// hides it.
     async fn unacknowledged<'a>(&self, record: &'a TwoPhaseRecord) -> Result<Vec<(&'a String, Option<bool>)>, Error> {
-        // A copied znode has its data, but not its version.
+        // Copying a tree, as with the shell's `cp`, resets znode versions. So data also counts as a vote.
         let has_voted = |stat: Stat| stat.version != INITIAL_VERSION || stat.data_length > 0;
         let read_stat = |name: &&String| self.client.exists(&self.participant_path(name));
         let mut reads = PipelinedReads::send(&record.participants, read_stat);

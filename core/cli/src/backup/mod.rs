@@ -13,7 +13,7 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use error::BackupCommandError;
-use menagerie_core::storage::{Backup, RealDisk};
+use menagerie_core::storage::{BackupContents, RealDisk};
 
 use crate::signals::{SignalReceiver, ignore_hangups};
 use crate::text::positive;
@@ -58,9 +58,9 @@ fn is_export(file: &Path) -> bool {
 }
 
 /// Reads and verifies a backup on another thread, so that the caller can react to signals meanwhile.
-async fn read_backup(file: &Path, allow_fuzzy: bool) -> Result<Backup, BackupCommandError> {
+async fn read_backup(file: &Path, allow_fuzzy: bool) -> Result<BackupContents, BackupCommandError> {
     let path = file.to_owned();
-    let read = move || Backup::read(&RealDisk, &path, MAX_ENTRY_BYTES, fastrand::u64(..), allow_fuzzy);
+    let read = move || BackupContents::read(&RealDisk, &path, MAX_ENTRY_BYTES, fastrand::u64(..), allow_fuzzy);
     Ok(tokio::task::spawn_blocking(read).await.map_err(io::Error::other).map_err(BackupCommandError::file(file))??)
 }
 
@@ -88,7 +88,7 @@ fn report(outcome: Result<String, BackupCommandError>) -> u8 {
     outcome.map_or_else(|failure| failure.exit_code(), |_| 0)
 }
 
-fn describe(Backup { tree, sessions }: &Backup) -> String {
+fn describe(BackupContents { tree, sessions }: &BackupContents) -> String {
     let (zxid, digest, znodes, ephemerals) = (tree.last_zxid(), tree.digest(), tree.len(), tree.ephemeral_count());
     let (sessions, missing) = (sessions.len(), tree.missing_acl_count());
     let warning = if missing > 0 { format!(", znodes with a missing ACL {missing}") } else { String::new() };

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use menagerie_core::server::{ServerConfig, version_dir};
-use menagerie_core::storage::{self, Backup, Disk, RealDisk};
+use menagerie_core::storage::{self, BackupContents, Disk, RealDisk};
 use menagerie_core::wire::Zxid;
 
 use super::error::BackupCommandError;
@@ -48,7 +48,7 @@ pub(super) fn run(
     let config = ServerConfig::from_args_and_flags(&[config.to_owned()], jvm_flags)?;
     let RestoreHistoryOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = options.history;
     let (max_length, seed) = (config.max_entry_bytes(), fastrand::u64(..));
-    let mut backup = Backup::read(&RealDisk, &options.file, max_length, seed, allow_fuzzy)?;
+    let mut backup = BackupContents::read(&RealDisk, &options.file, max_length, seed, allow_fuzzy)?;
     let original_summary = describe(&backup);
     backup.start_new_history(storage::BackupRestoreOptions { without_ephemerals, epochs_ahead })?;
     if let Some(members) = config.ensemble.as_ref().filter(|_| config.is_distributed() && config.reconfig_enabled) {

@@ -85,7 +85,9 @@ pub(crate) async fn restart_when_loss_is_accepted(context: Arc<ServerContext>) {
             let dir = context.snapshot_dir.clone();
             let checked = tokio::task::spawn_blocking(move || storage::is_loss_accepted(disk().as_ref(), &dir)).await;
             if matches!(checked, Ok(Ok(true))) {
-                tracing::warn!("the operator has accepted the loss; restarting with the readable data");
+                tracing::warn!(
+                    "`menagerie accept-loss` has accepted the loss of data; restarting with the readable data"
+                );
                 context.restart_requested.store(true, Ordering::Release);
                 // Sending fails only if the event loop has already exited.
                 let _ = context.events.send(EventLoopInput::Stop);

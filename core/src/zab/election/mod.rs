@@ -702,7 +702,10 @@ impl FastLeaderElection {
     /// (see `fallback.rs`). They do not join such a winner until it reports LEADING.
     pub(super) fn announce_victory(&self, out: &mut VecDeque<ZabOutput>) {
         if self.vote.leader == self.me && self.vote.is_fallback() {
-            tracing::warn!("earlier elections produced no leader; trying to lead. Check the network between members");
+            tracing::warn!(
+                "earlier elections produced no leader; this member won a fallback election. Check the network between \
+                 members"
+            );
             for to in self.quorums.voters().into_iter().filter(|to| *to != self.me) {
                 self.send_vote(to, ServerState::Leading, out);
             }

@@ -162,8 +162,8 @@ impl Leader {
             tracing::warn!(
                 member,
                 successor,
-                "a copy of this leader's tree was outvoted, so this leader's memory may be faulty; \
-                 transferring the leadership, so that the member gets its next snapshot from another server"
+                "a member's tree from this leader's snapshot does not match the quorum's, so this leader's memory may \
+                 be faulty; transferring the leadership, so that another server sends the next snapshot"
             );
             core.handed_over_for.insert(member, (core.now_ms, wait_ms));
             self.digests.has_tried_handover = true;

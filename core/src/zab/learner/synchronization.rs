@@ -162,7 +162,10 @@ impl Learner {
         if core.epochs.has_history() {
             return Err(RoleExitReason::ConflictingSnapshot);
         }
-        tracing::warn!(link, "accepting the leader's conflicting snapshot, because this member may have lost data");
+        tracing::warn!(
+            link,
+            "the leader's snapshot conflicts with local commits; accepting it because this member may have lost data"
+        );
         Ok(())
     }
 

@@ -141,7 +141,7 @@ impl SubtreeCopyJob<'_> {
                 Ok(Some(path)) => (self.refused(&format!("another client changed {path}\n  {progress}")), false),
                 Err(error) => (self.failed(&error, batch, &progress), error.may_have_applied()),
             };
-            // A complete copy remains after a failure, so it must be usable.
+            // All znodes were created and remain despite the failure, so restore their sequence counters.
             if done >= znodes.len() {
                 let is_connected = matches!(failure, ShellExecutionError::Refused(_))
                     || matches!(tokio::time::timeout(RECONNECT_TIMEOUT, self.client.sync(self.to)).await, Ok(Ok(())));

@@ -27,7 +27,7 @@ use crate::server::config::keytab;
 use crate::server::disk::snapshotter::uncompressed_bytes;
 use crate::server::mailbox::EventLoopInput;
 use crate::server::{EventLoopPauseGuard, ServerContext, ServerError, ZabRole};
-use crate::storage::{self, Backup, BackupError, BackupRestoreOptions, EpochFile};
+use crate::storage::{self, BackupContents, BackupError, BackupRestoreOptions, EpochFile};
 use crate::wire::{ErrorCode, Zxid};
 
 type RestoreHttpHandlerFn = fn(&ServerContext, &mut HttpRequest) -> Result<HttpResponse, AdminError>;
@@ -149,7 +149,7 @@ fn abort(context: &ServerContext, _: &mut HttpRequest) -> Result<HttpResponse, A
 
 /// Receives the uploaded backup and gives it a last zxid in a new epoch. Returns the backup and the success response.
 /// The server's state does not change yet.
-fn prepare(context: &ServerContext, request: &mut HttpRequest) -> Result<(Backup, HttpResponse), AdminError> {
+fn prepare(context: &ServerContext, request: &mut HttpRequest) -> Result<(BackupContents, HttpResponse), AdminError> {
     let without_ephemerals = parameter(request, "without_ephemerals", false)?;
     let epochs_ahead = parameter(request, "epochs_ahead", BackupRestoreOptions::default().epochs_ahead)?;
     let mut backup = receive_backup(context, request)?;
@@ -180,12 +180,13 @@ fn check_key_files(context: &ServerContext) -> Result<(), ServerError> {
     block_on(keytab::check(&context.config)).map_err(ServerError::Kerberos)
 }
 
-fn receive_backup(context: &ServerContext, request: &mut HttpRequest) -> Result<Backup, AdminError> {
+fn receive_backup(context: &ServerContext, request: &mut HttpRequest) -> Result<BackupContents, AdminError> {
     let allow_fuzzy = parameter(request, "allow_fuzzy", false)?;
     let scratch = BackupRestoreTempDir::new(context)?;
     let path = scratch.0.join("upload");
     save_upload(context, request, &path)?;
-    let read = Backup::read(disk().as_ref(), &path, context.config.max_entry_bytes(), fastrand::u64(..), allow_fuzzy);
+    let read =
+        BackupContents::read(disk().as_ref(), &path, context.config.max_entry_bytes(), fastrand::u64(..), allow_fuzzy);
     read.map_err(|error| backup_error(&error))
 }
 

@@ -25,7 +25,7 @@ use crate::server::config::directories::disk;
 use crate::server::disk::recover::recover_options;
 use crate::server::disk::snapshotter::uncompressed_bytes;
 use crate::server::{ServerContext, ZabRole};
-use crate::storage::{self, Backup};
+use crate::storage::{self, BackupContents};
 use crate::wire::ErrorCode;
 
 const CHUNK_BYTES: u64 = 256 << 10;
@@ -128,7 +128,7 @@ fn take_snapshot(
     Ok(response)
 }
 
-fn exact_state(context: &ServerContext) -> Result<Backup, AdminError> {
+fn exact_state(context: &ServerContext) -> Result<BackupContents, AdminError> {
     let (mut live_state, mut is_logged) = (None, false);
     let target_zxid = || {
         let tree = context.shared.tree();

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::scheduler::{ConnectionFairnessThrottle, FairnessThrottleContext};
+use super::scheduler::{ConnectionFairnessThrottle, ConnectionThrottleArgs};
 use super::{LENGTH_BYTES, buffers};
 use crate::replica::fairness::InflightWriteCostBudget;
 use crate::replica::pipeline::{
@@ -151,9 +151,9 @@ impl ConnectionPipelineHost {
         }
     }
 
-    fn scheduler_and_client(&mut self) -> (&mut ConnectionFairnessThrottle, FairnessThrottleContext<'_>) {
+    fn scheduler_and_client(&mut self) -> (&mut ConnectionFairnessThrottle, ConnectionThrottleArgs<'_>) {
         let ConnectionPipelineHost { context, handle, session, now_ms, scheduler, .. } = self;
-        (scheduler, FairnessThrottleContext { context, handle, session: *session, now_ms: *now_ms })
+        (scheduler, ConnectionThrottleArgs { context, handle, session: *session, now_ms: *now_ms })
     }
 
     fn count_packet(&mut self) {
