@@ -2,13 +2,14 @@
 
 use crate::lock::start_with_lock;
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, capture_logs, client_builder, eventually, soon, spawn,
-    start_with_proxy, wait_for_children,
+    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, capture_logs, client_builder, create_znode, eventually,
+    soon, spawn, start_with_proxy, wait_for_children, wait_for_partition,
 };
-use menagerie_core::client::Version;
+use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Ensemble;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::{GuardLossPolicy, GuardLossReason, Lock};
+use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
+use menagerie_recipes::{GuardLossPolicy, GuardLossReason, Lock, RwLock};
 
 /// The reply to the create is lost, and the client fails over to a server that does not have the znode yet. Without a
 /// `sync`, the client would miss the znode and queue a second one behind it. Exactly one znode must remain, or none if
@@ -81,6 +82,42 @@ async fn scenario_11_retried_release_does_not_affect_a_new_acquisition() -> Test
     assert!(new.is_valid() && new.lost().loss().is_none());
     let names = service.children(&path).await?;
     assert!(names.len() == 1 && new.path().ends_with(&names[0]), "{names:?}");
+    Ok(())
+}
+
+/// Drops `acquire` after the server has created its znode and before the reply arrives, and then reconnects while
+/// `attempt` runs.
+async fn after_abandoning<T>(
+    (client, proxy): (&Client, &FaultProxy),
+    acquire: impl IntoFuture,
+    attempt: impl Future<Output = T>,
+) -> TestResult<T> {
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));
+    tokio::select! {
+        _ = acquire.into_future() => return Err("the acquisition ended during the partition".into()),
+        partitioned = wait_for_partition(proxy, client) => partitioned?,
+    }
+    proxy.heal();
+    Ok(soon("the attempt returns", attempt).await?)
+}
+
+/// Regression test: these calls mistook the znode of a cancelled acquisition, which their own session was still
+/// deleting, for another contender.
+#[tokio::test]
+async fn attempts_without_waiting_ignore_a_cancelled_acquisition() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let connection = (&client, &proxy);
+    let lock = Lock::at(create_znode(&service, "lock").await?).on(&client);
+    let is_locked = after_abandoning(connection, lock.acquire(), lock.try_acquire()).await??.is_some();
+
+    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(2)).on(&client);
+    let _first = pool.acquire().await?;
+    let has_permit = after_abandoning(connection, pool.acquire(), pool.try_acquire()).await??.is_some();
+
+    let table = RwLock::at(service.path("table")).on(&client);
+    let reader = table.read().loss_policy(GuardLossPolicy::Expired).await?;
+    let is_upgraded = after_abandoning(connection, table.read(), reader.try_upgrade()).await??.is_ok();
+    assert_eq!([is_locked, has_permit, is_upgraded], [true; 3]);
     Ok(())
 }
 

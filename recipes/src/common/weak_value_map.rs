@@ -1,6 +1,7 @@
 //! A map that lets the handles of a recipe share a value for as long as one of them uses it.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 /// Shared values by key. The map does not keep its values alive.
@@ -41,6 +42,14 @@ impl<K: Ord, V> WeakValueMap<K, V> {
         K: Clone,
     {
         self.lock().values.iter().filter(|(_, value)| value.strong_count() > 0).map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Returns the values with keys in `range` that are still in use, and removes the other entries in that range.
+    pub(crate) fn values_in(&self, range: Range<K>) -> Vec<Arc<V>> {
+        let mut values = Vec::new();
+        let is_unused = |_: &K, value: &mut Weak<V>| value.upgrade().map(|value| values.push(value)).is_none();
+        self.lock().values.extract_if(range, is_unused).for_each(drop);
+        values
     }
 
     fn lock(&self) -> MutexGuard<'_, WeakValueMapEntries<K, V>> {

@@ -267,7 +267,7 @@ impl QueueBacklogCache {
     ) -> Result<QueueItemSearchResult, Error> {
         // The lock of a cancelled take or a dropped delivery is deleted in the background. Picking before that would
         // skip the item, or mistake the lock for another consumer's.
-        cleanup::until_children_deleted(client, &config.locks()).await;
+        cleanup::until_descendants_deleted(client, &config.locks()).await;
         let mut now_ms = None;
         loop {
             let changed = self.changed();

@@ -238,25 +238,24 @@ pub(crate) fn names_being_deleted(client: &Client) -> Vec<String> {
 
 /// Waits until this session's background deletes of its ephemeral znodes at `path` have a result. Cancel safe.
 pub(crate) async fn until_deleted(client: &Client, path: &str) {
-    until_finished(client, PendingCleanupScope::Znode(client.complete_path(path))).await;
-}
-
-/// Like [`until_deleted`], for all children of `directory`.
-pub(crate) async fn until_children_deleted(client: &Client, directory: &str) {
-    until_finished(client, PendingCleanupScope::Children(client.complete_path(directory))).await;
-}
-
-async fn until_finished(client: &Client, scope: PendingCleanupScope) {
-    let mut pending = CleanupWorkerHandle::of(client).register(scope).subscribe();
+    let mut pending = CleanupWorkerHandle::of(client).register(client.complete_path(path)).subscribe();
     // No value is ever sent. The channel closes when the last request drops the sender.
     let _closed = pending.changed().await;
 }
 
-/// The cleanups that a caller can wait for, by the path on the server, which includes any chroot.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum PendingCleanupScope {
-    Znode(String),
-    Children(String),
+/// Waits until the background deletes that this session has already started below `directory` have a result. Covers
+/// ephemeral and uniquely named znodes. Cancel safe.
+///
+/// Call this before judging from a listing whether a resource is free, so that the session's own abandoned znodes do
+/// not count.
+pub(crate) async fn until_descendants_deleted(client: &Client, directory: &str) {
+    let directory = client.complete_path(directory);
+    let directory = directory.trim_end_matches('/');
+    // `0` is the character after `/`, so this range contains exactly the paths below the directory.
+    let senders = CleanupWorkerHandle::of(client).paths.values_in(format!("{directory}/")..format!("{directory}0"));
+    for mut pending in senders.into_iter().map(|sender| sender.subscribe()).collect::<Vec<_>>() {
+        let _closed = pending.changed().await;
+    }
 }
 
 /// The handle to a session's cleanup task, stored with `Client::extension`.
@@ -265,8 +264,8 @@ struct CleanupWorkerHandle {
     requests: mpsc::UnboundedSender<ZnodeCleanupRequest>,
     /// See [`names_being_deleted`].
     names: WeakValueMap<String, ()>,
-    /// See [`until_deleted`] and [`until_children_deleted`].
-    paths: WeakValueMap<PendingCleanupScope, watch::Sender<()>>,
+    /// Keyed by the path or path prefix on the server, which includes any chroot. See [`until_deleted`].
+    paths: WeakValueMap<String, watch::Sender<()>>,
     pending_marker: Arc<PendingCleanupCountToken>,
 }
 
@@ -289,9 +288,9 @@ struct ZnodeCleanupRequest {
     close_delay: Option<ClientCloseDelayGuard>,
     /// Keeps the target among the [`names_being_deleted`] from the submission until this request is dropped.
     registered_name: Option<Arc<()>>,
-    /// Makes [`until_deleted`] and [`until_children_deleted`] wait from the submission of this request until its
+    /// Makes [`until_deleted`] and [`until_descendants_deleted`] wait from the submission of this request until its
     /// result.
-    registered_path: Option<[Arc<watch::Sender<()>>; 2]>,
+    registered_path: Option<Arc<watch::Sender<()>>>,
     /// Counts this request towards the session's backlog, from its submission until it is dropped.
     pending_marker: Option<Arc<PendingCleanupCountToken>>,
     done: watch::Sender<Option<BackgroundDeleteResult>>,
@@ -314,8 +313,8 @@ impl CleanupWorkerHandle {
         })
     }
 
-    fn register(&self, scope: PendingCleanupScope) -> Arc<watch::Sender<()>> {
-        self.paths.get_or_create(scope, || watch::Sender::new(()))
+    fn register(&self, server_path: String) -> Arc<watch::Sender<()>> {
+        self.paths.get_or_create(server_path, || watch::Sender::new(()))
     }
 
     fn submit(&self, mut request: ZnodeCleanupRequest) {
@@ -326,13 +325,15 @@ impl CleanupWorkerHandle {
             _ => None,
         };
         request.registered_name = name.map(|name| self.names.get_or_create(name.to_owned(), || ()));
-        if let ZnodeCleanupTarget::Marked { path, .. } | ZnodeCleanupTarget::Ephemeral { path, .. } = &request.target
-            && let Some(client) = request.client.upgrade()
-        {
-            let path = client.complete_path(path);
-            let siblings = PendingCleanupScope::Children(path::parent(&path).to_owned());
-            request.registered_path = Some([self.register(siblings), self.register(PendingCleanupScope::Znode(path))]);
-        }
+        let path = match &request.target {
+            ZnodeCleanupTarget::Unique(path)
+            | ZnodeCleanupTarget::Marked { path, .. }
+            | ZnodeCleanupTarget::Ephemeral { path, .. } => Some(path.clone()),
+            ZnodeCleanupTarget::Prefixed { directory, prefix } => Some(path::join(directory, prefix)),
+            _ => None,
+        };
+        request.registered_path =
+            path.zip(request.client.upgrade()).map(|(path, client)| self.register(client.complete_path(&path)));
         if let Err(refused) = self.requests.send(request) {
             // The send fails only if the runtime has shut down. The session then ends, which deletes its ephemeral
             // znodes. A non-ephemeral znode may remain.

@@ -14,6 +14,7 @@ use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::{children_or_empty, until_answered};
 use crate::common::{number, random};
 use crate::guard::held::HeldResource;
+use crate::reliable_write::cleanup::until_descendants_deleted;
 use crate::wait_queue::queue::contenders;
 use crate::wait_queue::replacement::ReplacementContender;
 
@@ -83,6 +84,7 @@ impl ReadGuard {
     /// # Cancel safety
     /// Dropping the future releases the lock.
     pub async fn try_upgrade(self) -> Result<Result<WriteGuard, ReadGuard>, Error> {
+        until_descendants_deleted(self.client(), path::parent(self.path())).await;
         if !self.is_alone(&[self.path()]).await? {
             // A lagging server may still list a contender that has left.
             until_answered(|| self.client().sync(self.path())).await?;

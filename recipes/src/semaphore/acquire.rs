@@ -101,6 +101,7 @@ impl SemaphoreAcquireBuilder {
     }
 
     async fn try_now(self) -> Result<Option<SemaphorePermit>, Error> {
+        self.options.until_own_znodes_deleted().await?;
         let entry = self.join_queue().await?;
         self.request().try_now(entry).await
     }

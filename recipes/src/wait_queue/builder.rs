@@ -10,6 +10,7 @@ use menagerie_core::wire::CreateMode;
 use super::queue::{WaitQueue, WaitQueueEntry};
 use crate::common::error::{Error, GuardLossReason};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
+use crate::reliable_write::cleanup::until_descendants_deleted;
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::protected::ContenderNamingScheme;
 use crate::session::ambient;
@@ -86,6 +87,14 @@ impl AcquireOptions {
         }
     }
 
+    /// Waits for the pending deletes of this session's released or cancelled contenders, which would otherwise make the
+    /// resource seem taken.
+    pub(crate) async fn until_own_znodes_deleted(&self) -> Result<(), Error> {
+        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        until_descendants_deleted(&client, &self.path).await;
+        Ok(())
+    }
+
     /// Acquires the resource if no contender blocks this one. Otherwise leaves the queue and returns `None`.
     pub(crate) async fn try_now(
         &self,
@@ -95,6 +104,7 @@ impl AcquireOptions {
     }
 
     async fn try_in_session(self, naming: impl ContenderNamingScheme + Clone) -> Result<Option<HeldResource>, Error> {
+        self.until_own_znodes_deleted().await?;
         let entry = self.enqueue_once(naming).await?;
         if entry.position().await? == 0 {
             return Ok(Some(entry.into_held(self.hold_options)));
