@@ -87,9 +87,12 @@ impl CompressedSnapshotChecker {
 ///
 /// `is_new` means that the server found no data. A marker file then enables default purging for later starts too.
 pub(crate) fn schedule(config: &ServerConfig, is_new: bool) -> Option<PurgeSchedule> {
+    // Mark a new directory whatever the interval is, because the operator may remove that setting later.
+    let is_default = config.autopurge_purge_interval == PurgeInterval::Default;
+    let is_marked = (is_new || is_default) && initialized_by_menagerie(config, is_new);
     match config.autopurge_purge_interval {
         PurgeInterval::Every(interval) => Some(PurgeSchedule { delay: Duration::ZERO, interval }),
-        PurgeInterval::Default if initialized_by_menagerie(config, is_new) => {
+        PurgeInterval::Default if is_marked => {
             tracing::info!(
                 "old snapshots and logs are purged every hour, and the newest {} snapshots kept; \
                  autopurge.purgeInterval=0 keeps all",
@@ -137,5 +140,14 @@ mod tests {
         assert_eq!(schedule(&config, false), hourly);
         config.autopurge_purge_interval = PurgeInterval::Never;
         assert_eq!([schedule(&config, false), schedule(&config, true)], [None, None]);
+    }
+
+    /// Regression test: a new directory got no marker if an interval was set, so removing that setting ended purging.
+    #[test]
+    fn default_purging_applies_after_an_explicit_interval_is_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = ServerConfig { data_dir: directory.path().to_owned(), ..ServerConfig::default() };
+        schedule(&ServerConfig { autopurge_purge_interval: PurgeInterval::Every(24 * HOUR), ..config.clone() }, true);
+        assert_eq!(schedule(&config, false), Some(PurgeSchedule { delay: HOUR, interval: HOUR }));
     }
 }

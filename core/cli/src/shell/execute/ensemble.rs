@@ -117,9 +117,11 @@ fn read_members_file(file: &str) -> Result<String, ShellError> {
     }
     let mut lines = Vec::new();
     for entry in properties::parse(&bytes).map_err(|error| failed(&error))? {
+        let resembles_member =
+            entry.key.ends_with(|last: char| last.is_ascii_digit()) && entry.value.parse::<ConfiguredMember>().is_ok();
         if is_membership(&entry.key) {
             lines.push(format!("{}={}", entry.key, entry.value));
-        } else if is_membership(&entry.key.to_ascii_lowercase()) || entry.value.parse::<ConfiguredMember>().is_ok() {
+        } else if is_membership(&entry.key.to_ascii_lowercase()) || resembles_member {
             return Err(failed(&format_args!(
                 "line {} has the unknown key {:?}; write server.N, group.N or weight.N, or remove the line",
                 entry.line, entry.key

@@ -17,7 +17,7 @@ mod validate;
 mod values;
 
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -45,16 +45,16 @@ impl ServerConfig {
     }
 
     /// Like [`ServerConfig::from_args`], but also reads settings such as `-Dzookeeper.superUser=ann` from `flags`,
-    /// which ZooKeeper's scripts take from `JVMFLAGS`. The configuration file takes precedence. If `args` names no
-    /// configuration file, `flags` is ignored.
+    /// which ZooKeeper's scripts take from `JVMFLAGS`. The configuration file takes precedence. The development
+    /// server ignores these settings, with a warning for each.
     ///
     /// # Errors
     /// Same as [`ServerConfig::from_args`].
     pub fn from_args_and_flags(args: &[String], flags: &str) -> Result<Self, ConfigError> {
         match args {
-            [] => Ok(Self::default()),
+            [] => Ok(development_server(flags)),
             [file] => load(file.as_ref(), flags),
-            _ => from_positional(args),
+            _ => from_positional(args, flags),
         }
     }
 
@@ -80,7 +80,12 @@ pub(super) fn load(file: &Path, flags: &str) -> Result<ServerConfig, ConfigError
 }
 
 /// Completes `draft`, which was parsed from `file`, with the dynamic configuration, the JAAS file and `myid`.
-fn load_referenced_files(file: &Path, mut draft: ServerConfigDraft) -> Result<ServerConfig, ConfigError> {
+fn load_referenced_files(file: &Path, draft: ServerConfigDraft) -> Result<ServerConfig, ConfigError> {
+    Ok(ServerConfig { config_file: Some(file.to_owned()), ..complete(draft)? })
+}
+
+/// Reads the files that `draft` refers to, and validates the result.
+fn complete(mut draft: ServerConfigDraft) -> Result<ServerConfig, ConfigError> {
     let dynamic = match &draft.dynamic_config_file {
         Some(file) => Some(members::read_dynamic(file, &read(file)?)?),
         None => None,
@@ -89,8 +94,17 @@ fn load_referenced_files(file: &Path, mut draft: ServerConfigDraft) -> Result<Se
         draft.sasl.jaas = read_jaas(file)?;
     }
     let server_id = read_my_id(&draft.config.data_dir)?;
-    let config = draft.finish(dynamic, server_id)?;
-    Ok(ServerConfig { config_file: Some(file.to_owned()), ..config })
+    draft.finish(dynamic, server_id)
+}
+
+/// Returns the default configuration, with a warning for each setting in `flags`.
+fn development_server(flags: &str) -> ServerConfig {
+    let warn = |setting: PropertyEntry| ConfigWarning {
+        origin: jvm_flags::ORIGIN.to_owned(),
+        key: setting.key,
+        message: "ignored by the development server; give `menagerie server` a configuration file".to_owned(),
+    };
+    ServerConfig { warnings: jvm_flags::settings(flags).into_iter().map(warn).collect(), ..ServerConfig::default() }
 }
 
 /// Returns the version of a dynamic configuration file: the hexadecimal suffix of its name, or 0 if there is none.
@@ -104,7 +118,8 @@ pub(super) fn dynamic_file_version(file: &Path) -> i64 {
 ///
 /// # Errors
 /// [`ConfigError::BadValue`] naming the invalid argument, or [`ConfigError::Usage`] for a wrong number of arguments.
-fn from_positional(args: &[String]) -> Result<ServerConfig, ConfigError> {
+/// Settings in `flags` fail as they do with a configuration file.
+fn from_positional(args: &[String], flags: &str) -> Result<ServerConfig, ConfigError> {
     if !(2..=4).contains(&args.len()) {
         return Err(ConfigError::Usage(args.len()));
     }
@@ -114,20 +129,17 @@ fn from_positional(args: &[String]) -> Result<ServerConfig, ConfigError> {
         value.map(Some).map_err(|bad| bad.at(&format!("argument {}", index + 1), key, text))
     };
     let port = int(0, "clientPort", 0, u32::from(u16::MAX))?.unwrap_or_default();
-    let mut config = ServerConfig {
-        client_address: Some(SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port as u16)),
-        data_dir: PathBuf::from(&args[1]),
-        data_log_dir: PathBuf::from(&args[1]),
-        ..ServerConfig::default()
-    };
+    let mut draft = ServerConfigDraft::parse("the command line", b"", flags)?;
+    (draft.client_port, draft.config.data_dir) = (Some(port as u16), PathBuf::from(&args[1]));
     if let Some(tick_time_ms) = int(2, "tickTime", 1, values::MAX_TICK_MS)? {
-        config = config.with_tick_time_ms(tick_time_ms);
+        draft.config.tick_time_ms = tick_time_ms;
     }
     if let Some(limit) = int(3, "maxClientCnxns", 0, values::MAX_INT)? {
-        config.max_client_cnxns = limit;
+        draft.config.max_client_cnxns = limit;
     }
-    config.server_id = read_my_id(&config.data_dir)?;
-    Ok(config)
+    // Port 0 selects a free port here, whereas in `zoo.cfg` it means that there is no client port.
+    let client_address = Some(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port as u16)));
+    Ok(ServerConfig { client_address, ..complete(draft)? })
 }
 
 /// A configuration being parsed. Values that must be validated together are kept separately until `finish`.
@@ -184,7 +196,8 @@ impl ServerConfigDraft {
         let in_flags = jvm_flags::settings(flags).into_iter();
         let not_in_file = in_flags.filter(|setting| properties.iter().all(|property| property.key != setting.key));
         let not_in_file: Vec<PropertyEntry> = not_in_file.collect();
-        properties.extend(not_in_file);
+        // The flags come first, so that the file also takes precedence if it uses another name for the same setting.
+        properties.splice(..0, not_in_file);
         draft.disabled_prefixes = keys::disabled_prefixes(&properties);
         for property in draft.without_duplicates(properties) {
             draft.apply(property)?;

@@ -646,6 +646,29 @@ fn positional_arguments_match_zookeeper() {
     }
 }
 
+/// Regression test: without a configuration file, JVM flags were dropped silently, even those that restrict access.
+#[test]
+fn jvm_flags_apply_to_positional_arguments() {
+    let read = |args: &[&str], flags| {
+        ServerConfig::from_args_and_flags(&args.iter().map(ToString::to_string).collect::<Vec<_>>(), flags)
+    };
+    let (client_address, data_dir) = (Some(([0, 0, 0, 0], 0).into()), PathBuf::from("/no/such/dir"));
+    let plain = ServerConfig { client_address, data_log_dir: data_dir.clone(), data_dir, ..ServerConfig::default() };
+    assert_eq!(read(&["0", "/no/such/dir"], "-Xmx1g").unwrap(), plain);
+    let flags = "-Dzookeeper.enforce.auth.enabled=true -Dzookeeper.enforce.auth.schemes=digest";
+    assert!(!read(&["2181", "/d"], flags).unwrap().auth.enforced_schemes.is_empty());
+    assert!(read(&["2181", "/d"], "-Dzookeeper.emulate353TTLNodes=true").is_err());
+    assert_eq!(read(&[], flags).unwrap().warnings.len(), 2, "the development server only warns");
+}
+
+/// Regression test: a JVM flag took precedence over the file if they used different names for one setting.
+#[test]
+fn file_overrides_a_jvm_flag_with_another_name() {
+    let flags = "-Dzookeeper.admin.rateLimiterIntervalInMS=300000";
+    let draft = ServerConfigDraft::parse("zoo.cfg", b"dataDir=/d\nadmin.snapshot.minIntervalSeconds=10", flags);
+    assert_eq!(draft.unwrap().finish(None, None).unwrap().admin.snapshot_interval_s, 10);
+}
+
 /// Regression test: a `server.N` line that a script had appended twice stopped the server.
 #[test]
 fn identical_server_lines_may_be_repeated() {
