@@ -87,7 +87,7 @@ impl CompressedSnapshotChecker {
 ///
 /// `is_new` means that the server found no data. A marker file then enables default purging for later starts too.
 pub(crate) fn schedule(config: &ServerConfig, is_new: bool) -> Option<PurgeSchedule> {
-    // Mark a new directory whatever the interval is, because the operator may remove that setting later.
+    // Mark a new directory even if an interval is set, because the operator may remove that setting later.
     let is_default = config.autopurge_purge_interval == PurgeInterval::Default;
     let is_marked = (is_new || is_default) && initialized_by_menagerie(config, is_new);
     match config.autopurge_purge_interval {

@@ -646,7 +646,7 @@ fn positional_arguments_match_zookeeper() {
     }
 }
 
-/// Regression test: without a configuration file, JVM flags were dropped silently, even those that restrict access.
+/// Regression test: without a configuration file, JVM flags were dropped silently, even access restrictions.
 #[test]
 fn jvm_flags_apply_to_positional_arguments() {
     let read = |args: &[&str], flags| {
