@@ -98,7 +98,7 @@ async fn after_abandoning<T>(
         partitioned = wait_for_partition(proxy, client) => partitioned?,
     }
     proxy.heal();
-    Ok(soon("the attempt returns", attempt).await?)
+    soon("the attempt returns", attempt).await
 }
 
 /// Regression test: these calls mistook the znode of a cancelled acquisition, which their own session was still
@@ -116,7 +116,7 @@ async fn attempts_without_waiting_ignore_a_cancelled_acquisition() -> TestResult
 
     let table = RwLock::at(service.path("table")).on(&client);
     let reader = table.read().loss_policy(GuardLossPolicy::Expired).await?;
-    let is_upgraded = after_abandoning(connection, table.read(), reader.try_upgrade()).await??.is_ok();
+    let is_upgraded = after_abandoning(connection, table.read(), Box::pin(reader.try_upgrade())).await??.is_ok();
     assert_eq!([is_locked, has_permit, is_upgraded], [true; 3]);
     Ok(())
 }
