@@ -16,12 +16,7 @@ async fn menagerie_loses_no_writes_when_the_leader_is_killed() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_loses_no_writes_when_the_leader_is_killed() -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
-    // Each kill gets a new ensemble. In ZooKeeper 3.8.0, a former follower's log can disagree with its tree
-    // (ZOOKEEPER-4712), which would fail the final comparison if a second kill restarted that member.
-    for _ in 0..2 {
-        fail_over(&zookeeper, &[FailoverTrigger::Kill]).await?;
-    }
-    Ok(())
+    fail_over(&zookeeper, &[FailoverTrigger::Kill; 2]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
