@@ -150,7 +150,7 @@ impl StorageStartupContext<'_> {
             && EpochFile::accepted(snap_dir).read(disk)?.is_none()
         {
             // `read_epochs` would create the epoch files of a new member, which forgets the recorded loss.
-            return Err(self.mismatch("acceptedEpoch is missing, and the file damaged records a loss".to_owned()));
+            return Err(self.mismatch("acceptedEpoch is missing, and the file `damaged` records a loss".to_owned()));
         }
         let epochs = read_epochs(disk, snap_dir, data.last_zxid)?;
         let (accepted, current) = (epochs.accepted, epochs.current.unwrap_or(0));

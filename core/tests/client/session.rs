@@ -14,8 +14,9 @@ use menagerie_core::wire::proto::{
     GetEphemeralsResponse, PathOnlyMessage, SetWatches, StatResponse, WatchableReadRequest,
 };
 use menagerie_core::wire::{AddWatchMode, CreateMode, OpCode, Stat, Zxid};
+use tokio::runtime::Runtime;
 
-use crate::scripted::{NO_NODE, ScriptedServer, TEST_TIMEOUT, data};
+use crate::scripted::{NO_NODE, ScriptedServer, ScriptedServerConnection, TEST_TIMEOUT, data};
 
 #[tokio::test]
 async fn requests_are_sent_in_call_order() {
@@ -332,8 +333,8 @@ fn runtime_shutdown_fails_pending_calls() {
 #[test]
 fn runtime_shutdown_waits_for_the_server_to_handle_close_session() {
     let current_thread = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let multi_thread = tokio::runtime::Runtime::new().unwrap();
-    let server_runtime = tokio::runtime::Runtime::new().unwrap();
+    let multi_thread = Runtime::new().unwrap();
+    let server_runtime = Runtime::new().unwrap();
     for (runtime, has_thread) in [(current_thread(), false), (multi_thread, false), (current_thread(), true)] {
         let server = server_runtime.block_on(ScriptedServer::start());
         let builder = server.builder().dedicated_thread(has_thread);
@@ -352,17 +353,24 @@ fn runtime_shutdown_waits_for_the_server_to_handle_close_session() {
     }
 }
 
-/// Regression test: a runtime that shut down sent only the first batch of the queued calls. A lost delete could leave a
-/// durable lock held.
-#[test]
-fn runtime_shutdown_sends_all_queued_calls() {
+/// Connects a client whose session runs only while the test drives its runtime. Returns that runtime and the client,
+/// and then the server's runtime and connection.
+fn connect_on_idle_runtime() -> (Runtime, Client, Runtime, ScriptedServerConnection) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let server_runtime = tokio::runtime::Runtime::new().unwrap();
+    let server_runtime = Runtime::new().unwrap();
     let server = server_runtime.block_on(ScriptedServer::start());
     let builder = server.builder().dedicated_thread(false);
     let accepted = server_runtime.spawn(async move { server.accept_session().await.0 });
     let client = runtime.block_on(builder.connect()).unwrap();
-    let mut connection = server_runtime.block_on(accepted).unwrap();
+    let connection = server_runtime.block_on(accepted).unwrap();
+    (runtime, client, server_runtime, connection)
+}
+
+/// Regression test: a runtime that shut down sent only the first batch of the queued calls. A lost delete could leave a
+/// durable lock held.
+#[test]
+fn runtime_shutdown_sends_all_queued_calls() {
+    let (runtime, client, server_runtime, mut connection) = connect_on_idle_runtime();
     // The runtime is idle, so both calls stay queued. The first one fills a batch.
     let _calls = (client.set_data("/a", vec![0; 130 * 1024], Version::Any), client.delete("/lock", Version::Any));
     let received = server_runtime.spawn(async move {
@@ -378,13 +386,7 @@ fn runtime_shutdown_sends_all_queued_calls() {
 /// another server.
 #[test]
 fn runtime_shutdown_sends_the_calls_that_wait_for_a_server_switch() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let server_runtime = tokio::runtime::Runtime::new().unwrap();
-    let server = server_runtime.block_on(ScriptedServer::start());
-    let builder = server.builder().dedicated_thread(false);
-    let accepted = server_runtime.spawn(async move { server.accept_session().await.0 });
-    let client = runtime.block_on(builder.connect()).unwrap();
-    let mut connection = server_runtime.block_on(accepted).unwrap();
+    let (runtime, client, server_runtime, mut connection) = connect_on_idle_runtime();
     // The client stays connected, because this call has no reply yet.
     let _unanswered = client.exists("/a");
     let sent = server_runtime.spawn(async move { (connection.expect(OpCode::Exists).await, connection) });

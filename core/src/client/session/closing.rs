@@ -89,6 +89,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     pub(in crate::client) fn write_final_close(&mut self, now: TimeSinceSessionStart, out: &mut BytesMut) -> bool {
         let is_connected = matches!(self.connection_state, ClientSideConnectionPhase::Up { .. });
         if is_connected {
+            // A pending move to another server holds back the queued requests, so cancel it.
             self.switch_deadline = None;
             let mut batch = BytesMut::new();
             while self.wants_to_transmit() {

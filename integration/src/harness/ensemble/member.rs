@@ -90,9 +90,8 @@ impl MemberProcess {
         fs::write(self.config_path(), lines.join("\n") + "\n")
     }
 
-    /// Makes this Menagerie member wait 20 s, instead of 2 s, before it stands for leader in place of a better
-    /// candidate that has not taken the lead. A ZooKeeper member on a busy machine can need more than 2 s. Takes effect
-    /// at the next start.
+    /// Gives the winner of an election 20 s instead of 2 s to become leader, before this Menagerie member competes with
+    /// it in a fallback election. ZooKeeper can need more than 2 s on a busy machine. Takes effect at the next start.
     pub fn delay_fallback_elections(&self) -> io::Result<()> {
         self.set(&[("fastleader.minNotificationInterval".to_owned(), "2000".to_owned())])
     }
