@@ -21,8 +21,9 @@
 //!   about its TTL, and a persistent znode remains indefinitely. Lost replies are handled transparently.
 //! * **Fencing.** None: the znode grants no exclusive access.
 //! * **Cancel safety.** Dropping the handle, or the future that creates it, deletes the znode in the background, for
-//!   every kind of znode. [`PersistentNode::remove`] also waits for the delete. Dropping the future of
-//!   [`PersistentNode::set`] does not undo the update.
+//!   every kind of znode. [`PersistentNode::remove`] also waits for the delete. On the same client, a new handle for a
+//!   non-ephemeral znode waits for that delete first. Dropping the future of [`PersistentNode::set`] does not undo the
+//!   update.
 //! * **Layout.** The znode is `<path>` itself, as in Apache Curator's class of the same name. A TTL znode has a child
 //!   `touch` with the same TTL, as in `PersistentTtlNode` since Curator 5.9. A container znode created by an earlier
 //!   Curator version is adopted unchanged.

@@ -112,6 +112,23 @@ async fn earlier_attempt_is_fenced_when_the_task_returns_to_the_same_worker() ->
     assert_fenced_off(&cluster, &first, &second).await
 }
 
+/// Regression test: if an operator deleted an assignment or an inbox, the task returned to the same worker with the
+/// same version, so the fenced writes of both attempts succeeded.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn earlier_attempt_is_fenced_after_its_assignment_is_deleted_by_hand() -> TestResult {
+    for deletes_inbox in [false, true] {
+        let (cluster, tasks, _master, mut worker) = start_cluster().await?;
+        let handle = tasks.submit_raw("hang", "").await?;
+        let first = worker.started().await?;
+        let deleted = if deletes_inbox { "assign/w1".to_owned() } else { format!("assign/w1/{}", handle.name()) };
+        delete_all(&cluster, &deleted).await?;
+        let second = worker.started().await?;
+        assert_eq!(second.attempt(), 1);
+        assert_fenced_off(&cluster, &first, &second).await?;
+    }
+    Ok(())
+}
+
 /// Regression test: a running task was deleted and its key was reused. The new task had the same path and version, so
 /// the result of the old handler became its outcome.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -490,3 +490,22 @@ async fn set_on_a_lagging_server_keeps_the_znode_of_another_session() -> TestRes
     }
     Ok(())
 }
+
+/// Regression test: a new handle adopted the znode of a dropped handle of the same client. The dropped handle's
+/// cleanup, which a connection loss had delayed, then deleted that znode.
+#[tokio::test]
+async fn new_handle_waits_for_the_cleanup_of_a_dropped_one() -> TestResult {
+    for kind in [PersistentNodeKind::Persistent, LONG_TTL] {
+        let (service, client, proxy) = start_with_proxy().await?;
+        let path = service.path("kept");
+        let start = |data: &'static str| PersistentNode::start(&path, kind, data).on(&client).into_future();
+        let old = start("old").await?;
+        let old_czxid = client.get_data(&path).await?.1.czxid;
+        proxy.inject_all([ProxyFault::BeforeRequest(OpCode::Delete); 4]);
+        drop(old);
+        let _new = soon("the new handle starts", start("new")).await??;
+        let (data, stat) = client.get_data(&path).await?;
+        assert!(data == "new" && stat.czxid > old_czxid, "{kind:?}: {data:?}, {stat:?}");
+    }
+    Ok(())
+}

@@ -1,15 +1,16 @@
 //! Tests that recipes back off when an ACL or a read-only server keeps refusing them.
 
 use std::ops::ControlFlow;
+use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::task_cluster::{MasterWorkerFixture, start_cluster};
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, assert_client_error, assert_loss, assert_matches, client_builder,
-    create_znode, create_znodes, during_partition, eventually, lead_until_lost, server_config, skip_time, soon,
-    start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_watch_limit, total_requests,
-    wait_for_children, wait_for_requests, world_acl,
+    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, assert_client_error, assert_loss,
+    assert_matches, client_builder, create_znode, create_znodes, during_partition, eventually, lead_until_lost,
+    server_config, skip_time, soon, start_with_client, start_with_proxy, start_with_proxy_and_other,
+    start_with_watch_limit, total_requests, wait_for_children, wait_for_requests, world_acl,
 };
 use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{Client, ClientBuilder, CreateOptions};
@@ -17,7 +18,7 @@ use menagerie_core::server::Server;
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
 use menagerie_recipes::election::{CandidateRole, LeadershipContext};
-use menagerie_recipes::master_worker::{Master, TaskClient};
+use menagerie_recipes::master_worker::{Master, MasterEvent, TaskClient};
 use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::topic::TopicStartPosition;
@@ -267,6 +268,43 @@ async fn partition_leave_reports_a_refused_release() -> TestResult {
     let work = async move { share.recalled().await };
     let (left, ()) = soon("the member leaves", futures_util::future::join(shares.leave(), work)).await?;
     assert_client_error(left, ErrorCode::NoAuth);
+    Ok(())
+}
+
+/// Regression test: `leave` did not wait for the release of a share that had been lost in a disconnection, so it did
+/// not report that the release was refused.
+#[tokio::test]
+async fn partition_leave_reports_the_refused_release_of_a_lost_share() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("shards");
+    let mut shares = Partitioner::join(&path, "a", ["red"]).on(&client).rebalance_delay(Duration::ZERO).await?;
+    let share = soon("a share arrives", shares.next()).await?.ok_or("the stream ended")??;
+    service.set_permissions(&format!("{path}/items/red"), "crwa").await?;
+    proxy.partition().await;
+    soon("the share is lost", share.lost()).await?;
+    assert_matches!(share.release().await, Err(Error::Lost { .. }));
+    let mut left = pin!(shares.leave());
+    assert!(timeout(Duration::from_millis(100), &mut left).await.is_err());
+    proxy.heal();
+    assert_client_error(soon("the member leaves", left).await?, ErrorCode::NoAuth);
+    Ok(())
+}
+
+/// Regression test: during a long outage, a master stopped waiting for the delete of `/master`. If an ACL refused that
+/// delete later, the master waited forever behind its own znode.
+#[tokio::test]
+async fn master_fails_if_it_cannot_release_after_a_long_outage() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let mut master = cluster.master("m1").await?;
+    master.elected().await?;
+    cluster.set_permissions("", "crwa").await?;
+    // Only the client's clock advances, so the server keeps the session, as it does after a restart.
+    master.proxy.partition().await;
+    skip_time(LONG_SESSION_TIMEOUT).await?;
+    master.wait_for("the master is deposed", |event| (event == MasterEvent::Deposed).then_some(())).await?;
+    skip_time(LONG_SESSION_TIMEOUT).await?;
+    master.proxy.heal();
+    assert_client_error(soon("the master returns", &mut master.run).await??, ErrorCode::NoAuth);
     Ok(())
 }
 

@@ -11,6 +11,7 @@ use tracing::{debug, warn};
 
 use super::reconcile::NodeReconciler;
 use super::spec::{MaintainedZnodeSpec, PersistentNodeStatus};
+use super::stopping::{StoppingKeeperGuard, until_cleaned_up};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_channel::{DrainOnDropReceiver, request_channel};
 use crate::common::retry::Backoff;
@@ -61,8 +62,9 @@ pub(crate) struct NodeKeeper {
     outage_limit: ShutdownOutageTimeout,
     /// Whether the end of the session deletes the znode. If not, a drop must delay the closing of the client.
     is_ephemeral: bool,
-    /// Set on drop and shared with the task, so that the client stays open until the task has submitted its cleanup.
-    close_delay: Arc<OnceLock<ClientCloseDelayGuard>>,
+    /// Set on drop and shared with the task. Until the task has ended, they keep the client open and make a new keeper
+    /// of the same path wait.
+    drop_guards: Arc<OnceLock<(ClientCloseDelayGuard, StoppingKeeperGuard)>>,
 }
 
 impl Drop for NodeKeeper {
@@ -70,7 +72,7 @@ impl Drop for NodeKeeper {
         if !self.is_ephemeral
             && let Some(client) = self.client.upgrade()
         {
-            self.close_delay.get_or_init(|| client.delay_close());
+            self.drop_guards.get_or_init(|| (client.delay_close(), StoppingKeeperGuard::new(&client, &self.path)));
         }
     }
 }
@@ -105,11 +107,11 @@ impl NodeKeeper {
         };
         let (client, create_options, is_ephemeral) =
             (spec.client.downgrade(), spec.options(), spec.mode.is_ephemeral());
-        let close_delay = Arc::new(OnceLock::new());
-        let task_delay = Arc::clone(&close_delay);
+        let drop_guards = Arc::new(OnceLock::new());
+        let task_guards = Arc::clone(&drop_guards);
         spec.client.clone().spawn(async move {
             run(spec, desired, stop_rx, status_tx, displaced_tx).await;
-            drop(task_delay);
+            drop(task_guards);
         });
         NodeKeeper {
             client,
@@ -122,7 +124,7 @@ impl NodeKeeper {
             is_displaced,
             outage_limit,
             is_ephemeral,
-            close_delay,
+            drop_guards,
         }
     }
 
@@ -314,9 +316,20 @@ async fn run(
     let client = spec.client.clone();
     let mut reconciler =
         NodeReconciler::new(MaintainedZnodeSpec { client: client.bind_session(), ..spec }, is_displaced);
-    tokio::select! {
+    let stop = tokio::select! {
         biased;
-        request = stop_rx.recv() => {
+        request = stop_rx.recv() => Ok(request),
+        error = reconcile_forever(&client, &mut reconciler, &mut desired, &status) => Err(error),
+    };
+    if let Some(cleanup) = reconciler.non_ephemeral_cleanup() {
+        let stopping = StoppingKeeperGuard::new(&client, reconciler.path());
+        client.spawn(async move {
+            drop(cleanup.await);
+            drop(stopping);
+        });
+    }
+    match stop {
+        Ok(request) => {
             status.send_replace(PersistentNodeStatus::Absent);
             match request {
                 Some(NodeKeeperStopRequest::Remove(reply)) => drop(reply.send(reconciler.remove().await)),
@@ -325,7 +338,7 @@ async fn run(
                 None => {}
             }
         }
-        error = reconcile_forever(&client, &mut reconciler, &mut desired, &status) => {
+        Err(error) => {
             debug!(path = reconciler.path(), %error, "stopped maintaining znode");
             status.send_replace(PersistentNodeStatus::Ended(error));
         }
@@ -367,6 +380,9 @@ async fn reconcile_forever(
             _ => true,
         });
     };
+    if !reconciler.is_ephemeral() {
+        until_cleaned_up(client, reconciler.path()).await;
+    }
     let (mut was_written, mut quota_backoff) = (false, Backoff::new());
     loop {
         let step = async {

@@ -4,3 +4,4 @@
 pub(crate) mod keeper;
 pub(crate) mod reconcile;
 pub(crate) mod spec;
+mod stopping;

@@ -18,7 +18,9 @@ use super::spec::{MaintainedZnodeSpec, NodeConflictPolicy, PersistentNodeStatus,
 use crate::common::error::{Error, is_session_over};
 use crate::common::request_size;
 use crate::common::retry::{ResettingBackoff, is_present, is_watch_limit, until_answered, until_writable};
-use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, ZnodeIncarnation};
+use crate::reliable_write::cleanup::{
+    BackgroundDeleteResult, ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, ZnodeIncarnation,
+};
 use crate::reliable_write::parents;
 use crate::session::outage::ShutdownOutageTimeout;
 
@@ -179,6 +181,11 @@ impl NodeReconciler {
         Some(event.kind)
     }
 
+    /// Returns a future for the result of the cleanup that deletes a non-ephemeral znode, if there is such a cleanup.
+    pub(super) fn non_ephemeral_cleanup(&self) -> Option<impl Future<Output = BackgroundDeleteResult> + Send + use<>> {
+        self.cleanup.as_ref().filter(|_| !self.is_ephemeral()).map(ZnodeCleanupGuard::outcome)
+    }
+
     /// Deletes the znode if this reconciler owns it, and waits until it is gone.
     pub(crate) async fn remove(mut self) -> Result<(), Error> {
         let is_ephemeral = self.is_ephemeral();
@@ -238,7 +245,7 @@ impl NodeReconciler {
         self.czxid == Some(stat.czxid) || is_unconfirmed_own
     }
 
-    fn is_ephemeral(&self) -> bool {
+    pub(super) fn is_ephemeral(&self) -> bool {
         self.spec.mode == CreateMode::Ephemeral
     }
 

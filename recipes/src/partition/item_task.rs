@@ -82,22 +82,22 @@ impl PartitionItemLockTask {
         loop {
             let Some(returned) = self.offer_share(held).await? else { return Ok(()) };
             held = returned.held;
-            match held.lost().loss() {
-                Some(loss) if !self.recall.is_set() => {
-                    send_reply(returned.reply, Err(Error::lost(held.path(), loss)));
-                    tokio::select! {
-                        biased;
-                        () = self.recall.wait() => return Ok(()),
-                        // The lock znode may have survived. If so, no other member held the item, so offer it again.
-                        regained = held.regain() => regained?,
+            let mut reply = returned.reply;
+            if let Some(loss) = held.lost().loss().filter(|_| !self.recall.is_set()) {
+                send_reply(reply.take(), Err(Error::lost(held.path(), loss)));
+                tokio::select! {
+                    biased;
+                    () = self.recall.wait() => {}
+                    // The lock znode may have survived. If so, no other member held the item, so offer it again.
+                    regained = held.regain() => {
+                        regained?;
+                        continue;
                     }
                 }
-                _ => {
-                    let released = held.release().await;
-                    send_reply(returned.reply, released.clone());
-                    return if matches!(released, Err(Error::Client(_))) { released } else { self.pause().await };
-                }
             }
+            let released = held.release().await;
+            send_reply(reply, released.clone());
+            return if matches!(released, Err(Error::Client(_))) { released } else { self.pause().await };
         }
     }
 

@@ -29,7 +29,8 @@
 //!   A panic in the codec during decoding counts as such an error.
 //! - Each write also creates a *receipt* znode in the same transaction. If the reply is lost, the write is retried, and
 //!   the receipt prevents it from being applied twice. With [`SharedValueBuilder::without_receipts`], a lost reply can
-//!   instead cause [`Error::Indeterminate`](crate::Error::Indeterminate).
+//!   instead cause [`Error::Indeterminate`](crate::Error::Indeterminate). If another client deletes the receipt before
+//!   the retry, as a recursive delete of the value does, the first attempt counts as not applied.
 //!
 //! # Fencing
 //!

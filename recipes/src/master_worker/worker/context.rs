@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use menagerie_core::client::Client;
 use menagerie_core::wire::Zxid;
 use tokio::sync::Notify;
+use uuid::Uuid;
 
+use crate::common::weak_value_map::WeakValueMap;
 use crate::guard::fence::{FencedMulti, FencingToken};
 use crate::guard::monitor::GuardLossSignal;
 use crate::master_worker::paths::MasterWorkerPaths;
@@ -39,8 +41,29 @@ pub(super) struct SharedWorkerState {
     pub(super) client: Client,
     pub(super) paths: Arc<MasterWorkerPaths>,
     pub(super) czxid: Zxid,
+    /// Shared by all registrations of the worker, because a handler can outlive its registration.
+    pub(super) fences: Arc<LiveTaskFences>,
     /// Wakes the worker's loop when a handler reports progress or marks its attempt as not started.
     pub(super) attempt_changed: Notify,
+}
+
+/// The fences of the attempts that still have a [`TaskContext`], by task name, task version and task id. These values
+/// are all that [`TaskContext::fenced`] can check, so two attempts of one worker must never share them.
+#[derive(Debug)]
+pub(super) struct LiveTaskFences(WeakValueMap<(String, i32, Option<Uuid>), ()>);
+
+impl LiveTaskFences {
+    pub(super) fn new() -> Self {
+        LiveTaskFences(WeakValueMap::new())
+    }
+
+    /// Reserves the fence of `assignment` until the result is dropped. Returns `None` if an earlier attempt has it.
+    pub(super) fn reserve(&self, assignment: &TaskAssignment) -> Option<Arc<()>> {
+        let mut is_new = false;
+        let key = (assignment.task.clone(), assignment.version, assignment.record.id);
+        let reservation = self.0.get_or_create(key, || is_new = true);
+        is_new.then_some(reservation)
+    }
 }
 
 /// The state of one attempt, which its handler and the worker's loop share.
@@ -56,6 +79,8 @@ pub(super) struct TaskAttempt {
     is_claimed: AtomicBool,
     is_over: AtomicBool,
     progress: AtomicU64,
+    /// This attempt's entry in [`LiveTaskFences`].
+    _fence: Arc<()>,
 }
 
 impl TaskContext {
@@ -137,9 +162,10 @@ impl TaskAttempt {
         czxid: Zxid,
         registration: Arc<SharedWorkerState>,
         lost: GuardLossSignal,
+        fence: Arc<()>,
     ) -> Arc<Self> {
         let (is_claimed, is_over, progress) = (false.into(), false.into(), NO_PROGRESS.into());
-        Arc::new(TaskAttempt { assignment, czxid, registration, lost, is_claimed, is_over, progress })
+        Arc::new(TaskAttempt { assignment, czxid, registration, lost, is_claimed, is_over, progress, _fence: fence })
     }
 
     /// Returns `true` for the first caller only. This decides the race between starting the handler and handing the

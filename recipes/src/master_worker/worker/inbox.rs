@@ -360,7 +360,10 @@ impl<'a> WorkerInboxLoop<'a> {
             warn!(task, kind = assignment.record.kind, "no handler for the task's kind; handing the task back");
             self.advertised = None;
         }
-        let Some(handler) = handler.filter(|_| !self.is_draining) else {
+        // If an assignment was deleted by hand, its task returns with the same version, which makes the earlier
+        // attempt's fence valid again. A hand-back increases the version.
+        let fence = self.registration.fences.reserve(&assignment);
+        let Some((handler, fence)) = handler.zip(fence).filter(|_| !self.is_draining) else {
             // While the registration cannot be updated, the master would assign the task again at once, so back off.
             if self.is_registration_deferred {
                 self.deferred.insert(task.clone());
@@ -369,7 +372,7 @@ impl<'a> WorkerInboxLoop<'a> {
                 .insert(task, AssignmentInboxEntry::ending(czxid, assignment.hand_back(&self.registration.paths)));
             return;
         };
-        let attempt = TaskAttempt::new(assignment, czxid, Arc::clone(&self.registration), self.lost.clone());
+        let attempt = TaskAttempt::new(assignment, czxid, Arc::clone(&self.registration), self.lost.clone(), fence);
         let (slot, context) = (self.slots.acquire(), TaskContext(Arc::clone(&attempt)));
         let run = async move {
             let slot = slot.await;

@@ -16,8 +16,8 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::Zxid;
 use tracing::{info, warn};
 
-use self::context::SharedWorkerState;
 pub use self::context::TaskContext;
+use self::context::{LiveTaskFences, SharedWorkerState};
 use self::handler::{ErasedTaskHandler, TaskHandlerCodecs};
 use self::inbox::WorkerInboxLoop;
 use super::event::{MasterWorkerEventCallback, WorkerEvent};
@@ -228,10 +228,10 @@ impl Worker {
         let selected = shutdown.run_until_requested(ambient::select(self.client.take(), &self.root)).await;
         let Some(client) = selected.transpose()? else { return Ok(()) };
         let (mut session, paths) = (client.bind_session(), MasterWorkerPaths::new(&self.root));
-        // A blocking handler can keep running after the registration is lost, so all registrations share the slots.
-        let slots = TaskHandlerLimiter::new(self.concurrency);
+        // A blocking handler can keep running after the registration is lost, so all registrations share these.
+        let (slots, fences) = (TaskHandlerLimiter::new(self.concurrency), Arc::new(LiveTaskFences::new()));
         while !shutdown.is_requested() {
-            match self.work(&session, &paths, &slots, &shutdown).await {
+            match self.work(&session, &paths, &slots, &fences, &shutdown).await {
                 Err(Error::SessionExpired) if shutdown.is_requested() => {}
                 Err(Error::SessionExpired) => session = next_session(&client)?,
                 Err(Error::Lost { loss, .. })
@@ -248,6 +248,7 @@ impl Worker {
         client: &Client,
         paths: &Arc<MasterWorkerPaths>,
         slots: &TaskHandlerLimiter,
+        fences: &Arc<LiveTaskFences>,
         shutdown: &ShutdownSignal,
     ) -> Result<(), Error> {
         let abandoned = *slots.abandoned().borrow();
@@ -261,6 +262,7 @@ impl Worker {
             client: client.clone(),
             paths: Arc::clone(paths),
             czxid: Zxid(held.token().number()),
+            fences: Arc::clone(fences),
             attempt_changed: tokio::sync::Notify::new(),
         };
         let mut inbox = WorkerInboxLoop::new(self, registration, held.lost(), &record, slots);
