@@ -74,7 +74,9 @@ impl ClientBuilder {
     /// Each attempt resolves the host name again. If the name has several addresses, they are tried in random order.
     /// The next address is tried in parallel after 250 ms, and the first to accept is used, even if that server has no
     /// quorum. The address of the previous connection is tried last, once the others have failed or had 700 ms. If a
-    /// server can take longer than that to accept, list the servers separately instead of under one name.
+    /// server can take longer than that to accept, list the servers separately instead of under one name. Do the same
+    /// if some servers have only IPv4 and others only IPv6: this order applies within one address family, and the other
+    /// family is normally tried only if no address of the first accepts in time.
     ///
     /// Once connected, the client also looks up the other hosts. If DNS later fails or takes over 250 ms for every host
     /// name, an existing session reconnects to the last known addresses. If another ensemble has such an address by

@@ -196,8 +196,8 @@ impl ServerConnector {
     }
 }
 
-/// Connects to a random address of a host name. Prefers the address family of `previous` if the name has another
-/// address in it, and otherwise the family that the resolver listed first. Within its family, `previous` is tried last.
+/// Connects to a random address of a host name, starting with the address family that [`prefers_ipv6`] selects. Within
+/// its family, `previous` is tried last.
 ///
 /// One name may stand for a whole ensemble, and a server without a quorum still accepts connections. In a fixed order,
 /// every attempt would go to that server. ZooKeeper's `StaticHostProvider` also picks at random.
@@ -207,14 +207,27 @@ async fn connect_to_any<S, F: Future<Output = io::Result<S>>>(
     previous: Option<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<S> {
-    let is_alternative =
-        |address: &&SocketAddr| previous.is_some_and(|it| it != **address && it.is_ipv6() == address.is_ipv6());
-    let prefers_ipv6 = addresses.iter().find(is_alternative).or(addresses.first()).is_some_and(SocketAddr::is_ipv6);
+    let prefers_ipv6 = prefers_ipv6(&addresses, previous);
     fastrand::shuffle(&mut addresses);
     addresses.sort_by_key(|address| (address.is_ipv6() != prefers_ipv6, Some(*address) == previous));
     // Apply `PREVIOUS_ADDRESS_DELAY` only if `previous` is in the preferred address family. If the last connection used
     // the other family, the preferred one is probably unreachable, and waiting for it would waste time.
     connect_in_order(addresses, previous.filter(|address| address.is_ipv6() == prefers_ipv6), connect).await
+}
+
+/// Returns whether to try the IPv6 addresses first.
+///
+/// A reconnect keeps the family of `previous` if the name has another address in it. If only the other family has
+/// several addresses, it switches, because those may be other servers. In all other cases, the family of the resolver's
+/// first address is used.
+fn prefers_ipv6(addresses: &[SocketAddr], previous: Option<SocketAddr>) -> bool {
+    let alternatives =
+        |is_ipv6: bool| addresses.iter().filter(|it| it.is_ipv6() == is_ipv6 && Some(**it) != previous).count();
+    match previous.map(|address| address.is_ipv6()) {
+        Some(was_ipv6) if alternatives(was_ipv6) > 0 => was_ipv6,
+        Some(was_ipv6) if alternatives(!was_ipv6) > 1 => !was_ipv6,
+        _ => addresses.first().is_some_and(SocketAddr::is_ipv6),
+    }
 }
 
 /// Like [`connect_to_any`], but tries `last_resorts` in their order, after the other addresses of both families.
@@ -471,5 +484,17 @@ mod tests {
         let opened = connect_to_any(dropped.chain([near, distant]).collect(), Some(near), connect_slowly).await;
         assert_eq!(opened.unwrap(), distant);
         assert!(began.elapsed() < PREVIOUS_ADDRESS_DELAY);
+    }
+
+    /// Regression test: if only one server of a name had an IPv6 address, the client returned to that server forever,
+    /// even if it had no quorum.
+    #[tokio::test]
+    async fn only_address_of_its_family_does_not_hide_the_other_servers() {
+        let addresses = ["[fd00::1]:1", "10.0.0.1:1", "10.0.0.2:1"].map(|text| text.parse().unwrap());
+        let reconnect = |count: usize| {
+            connect_to_any(addresses[..count].to_vec(), Some(addresses[0]), |address| std::future::ready(Ok(address)))
+        };
+        assert!(reconnect(3).await.unwrap().is_ipv4());
+        assert_eq!(reconnect(2).await.unwrap(), addresses[0], "one address per family is usually one server");
     }
 }
