@@ -522,6 +522,39 @@ fn quorum_is_checked_again_after_the_data_files() {
     );
 }
 
+/// Regression test: a member that stopped serving right after it had answered `srvr` counted towards the quorum. Its
+/// other responses were taken for commands that are missing from the whitelist.
+#[test]
+fn member_that_fails_during_its_queries_is_not_healthy() {
+    static IS_DOWN: AtomicBool = AtomicBool::new(false);
+    let ensemble = StubEnsemble::start("", |id, text| {
+        let is_down = id == 2 && IS_DOWN.swap(true, Ordering::Relaxed);
+        if is_down { "This ZooKeeper instance is not currently serving requests\n".to_owned() } else { text }
+    });
+    ensemble.assert_reports(&["--back", "--without-digests"], 1, "not currently serving");
+}
+
+/// Regression test: if only JVM flags allowed `conf`, the replaced member was no longer recognized at its `--connect`
+/// address. `--apply` then reported a healthy member as not serving.
+#[test]
+fn member_must_be_recognizable_after_its_step() {
+    for (settings, code, expected) in [("", 1, "does not allow `conf`"), ("4lw.commands.whitelist=conf", 0, "")] {
+        let ensemble = StubEnsemble::start(settings, AS_ZOOKEEPER);
+        let text = fs::read_to_string(&ensemble.file).unwrap();
+        let clients: Vec<_> = text.lines().filter_map(|line| Some(line.split_once(';')?.1)).collect();
+        let derived = clients.join(",");
+        ensemble.assert_passes(&["--without-digests", "--connect", &derived]);
+        let aliased = derived.replacen("127.0.0.1", "localhost", 1);
+        ensemble.assert_reports(&["--without-digests", "--connect", &aliased], code, expected);
+    }
+}
+
+/// Regression test: a refused `zoo.cfg` gave the exit code for an unreachable ensemble, although no member was queried.
+#[test]
+fn refused_setting_is_a_blocker_and_not_an_outage() {
+    StubEnsemble::start("observerMasterPort=2191", AS_ZOOKEEPER).assert_reports(&[], 1, "would not start");
+}
+
 /// Regression test: without `--apply`, `--back` did not read the data files, so it reported no blocker for a member
 /// that could not restart.
 #[test]

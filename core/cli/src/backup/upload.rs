@@ -137,10 +137,16 @@ impl RestoreToServersArgs {
             }
             lines.push(format!("{url}: {after}"));
         }
-        // The uploads take long enough for another restore to replace or delete a staged file.
-        for url in &self.server {
-            if self.status(url).await?.staged_zxid != Some(zxid.0) {
+        // The uploads take long enough for another restore to replace or delete a staged file, or for a reconfig.
+        for (url, checked) in self.server.iter().zip(&statuses) {
+            let status = self.status(url).await?;
+            if status.staged_zxid != Some(zxid.0) {
                 return Err(BackupCommandError::ConcurrentRestore(url.to_string()));
+            }
+            if status.members != checked.members {
+                let reason =
+                    format!("the member list of {url} changed during the upload; check --server, and try again");
+                return Err(BackupCommandError::WrongServers(reason));
             }
         }
         Ok((zxid, lines.join("\n")))
@@ -257,7 +263,16 @@ fn check_members(statuses: &[RestoreStatusResponse], allow_missing: bool, ignore
              move their version-2 aside, in both dataDir and dataLogDir, before you start them again"
         ));
     }
-    if !QuorumVerifier::of(config).is_met(|id| listed.contains(&id)) {
+    // Use only the lists of voters, because an observer's may lack the groups and weights.
+    let mut quorums = statuses
+        .iter()
+        .zip(&configs)
+        .filter_map(|(status, config)| {
+            let id = status.server_id?;
+            Some(QuorumVerifier::of(config)).filter(|quorum| quorum.voters().contains(&id))
+        })
+        .peekable();
+    if quorums.peek().is_none() || !quorums.all(|quorum| quorum.is_met(|id| listed.contains(&id))) {
         return Err(format!("without the members {missing:?}, the listed ones do not form a quorum"));
     }
     Ok(())
@@ -371,5 +386,21 @@ mod tests {
         let mut signals = SignalReceiver::default();
         let error = options.wait_until_all_serve(Zxid::ZERO, &mut signals).await.unwrap_err().to_string();
         assert!(urls.split(',').all(|url| error.contains(url)), "{error}");
+    }
+
+    /// Regression test: the quorum was checked in the first server's list. An observer's list may lack the weights, so
+    /// a restore to members that could not elect a leader was accepted.
+    #[test]
+    fn quorum_is_checked_in_the_lists_of_the_voters() {
+        let status = |id: i64| {
+            let servers = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n";
+            let weights = if id == 4 { "" } else { "group.1=1:2:3\nweight.1=3\nweight.2=1\nweight.3=1\n" };
+            let members = Some(format!("{servers}{weights}version=0"));
+            RestoreStatusResponse { members, ..status(id, ["a", "b", "c"], None) }
+        };
+        for (ids, is_quorum) in [(&[4, 2, 3][..], false), (&[2, 3, 4], false), (&[4, 1], true), (&[4], false)] {
+            let statuses: Vec<_> = ids.iter().copied().map(status).collect();
+            assert_eq!(check_members(&statuses, true, false).is_ok(), is_quorum, "{ids:?}");
+        }
     }
 }

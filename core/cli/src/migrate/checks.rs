@@ -67,6 +67,7 @@ pub(super) fn find(survey: &EnsembleSurvey, goal: ServerImplementation) -> Vec<M
     }
     for (id, local) in &survey.local {
         list.check_relative_paths(survey, *id, local, goal);
+        list.check_identifiable_after_step(survey, *id, local, goal);
         list.check_local_member(*id, local, goal);
     }
     if goal == ServerImplementation::Menagerie && survey.members.len() > 1 {
@@ -379,6 +380,25 @@ impl MigrationFindingCollector {
         for (key, path) in relative_paths(local) {
             let description = format!("{key}: {path} is relative, so it depends on the server's working directory");
             self.add(severity, Some(id), description, "write the absolute path in zoo.cfg; no restart is needed");
+        }
+    }
+
+    /// Checks that a member that is identified by `conf` still answers it after its step. A whitelist set by JVM flags
+    /// is lost when the member is replaced.
+    fn check_identifiable_after_step(
+        &mut self,
+        survey: &EnsembleSurvey,
+        id: i64,
+        local: &MigrationLocalConfigAndDisk,
+        goal: ServerImplementation,
+    ) {
+        let running = survey.members.get(&id).and_then(MigrationMemberStatus::implementation);
+        if running.is_some_and(|running| running != goal)
+            && survey.identified_by_conf.contains(&id)
+            && !local.config.four_letter_words.allows("conf")
+        {
+            let description = "its zoo.cfg does not allow `conf`, which is needed to identify it after the step";
+            self.add_blocker(Some(id), description, format!("add {WHITELIST_SETTING} to its zoo.cfg"));
         }
     }
 

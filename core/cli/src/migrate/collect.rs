@@ -78,7 +78,9 @@ pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> Ensemble
         };
         members.insert(*id, MigrationMemberStatus { role: member.role, address, state });
     }
-    EnsembleSurvey { ensemble, members, unidentified: responses, local, invalid_files }
+    let elsewhere = members.iter().filter(|(id, it)| it.address.as_ref().is_some_and(|at| known.get(id) != Some(at)));
+    let identified_by_conf = elsewhere.map(|(id, _)| *id).collect();
+    EnsembleSurvey { ensemble, members, unidentified: responses, identified_by_conf, local, invalid_files }
 }
 
 /// Returns whether the server at `address` is member `id`. Uses the id from `conf` if available, and otherwise the

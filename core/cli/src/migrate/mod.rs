@@ -126,8 +126,10 @@ async fn run_apply(options: &MigrateOptions, targets: &MigrationSurveyTargets, g
     }
 }
 
+/// Returns whether at least one server was to be queried, and none responded.
 fn is_unreachable(survey: &EnsembleSurvey) -> bool {
     let members = survey.members.values().map(|member| &member.state);
     let unidentified = survey.unidentified.iter().map(|(_, state)| state);
-    members.chain(unidentified).all(|state| matches!(state, FourLetterQueryResult::Unreachable(_)))
+    let mut states = members.chain(unidentified).peekable();
+    states.peek().is_some() && states.all(|state| matches!(state, FourLetterQueryResult::Unreachable(_)))
 }

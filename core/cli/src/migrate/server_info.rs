@@ -167,6 +167,27 @@ pub(super) async fn query_server(
     address: &HostPort,
     timeout: Duration,
 ) -> FourLetterQueryResult {
+    let mut info = match query_srvr(client, address, timeout).await {
+        FourLetterQueryResult::Serving(info) => info,
+        failure => return failure,
+    };
+    let text = async |word| client.query(address, word, timeout).await.unwrap_or_default();
+    info.mntr = MntrResponse::parse_mntr(&text("mntr").await);
+    info.conf = ConfResponse::parse_conf(&text("conf").await);
+    // An empty `hash` response is valid and means that no digest has been recorded yet, so it must not be confused with
+    // an error.
+    info.digests = client.query(address, "hash", timeout).await.ok().and_then(|text| digests(&text));
+    // A response is missing if the whitelist lacks the command, but also if the server has failed in the meantime.
+    if info.mntr.is_none() || info.conf.is_none() || info.digests.is_none() {
+        let again = query_srvr(client, address, timeout).await;
+        if again.info().is_none() {
+            return again;
+        }
+    }
+    FourLetterQueryResult::Serving(info)
+}
+
+async fn query_srvr(client: &FourLetterClient, address: &HostPort, timeout: Duration) -> FourLetterQueryResult {
     let srvr = match client.query(address, "srvr", timeout).await {
         Ok(text) => text,
         Err(error) => return FourLetterQueryResult::Unreachable(error.to_string()),
@@ -176,16 +197,10 @@ pub(super) async fn query_server(
     if srvr.contains(menagerie_core::server::DISK_FULL_NOTICE) {
         return FourLetterQueryResult::NotServing("its disk is almost full, so it cannot log writes".to_owned());
     }
-    let Some(mut info) = ParsedFourLetterResponses::parse_srvr(&srvr) else {
-        return FourLetterQueryResult::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned());
-    };
-    let text = async |word| client.query(address, word, timeout).await.unwrap_or_default();
-    info.mntr = MntrResponse::parse_mntr(&text("mntr").await);
-    info.conf = ConfResponse::parse_conf(&text("conf").await);
-    // An empty `hash` response is valid and means that no digest has been recorded yet, so it must not be confused with
-    // an error.
-    info.digests = client.query(address, "hash", timeout).await.ok().and_then(|text| digests(&text));
-    FourLetterQueryResult::Serving(Box::new(info))
+    match ParsedFourLetterResponses::parse_srvr(&srvr) {
+        Some(info) => FourLetterQueryResult::Serving(Box::new(info)),
+        None => FourLetterQueryResult::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned()),
+    }
 }
 
 /// Returns whether `address` accepts TCP connections.

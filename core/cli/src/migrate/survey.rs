@@ -20,6 +20,8 @@ pub(super) struct EnsembleSurvey {
     pub(super) members: BTreeMap<i64, MigrationMemberStatus>,
     /// Queried addresses that could not be matched to a member id, with their responses.
     pub(super) unidentified: Vec<(HostPort, FourLetterQueryResult)>,
+    /// The members that were not queried at their configured address, so that only `conf` identifies them.
+    pub(super) identified_by_conf: BTreeSet<i64>,
     /// The members configured on this host, by id.
     pub(super) local: BTreeMap<i64, MigrationLocalConfigAndDisk>,
     /// The problem with each configuration file that could not be loaded, or that repeats another file's server id.

@@ -194,6 +194,48 @@ async fn one_command_restores_a_running_ensemble_from_50_mb() -> TestResult {
     Ok(())
 }
 
+/// Starts a proxy for a member's HTTP port that runs `action` before it forwards the upload of a backup.
+async fn before_staging<F: Future<Output = TestResult> + Send>(
+    member: AdminHttpClient,
+    action: impl Fn() -> F + Send + 'static,
+) -> TestResult<AdminHttpClient> {
+    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    let port = AdminHttpClient(proxy.local_addr()?.port());
+    tokio::spawn(async move {
+        while let Ok((mut downstream, _)) = proxy.accept().await {
+            let mut head = [0; 64];
+            downstream.peek(&mut head).await?;
+            if String::from_utf8_lossy(&head).contains("step=stage") {
+                action().await?;
+            }
+            let mut upstream = tokio::net::TcpStream::connect(("127.0.0.1", member.0)).await?;
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut downstream, &mut upstream).await });
+        }
+        TestResult::Ok(())
+    });
+    Ok(port)
+}
+
+/// Regression test: a member that joined during the uploads was not restored, but the restore reported success.
+#[tokio::test(flavor = "multi_thread")]
+async fn reconfig_during_the_uploads_aborts_the_restore() -> TestResult {
+    let (home, (builder, ports)) = (tempfile::tempdir()?, http::three_members()?);
+    let ensemble = builder.dynamic().start()?;
+    let client = ensemble.connect_to(&[1]).await?;
+    let file = backup(ports[0], &home)?.file;
+    let join = move || {
+        let client = client.clone();
+        async move {
+            let change = ReconfigBuilder::incremental().join(4, "127.0.0.1:1:2:observer;3".parse()?);
+            client.reconfigure(&change).await?;
+            Ok(client.sync("/").await.map(drop)?)
+        }
+    };
+    let urls = [ports[0], ports[1], before_staging(ports[2], join).await?];
+    restore_running(&file, &urls, &[])?.assert_exit(1, "changed during the upload");
+    Ok(())
+}
+
 /// Regression test: a second `menagerie restore` that failed deleted the files that the first had staged. The first
 /// then restored only some of the members.
 #[tokio::test(flavor = "multi_thread")]
@@ -210,20 +252,8 @@ async fn concurrent_restores_do_not_restore_only_some_members() -> TestResult {
     assert_eq!(upload(ports[0], "?step=status", &[])?.json()["staged_zxid"], zxid);
 
     // Member 1 loses its staged file while member 3 receives its own.
-    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-    let urls = [ports[0], ports[1], AdminHttpClient(proxy.local_addr()?.port())];
-    tokio::spawn(async move {
-        while let Ok((mut downstream, _)) = proxy.accept().await {
-            let mut head = [0; 64];
-            downstream.peek(&mut head).await?;
-            if String::from_utf8_lossy(&head).contains("step=stage") {
-                upload(ports[0], "?step=abort", &[])?;
-            }
-            let mut upstream = tokio::net::TcpStream::connect(("127.0.0.1", ports[2].0)).await?;
-            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut downstream, &mut upstream).await });
-        }
-        std::io::Result::Ok(())
-    });
+    let abort = move || async move { upload(ports[0], "?step=abort", &[]).map(drop).map_err(Into::into) };
+    let urls = [ports[0], ports[1], before_staging(ports[2], abort).await?];
     restore_running(&file, &urls, &[])?.assert_exit(1, "Nothing was changed");
     for port in ports {
         let status = upload(port, "?step=status", &[])?.json();
