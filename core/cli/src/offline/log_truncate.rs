@@ -1,7 +1,7 @@
 //! `menagerie log truncate`: removes everything after a given transaction from a data directory.
 //!
-//! All checks run, and the plan is printed, before any file changes. The changes are ordered so that a server can start
-//! from the directory even if the tool is interrupted.
+//! All checks run, and the plan is printed, before any file changes. An interrupted run can be repeated. The changes
+//! are also ordered so that a server can start after an interruption, if the log has no gap or damage after the zxid.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -80,7 +80,9 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
         // and that user also owns its location.
         let backup_owner = backup.as_deref().and_then(DirectoryUserAndGroup::of).map(|owner| owner.uid);
         owner::switch_to(DirectoryUserAndGroup::of(&log_dir).filter(|owner| Some(owner.uid) == backup_owner))?;
-        execute(&plan, &snap_dir, backup.as_deref())?;
+        execute(&plan, &snap_dir, backup.as_deref()).inspect_err(|_| {
+            note!("note: the truncation is incomplete; repeat it, with a new --backup, before you start the server");
+        })?;
         writeln!(tool.out, "the last transaction is now {}", options.to)?;
     }
     Ok(true)
@@ -304,8 +306,8 @@ fn print_plan(
     Ok(())
 }
 
-/// Executes the plan. Removes snapshots first, because a server can rebuild the same tree from the logs. Then removes
-/// logs newest first, so that there is never a gap.
+/// Executes the plan. Removes snapshots first, because a server can rebuild the same tree from unbroken logs. Then
+/// removes logs newest first, so that no new gap appears.
 fn execute(plan: &TxnLogTruncatePlan, snap_dir: &Path, backup: Option<&Path>) -> Result<(), Error> {
     if let Some(backup) = backup {
         RealDisk.create_dir_all(backup).map_err(io("create", backup))?;
