@@ -419,6 +419,17 @@ fn options_reject_a_meaningless_zero() {
     }
 }
 
+/// Regression test: members whose client address is unknown counted as having answered, so `top` exited with 0.
+#[test]
+fn top_fails_if_no_queried_member_answers() {
+    let home = tempfile::tempdir().unwrap();
+    fs::write(home.path().join("myid"), "1").unwrap();
+    let members = "server.1=127.0.0.1:2:3\nserver.2=127.0.0.1:4:5\nserver.3=127.0.0.1:6:7\n";
+    let config = write_config(home.path(), &format!("clientPort=1\ninitLimit=10\nsyncLimit=5\n{members}"));
+    let output = menagerie_with("top").arg(config).output().unwrap();
+    assert!(output.status.code() == Some(3) && stdout(&output).contains("unknown"), "{output:?}");
+}
+
 /// Regression test: `status` and `top` found no problem if unrelated standalone servers were listed together.
 #[tokio::test(flavor = "multi_thread")]
 async fn status_reports_standalone_servers_that_are_listed_together() {

@@ -47,6 +47,8 @@ pub struct MemberReport {
     pub watches: u64,
     /// The number of requests that this member has received but not answered.
     pub outstanding_requests: u64,
+    /// Whether this member's tree differs from another member's, and no quorum has confirmed it.
+    pub is_tree_disputed: bool,
     /// The state of the data directories.
     pub disk: DiskStatus,
     /// The connected learners, by ascending id. Empty unless this member is the leader.

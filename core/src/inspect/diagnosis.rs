@@ -79,6 +79,8 @@ pub enum DiagnosticFindingKind {
     SeparateEnsembles,
     /// No member that answered has a leader.
     NoLeader,
+    /// The members' trees differ, and no quorum agrees on one.
+    TreesDiffer,
     /// A member has paused writes for lack of space.
     DiskFull,
     /// A member did not answer, or has no leader although the ensemble has one.
@@ -107,6 +109,7 @@ impl DiagnosticFindingKind {
         match self {
             Self::SeparateEnsembles => "Separate ensembles",
             Self::NoLeader => "No leader",
+            Self::TreesDiffer => "Trees differ",
             Self::DiskFull => "Disk full",
             Self::MemberDown => "Member down",
             Self::SlowDisk => "Slow disk",
@@ -120,7 +123,8 @@ impl DiagnosticFindingKind {
         }
     }
 
-    /// Returns whether the finding is critical: separate ensembles, no leader, a full disk, or a member that is down.
+    /// Returns whether the finding is critical: separate ensembles, no leader, differing trees, a full disk, or a
+    /// member that is down.
     pub fn is_critical(self) -> bool {
         self <= Self::MemberDown
     }
@@ -174,6 +178,7 @@ pub fn diagnose(members: &[MemberDiagnosisInput<'_>]) -> Vec<DiagnosticFinding> 
     let lagging: Vec<DiagnosticFinding> = lagging.collect();
     findings.extend(lagging);
     findings.extend(reports.iter().filter_map(|report| disk_space(report)));
+    findings.extend(disputed_trees(&reports));
     let paths = traffic_by_path(&reports);
     findings.extend(watch_storms(&reports, &paths));
     findings.extend(busy_clients(&reports, &paths));
@@ -216,9 +221,9 @@ fn availability(members: &[MemberDiagnosisInput<'_>], reports: &[&MemberReport])
     let (mut findings, mut answered) = (Vec::new(), 0);
     for member in members.iter().filter(|member| !is_serving(member)) {
         let name = member_name(member.id);
-        let is_learner = reports.iter().flat_map(|report| &report.learners).any(|lag| Some(lag.id) == member.id);
+        let lag = reports.iter().flat_map(|report| &report.learners).find(|lag| Some(lag.id) == member.id);
         let (cause, next_step) = match member.state {
-            MemberQueryOutcome::Unreachable(reason) if is_learner => (
+            MemberQueryOutcome::Unreachable(reason) if lag.is_some() => (
                 format!("{name} is connected to the leader but does not answer: {reason}."),
                 "Check its client address, any firewall, and whether its process is paused.",
             ),
@@ -228,6 +233,10 @@ fn availability(members: &[MemberDiagnosisInput<'_>], reports: &[&MemberReport])
             MemberQueryOutcome::Rejected(reason) => (
                 format!("{name} accepts connections, but could not be checked: {reason}."),
                 "Check the port and the TLS settings, then read its log.",
+            ),
+            _ if lag.is_some_and(|lag| lag.is_synced && lag.lag_ms >= STALL_MS) => (
+                format!("{name} has joined the leader, but is too far behind to serve clients."),
+                "Check its disk, its CPU and its network link to the leader.",
             ),
             _ if has_leader => (
                 format!("{name} is running but has not joined the leader."),
@@ -254,6 +263,18 @@ fn availability(members: &[MemberDiagnosisInput<'_>], reports: &[&MemberReport])
         ));
     }
     findings
+}
+
+/// Reports a dispute among the members that have a leader. A member without one serves no clients, and may have left
+/// only to replace its outvoted tree.
+fn disputed_trees(reports: &[&MemberReport]) -> Option<DiagnosticFinding> {
+    reports.iter().any(|report| report.is_tree_disputed && report.has_leader()).then(|| {
+        DiagnosticFinding::new(
+            DiagnosticFindingKind::TreesDiffer,
+            "The members' trees differ and no quorum agrees on one, so reads depend on the member.".to_owned(),
+            "Do not restart or wipe any member. If this lasts a minute, see \"No quorum agrees\" in the book.",
+        )
+    })
 }
 
 fn slow_disk(report: &MemberReport, reports: &[&MemberReport]) -> Option<DiagnosticFinding> {
@@ -307,13 +328,18 @@ fn high_latency(reports: &[&MemberReport]) -> Option<DiagnosticFinding> {
     Some(DiagnosticFinding::new(DiagnosticFindingKind::HighLatency, cause, next_step).about(slowest.id))
 }
 
+/// Returns whether a file system has so little free space that it is reported.
+pub(crate) fn is_low_on_space(free_bytes: u64, total_bytes: u64) -> bool {
+    free_bytes < LOW_SPACE_BYTES.min(total_bytes / 100 * LOW_SPACE_PERCENT)
+}
+
 fn disk_space(report: &MemberReport) -> Option<DiagnosticFinding> {
     let name = member_name(report.id);
     let (kind, cause) = if report.disk.is_full {
         (DiagnosticFindingKind::DiskFull, format!("{name} has paused writes because its disk is almost full."))
     } else {
         let (free, total) = (report.disk.free_bytes?, report.disk.total_bytes?);
-        if free >= LOW_SPACE_BYTES.min(total / 100 * LOW_SPACE_PERCENT) {
+        if !is_low_on_space(free, total) {
             return None;
         }
         (
@@ -682,6 +708,30 @@ mod tests {
         for (role, count) in [("follower", 1), ("looking", 0), ("read-only", 0)] {
             let report = MemberReport { role: role.to_owned(), locks: vec![lock.clone()], ..MemberReport::default() };
             assert_eq!(merge_locks(&[&report]).len(), count, "{role}");
+        }
+    }
+
+    /// Regression test: an ensemble whose members served different trees had no finding.
+    #[test]
+    fn disputed_tree_is_critical_while_its_member_serves() {
+        let mut reports = ensemble();
+        (reports[0].is_tree_disputed, reports[2].is_tree_disputed) = (true, true);
+        let kinds = |reports: &[MemberReport]| findings(reports).iter().map(|it| it.kind).collect::<Vec<_>>();
+        assert_eq!(kinds(&reports), [DiagnosticFindingKind::TreesDiffer]);
+        assert!(DiagnosticFindingKind::TreesDiffer.is_critical());
+        (reports[0].role, reports[2].is_tree_disputed) = ("looking".to_owned(), false);
+        assert_eq!(kinds(&reports), [DiagnosticFindingKind::MemberDown]);
+    }
+
+    /// Regression test: a follower that stopped serving because of its lag was said not to have joined the leader.
+    #[test]
+    fn member_that_is_too_far_behind_to_serve_is_reported_as_such() {
+        for (is_synced, expected) in [(true, "too far behind"), (false, "has not joined")] {
+            let mut reports = ensemble();
+            reports[0].role = "looking".to_owned();
+            reports[2].learners.push(LearnerLag { id: 1, is_synced, lag_ms: 12_000, ..LearnerLag::default() });
+            let causes = causes(&reports);
+            assert!(causes.len() == 1 && causes[0].contains(expected), "{causes:?}");
         }
     }
 }

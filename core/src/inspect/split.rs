@@ -1,6 +1,6 @@
 //! Compares two servers, to detect that they do not belong to one ensemble.
 
-use super::activity::MemberReport;
+use super::activity::{MemberClientAddresses, MemberReport};
 
 /// The advice for servers that are not in one ensemble.
 pub const CONFLICT_ADVICE: &str =
@@ -19,6 +19,8 @@ pub struct SplitBrainCheckServerInfo<'a> {
     pub role: &'a str,
     /// The server's report. `None` if it answered only `srvr`.
     pub report: Option<&'a MemberReport>,
+    /// The members that the server lists. Empty if they are unknown.
+    pub members: &'a [MemberClientAddresses],
     /// Whether the server was queried at the address that the member list gives for `id`.
     pub has_listed_address: bool,
 }
@@ -44,8 +46,9 @@ impl SplitBrainCheckServerInfo<'_> {
     /// also cause this for a short time, so the caller must confirm the result.
     pub fn disagreement(&self, other: &Self) -> Option<String> {
         let (a, b) = (&self.name, &other.name);
-        let (first, second) = (self.leader()?, other.leader()?);
-        if first != second {
+        if let Some((first, second)) = self.leader().zip(other.leader())
+            && first != second
+        {
             return Some(format!("{a} has the leader {first}, but {b} has the leader {second}."));
         }
         // While a rolling restart adds or removes a member, the voters differ, but one of any two servers lists the
@@ -68,8 +71,8 @@ impl SplitBrainCheckServerInfo<'_> {
 
     /// Returns the voters that this server lists, or `None` if its list is unknown or includes `other`.
     fn voters_without(&self, other: &Self) -> Option<Vec<i64>> {
-        let listed = &self.report?.members;
-        let excludes_other = !listed.is_empty() && listed.iter().all(|it| Some(it.id) != other.id);
+        let (listed, other) = (self.members, other.id?);
+        let excludes_other = !listed.is_empty() && listed.iter().all(|it| it.id != other);
         excludes_other.then(|| listed.iter().filter(|it| !it.is_observer).map(|it| it.id).collect())
     }
 }

@@ -28,6 +28,19 @@ async fn schedule_and_kazoo_semaphore_are_each_listed_as_one_recipe() {
     console.server.stop().await;
 }
 
+/// Regression test: children named `locks` and `leases` hid all recipes beside them.
+#[tokio::test(flavor = "multi_thread")]
+async fn recipe_beside_the_directories_of_a_semaphore_is_listed() {
+    let (console, client) = ConsoleTestServer::with_client("").await;
+    for (directory, marker) in [("locks", "lock"), ("leases", "lease"), ("leader", "latch")] {
+        let prefix = format!("/app/{directory}/{CONTENDER_PREFIX}-{marker}-");
+        create_with_parents(&client, &prefix, "", CreateMode::EphemeralSequential).await;
+    }
+    let list = console.page("recipes");
+    assert!(list.contains("election · 1") && list.contains("semaphore · 1") && !list.contains("lock · "), "{list}");
+    console.server.stop().await;
+}
+
 /// Regression test: the console read only the first 16 KiB of a schedule's status. With about 80 records in the
 /// history, the JSON was cut off, and the schedule was shown as not in use.
 #[tokio::test(flavor = "multi_thread")]

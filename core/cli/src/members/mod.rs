@@ -6,7 +6,7 @@ mod poller;
 mod split;
 mod srvr;
 
-use menagerie_core::inspect::activity::{LearnerLag, MemberReport};
+use menagerie_core::inspect::activity::{LearnerLag, MemberClientAddresses, MemberReport};
 use serde::Serialize;
 
 use crate::text::hex;
@@ -58,6 +58,9 @@ pub(crate) struct PolledMemberStatus {
     /// Whether the member accepted the connection, but not the query.
     #[serde(skip)]
     pub(crate) rejects_query: bool,
+    /// The members that this member lists. Empty if they are unknown.
+    #[serde(skip)]
+    pub(crate) listed_members: Vec<MemberClientAddresses>,
     /// Whether the member list, read over this member's session, gives `address` as its client address.
     #[serde(skip)]
     pub(crate) has_listed_address: bool,
@@ -75,6 +78,7 @@ impl PolledMemberStatus {
             znodes: Some(report.znodes),
             connections: Some(report.connections),
             is_disk_full: report.disk.is_full,
+            listed_members: report.members.clone(),
             report: Some(report),
             ..PolledMemberStatus::default()
         }

@@ -149,12 +149,12 @@ impl EnsemblePoller {
             let (server, client) = (self.builder.clone().hosts(&endpoint.address), endpoint.client.clone());
             queries.spawn(async move { (index, Box::pin(query(server, client, limit, with_history)).await) });
         }
-        for (index, (mut status, members)) in queries.join_all().await {
+        for (index, mut status) in queries.join_all().await {
             let endpoint = &mut self.endpoints[index];
             endpoint.id = status.id.or(endpoint.id);
             (status.id, status.is_named) = (endpoint.id, endpoint.is_named);
             status.address = Some(endpoint.address.clone());
-            status.has_listed_address = members.iter().any(|it| {
+            status.has_listed_address = status.listed_members.iter().any(|it| {
                 Some(it.id) == status.id && (it.client == status.address || it.secure_client == status.address)
             });
             match &mut status.report {
@@ -162,19 +162,19 @@ impl EnsemblePoller {
                 Some(report) => report.history.clone_from(&endpoint.history),
                 None => {}
             }
-            self.update_membership(&status, members);
+            self.update_membership(&status);
             self.endpoints[index].status = Some(status);
         }
     }
 
-    /// Adopts the `members` that `source` lists, unless a more up-to-date server has given a list in this poll. A
+    /// Adopts the members that `source` lists, unless a more up-to-date server has given a list in this poll. A
     /// member that lags may not have applied a reconfig yet.
-    fn update_membership(&mut self, source: &PolledMemberStatus, members: Vec<MemberClientAddresses>) {
+    fn update_membership(&mut self, source: &PolledMemberStatus) {
         let zxid = source.zxid.as_deref().and_then(|zxid| i64::from_str_radix(zxid.strip_prefix("0x")?, 16).ok());
         let rank = Some((source.has_quorum(), zxid));
-        if !members.is_empty() && rank >= self.membership_rank {
-            (self.membership, self.membership_rank) = (members, rank);
-            self.membership.truncate(MAX_MEMBERS);
+        if !source.listed_members.is_empty() && rank >= self.membership_rank {
+            self.membership = source.listed_members.iter().take(MAX_MEMBERS).cloned().collect();
+            self.membership_rank = rank;
         }
     }
 
@@ -262,13 +262,13 @@ impl MemberPollConnection {
     }
 }
 
-/// Returns the state of one server, and the members that it lists.
+/// Returns the state of one server.
 async fn query(
     server: ClientBuilder,
     client: Result<Client, Error>,
     limit: Duration,
     with_history: bool,
-) -> (PolledMemberStatus, Vec<MemberClientAddresses>) {
+) -> PolledMemberStatus {
     let is_connected = client.as_ref().is_ok_and(|client| client.state().is_connected());
     let mut session = pin!(async {
         let client = client.as_ref().map_err(ToString::to_string)?;
@@ -295,14 +295,13 @@ async fn query(
     };
     match (answer, summary) {
         (Ok(MemberPollResponse::Menagerie(report)), _) => reported(*report),
-        (_, Err(failure)) => (failed(&failure), Vec::new()),
+        (_, Err(failure)) => failed(&failure),
         (Ok(MemberPollResponse::ZooKeeper { id, members }), Ok(summary)) => {
-            with_members(PolledMemberStatus { id, ..summarized(summary) }, members)
+            flag_missing_members(PolledMemberStatus { id, listed_members: members, ..summarized(summary) })
         }
-        (Err(reason), Ok(summary)) => (
-            PolledMemberStatus { problem: Some(format!("could not check its load: {reason}")), ..summarized(summary) },
-            Vec::new(),
-        ),
+        (Err(reason), Ok(summary)) => {
+            PolledMemberStatus { problem: Some(format!("could not check its load: {reason}")), ..summarized(summary) }
+        }
     }
 }
 
@@ -327,21 +326,17 @@ async fn ask_session(client: &Client, with_history: bool) -> Result<MemberPollRe
     }
 }
 
-fn reported(report: MemberReport) -> (PolledMemberStatus, Vec<MemberClientAddresses>) {
-    let members = report.members.clone();
-    with_members(PolledMemberStatus::from_report(report), members)
+fn reported(report: MemberReport) -> PolledMemberStatus {
+    flag_missing_members(PolledMemberStatus::from_report(report))
 }
 
-/// Returns both arguments, after adding a problem to `status` if a member of an ensemble listed no members.
-fn with_members(
-    mut status: PolledMemberStatus,
-    members: Vec<MemberClientAddresses>,
-) -> (PolledMemberStatus, Vec<MemberClientAddresses>) {
-    if members.is_empty() && status.role != STANDALONE {
+/// Adds a problem to `status` if a member of an ensemble listed no members.
+fn flag_missing_members(mut status: PolledMemberStatus) -> PolledMemberStatus {
+    if status.listed_members.is_empty() && status.role != STANDALONE {
         status.problem =
             Some("could not check for other members: cannot read /zookeeper/config; use --login".to_owned());
     }
-    (status, members)
+    status
 }
 
 fn failed(failure: &SrvrFailure) -> PolledMemberStatus {
@@ -385,9 +380,9 @@ mod tests {
         for (role, zxid, listed, expected) in
             [("follower", 0x9, 3, 3), ("leader", 0x10, 4, 4), ("follower", 0xf, 3, 4), ("read-only", 0x11, 3, 4)]
         {
-            let report = MemberReport { role: role.to_owned(), zxid, ..MemberReport::default() };
             let members = vec![MemberClientAddresses::default(); listed];
-            poller.update_membership(&PolledMemberStatus::from_report(report), members);
+            let report = MemberReport { role: role.to_owned(), zxid, members, ..MemberReport::default() };
+            poller.update_membership(&PolledMemberStatus::from_report(report));
             assert_eq!(poller.membership.len(), expected, "{role} at {zxid:#x}");
         }
     }

@@ -48,6 +48,7 @@ fn compared(member: &PolledMemberStatus) -> SplitBrainCheckServerInfo<'_> {
         id: member.id,
         role: &member.role,
         report: member.report.as_ref(),
+        members: &member.listed_members,
         has_listed_address: member.has_listed_address,
     }
 }
@@ -98,5 +99,16 @@ mod tests {
     fn zookeeper_behind_a_load_balancer_is_not_a_second_leader() {
         let balanced = PolledMemberStatus { id: Some(2), role: "leader".to_owned(), ..PolledMemberStatus::default() };
         assert!(suspected(&[follower(1, 3, &[1, 2, 3]), balanced]).is_empty());
+    }
+
+    /// Regression test: the voters of ZooKeeper servers were not compared, so two followers of different ensembles
+    /// passed as one healthy ensemble.
+    #[test]
+    fn voters_of_zookeeper_followers_are_compared() {
+        let zookeeper = |id, voters: &[i64]| PolledMemberStatus { report: None, ..follower(id, 0, voters) };
+        assert_eq!(suspected(&[zookeeper(1, &[1, 2, 3]), zookeeper(4, &[4, 5, 6])]).len(), 1);
+        assert!(suspected(&[zookeeper(1, &[1, 2, 3]), zookeeper(4, &[1, 2, 3, 4])]).is_empty());
+        let unidentified = |voters| PolledMemberStatus { id: None, ..zookeeper(0, voters) };
+        assert!(suspected(&[unidentified(&[1, 2, 3]), unidentified(&[1, 2, 3, 4])]).is_empty());
     }
 }

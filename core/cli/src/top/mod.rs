@@ -12,7 +12,7 @@ use ratatui::crossterm::event::{self, Event};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Interval, MissedTickBehavior};
 
-use crate::members::{DOWN, EnsembleConnectOptions, EnsemblePoller, PolledMemberStatus};
+use crate::members::{DOWN, EnsembleConnectOptions, EnsemblePoller, PolledMemberStatus, UNKNOWN};
 use crate::signals::SignalReceiver;
 use crate::text::positive;
 use screen::TopViewState;
@@ -96,7 +96,8 @@ async fn print(poller: &mut EnsemblePoller, options: &TopCommandOptions) -> io::
         // A full pipe must not block this task, which also handles the signals.
         tokio::task::spawn_blocking(move || io::stdout().write_all(text.as_bytes())).await??;
         if !options.follow {
-            return Ok(if members.iter().all(|member| member.role == DOWN) { EXIT_NO_CONNECTION } else { 0 });
+            let has_answer = members.iter().any(|member| member.role != DOWN && member.role != UNKNOWN);
+            return Ok(if has_answer { 0 } else { EXIT_NO_CONNECTION });
         }
     }
 }

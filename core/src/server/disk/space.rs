@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::inspect::diagnosis::is_low_on_space;
 use crate::server::config::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
 use crate::server::telemetry::metrics::ServerMetrics;
@@ -261,8 +262,10 @@ impl FreeDiskSpaceProbe {
     /// Updates the metrics of free space, even if the check is disabled.
     fn publish(&self, metrics: &ServerMetrics) {
         let spaces = [&self.snapshot_dir, &self.log_dir].into_iter().filter_map(|dir| (self.stats)(dir));
-        // Prefer a file system that should raise the alert, so that a smaller but emptier one does not hide it.
-        let urgency = |&[free, size, _]: &[u64; 3]| (free >= size / 100 * ALERT_FREE_PERCENT, free);
+        // Prefer a file system that should raise the finding or the alert, so that a smaller but emptier one does not
+        // hide it.
+        let urgency =
+            |&[free, size, _]: &[u64; 3]| (!is_low_on_space(free, size), free >= size / 100 * ALERT_FREE_PERCENT, free);
         let [free, size, _] = spaces.min_by_key(urgency).unwrap_or_default();
         metrics.disk_free_bytes.store(free, Ordering::Relaxed);
         metrics.disk_total_bytes.store(size, Ordering::Relaxed);
@@ -373,6 +376,17 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         assert!(budget(home.path(), |_| Some([1 << 40, 1 << 40, 8])).fits_in_reserve(1));
         assert!(!budget(home.path(), |_| Some([1 << 40, 1 << 40, 0])).fits_in_reserve(1));
+    }
+
+    /// Regression test: a small log disk with 19 % free hid a data disk with less than 1 % free from the report.
+    #[test]
+    fn file_system_that_is_low_on_space_is_published() {
+        let config = ServerConfig { data_log_dir: "/log".into(), ..ServerConfig::for_tests(Path::new("/data")) };
+        let stats =
+            |dir: &Path| Some(if dir.starts_with("/log") { [3 << 30, 16 << 30, 99] } else { [4 << 30, 500 << 30, 99] });
+        let metrics = ServerMetrics::default();
+        FreeDiskSpaceProbe::with_stats(&config, stats).publish(&metrics);
+        assert_eq!(metrics.disk_space(), Some((4 << 30, 500 << 30)));
     }
 
     #[test]

@@ -28,6 +28,8 @@ const MAX_HISTORY_POINTS: usize = 15 * 60 / SHORT_WINDOW_SECONDS;
 const MAX_SLOW_REQUESTS: usize = 20;
 /// Minimum time between two searches of all connections for the writers of hot paths.
 const WRITER_SEARCH_INTERVAL_MS: u64 = 3_000;
+/// The time after which the search is repeated for the same writers, because they may have reconnected.
+const WRITER_CACHE_MS: u64 = 10_000;
 
 /// Updates the member report once per second until the server stops. `failed` is cancelled when the event loop or the
 /// disk thread ends. That counts as an unrecoverable error, unless a restart is planned.
@@ -55,10 +57,10 @@ struct ServerActivityAggregator {
     slow_requests: VecDeque<SlowRequest>,
     history: VecDeque<MemberLoadSample>,
     locks: ContendedLockSampler,
-    /// The client details of the sessions that write hot paths, from the last search of the connections. The next
-    /// search may run at the monotonic time `next_search_ms`.
+    /// The client details of the sessions that write hot paths, from the search of the connections at the
+    /// monotonic time `searched_ms`.
     writers: BTreeMap<i64, ActivityReportClientInfo>,
-    next_search_ms: u64,
+    searched_ms: Option<u64>,
 }
 
 impl ServerActivityAggregator {
@@ -84,7 +86,7 @@ impl ServerActivityAggregator {
             wanted.insert(session);
             self.writers.get(&session).cloned().unwrap_or_else(|| session_only(session))
         });
-        self.find_writers(context, &wanted, now.monotonic_ms);
+        self.find_writers(&wanted, now.monotonic_ms, || describe_clients(context, wanted.iter().copied()));
         tracker.publish(MemberReport {
             load,
             learners,
@@ -99,12 +101,17 @@ impl ServerActivityAggregator {
 
     /// Finds the address and identity of the sessions in `wanted` among this member's connections, for the next report.
     /// The samples may lack them: a writer that causes many watch events may write too rarely to be sampled.
-    fn find_writers(&mut self, context: &ServerContext, wanted: &BTreeSet<i64>, now_ms: u64) {
-        if now_ms < self.next_search_ms || wanted.iter().all(|session| self.writers.contains_key(session)) {
-            return;
+    fn find_writers(
+        &mut self,
+        wanted: &BTreeSet<i64>,
+        now_ms: u64,
+        search: impl FnOnce() -> BTreeMap<i64, ActivityReportClientInfo>,
+    ) {
+        let knows_all = wanted.iter().all(|session| self.writers.contains_key(session));
+        let interval_ms = if knows_all { WRITER_CACHE_MS } else { WRITER_SEARCH_INTERVAL_MS };
+        if !wanted.is_empty() && self.searched_ms.is_none_or(|searched_ms| now_ms >= searched_ms + interval_ms) {
+            (self.writers, self.searched_ms) = (search(), Some(now_ms));
         }
-        self.next_search_ms = now_ms + WRITER_SEARCH_INTERVAL_MS;
-        self.writers = describe_clients(context, wanted.iter().copied());
     }
 }
 
@@ -246,5 +253,16 @@ mod tests {
         let expected = LatencyPercentiles { count: 200, p50_ms: 0.1, p99_ms: 0.198, max_ms: 0.2 };
         assert_eq!(latency_since(&histogram.counts(), &earlier, 1000.0), expected);
         assert_eq!(latency_since(&earlier, &earlier, 1000.0), LatencyPercentiles::default());
+    }
+
+    /// Regression test: the address of a hot path's writer was cached forever, even if the writer reconnected.
+    #[test]
+    fn address_of_a_writer_follows_its_reconnect() {
+        let mut aggregator = ServerActivityAggregator::default();
+        for (now_ms, actual, reported) in [(0, "a:1", "a:1"), (5000, "a:2", "a:1"), (WRITER_CACHE_MS, "a:2", "a:2")] {
+            let client = ActivityReportClientInfo { address: Some(actual.to_owned()), ..session_only(7) };
+            aggregator.find_writers(&BTreeSet::from([7]), now_ms, || BTreeMap::from([(7, client)]));
+            assert_eq!(aggregator.writers[&7].address.as_deref(), Some(reported));
+        }
     }
 }

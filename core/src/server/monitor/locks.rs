@@ -18,6 +18,8 @@ const SAMPLE_BUDGET: usize = 1024;
 /// The maximum number of contended locks that are tracked, and that are reported.
 const MAX_TRACKED: usize = 4096;
 const MAX_REPORTED: usize = 20;
+/// The number of a lock's children that are examined to find durable contenders and children that are not contenders.
+const MAX_EXAMINED_CHILDREN: usize = 256;
 /// Locks with longer paths are not reported.
 const MAX_PATH_BYTES: usize = 1024;
 /// How long the address of a holder is cached, in milliseconds. The holder may reconnect meanwhile.
@@ -69,9 +71,14 @@ impl ContendedLockSampler {
                 self.cursor = key;
                 break;
             }
+            let had_full_budget = budget == SAMPLE_BUDGET;
             if let Some(front) = queue_front(tree, key, &mut budget) {
                 let known = self.holders.get(&key).filter(|(czxid, _)| *czxid == front.czxid);
                 seen.push((key, known.copied().unwrap_or((front.czxid, now_ms))));
+            } else if budget == 0 && !had_full_budget {
+                // The budget may have run out among this lock's readers, so start the next sample with it.
+                self.cursor = key;
+                break;
             }
         }
         let until = if self.cursor == 0 { u32::MAX } else { self.cursor };
@@ -92,7 +99,8 @@ impl ContendedLockSampler {
             let front = queue_front(tree, key, &mut budget).filter(|front| front.czxid == czxid)?;
             let path = Some(lock.path()).filter(|path| has_ephemeral_holder(tree, path, lock))?;
             let holder = session_only(front.session);
-            let waiters = (lock.child_count() - front.holders) as u64;
+            let others = lock.children().take(MAX_EXAMINED_CHILDREN).filter(|name| !is_contender(name)).count();
+            let waiters = lock.child_count().saturating_sub(front.holders + others) as u64;
             Some((front.session, ContendedLockReport { path, holder, held_ms: now_ms - since_ms, waiters }))
         });
         locks.take(MAX_REPORTED).collect()
@@ -132,9 +140,16 @@ fn queue_front(tree: &DataTree, key: u32, budget: &mut usize) -> Option<LockHold
 fn has_ephemeral_holder(tree: &DataTree, path: &str, lock: NodeRef<'_>) -> bool {
     let is_in_semaphore = kazoo_semaphore_path(path).is_some()
         || (path::name(path) == "locks" && tree.node(&path::join(path::parent(path), "leases")).is_some());
+    let mut children = lock.children().zip(lock.child_kinds()).take(MAX_EXAMINED_CHILDREN);
     path.len() <= MAX_PATH_BYTES
         && !is_in_semaphore
-        && lock.child_kinds().take(256).all(|kind| matches!(kind, NodeKind::Ephemeral(_)))
+        && children.all(|(name, kind)| matches!(kind, NodeKind::Ephemeral(_)) || !is_contender(name))
+}
+
+/// Returns whether a lock's child is a contender, as opposed to a nested lock or another znode of the application.
+fn is_contender(name: &str) -> bool {
+    let is_sequential = name.as_bytes().last_chunk::<10>().is_some_and(|end| end.iter().all(u8::is_ascii_digit));
+    is_sequential || LockMode::of_contender(name).is_some()
 }
 
 #[cfg(test)]
@@ -233,5 +248,27 @@ mod tests {
         for (count, expected) in [(2, vec![]), (3, vec![("/a".to_owned(), 10, 6000, 1)])] {
             assert_eq!(stuck_after_six_seconds(&read_write_lock(&contenders[..count])), expected);
         }
+    }
+
+    /// Regression test: a lock was never reported while another lock, or any other persistent znode, was below it.
+    #[test]
+    fn other_children_neither_hide_a_lock_nor_count_as_waiters() {
+        let stuck_beside = |child: &str| {
+            let parents = [("/a".to_owned(), vec![("lock-", 1), ("lock-", 2)]), (format!("/a/{child}"), vec![])];
+            stuck_after_six_seconds(&tree(&parents))
+        };
+        assert_eq!(stuck_beside("42"), [("/a".to_owned(), 1, 6000, 1)]);
+        assert_eq!(stuck_beside("lock-0000000000"), [], "a durable contender may be the holder");
+    }
+
+    /// Regression test: if a sample's budget ran out among the readers of a lock, every sample skipped that lock.
+    #[test]
+    fn readers_at_the_end_of_the_budget_are_left_to_the_next_sample() {
+        let latches = (1..SAMPLE_BUDGET).map(|n| (format!("/{n}"), vec![("latch-", 1), ("latch-", 2)]));
+        let lock = ("/a".to_owned(), vec![("__READ__", 1), ("__READ__", 2), ("__WRIT__", 3)]);
+        let (tree, mut monitor) = (tree(&latches.chain([lock]).collect::<Vec<_>>()), ContendedLockSampler::default());
+        monitor.sample(&tree, 0);
+        monitor.sample(&tree, 1000);
+        assert_eq!(stuck(&mut monitor, &tree, 7000), [("/a".to_owned(), 1, 6000, 1)]);
     }
 }

@@ -7,6 +7,7 @@ use crate::inspect::activity::{
     ActivityReportClientInfo, DiskStatus, LearnerLag, MemberClientAddresses, MemberReport, PathTrafficReport,
     ReportRedactionPolicy, TrafficRankings,
 };
+use crate::replica::TreeIntegrityStatus;
 use crate::server::ServerContext;
 use crate::server::telemetry::metrics::SampledClientIdentity;
 use crate::state::auth;
@@ -44,6 +45,7 @@ pub(crate) fn build(context: &ServerContext, tree: &DataTree, ids: &[Id], with_h
         znodes: super::node_count(tree.len()) as u64,
         watches,
         outstanding_requests: context.outstanding.load(Ordering::Relaxed) as u64,
+        is_tree_disputed: context.shared.tree_status() == TreeIntegrityStatus::Disputed,
         disk: DiskStatus {
             free_bytes: metrics.disk_space().map(|(free, _)| free),
             total_bytes: metrics.disk_space().map(|(_, total)| total),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use menagerie_core::client::Version;
+use menagerie_core::inspect::activity::MemberReport;
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{self, Disk, RealDisk, StorageRecoveryOptions};
@@ -88,6 +89,9 @@ async fn restarted_leader_syncs_a_disputing_follower_from_its_log() -> TestResul
     assert_eq!(ensemble.start_and_wait(&[1, 3])?, 3);
     ensemble.rejoin(2)?;
     assert!(wait::until(VERDICT_TIMEOUT, || is_disputed(ensemble.member(1))), "{}", ensemble.log_tails());
+    let client = ensemble.connect_to(&[1]).await?;
+    assert!(MemberReport::from_json(&client.member_report(false).await?)?.is_tree_disputed);
+    client.close().await?;
 
     ensemble.member(1).pause()?;
     let has_one_learner = || ensemble.member(3).counter("learners") == Some(1);

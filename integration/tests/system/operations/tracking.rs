@@ -202,6 +202,22 @@ async fn report_has_rates_but_no_rankings_if_tracking_is_off() -> TestResult {
     Ok(())
 }
 
+/// Regression test: without tracking, the count and the rate of watch events were always 0.
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_events_are_counted_if_tracking_is_off() -> TestResult {
+    let (server, http) = http::server(&[("tracking.enabled", "false")])?;
+    let client = connect(&server.connect_string(), None).await?;
+    let load = async || -> TestResult {
+        let (_, _, watch) = client.get_data_and_watch("/").await?;
+        client.set_data("/", "", Version::Any).await?;
+        watch.changed().await;
+        Ok(())
+    };
+    report_when(&client, &load, |report| report.load.watch_events_per_s > 0.0).await?;
+    assert!(http.get("/metrics")?.sample("menagerie_watch_events_total") >= Some(1.0));
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn in_a_mixed_ensemble_only_zookeeper_refuses_the_report_and_keeps_the_connection() -> TestResult {
     let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };

@@ -293,6 +293,7 @@ mod tests {
                 id: report.id,
                 role: "leader",
                 report: Some(report),
+                members: &[],
                 has_listed_address: false,
             });
             tracker.observe(&servers, now_ms).map(|(_, age_ms)| age_ms)

@@ -118,7 +118,8 @@ impl ConsoleTreeScanner {
         // A recipe's subdirectories are not reported as separate recipes.
         if let (Some(found), Some(parent)) = (recipe, self.open.last_mut()) {
             match (parent.recipe, found, path::name(path)) {
-                (Some(RecipeKind::Semaphore | RecipeKind::LockingQueue), ..)
+                (Some(RecipeKind::Semaphore), _, "locks" | "leases")
+                | (Some(RecipeKind::LockingQueue), _, "entries" | "taken")
                 | (Some(RecipeKind::MasterWorker), _, "workers")
                 | (Some(RecipeKind::Schedule), _, "runners") => {
                     recipe = None;

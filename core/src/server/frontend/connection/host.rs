@@ -365,6 +365,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
 
     fn on_event(&mut self, frame: &[u8]) {
         self.track(OpCodeMetricGroup::WatchEvent, frame, frame.len(), Zxid::ZERO, self.now_ms);
+        self.context.metrics.activity.count_untracked_watch_event();
         self.count_packet();
     }
 

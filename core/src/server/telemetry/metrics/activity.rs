@@ -146,6 +146,13 @@ impl RequestActivityMetrics {
         self.counts[op as usize].get()
     }
 
+    /// Counts a watch event if tracking is off, because their total and their rate are reported in any case.
+    pub(crate) fn count_untracked_watch_event(&self) {
+        if !self.is_enabled() {
+            self.counts[OpCodeMetricGroup::WatchEvent as usize].add(1);
+        }
+    }
+
     /// Returns the total latency of the requests of `op`, in milliseconds.
     #[cfg(feature = "admin")]
     pub(crate) fn latency_ms(&self, op: OpCodeMetricGroup) -> u64 {

@@ -62,7 +62,8 @@ fn compared(member: &ConsoleMemberStatus) -> Option<SplitBrainCheckServerInfo<'_
     // With `has_listed_address: false`, the check does not take a `srvr` reply as proof that `member.id` is the leader.
     // If the member's listed client address is a loopback address, the reply may have come from this server.
     let (name, id) = (member.label(), Some(member.id));
-    Some(SplitBrainCheckServerInfo { name, id, role, report, has_listed_address: false })
+    let members = report.map_or(&[][..], |report| &report.members);
+    Some(SplitBrainCheckServerInfo { name, id, role, report, members, has_listed_address: false })
 }
 
 fn observation(member: &ConsoleMemberStatus, reports_damage: bool) -> Option<MemberDiagnosisInput<'_>> {
