@@ -129,6 +129,21 @@ async fn earlier_attempt_is_fenced_after_its_assignment_is_deleted_by_hand() -> 
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fenced_multi_that_outlives_its_context_is_fenced_after_a_manual_delete() -> TestResult {
+    let (cluster, tasks, master, mut worker) = start_cluster().await?;
+    let handle = tasks.submit_raw("hang", "").await?;
+    let write = worker.started().await?.fenced().create(&cluster.path("report"), "", CreateMode::Persistent);
+    // Without a master, the first attempt ends before the task is assigned again.
+    master.shut_down().await?;
+    delete_all(&cluster, &format!("assign/w1/{}", handle.name())).await?;
+    worker.wait_for("the task is dropped", |event| matches!(event, WorkerEvent::Dropped { .. }).then_some(())).await?;
+    let _master = cluster.master("m2").await?;
+    worker.started().await?;
+    assert_matches!(write.commit().await, Err(Error::Lost { .. }));
+    Ok(())
+}
+
 /// Regression test: a running task was deleted and its key was reused. The new task had the same path and version, so
 /// the result of the old handler became its outcome.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -10,7 +10,7 @@ use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, assert_client_error, assert_loss,
     assert_matches, client_builder, create_znode, create_znodes, during_partition, eventually, lead_until_lost,
     server_config, skip_time, soon, start_with_client, start_with_proxy, start_with_proxy_and_other,
-    start_with_watch_limit, total_requests, wait_for_children, wait_for_requests, world_acl,
+    start_with_watch_limit, total_requests, wait_for_children, wait_for_fault, wait_for_requests, world_acl,
 };
 use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{Client, ClientBuilder, CreateOptions};
@@ -305,6 +305,48 @@ async fn master_fails_if_it_cannot_release_after_a_long_outage() -> TestResult {
     skip_time(LONG_SESSION_TIMEOUT).await?;
     master.proxy.heal();
     assert_client_error(soon("the master returns", &mut master.run).await??, ErrorCode::NoAuth);
+    Ok(())
+}
+
+/// Regression test: if a long outage began during a resignation, the candidate campaigned again without the result of
+/// the delete. If an ACL refused that delete later, the candidate waited forever behind its own znode.
+#[tokio::test]
+async fn election_run_fails_if_it_cannot_resign_after_a_long_outage() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = create_znode(&service, "leader").await?;
+    service.set_permissions(&path, "crwa").await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Delete));
+    let run = Election::at(&path).on(&client).run("host-1", |_| async { ControlFlow::<()>::Continue(()) });
+    let run = tokio::spawn(run.into_future());
+    outlast_the_session_timeout(&proxy).await?;
+    assert_client_error(soon("the run ends", run).await??, ErrorCode::NoAuth);
+    Ok(())
+}
+
+/// Regression test: like the previous test, for a partition member that acquired a released item again.
+#[tokio::test]
+async fn partition_member_fails_if_it_cannot_release_after_a_long_outage() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("shards");
+    let mut shares = Partitioner::join(&path, "a", ["red"]).on(&client).rebalance_delay(Duration::ZERO).await?;
+    let share = soon("a share arrives", shares.next()).await?.ok_or("the stream ended")??;
+    service.set_permissions(&format!("{path}/items/red"), "crwa").await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Delete));
+    drop(share);
+    outlast_the_session_timeout(&proxy).await?;
+    let refused = soon("the stream yields an error", shares.next()).await?.ok_or("the stream ended")?;
+    assert_client_error(refused, ErrorCode::NoAuth);
+    Ok(())
+}
+
+/// Waits for the injected partition, and heals it once the client has had no server for longer than its session
+/// timeout. Only the client's clock advances, so the server keeps the session, as it does after a restart.
+async fn outlast_the_session_timeout(proxy: &FaultProxy) -> TestResult {
+    wait_for_fault(proxy).await?;
+    for _ in 0..3 {
+        skip_time(LONG_SESSION_TIMEOUT).await?;
+    }
+    proxy.heal();
     Ok(())
 }
 

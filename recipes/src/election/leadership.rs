@@ -125,6 +125,11 @@ impl LeadershipGuard {
     pub fn resign(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         self.held.release()
     }
+
+    /// See [`HeldResource::until_released`].
+    pub(super) fn until_resigned(&self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
+        self.held.until_released()
+    }
 }
 
 impl Deref for LeadershipGuard {

@@ -281,12 +281,16 @@ where
         };
         // Resigning can take long while disconnected, so update the role first.
         set_role(CandidateRole::Absent);
+        let resigned = leadership.until_resigned();
         match leadership.resign().await {
             // The server rejected the delete of this candidate's znode. Do not campaign again: the new znode would
             // queue behind the old one, possibly forever.
             Err(error) if error.is_rejection() && done.is_continue() => return Err(error),
             Err(error) => debug!(%error, "resignation failed"),
             Ok(()) => {}
+        }
+        if done.is_continue() {
+            shutdown.run_until_requested(resigned).await.transpose()?;
         }
         return Ok(done);
     }

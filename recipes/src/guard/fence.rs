@@ -1,6 +1,7 @@
 //! Fencing, which keeps a former holder from writing: tokens for external resources, and fenced multis for znodes.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, CreateOptions, MultiBuilder, MultiOpOutcome, Version};
@@ -78,19 +79,21 @@ pub struct FencedMulti {
     /// The path and required version of a further znode that the guard depends on. The check is the multi's last
     /// operation, so it does not shift the indices of the caller's operations.
     version_check: Option<(String, i32)>,
+    /// Keeps the version in `version_check` from being used for another fence until the multi has been queued.
+    reservation: Option<Arc<()>>,
 }
 
 impl FencedMulti {
     /// Starts a multi that is applied only if all znodes in `held` exist.
     pub(crate) fn new<'a>(client: &Client, held: impl IntoIterator<Item = &'a str>) -> Self {
         let held: Vec<&str> = held.into_iter().collect();
-        FencedMulti { path: held.join(", "), writes: client.multi_while(held), version_check: None }
+        FencedMulti { path: held.join(", "), writes: client.multi_while(held), version_check: None, reservation: None }
     }
 
     /// Also requires that the znode at `path` has `version`. If it is missing or has another version, `commit` reports
     /// the guard as lost.
-    pub(crate) fn while_version(self, path: String, version: i32) -> Self {
-        FencedMulti { version_check: Some((path, version)), ..self }
+    pub(crate) fn while_version(self, path: String, version: i32, reservation: Arc<()>) -> Self {
+        FencedMulti { version_check: Some((path, version)), reservation: Some(reservation), ..self }
     }
 
     /// Requires that the znode exists and has the given version. See [`MultiBuilder::check`].
@@ -129,11 +132,12 @@ impl FencedMulti {
     /// # Cancel safety
     /// The batch is sent when this method is called. If the future is dropped, it may or may not be applied.
     pub fn commit(self) -> impl Future<Output = Result<Vec<MultiOpOutcome>, Error>> + Send + use<> {
-        let FencedMulti { mut writes, path, version_check } = self;
+        let FencedMulti { mut writes, path, version_check, reservation } = self;
         if let Some((checked, version)) = &version_check {
             writes = writes.check(checked, *version);
         }
         let sent = writes.commit();
+        drop(reservation);
         async move {
             let checked = version_check.as_ref().map(|(checked, _)| checked.as_str());
             let mut outcomes = sent.await.map_err(|error| match error.code() {

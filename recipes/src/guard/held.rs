@@ -406,6 +406,15 @@ impl HeldResource {
         }
     }
 
+    /// Returns a future that waits until the delete of the znode has a result, and fails if the server rejected it.
+    ///
+    /// [`release`](HeldResource::release) gives up during a long outage, but this future does not. Await it before
+    /// acquiring the resource again, because a new znode would wait behind a remaining one, possibly forever.
+    pub(crate) fn until_released(&self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
+        let deleted = self.cleanup.outcome();
+        async move { deleted.await.err().map(Error::from).filter(Error::is_rejection).map_or(Ok(()), Err) }
+    }
+
     /// Ends the hold while another task still has the guard: notifies that task with `loss`, then deletes the znode.
     /// Both start when this method is called. The future returns the result of the delete.
     pub(crate) fn force_release(

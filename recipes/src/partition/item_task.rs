@@ -95,10 +95,24 @@ impl PartitionItemLockTask {
                     }
                 }
             }
-            let released = held.release().await;
-            send_reply(reply, released.clone());
-            return if matches!(released, Err(Error::Client(_))) { released } else { self.pause().await };
+            return self.release(held, reply).await;
         }
+    }
+
+    /// Releases the item's lock. Unless the item is recalled, then waits until it may be acquired again.
+    async fn release(&self, held: HeldResource, reply: Option<PartitionReleaseResultSender>) -> Result<(), Error> {
+        let confirmed = held.until_released();
+        let released = held.release().await;
+        send_reply(reply, released.clone());
+        if matches!(released, Err(Error::Client(_))) {
+            return released;
+        }
+        tokio::select! {
+            biased;
+            confirmed = confirmed => confirmed?,
+            () = self.recall.wait() => {}
+        }
+        self.pause().await
     }
 
     async fn acquire(&self) -> Result<HeldResource, Error> {

@@ -179,16 +179,12 @@ impl Master {
         let Some(won) = shutdown.run_until_requested(election).await.transpose()? else { return Ok(()) };
         let end = self.act_as_master(client, paths, &won, shutdown).await;
         // Delete the old znode before rejoining the election. The deletion also wakes the other candidates.
-        let released = won.held.release();
-        if matches!(end, Err(Error::Lost { loss: GuardLossReason::DeadlinePassed, .. })) {
-            // Wait for a server first. During a long outage, `released` would resolve without the server's reply.
-            shutdown.run_until_requested(until_answered(|| client.sync(&paths.master))).await;
-        }
-        match flush(shutdown, released).await {
+        let released = won.held.until_released();
+        match flush(shutdown, won.held.release()).await {
             Some(Err(error)) if error.is_session_over() && !shutdown.is_requested() => Err(error),
             // The znode still exists, so another election would wait for it until the session ends.
             Some(Err(error)) if error.is_rejection() => Err(error),
-            _ => end,
+            _ => shutdown.run_until_requested(released).await.transpose().and(end),
         }
     }
 

@@ -47,8 +47,8 @@ pub(super) struct SharedWorkerState {
     pub(super) attempt_changed: Notify,
 }
 
-/// The fences of the attempts that still have a [`TaskContext`], by task name, task version and task id. These values
-/// are all that [`TaskContext::fenced`] can check, so two attempts of one worker must never share them.
+/// The fences of the attempts that still have a [`TaskContext`] or an uncommitted [`FencedMulti`], by task name, task
+/// version and task id. A fence can check only these values, so two attempts of one worker must never share them.
 #[derive(Debug)]
 pub(super) struct LiveTaskFences(WeakValueMap<(String, i32, Option<Uuid>), ()>);
 
@@ -80,7 +80,7 @@ pub(super) struct TaskAttempt {
     is_over: AtomicBool,
     progress: AtomicU64,
     /// This attempt's entry in [`LiveTaskFences`].
-    _fence: Arc<()>,
+    fence: Arc<()>,
 }
 
 impl TaskContext {
@@ -134,15 +134,18 @@ impl TaskContext {
         self.0.czxid.into()
     }
 
-    /// Starts a batch of writes that is applied only while this attempt's assignment exists. It fails if the task has
-    /// been assigned again, even to the same worker, or if a new task has reused its idempotency key. After a timeout
+    /// Starts a batch of writes that is applied only while this attempt's assignment exists. It fails once another
+    /// attempt has started, even on the same worker, or if a new task has reused its idempotency key. After a timeout
     /// or a cancellation, it can still succeed until the assignment is deleted.
     pub fn fenced(&self) -> FencedMulti {
         let (TaskAssignment { worker, task, version, .. }, registration) = (&self.0.assignment, &self.0.registration);
         let assignment = registration.paths.assignment(worker, task);
         let id = self.0.assignment.id_path(&registration.paths);
-        FencedMulti::new(&registration.client, [assignment.as_str()].into_iter().chain(id.as_deref()))
-            .while_version(registration.paths.task(task), *version)
+        FencedMulti::new(&registration.client, [assignment.as_str()].into_iter().chain(id.as_deref())).while_version(
+            registration.paths.task(task),
+            *version,
+            Arc::clone(&self.0.fence),
+        )
     }
 
     /// Marks this attempt as not started, so that a worker that shuts down hands it back without a grace period.
@@ -165,7 +168,7 @@ impl TaskAttempt {
         fence: Arc<()>,
     ) -> Arc<Self> {
         let (is_claimed, is_over, progress) = (false.into(), false.into(), NO_PROGRESS.into());
-        Arc::new(TaskAttempt { assignment, czxid, registration, lost, is_claimed, is_over, progress, _fence: fence })
+        Arc::new(TaskAttempt { assignment, czxid, registration, lost, is_claimed, is_over, progress, fence })
     }
 
     /// Returns `true` for the first caller only. This decides the race between starting the handler and handing the

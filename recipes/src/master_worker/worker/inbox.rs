@@ -363,6 +363,11 @@ impl<'a> WorkerInboxLoop<'a> {
         // If an assignment was deleted by hand, its task returns with the same version, which makes the earlier
         // attempt's fence valid again. A hand-back increases the version.
         let fence = self.registration.fences.reserve(&assignment);
+        if fence.is_none() {
+            // Back off, because a hand-back that is too large to rewrite the task leaves the version unchanged.
+            self.schedule_retry();
+            self.deferred.insert(task.clone());
+        }
         let Some((handler, fence)) = handler.zip(fence).filter(|_| !self.is_draining) else {
             // While the registration cannot be updated, the master would assign the task again at once, so back off.
             if self.is_registration_deferred {
