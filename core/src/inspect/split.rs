@@ -69,10 +69,12 @@ impl SplitBrainCheckServerInfo<'_> {
         }
     }
 
-    /// Returns the voters that this server lists, or `None` if its list is unknown or includes `other`.
+    /// Returns the voters that this server lists, or `None` if its list is unknown or includes `other`. The list of a
+    /// server without a leader counts as unknown, because it may be outdated.
     fn voters_without(&self, other: &Self) -> Option<Vec<i64>> {
         let (listed, other) = (self.members, other.id?);
-        let excludes_other = !listed.is_empty() && listed.iter().all(|it| it.id != other);
+        let has_leader = self.report.map_or(self.role != "read-only", |report| report.leader.is_some());
+        let excludes_other = has_leader && !listed.is_empty() && listed.iter().all(|it| it.id != other);
         excludes_other.then(|| listed.iter().filter(|it| !it.is_observer).map(|it| it.id).collect())
     }
 }

@@ -108,6 +108,8 @@ mod tests {
         let zookeeper = |id, voters: &[i64]| PolledMemberStatus { report: None, ..follower(id, 0, voters) };
         assert_eq!(suspected(&[zookeeper(1, &[1, 2, 3]), zookeeper(4, &[4, 5, 6])]).len(), 1);
         assert!(suspected(&[zookeeper(1, &[1, 2, 3]), zookeeper(4, &[1, 2, 3, 4])]).is_empty());
+        let read_only = PolledMemberStatus { role: "read-only".to_owned(), ..zookeeper(1, &[1, 2, 3]) };
+        assert!(suspected(&[read_only, zookeeper(4, &[4, 5, 6])]).is_empty());
         let unidentified = |voters| PolledMemberStatus { id: None, ..zookeeper(0, voters) };
         assert!(suspected(&[unidentified(&[1, 2, 3]), unidentified(&[1, 2, 3, 4])]).is_empty());
     }

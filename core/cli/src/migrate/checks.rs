@@ -92,7 +92,7 @@ pub(super) fn has_blocker(findings: &[MigrationFinding]) -> bool {
 /// Returns a blocker for each serving member whose tree digest would be unavailable for the comparison after a step.
 ///
 /// That is the case if the member does not answer `hash` now, or if its `zoo.cfg` does not allow `hash`: a whitelist
-/// set by JVM flags is lost when the member is replaced.
+/// set by JVM flags may be lost when the member is replaced.
 pub(super) fn find_digest_blockers(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
     let mut list = MigrationFindingCollector(Vec::new());
     for (id, member) in &survey.members {
@@ -384,7 +384,7 @@ impl MigrationFindingCollector {
     }
 
     /// Checks that a member that is identified by `conf` still answers it after its step. A whitelist set by JVM flags
-    /// is lost when the member is replaced.
+    /// may be lost when the member is replaced.
     fn check_identifiable_after_step(
         &mut self,
         survey: &EnsembleSurvey,

@@ -1,5 +1,5 @@
 //! Finds settings that the data shows to be in use, but that `zoo.cfg` lacks. ZooKeeper probably has them as JVM flags,
-//! which are lost when the member is replaced.
+//! which may be lost when the member is replaced.
 
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::PurgeInterval;

@@ -218,7 +218,7 @@ async fn connect_to_any<S, F: Future<Output = io::Result<S>>>(
 /// Returns whether to try the IPv6 addresses first.
 ///
 /// A reconnect keeps the family of `previous` if the name has another address in it. If only the other family has
-/// several addresses, it switches, because those may be other servers. In all other cases, the family of the resolver's
+/// several addresses, it switches, because they may belong to other servers. Otherwise the family of the resolver's
 /// first address is used.
 fn prefers_ipv6(addresses: &[SocketAddr], previous: Option<SocketAddr>) -> bool {
     let alternatives =

@@ -99,8 +99,7 @@ impl ContendedLockSampler {
             let front = queue_front(tree, key, &mut budget).filter(|front| front.czxid == czxid)?;
             let path = Some(lock.path()).filter(|path| has_ephemeral_holder(tree, path, lock))?;
             let holder = session_only(front.session);
-            let others = lock.children().take(MAX_EXAMINED_CHILDREN).filter(|name| !is_contender(name)).count();
-            let waiters = lock.child_count().saturating_sub(front.holders + others) as u64;
+            let waiters = contender_count(lock)?.saturating_sub(front.holders) as u64;
             Some((front.session, ContendedLockReport { path, holder, held_ms: now_ms - since_ms, waiters }))
         });
         locks.take(MAX_REPORTED).collect()
@@ -144,6 +143,12 @@ fn has_ephemeral_holder(tree: &DataTree, path: &str, lock: NodeRef<'_>) -> bool 
     path.len() <= MAX_PATH_BYTES
         && !is_in_semaphore
         && children.all(|(name, kind)| matches!(kind, NodeKind::Ephemeral(_)) || !is_contender(name))
+}
+
+/// Returns the number of a lock's contenders, or `None` if they are mixed with too many other children to count them.
+fn contender_count(lock: NodeRef<'_>) -> Option<usize> {
+    let others = lock.children().take(MAX_EXAMINED_CHILDREN).filter(|name| !is_contender(name)).count();
+    (others == 0 || lock.child_count() <= MAX_EXAMINED_CHILDREN).then(|| lock.child_count() - others)
 }
 
 /// Returns whether a lock's child is a contender, as opposed to a nested lock or another znode of the application.
@@ -270,5 +275,12 @@ mod tests {
         monitor.sample(&tree, 0);
         monitor.sample(&tree, 1000);
         assert_eq!(stuck(&mut monitor, &tree, 7000), [("/a".to_owned(), 1, 6000, 1)]);
+    }
+
+    #[test]
+    fn lock_with_too_many_other_children_to_count_its_waiters_is_omitted() {
+        let nested = (0..MAX_EXAMINED_CHILDREN).map(|n| (format!("/a/{n}"), vec![]));
+        let lock = [("/a".to_owned(), vec![("lock-", 1), ("lock-", 2)])];
+        assert_eq!(stuck_after_six_seconds(&tree(&lock.into_iter().chain(nested).collect::<Vec<_>>())), []);
     }
 }
