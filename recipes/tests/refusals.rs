@@ -9,7 +9,7 @@ use crate::support::task_cluster::{MasterWorkerFixture, start_cluster};
 use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, assert_client_error, assert_loss,
     assert_matches, client_builder, create_znode, create_znodes, during_partition, eventually, lead_until_lost,
-    server_config, skip_time, soon, start_with_client, start_with_proxy, start_with_proxy_and_other,
+    server_config, skip_time, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other,
     start_with_watch_limit, total_requests, wait_for_children, wait_for_fault, wait_for_requests, world_acl,
 };
 use futures_util::{FutureExt, StreamExt};
@@ -317,25 +317,48 @@ async fn election_run_fails_if_it_cannot_resign_after_a_long_outage() -> TestRes
     service.set_permissions(&path, "crwa").await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Delete));
     let run = Election::at(&path).on(&client).run("host-1", |_| async { ControlFlow::<()>::Continue(()) });
-    let run = tokio::spawn(run.into_future());
+    let run = spawn(run.into_future());
     outlast_the_session_timeout(&proxy).await?;
     assert_client_error(soon("the run ends", run).await??, ErrorCode::NoAuth);
     Ok(())
 }
 
-/// Regression test: like the previous test, for a partition member that acquired a released item again.
+/// Regression test: a partition member did not report a release that was refused after a long outage, so the item's
+/// next owner waited forever.
 #[tokio::test]
 async fn partition_member_fails_if_it_cannot_release_after_a_long_outage() -> TestResult {
+    for is_recalled in [false, true] {
+        let (service, client, proxy) = start_with_proxy().await?;
+        let path = service.path("shards");
+        let mut shares = Partitioner::join(&path, "a", ["red"]).on(&client).rebalance_delay(Duration::ZERO).await?;
+        let share = soon("a share arrives", shares.next()).await?.ok_or("the stream ended")??;
+        service.set_permissions(&format!("{path}/items/red"), "crwa").await?;
+        if is_recalled {
+            shares.set_items(Vec::<String>::new())?;
+            soon("the share is recalled", share.recalled()).await?;
+        }
+        proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Delete));
+        drop(share);
+        outlast_the_session_timeout(&proxy).await?;
+        let refused = soon("the stream yields an error", shares.next()).await?.ok_or("the stream ended")?;
+        assert_client_error(refused, ErrorCode::NoAuth);
+    }
+    Ok(())
+}
+
+/// Regression test: `acquire_all` started over without the result of a release that a long outage had delayed.
+#[tokio::test]
+async fn acquire_all_fails_if_it_cannot_release_after_a_long_outage() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let path = service.path("shards");
-    let mut shares = Partitioner::join(&path, "a", ["red"]).on(&client).rebalance_delay(Duration::ZERO).await?;
-    let share = soon("a share arrives", shares.next()).await?.ok_or("the stream ended")??;
-    service.set_permissions(&format!("{path}/items/red"), "crwa").await?;
+    let (other, paths) = (service.client().await?, ["a", "b"].map(|name| service.path(name)));
+    let _blocker = Lock::acquire(&paths[1]).on(&other).await?;
+    let acquire = spawn(Lock::acquire_all(paths.clone()).on(&client).into_future());
+    wait_for_children(&service, &paths[1], 2).await?;
+    service.set_permissions(&paths[0], "crwa").await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Delete));
-    drop(share);
+    proxy.cut();
     outlast_the_session_timeout(&proxy).await?;
-    let refused = soon("the stream yields an error", shares.next()).await?.ok_or("the stream ended")?;
-    assert_client_error(refused, ErrorCode::NoAuth);
+    assert_client_error(soon("`acquire_all` returns", acquire).await??, ErrorCode::NoAuth);
     Ok(())
 }
 

@@ -31,6 +31,11 @@ pub struct LockGuard {
 }
 
 impl LockGuard {
+    /// See [`HeldResource::until_released`].
+    pub(super) fn until_released(&self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
+        self.held.until_released()
+    }
+
     pub(super) fn new(held: HeldResource) -> Self {
         LockGuard { held }
     }

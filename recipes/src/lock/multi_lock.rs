@@ -112,12 +112,18 @@ impl MultiLockBuilder {
         if held.len() == self.paths.len() && held.is_valid() {
             return Ok(Some(held));
         }
+        let mut confirmations = Vec::new();
         while let Some(guard) = held.guards.pop() {
             guard.check_watch()?;
             // If the znode cannot be deleted, the next attempt would wait behind it, possibly forever.
+            let confirmed = guard.until_released();
             if let Err(error @ Error::Client(_)) = guard.release().await {
                 return Err(error);
             }
+            confirmations.push(confirmed);
+        }
+        for confirmed in confirmations {
+            confirmed.await?;
         }
         Ok(None)
     }
@@ -131,7 +137,8 @@ impl IntoFuture for MultiLockBuilder {
     ///
     /// If a lock is lost before all are held, releases the others and starts over. On the first error, releases the
     /// locks acquired so far in reverse order. If the server rejects a release, or refuses to watch a lock's znode,
-    /// fails instead of starting over.
+    /// fails instead of starting over. If an ACL denies the delete of the znode with which it was waiting for the next
+    /// lock, it logs a warning, and waits behind that znode until the ACL allows the delete.
     ///
     /// Each lock's [lease](MultiLockBuilder::lease) starts when that lock is acquired. A lease that is shorter than the
     /// time to acquire the remaining locks makes every attempt start over. A zero lease fails with [`Error::Invalid`].

@@ -99,7 +99,8 @@ impl PartitionItemLockTask {
         }
     }
 
-    /// Releases the item's lock. Unless the item is recalled, then waits until it may be acquired again.
+    /// Releases the item's lock, and waits until it may be acquired again. A member that is leaving gives up during a
+    /// long outage.
     async fn release(&self, held: HeldResource, reply: Option<PartitionReleaseResultSender>) -> Result<(), Error> {
         let confirmed = held.until_released();
         let released = held.release().await;
@@ -110,7 +111,7 @@ impl PartitionItemLockTask {
         tokio::select! {
             biased;
             confirmed = confirmed => confirmed?,
-            () = self.recall.wait() => {}
+            () = self.recall.leaving() => {}
         }
         self.pause().await
     }

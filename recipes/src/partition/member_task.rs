@@ -87,6 +87,8 @@ impl PartitionItemSupervisor {
     /// Recalls all items and waits for their tasks to finish. Fails if the server rejects the release of an item.
     async fn recall_all(&mut self) -> Result<(), Error> {
         self.set_assigned(BTreeSet::new());
+        // Closing the channels signals to the tasks that the member is leaving.
+        self.recalls.clear();
         let mut refusal = None;
         while let Some((_, outcome)) = self.running.next().await {
             refusal = refusal.or(outcome.err().filter(|error| !is_loss(error)));

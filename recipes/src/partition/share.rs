@@ -134,6 +134,11 @@ impl PartitionShareRecallSignal {
         drop(self.0.clone().wait_for(|is_recalled| *is_recalled).await);
     }
 
+    /// Waits until the member is leaving or has stopped. A recall for a rebalance does not count.
+    pub(super) async fn leaving(&self) {
+        let _closed = self.0.clone().wait_for(|_| false).await.is_err();
+    }
+
     pub(super) fn is_set(&self) -> bool {
         *self.0.borrow() || self.0.has_changed().is_err()
     }
