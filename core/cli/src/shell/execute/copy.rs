@@ -6,6 +6,7 @@
 //! before the copy is complete, nor after its data has changed or it has got a new child.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::time::Duration;
 
 use menagerie_core::client::{Client, CreateOptions, Error, MultiBuilder, Version};
@@ -155,7 +156,8 @@ impl SubtreeCopyJob<'_> {
         Ok(())
     }
 
-    /// Splits `steps` into transactions.
+    /// Splits `steps` into transactions. If there are several, none has both creates and deletes, so that the source is
+    /// known to be intact even if the reply to a create is lost.
     fn batches<'s, 'z>(&self, mut steps: &'s [ZnodeCopyOp<'z>]) -> Vec<&'s [ZnodeCopyOp<'z>]> {
         if steps.iter().map(|step| self.size(*step)).sum::<usize>() <= MAX_BATCH_BYTES {
             return vec![steps];
@@ -163,7 +165,8 @@ impl SubtreeCopyJob<'_> {
         let mut batches = Vec::new();
         while !steps.is_empty() {
             let mut bytes = 0;
-            let fitting = steps.iter().take_while(|step| {
+            let same_kind = steps.iter().take_while(|step| discriminant(*step) == discriminant(&steps[0]));
+            let fitting = same_kind.take_while(|step| {
                 bytes += self.size(**step);
                 bytes <= if matches!(step, ZnodeCopyOp::Finish(_)) { MAX_FINISH_BATCH_BYTES } else { MAX_BATCH_BYTES }
             });
@@ -370,5 +373,18 @@ mod tests {
         for batch in batches.into_iter().filter(|batch| matches!(batch.last(), Some(ZnodeCopyOp::Finish(_)))) {
             assert!(batch.iter().map(|step| job.size(*step)).sum::<usize>() < 60 << 10);
         }
+    }
+
+    /// Regression test: the last creates of a large move shared a transaction with the first deletes. If its reply was
+    /// lost, the error advised deleting the destination, which could hold the only copy.
+    #[tokio::test]
+    async fn large_move_does_not_create_and_delete_in_one_transaction() {
+        let server = Server::start().await.unwrap();
+        let client = client_with(&server, &[("/a", 600_000), ("/a/x", 1)]).await;
+        let job = SubtreeCopyJob { client: &client, from: "/a", to: "/b", is_move: true };
+        let znodes = job.read().await.unwrap();
+        let steps: Vec<_> =
+            znodes.iter().map(ZnodeCopyOp::Create).chain(znodes.iter().map(ZnodeCopyOp::Finish)).collect();
+        assert_eq!(job.batches(&steps).iter().map(|batch| batch.len()).collect::<Vec<_>>(), [1, 1, 2]);
     }
 }
