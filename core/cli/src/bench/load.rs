@@ -20,7 +20,7 @@ use super::process::MonitoredProcesses;
 use super::raw::RawBenchSession;
 use super::report::{BenchReport, OpenLoopStats};
 use super::requests::{BenchRequestGenerator, PendingBenchRequest};
-use super::window::{BenchWindowStats, MeasurementWindow};
+use super::window::{BenchWindowHandle, BenchWindowStats};
 use super::{BenchError, connect, server_error};
 
 /// Upper bound of the latency histogram, in nanoseconds. Longer latencies are recorded as this value.
@@ -44,7 +44,7 @@ pub(super) async fn run(
     let workload = options.workload.unwrap_or(BenchWorkload::Get);
     let workers = interrupt.run_until_interrupted(prepare(options, client, bench_root, workload)).await?;
     let ops = Arc::new(AtomicU64::new(0));
-    let (window, mut controller) = MeasurementWindow::new(options, server);
+    let (window, mut controller) = BenchWindowHandle::new(options, server);
     let scheduler = options.rate.map(|rate| RequestPacer::start(rate, options.connections)).transpose()?;
     let mut tasks = JoinSet::new();
     for (number, worker) in (0..).zip(workers) {
@@ -159,7 +159,7 @@ impl BenchClientConnection {
         mut self,
         mut pace: RequestPacing,
         mut stats: BenchConnectionStats,
-        mut window: MeasurementWindow,
+        mut window: BenchWindowHandle,
         ops: Arc<AtomicU64>,
     ) -> BenchConnectionStats {
         let mut in_flight = InFlightBenchRequests::with_capacity(self.depth);
@@ -213,7 +213,7 @@ impl BenchClientConnection {
         mut in_flight: InFlightBenchRequests,
         mut pace: RequestPacing,
         stats: &mut BenchConnectionStats,
-        window: &mut MeasurementWindow,
+        window: &mut BenchWindowHandle,
     ) {
         let is_open_loop = pace.is_open_loop();
         let ended = Instant::now();
@@ -251,7 +251,7 @@ async fn run_raw(
     mut session: RawBenchSession,
     mut requests: BenchRequestGenerator,
     mut stats: BenchConnectionStats,
-    mut window: MeasurementWindow,
+    mut window: BenchWindowHandle,
     ops: Arc<AtomicU64>,
 ) -> BenchConnectionStats {
     let measured = window.clone();
@@ -346,7 +346,7 @@ mod tests {
     async fn run_failing_requests(depth: usize) -> BenchConnectionStats {
         let (options, requests) = generator(BenchWorkload::Create, "relative");
         let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
-        let (window, controller) = MeasurementWindow::new(&options, None);
+        let (window, controller) = BenchWindowHandle::new(&options, None);
         drop(controller);
         let (worker, stats) = (BenchClientConnection { client, requests, depth }, BenchConnectionStats::new().unwrap());
         let run = worker.run(RequestPacing::ClosedLoop, stats, window, Arc::default());
@@ -374,7 +374,7 @@ mod tests {
     async fn unanswered_request_counts_as_an_error() {
         let (options, requests) = generator(BenchWorkload::Lock, "");
         let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
-        let (mut window, _controller) = MeasurementWindow::new(&options, None);
+        let (mut window, _controller) = BenchWindowHandle::new(&options, None);
         let stuck = [(Instant::now(), PendingBenchRequest::Lock(Box::pin(std::future::pending())))];
         let (worker, mut stats) =
             (BenchClientConnection { client, requests, depth: 1 }, BenchConnectionStats::new().unwrap());
@@ -398,7 +398,7 @@ mod tests {
         let (session, _stream) = tokio::join!(RawBenchSession::open(&host, 0, 3), serve);
         let mut session = session.unwrap();
         session.exchange(&mut requests).await.unwrap();
-        let (window, controller) = MeasurementWindow::new(&options, None);
+        let (window, controller) = BenchWindowHandle::new(&options, None);
         controller.end();
         let stats = run_raw(session, requests, BenchConnectionStats::new().unwrap(), window, Arc::default()).await;
         assert_eq!(stats.errors, BTreeMap::from([("CONNECTIONLOSS".to_owned(), 2), ("NONODE".to_owned(), 1)]));

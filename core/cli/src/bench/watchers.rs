@@ -18,7 +18,7 @@ use super::load::{count_error, histogram};
 use super::options::BenchOptions;
 use super::process::MonitoredProcesses;
 use super::report::BenchReport;
-use super::window::{BenchWindowStats, MeasurementWindow};
+use super::window::{BenchWindowHandle, BenchWindowStats};
 use super::{BenchError, connect, server_error, sessions};
 
 /// Delay before the next change after a failed one.
@@ -38,7 +38,7 @@ pub(super) async fn run(
     let watchers = interrupt.run_until_interrupted(prepare(options, client, bench_root, &data)).await?;
     let clients = watchers.iter().map(|watcher| watcher.client.clone()).collect();
     let tracker = Arc::new(BenchWatchCountdown::new(watchers.len()));
-    let (window, mut controller) = MeasurementWindow::new(options, server);
+    let (window, mut controller) = BenchWindowHandle::new(options, server);
     let events = Arc::new(AtomicU64::new(0));
     let mut tasks = JoinSet::new();
     for watcher in watchers {
@@ -88,7 +88,7 @@ async fn change(
     path: &str,
     data: Bytes,
     tracker: &BenchWatchCountdown,
-    mut window: MeasurementWindow,
+    mut window: BenchWindowHandle,
 ) -> BenchErrorCounts {
     let mut errors = BenchErrorCounts::new();
     let changes = async {
@@ -178,7 +178,7 @@ impl BenchWatcherClient {
         mut self,
         mut latencies: Histogram<u64>,
         tracker: Arc<BenchWatchCountdown>,
-        mut window: MeasurementWindow,
+        mut window: BenchWindowHandle,
         events: Arc<AtomicU64>,
     ) -> (Histogram<u64>, BenchErrorCounts) {
         let (mut errors, mut last) = (BenchErrorCounts::new(), 0);

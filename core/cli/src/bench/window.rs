@@ -17,7 +17,7 @@ const PAUSE_SAMPLE_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The connections' handle to the measurement window.
 #[derive(Clone)]
-pub(super) struct MeasurementWindow {
+pub(super) struct BenchWindowHandle {
     /// True while replies count towards the results. It is set and cleared at the same time as the server's CPU time is
     /// sampled, so that the operation count and the CPU time cover the same period.
     is_open: Arc<AtomicBool>,
@@ -46,7 +46,7 @@ struct MeasurementStart {
     before: Option<ResourceUsage>,
 }
 
-impl MeasurementWindow {
+impl BenchWindowHandle {
     /// Creates a window and its controller. Without a warm-up, the window is open at once, so that the first replies
     /// count too.
     pub(super) fn new(options: &BenchOptions, server: Option<&MonitoredProcesses>) -> (Self, BenchWindowController) {
@@ -92,7 +92,7 @@ impl BenchWindowController {
     /// window. Returns `None` if interrupted during the warm-up.
     pub(super) async fn measure(
         &mut self,
-        window: &MeasurementWindow,
+        window: &BenchWindowHandle,
         options: &BenchOptions,
         ops: &AtomicU64,
         server: Option<&MonitoredProcesses>,

@@ -35,7 +35,7 @@ const RECURSIVE: usize = 3;
 #[derive(Debug)]
 struct PathWatchesOfOneKind<W> {
     /// Sorted by serial. A removed watch leaves a tombstone, so that a removal does not shift the other entries.
-    watches: Vec<ClientWatchTableEntry<W>>,
+    watches: Vec<RegisteredClientWatch<W>>,
     /// The number of tombstones. They are at most half of `watches`, so a non-empty list has a live watch.
     tombstones: usize,
     pending: u32,
@@ -43,7 +43,7 @@ struct PathWatchesOfOneKind<W> {
 }
 
 #[derive(Debug)]
-struct ClientWatchTableEntry<W> {
+struct RegisteredClientWatch<W> {
     serial: u64,
     /// Whether the watch was set by `exists` on a missing znode.
     missing: bool,
@@ -111,7 +111,7 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
                 let index = slot.watches.partition_point(|watch| watch.serial < id.serial);
                 let missing = outcome == WatchRegistrationOutcome::SetOnMissing;
                 slot.watches
-                    .insert(index, ClientWatchTableEntry { serial: id.serial, missing, watcher: Some(watcher) });
+                    .insert(index, RegisteredClientWatch { serial: id.serial, missing, watcher: Some(watcher) });
                 self.recursive += usize::from(id.kind == WatchKind::PersistentRecursive);
             }
         }

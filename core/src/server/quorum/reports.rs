@@ -51,11 +51,11 @@ pub(crate) type BuildDiagnosticReportFn = Box<dyn Fn(&str) -> Option<JoinHandle<
 pub(super) struct PeerDiagnosticsExchangeState {
     source: OnceLock<BuildDiagnosticReportFn>,
     replies: Semaphore,
-    tables: Mutex<PeerSupportAndPendingRequests>,
+    tables: Mutex<MenageriePeersAndPendingReports>,
 }
 
 #[derive(Default)]
-struct PeerSupportAndPendingRequests {
+struct MenageriePeersAndPendingReports {
     /// Whether each member runs Menagerie, according to its notifications on the latest election connection.
     observed: BTreeMap<ServerId, bool>,
     /// Whether each member runs Menagerie, as reported by other members. Used when `observed` has no entry, because
