@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::support::task_cluster::MasterWorkerFixture;
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, assert_matches, create_znode, create_znodes, soon,
+    FaultProxy, ProxyFault, TestResult, TestService, assert_matches, create_znode, create_znodes, eventually, soon,
     start_with_client, start_with_proxy, start_with_proxy_and_other, total_requests, with_fault,
 };
 use futures_util::future::try_join_all;
@@ -424,6 +424,11 @@ async fn master_removes_the_inboxes_of_many_departed_workers_in_linear_time() ->
         append_page(&client, &cluster.path("assign/worker-")).await?;
     }
     let master = cluster.master("master").await?;
+    // The master lists the inboxes one by one, so the total time depends on the machine. Wait for progress instead.
+    for count in (0..=WORKERS).step_by(100) {
+        eventually("the master lists more inboxes", async || Ok(listings(&master.proxy)), |seen| *seen >= count)
+            .await?;
+    }
     cluster.wait_for_children("assign", 0).await?;
     assert!(listings(&master.proxy) < 3 * WORKERS, "{} listings", listings(&master.proxy));
     Ok(())

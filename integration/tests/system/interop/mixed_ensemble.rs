@@ -189,6 +189,9 @@ fn play_all(
         });
         let mut played = played.map_err(|error| format!("{}: {error}\n{}", file.display(), ensemble.log_tails()))?;
         transcripts.push(played.swap_remove(0));
+        // Until a ZooKeeper leader has applied the close of a session, it counts that session's ephemeral znodes as
+        // children, and the next cleanup would fail with `NOTEMPTY`.
+        ensemble.wait_until_in_sync_with(&nudge)?;
     }
     runtime.block_on(reader.close())?;
     Ok(transcripts)
@@ -210,7 +213,7 @@ fn lists_ports(step: &DifferentialScriptStep) -> bool {
 
 fn is_write(step: &DifferentialScriptStep) -> bool {
     let text = step.action.to_string();
-    ["create", "delete", "set", "multi"].iter().any(|op| text.contains(op))
+    ["create", "delete", "set", "multi", "closeSession"].iter().any(|op| text.contains(op))
 }
 
 /// Deletes every znode that the scripts left behind, including ephemeral znodes of open sessions. Authenticates as the
