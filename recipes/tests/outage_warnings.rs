@@ -250,9 +250,14 @@ async fn unreadable_task_or_assignment_is_reported_and_retried() -> TestResult {
             client.create(&cluster.path("tasks/task-x"), "echo 1", CreateMode::Persistent).await?;
         }
         let options = CreateOptions::new(CreateMode::Persistent).acl(world_acl("cdwa")?);
-        client.create(&cluster.path(hidden), "echo 1", options).await?;
+        client.create(&cluster.path(hidden), "echo 1", options.clone()).await?;
         skip_time(Duration::from_secs(10)).await?;
         wait_for_log_line(&lines, &["WARN", hidden, "NOAUTH"]).await?;
+        // A second such znode is reported too, although the retries of the first one continue.
+        let second = hidden.replace("task-x", "task-y");
+        client.create(&cluster.path(&second), "echo 1", options).await?;
+        skip_time(Duration::from_secs(10)).await?;
+        wait_for_log_line(&lines, &["WARN", &second, "NOAUTH"]).await?;
         cluster.set_permissions(hidden, "cdrwa").await?;
         eventually("the task has an outcome", || cluster.children("tasks/task-x"), |names| names == &["status"])
             .await?;

@@ -346,6 +346,24 @@ async fn partition_member_fails_if_it_cannot_release_after_a_long_outage() -> Te
     Ok(())
 }
 
+/// Regression test: if `release_within` elapsed during a long outage, the member never reported that the server then
+/// refused the delete, and the item's next owner waited behind the remaining znode.
+#[tokio::test]
+async fn partition_member_fails_if_it_cannot_revoke_a_share_after_a_long_outage() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("shards");
+    let member = Partitioner::join(&path, "a", ["red"]).on(&client).rebalance_delay(Duration::ZERO);
+    let mut shares = member.release_within(Duration::ZERO).await?;
+    let _kept = soon("a share arrives", shares.next()).await?.ok_or("the stream ended")??;
+    service.set_permissions(&format!("{path}/items/red"), "crwa").await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Delete));
+    shares.set_items(Vec::<String>::new())?;
+    outlast_the_session_timeout(&proxy).await?;
+    let refused = soon("the stream yields an error", shares.next()).await?.ok_or("the stream ended")?;
+    assert_client_error(refused, ErrorCode::NoAuth);
+    Ok(())
+}
+
 /// Regression test: `acquire_all` started over without the result of a release that a long outage had delayed.
 #[tokio::test]
 async fn acquire_all_fails_if_it_cannot_release_after_a_long_outage() -> TestResult {

@@ -24,9 +24,7 @@ use super::revocation_request::RevocationRequest;
 use crate::common::error::{Error, GuardLossReason, GuardedWorkError};
 use crate::common::metrics::HoldDurationRecorder;
 use crate::common::retry::until_answered;
-use crate::reliable_write::cleanup::{
-    BackgroundDeleteResult, ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, ZnodeIncarnation,
-};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::session::outage::ShutdownOutageTimeout;
 
 /// Options that decide when a hold ends without being released.
@@ -416,13 +414,10 @@ impl HeldResource {
     }
 
     /// Ends the hold while another task still has the guard: notifies that task with `loss`, then deletes the znode.
-    /// Both start when this method is called. The future returns the result of the delete.
-    pub(crate) fn force_release(
-        &self,
-        loss: GuardLossReason,
-    ) -> impl Future<Output = BackgroundDeleteResult> + Send + use<> {
+    /// The delete starts when the returned guard is finished or dropped.
+    pub(crate) fn force_release(&self, loss: GuardLossReason) -> ZnodeCleanupGuard {
         self.monitor.notifier().notify(loss);
-        ZnodeCleanupGuard::arm(&self.client, ZnodeCleanupTarget::Unique(self.path.clone())).finish_or_expire()
+        ZnodeCleanupGuard::arm(&self.client, ZnodeCleanupTarget::Unique(self.path.clone()))
     }
 
     /// Ends a hold whose znode the caller has already deleted in a multi, so that no cleanup is needed.

@@ -151,8 +151,15 @@ impl PartitionItemLockTask {
         };
         let Some(reply) = reply else {
             info!(item = self.item, path = held.path(), "partition share not released in time; revoking it");
-            held.force_release(GuardLossReason::Revoked).await?;
-            return Ok(None);
+            let cleanup = held.force_release(GuardLossReason::Revoked);
+            let confirmed = cleanup.outcome();
+            cleanup.finish_or_expire().await?;
+            // As in `release`, only a member that is leaving gives up during a long outage.
+            return tokio::select! {
+                biased;
+                confirmed = confirmed => Ok(confirmed.map(|_| None)?),
+                () = self.recall.leaving() => Ok(None),
+            };
         };
         Ok(Arc::into_inner(held).map(|held| ReturnedPartitionItemLock { held, reply: reply.ok() }))
     }

@@ -186,8 +186,9 @@ impl PartitionShareStream {
     /// znode is deleted and every share has been released, or revoked because `release_within` elapsed.
     ///
     /// # Errors
-    /// - [`Error::Client`] if the server rejects the deletion of the member's znode or of an item's lock znode. After
-    ///   `NOAUTH`, the deletion is retried in the background.
+    /// - [`Error::Client`] if the server rejects the deletion of the member's znode or of a held item's lock znode.
+    ///   After `NOAUTH`, the deletion is retried in the background. If the member was still waiting for the item, a
+    ///   rejection is only logged.
     /// - The error that ended the membership, if it had already failed.
     ///
     /// # Cancel safety

@@ -148,10 +148,10 @@ impl Schedule {
             ended,
             Err(Error::Lost { loss: GuardLossReason::Suspended | GuardLossReason::DeadlinePassed, .. })
         );
-        let released = term.held.release();
+        let (confirmed, released) = (term.held.until_released(), term.held.release());
         if was_disconnected {
-            // Wait for a server first. During a long outage, `released` would resolve without the server's reply.
-            shutdown.run_until_requested(retry::until_answered(|| session.sync(&self.path))).await;
+            // During a long outage, `released` would resolve without the server's reply.
+            shutdown.run_until_requested(confirmed).await.transpose()?;
         }
         match released.await {
             // The znode still exists, so another campaign would wait behind it, possibly forever.

@@ -61,6 +61,8 @@ pub(super) struct WorkerInboxLoop<'a> {
     stale: BTreeSet<String>,
     /// The tasks to leave alone until `retry_at`, because a request for them was denied.
     deferred: BTreeSet<String>,
+    /// The tasks whose denied requests have been logged. A task is removed once a retry for it succeeds.
+    reported: BTreeSet<String>,
     /// Whether updates of the registration wait until `retry_at`, because one was denied.
     is_registration_deferred: bool,
     retry_at: Option<Instant>,
@@ -203,6 +205,7 @@ impl<'a> WorkerInboxLoop<'a> {
             entries: BTreeMap::new(),
             stale: BTreeSet::new(),
             deferred: BTreeSet::new(),
+            reported: BTreeSet::new(),
             is_registration_deferred: false,
             retry_at: None,
             backoff: Backoff::new(),
@@ -243,6 +246,7 @@ impl<'a> WorkerInboxLoop<'a> {
     async fn wait(&mut self) {
         if self.retry_at.is_none() {
             self.backoff = Backoff::new();
+            self.reported.clear();
         }
         let mut attempts = self.entries.values().filter_map(AssignmentInboxEntry::attempt);
         let progress_due = attempts.any(TaskAttempt::has_progress).then_some(self.next_progress);
@@ -285,6 +289,7 @@ impl<'a> WorkerInboxLoop<'a> {
 
     async fn read_stale(&mut self) -> Result<(), client::Error> {
         if self.retry_at.take_if(|at| *at <= Instant::now()).is_some() {
+            self.reported.retain(|task| self.deferred.contains(task));
             self.stale.append(&mut self.deferred);
             self.is_registration_deferred = false;
         }
@@ -574,7 +579,7 @@ impl<'a> WorkerInboxLoop<'a> {
     }
 
     fn defer(&mut self, task: String, error: &client::Error) {
-        if self.backoff.is_initial() {
+        if self.reported.insert(task.clone()) {
             warn!(task, %error, "server rejected a request for a task; retrying until it succeeds");
         }
         self.schedule_retry();
