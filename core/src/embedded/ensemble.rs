@@ -98,14 +98,18 @@ impl Ensemble {
         self.members.get(&id)?.server.as_ref().map(server::Server::role)
     }
 
-    /// Waits until a member that is not paused is the leader, and returns its ID. During a partition this may be a
-    /// stale leader.
+    /// Waits until a member that is not paused is the leader, and returns its ID. If several members claim to lead,
+    /// returns the one with the latest epoch. Until a successor is elected, this may be a stale leader.
     ///
     /// Cancel safe.
     pub async fn leader(&self) -> ServerId {
         loop {
-            let leads = |id: &ServerId| matches!(self.role(*id), Some(ZabRole::Leading { .. }));
-            if let Some(id) = self.ids().into_iter().find(|id| !self.is_paused(*id) && leads(id)) {
+            // A deposed leader keeps its role for a moment after `resume`, so compare the epochs.
+            let leaders = self.ids().into_iter().filter_map(|id| match self.role(id) {
+                Some(ZabRole::Leading { epoch }) if !self.is_paused(id) => Some((epoch, id)),
+                _ => None,
+            });
+            if let Some((_, id)) = leaders.max() {
                 return id;
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -293,3 +293,22 @@ async fn parallel_ensembles_elect_new_leaders_after_a_partition() {
     }
     ensembles.join_all().await;
 }
+
+/// Regression test: right after `resume`, `leader` returned the deposed leader if its ID was lower than the new one's.
+#[tokio::test(flavor = "multi_thread")]
+async fn resumed_leader_is_not_mistaken_for_the_current_one() {
+    let mut ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).start().await.unwrap();
+    loop {
+        let old = ensemble.leader().await;
+        let old_epoch = epoch(&ensemble, old);
+        ensemble.pause(old);
+        let new = ensemble.leader().await;
+        ensemble.resume(old);
+        assert_eq!(ensemble.leader().await, new);
+        if old < new {
+            break;
+        }
+        wait_for_later_epoch(&ensemble, old, old_epoch).await;
+    }
+    ensemble.stop().await;
+}

@@ -20,12 +20,15 @@ const MAX_SHOWN_CHARS: usize = 60;
 impl TestService {
     /// Returns the number of watches on the service.
     ///
-    /// For embedded servers, this counts all watches. For an external service, it counts only the data watches under
-    /// the test's directory, because servers do not report the paths of other watches.
+    /// For embedded servers and a `DockerEnsemble`, this counts all watches. For an external service, it counts only
+    /// the data watches under the test's directory, because servers do not report the paths of other watches.
+    ///
+    /// A server drops a client's watches with its connection, so they are not counted until the client has reconnected.
+    /// After a connection fault, wait for one successful request of that client first.
     ///
     /// # Errors
     /// Fails if a server is unreachable, does not answer within [`WAIT_TIMEOUT`](super::WAIT_TIMEOUT), or does not
-    /// allow the four-letter word `mntr` (embedded servers) or `wchp` (an external service).
+    /// allow the four-letter word `wchp` (an external service) or `mntr` (any other).
     pub async fn watches(&self) -> Result<usize> {
         if self.shared_service_root().is_some() {
             return Ok(self.watched().await?.len());
@@ -59,7 +62,8 @@ impl TestService {
     /// Waits up to [`WAIT_TIMEOUT`](super::WAIT_TIMEOUT) for all orphans under `path` to be deleted.
     ///
     /// An orphan is a znode that its owner should have removed: any ephemeral znode, or a lock, lease or election
-    /// contender of Menagerie, Curator or Kazoo. `path` itself is not checked, and need not exist.
+    /// contender of Menagerie, Curator or Kazoo. `path` itself is not checked, and need not exist. A durable lock's
+    /// znode is recognized by its name, so it is missed if the lock has a custom naming.
     ///
     /// # Errors
     /// Fails if any orphan remains, listing each one with its session and data. Also fails if the service is

@@ -50,6 +50,9 @@ pub struct TestService {
 #[derive(Debug)]
 enum TestServiceBackend {
     External,
+    /// Servers in containers that only this test uses.
+    #[cfg(feature = "containers")]
+    Containers,
     Server(#[expect(dead_code, reason = "kept only so that the server keeps running")] Server),
     Ensemble(Ensemble),
 }
@@ -102,6 +105,12 @@ impl TestService {
         TestService::of(hosts.into(), TestServiceBackend::External)
     }
 
+    /// Uses servers in containers that belong to the test, so its directory needs no unique name.
+    #[cfg(feature = "containers")]
+    pub(super) fn in_containers(hosts: String) -> Self {
+        TestService { hosts, root: "/test".to_owned(), kind: TestServiceBackend::Containers }
+    }
+
     fn of(hosts: String, kind: TestServiceBackend) -> Self {
         TestService { hosts, root: format!("/test-{}", Uuid::new_v4()), kind }
     }
@@ -117,7 +126,7 @@ impl TestService {
     }
 
     /// Returns the test's directory (see [`TestService::path`]) if the service is external, and so may have other
-    /// users. Returns `None` for embedded servers.
+    /// users. Returns `None` for servers that belong to the test.
     pub(super) fn shared_service_root(&self) -> Option<&str> {
         matches!(self.kind, TestServiceBackend::External).then_some(&self.root)
     }

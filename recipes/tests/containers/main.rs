@@ -32,6 +32,18 @@ async fn server_keeps_its_data_across_a_clean_restart() -> Result {
     Ok(())
 }
 
+/// Regression test: each call of `service` had a new test directory, and counted only the watches in that directory.
+#[tokio::test]
+async fn service_of_an_ensemble_counts_all_watches() -> Result {
+    let Some(_) = image() else { return Ok(()) };
+    let ensemble = DockerEnsemble::start(3).await?;
+    let client = ensemble.service().client().await?;
+    let _leaked = client.get_children_and_watch("/").await?;
+    assert_eq!(ensemble.service().watches().await?, 1);
+    assert_eq!(ensemble.service().path("a"), ensemble.service().path("a"));
+    Ok(())
+}
+
 #[tokio::test]
 async fn recipes_survive_a_killed_leader() -> Result {
     under_load(DockerEnsemble::builder(3), async |ensemble, workload| {

@@ -119,9 +119,10 @@ impl DockerEnsemble {
         Ok(self.member(id)?.address())
     }
 
-    /// Returns a `TestService` for this ensemble, which provides clients, proxies and leak checks.
+    /// Returns a `TestService` for this ensemble, which provides clients, proxies and leak checks. Its test
+    /// directory is always `/test`, and its leak checks count all watches on the ensemble.
     pub fn service(&self) -> TestService {
-        TestService::external(self.connect_string())
+        TestService::in_containers(self.connect_string())
     }
 
     /// Returns a member's container, for reading its log or running commands in it.
