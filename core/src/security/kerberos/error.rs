@@ -21,6 +21,12 @@ pub enum KerberosError {
     /// The local keys or tickets are unavailable. Holds the library's error message.
     #[error("no Kerberos credentials: {0}; check keyTab and principal in the JAAS file, or run kinit")]
     Credentials(String),
+    /// The server cannot access a file while it verifies a ticket. Holds the library's error message.
+    #[error(
+        "cannot verify a Kerberos ticket: {0}; the keytab must be readable, and the replay cache's directory \
+         (KRB5RCACHEDIR, or /var/tmp by default) must be writable"
+    )]
+    File(String),
     /// The KDC did not issue a ticket for the peer. Holds the library's error message.
     #[error(
         "no Kerberos ticket for the peer: {0}; check krb5.conf, and zookeeper.server.principal or \

@@ -1,6 +1,9 @@
 //! The initiator and acceptor state machines of the SASL GSSAPI exchange. Blocking library calls run on a bounded
 //! number of blocking threads.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
+
 use tokio::sync::Semaphore;
 
 use super::environment::KerberosEnvVars;
@@ -17,11 +20,10 @@ const MAX_TOKEN_BYTES: usize = 64 * 1024;
 /// Prefix of the anonymous Kerberos principal (RFC 8062).
 const ANONYMOUS: &str = "WELLKNOWN/ANONYMOUS@";
 
-/// Allows one KDC request at a time. Later initiators find the ticket in the cache, and a hung KDC blocks only one
-/// thread.
-static INITIATOR_PERMITS: Semaphore = Semaphore::const_new(1);
+/// The semaphores of the servers for which initiators are getting a ticket. See `initiator_permits`.
+static INITIATOR_PERMITS: Mutex<BTreeMap<GssTargetName, Weak<Semaphore>>> = Mutex::new(BTreeMap::new());
 /// Limits the number of threads that verify tickets.
-static ACCEPTOR_PERMITS: Semaphore = Semaphore::const_new(4);
+static ACCEPTOR_PERMITS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(4)));
 
 /// The client side of a GSSAPI exchange.
 pub(crate) struct GssInitiator {
@@ -44,7 +46,8 @@ impl GssInitiator {
             _ => GssTargetName::Principal(name.replace("/_HOST", &format!("/{host}"))),
         };
         let (context, token) =
-            run_blocking(&INITIATOR_PERMITS, move || GssContext::initiate(principal.as_deref(), &target)).await?;
+            run_blocking(&initiator_permits(&target), move || GssContext::initiate(principal.as_deref(), &target))
+                .await?;
         Ok((GssInitiator { context, is_done: false }, token))
     }
 
@@ -128,16 +131,41 @@ fn require(condition: bool, reason: &str) -> Result<(), KerberosError> {
     if condition { Ok(()) } else { Err(KerberosError::Token(reason.to_owned())) }
 }
 
+/// Returns the semaphore that allows one KDC request at a time for `target`. Later initiators find the ticket in the
+/// cache. A hung KDC blocks one thread per target, and does not delay logins to servers whose tickets are cached.
+fn initiator_permits(target: &GssTargetName) -> Arc<Semaphore> {
+    let mut in_use = INITIATOR_PERMITS.lock().unwrap_or_else(PoisonError::into_inner);
+    in_use.retain(|_, permits| permits.strong_count() > 0);
+    let permits = in_use.get(target).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Semaphore::new(1)));
+    in_use.insert(target.clone(), Arc::downgrade(&permits));
+    permits
+}
+
 /// Runs `work` on a blocking thread under a permit from `threads`. The permit is held until `work` returns, even if the
 /// caller is cancelled.
 async fn run_blocking<T: Send + 'static>(
-    threads: &'static Semaphore,
+    threads: &Arc<Semaphore>,
     work: impl FnOnce() -> Result<T, KerberosError> + Send + 'static,
 ) -> Result<T, KerberosError> {
-    let permit = threads.acquire().await;
+    let permit = Arc::clone(threads).acquire_owned().await;
     let done = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         work()
     });
     done.await.unwrap_or_else(|error| Err(KerberosError::Credentials(error.to_string())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression test: a request to a hung KDC delayed all logins, so a session expired although the client had a
+    /// ticket for another server.
+    #[test]
+    fn pending_ticket_request_delays_only_logins_to_the_same_server() {
+        let permit = |host: &str| initiator_permits(&GssTargetName::Service(host.to_owned())).try_acquire_owned().ok();
+        let pending = permit("zookeeper@zk1");
+        assert!(pending.is_some() && permit("zookeeper@zk1").is_none());
+        assert!(permit("zookeeper@zk2").is_some());
+    }
 }

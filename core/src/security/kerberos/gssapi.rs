@@ -1,6 +1,8 @@
 //! Calls into the system's GSSAPI library. They block on file I/O, and an initiator's first step also blocks on the
 //! KDC.
 
+use std::io::{self, ErrorKind};
+
 use libgssapi::context::{ClientCtx, CtxFlags, SecurityContext, ServerCtx};
 use libgssapi::credential::{Cred, CredUsage};
 use libgssapi::error::Error;
@@ -41,10 +43,10 @@ impl GssContext {
     /// Processes the peer's token and returns the response token, which is empty if none is needed.
     pub(super) fn step(&mut self, token: &[u8]) -> Result<Secret, KerberosError> {
         let answer = match self {
-            GssContext::Initiator(context) => context.step(Some(token), None),
-            GssContext::Acceptor(context) => context.step(token, None),
+            GssContext::Initiator(context) => context.step(Some(token), None).map_err(token_error),
+            GssContext::Acceptor(context) => context.step(token, None).map_err(accept_error),
         };
-        Ok(answer.map_err(token_error)?.as_deref().unwrap_or_default().to_vec().into())
+        Ok(answer?.as_deref().unwrap_or_default().to_vec().into())
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -95,6 +97,19 @@ fn principal(name: &str) -> Result<Name, Error> {
 fn display_name(name: Result<Name, Error>) -> Result<String, KerberosError> {
     let bytes = name.and_then(|name| name.display_name()).map_err(token_error)?;
     String::from_utf8(bytes.to_vec()).map_err(|_| KerberosError::Token("its principal is not UTF-8".to_owned()))
+}
+
+/// Distinguishes a rejected ticket from a failure to access the keytab or the replay cache. For the latter, MIT's
+/// library reports `errno` as the minor status.
+fn accept_error(error: Error) -> KerberosError {
+    match io::Error::from_raw_os_error(error.minor.cast_signed()).kind() {
+        ErrorKind::NotFound
+        | ErrorKind::PermissionDenied
+        | ErrorKind::ReadOnlyFilesystem
+        | ErrorKind::StorageFull
+        | ErrorKind::QuotaExceeded => KerberosError::File(error_message(error)),
+        _ => token_error(error),
+    }
 }
 
 fn token_error(error: Error) -> KerberosError {

@@ -40,7 +40,7 @@ pub use error::KerberosError;
 pub(crate) use exchange::{GssAcceptStep, GssAcceptor, GssInitiator};
 
 /// The name of the server that an initiator authenticates to.
-#[cfg_attr(not(feature = "kerberos"), expect(dead_code, reason = "only the GSSAPI backend reads it"))]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum GssTargetName {
     /// A host-based service name, `service@host`. `krb5.conf` determines the canonical host name and the realm.
     Service(String),

@@ -1,4 +1,4 @@
-//! Finds the certificate in a key store or trust store that expires first.
+//! Reads the expiry dates of the certificates in key stores and trust stores.
 
 use super::build;
 use super::certificate::ParsedCertificate;
@@ -16,16 +16,16 @@ pub(crate) struct CertificateExpiry {
     pub(crate) store: String,
 }
 
-/// Tracks the earliest expiry among the certificates of one configuration while its files change.
+/// Tracks the expiry dates of the certificates of one configuration while its files change.
 pub(crate) struct CertificateExpiryTracker {
     config: TlsConfig,
     /// The inode, length and modification time of each TLS file when `accepting` and `connecting` were computed. `None`
     /// if the files must be read again.
     file_stamps: Option<Vec<FileMetadataFingerprint>>,
-    /// The earliest expiry in the stores for accepting connections.
-    accepting: Option<CertificateExpiry>,
-    /// The earliest expiry in the stores that only outgoing connections use.
-    connecting: Option<CertificateExpiry>,
+    /// The expiries in the stores for accepting connections.
+    accepting: Vec<CertificateExpiry>,
+    /// The expiries in the stores that only outgoing connections use.
+    connecting: Vec<CertificateExpiry>,
     /// Whether the files for outgoing connections have ever been usable.
     was_connecting_usable: bool,
 }
@@ -35,38 +35,38 @@ impl CertificateExpiryTracker {
         CertificateExpiryTracker {
             config: config.clone(),
             file_stamps: None,
-            accepting: None,
-            connecting: None,
+            accepting: Vec::new(),
+            connecting: Vec::new(),
             was_connecting_usable: false,
         }
     }
 
-    /// Returns the earliest expiry, after reading the files again if they have changed. Blocks on file I/O.
+    /// Returns every certificate's expiry, after reading the files again if they have changed. Blocks on file I/O.
     ///
     /// If the files for accepting connections are unusable, the result is unchanged, because the server then keeps
     /// using the previous certificates. For the same reason, the stores that only outgoing connections use keep their
-    /// expiry if the files for connecting become unusable. Any other unreadable store is skipped.
-    pub(crate) fn earliest(&mut self) -> Option<CertificateExpiry> {
+    /// expiries if the files for connecting become unusable. Any other unreadable store is skipped.
+    pub(crate) fn expiries(&mut self) -> Vec<CertificateExpiry> {
         let (accepting, connecting) = (self.config.for_accepting(), self.config.for_connecting());
         let file_stamps = Some([reload::stamps(&accepting), reload::stamps(&connecting)].concat());
         if self.file_stamps != file_stamps && build::server(&accepting).is_ok() {
             let accepting_stores = [&accepting.key_store, &accepting.trust_store];
-            self.accepting = read_earliest(accepting_stores.into_iter().flatten());
+            self.accepting = read_expiries(accepting_stores.into_iter().flatten());
             let is_usable = build::client(&connecting).is_ok();
             if is_usable || !self.was_connecting_usable {
                 let stores = [&connecting.key_store, &connecting.trust_store].into_iter();
-                self.connecting = read_earliest(stores.filter(|store| !accepting_stores.contains(store)).flatten());
+                self.connecting = read_expiries(stores.filter(|store| !accepting_stores.contains(store)).flatten());
                 (self.file_stamps, self.was_connecting_usable) = (file_stamps, is_usable);
             } else {
                 // Retry even if the stamps stay the same, because correcting a file's permissions does not change them.
                 self.file_stamps = None;
             }
         }
-        self.accepting.iter().chain(&self.connecting).min().cloned()
+        self.accepting.iter().chain(&self.connecting).cloned().collect()
     }
 }
 
-fn read_earliest<'a>(stores: impl Iterator<Item = &'a CertificateStoreConfig>) -> Option<CertificateExpiry> {
+fn read_expiries<'a>(stores: impl Iterator<Item = &'a CertificateStoreConfig>) -> Vec<CertificateExpiry> {
     let mut expiries = Vec::new();
     for location in stores {
         let Ok(contents) = store::read(location) else { continue };
@@ -76,7 +76,7 @@ fn read_earliest<'a>(stores: impl Iterator<Item = &'a CertificateStoreConfig>) -
             expiries.push(CertificateExpiry { not_after_s, subject, store: location.to_string() });
         }
     }
-    expiries.into_iter().min()
+    expiries
 }
 
 #[cfg(test)]
@@ -107,12 +107,26 @@ mod tests {
         let client_key_store = Some(CertificateStoreConfig::file(&client));
         let config = TlsConfig { client_key_store, ..TlsConfig::trusting(&server).identity(&server) };
         let mut tracker = CertificateExpiryTracker::new(&config);
-        let mut earliest_s = || tracker.earliest().unwrap().not_after_s;
+        let mut earliest_s = || tracker.expiries().iter().min().unwrap().not_after_s;
         let start_of = |year| date_time_ymd(year, 1, 1).unix_timestamp();
         assert_eq!(earliest_s(), start_of(2030));
         fs::remove_file(&client).unwrap();
         assert_eq!(earliest_s(), start_of(2030), "the previous certificate is still in use");
         fs::write(&client, identity(2035)).unwrap();
         assert_eq!(earliest_s(), start_of(2035));
+    }
+
+    /// Regression test: an old CA in the trust store hid the approaching expiry of the server's own certificate.
+    #[test]
+    fn earliest_expiry_does_not_hide_the_others() {
+        let folder = tempfile::tempdir().unwrap();
+        let (own, trusted) = (folder.path().join("own.pem"), folder.path().join("trusted.pem"));
+        fs::write(&own, identity(2040)).unwrap();
+        fs::write(&trusted, identity(2020)).unwrap();
+        let expiries = CertificateExpiryTracker::new(&TlsConfig::trusting(&trusted).identity(&own)).expiries();
+        for year in [2020, 2040] {
+            let expected_s = date_time_ymd(year, 1, 1).unix_timestamp();
+            assert!(expiries.iter().any(|expiry| expiry.not_after_s == expected_s), "{year}: {expiries:?}");
+        }
     }
 }

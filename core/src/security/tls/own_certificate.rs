@@ -31,13 +31,7 @@ impl OwnCertificateChecker {
 
     /// Verifies the certificates if the files have changed. Blocks on file I/O.
     pub(crate) fn check(&mut self) {
-        let (accepting, connecting) = (&self.accepting, &self.connecting);
-        let file_stamps = Some([reload::stamps(accepting), reload::stamps(connecting)].concat());
-        if self.file_stamps == file_stamps {
-            return;
-        }
-        self.file_stamps = file_stamps;
-        if let Some((store, error)) = self.trust_error() {
+        if let Some((store, error)) = self.new_trust_error() {
             tracing::warn!(
                 ?store,
                 reason = %describe(&error),
@@ -70,6 +64,18 @@ impl OwnCertificateChecker {
         }
         problems.dedup();
         problems
+    }
+
+    /// Returns the result of `trust_error` once for each usable version of the files.
+    fn new_trust_error(&mut self) -> Option<(String, CertificateError)> {
+        let (accepting, connecting) = (&self.accepting, &self.connecting);
+        let file_stamps = Some([reload::stamps(accepting), reload::stamps(connecting)].concat());
+        // Do not record the stamps of unusable files, because correcting a file's permissions does not change them.
+        if self.file_stamps == file_stamps || build::server(accepting).is_err() || build::client(connecting).is_err() {
+            return None;
+        }
+        self.file_stamps = file_stamps;
+        self.trust_error()
     }
 
     fn trust_error(&self) -> Option<(String, CertificateError)> {
@@ -133,4 +139,31 @@ fn describe(error: &CertificateError) -> String {
         other => return format!("{other:?}"),
     };
     text.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    #![allow(clippy::disallowed_methods, reason = "writes certificate files, not server storage")]
+    use std::fs;
+    use std::time::SystemTime;
+
+    use super::*;
+
+    /// Regression test: a trust store that was unreadable at first was not checked once its permissions were corrected.
+    #[test]
+    fn store_is_checked_when_it_becomes_readable_without_a_new_stamp() {
+        let folder = tempfile::tempdir().unwrap();
+        let (own, trusted) = (folder.path().join("own.pem"), folder.path().join("trusted.pem"));
+        let [identity, other] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["zk1".to_owned()]).unwrap());
+        fs::write(&own, [identity.cert.pem(), identity.signing_key.serialize_pem()].concat()).unwrap();
+        let mut checker = OwnCertificateChecker::new(&TlsConfig::trusting(&trusted).identity(&own));
+        // Permissions do not stop root, so simulate the unreadable file with blanks of the same length.
+        for (contents, is_reported) in [(" ".repeat(other.cert.pem().len()), false), (other.cert.pem(), true)] {
+            fs::write(&trusted, contents).unwrap();
+            fs::File::options().write(true).open(&trusted).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+            assert_eq!(checker.new_trust_error().is_some(), is_reported);
+        }
+        assert!(checker.new_trust_error().is_none(), "the same files were reported twice");
+    }
 }

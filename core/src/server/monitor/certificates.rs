@@ -49,7 +49,7 @@ async fn check_periodically(context: &ServerContext, quorum: Option<&QuorumTrans
             if let Some(own) = own {
                 own.check();
             }
-            trackers.iter_mut().filter_map(CertificateExpiryTracker::earliest).collect::<Vec<_>>()
+            trackers.iter_mut().flat_map(CertificateExpiryTracker::expiries).collect::<Vec<_>>()
         });
         let expiries = read.await.unwrap_or_default();
         if let Some(earliest) = expiries.iter().min() {

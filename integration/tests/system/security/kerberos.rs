@@ -121,12 +121,30 @@ fn client_waits_for_the_kdc_and_reconnects_without_it() -> TestResult {
 #[test]
 fn client_retries_while_the_server_cannot_read_its_keytab() -> TestResult {
     let Some(kdc) = Kdc::find()? else { return Ok(()) };
+    for settings in [&[][..], &[(REQUIRE_SASL.0, "false"), ("allowSaslFailedClients", "true")]] {
+        let server = server(&kdc, menagerie_with_kerberos(&kdc), settings)?;
+        std::fs::rename(kdc.file("server.keytab"), kdc.file("moved.keytab"))?;
+        let mut shell = start_shell(&kdc, &server, "alice", "alice")?;
+        shell.send_line("whoami")?;
+        server.wait_for_log("no Kerberos credentials")?;
+        std::fs::rename(kdc.file("moved.keytab"), kdc.file("server.keytab"))?;
+        shell.expect("sasl: alice@TEST.ORG")?;
+    }
+    Ok(())
+}
+
+/// Regression test: a server that could not write its replay cache rejected valid tickets, which ends a client for
+/// good.
+#[test]
+fn client_retries_while_the_server_cannot_write_its_replay_cache() -> TestResult {
+    let Some(kdc) = Kdc::find()? else { return Ok(()) };
+    let (config, directory) = (std::fs::read_to_string(kdc.file("krb5.conf"))?, kdc.file("replays"));
+    kdc.write("krb5.conf", &format!("[libdefaults]\ndefault_rcache_name = file2:{directory}/cache\n{config}"))?;
     let server = server(&kdc, menagerie_with_kerberos(&kdc), &[])?;
-    std::fs::rename(kdc.file("server.keytab"), kdc.file("moved.keytab"))?;
     let mut shell = start_shell(&kdc, &server, "alice", "alice")?;
     shell.send_line("whoami")?;
-    server.wait_for_log("no Kerberos credentials")?;
-    std::fs::rename(kdc.file("moved.keytab"), kdc.file("server.keytab"))?;
+    server.wait_for_log("replays/cache")?;
+    std::fs::create_dir(directory)?;
     shell.expect("sasl: alice@TEST.ORG")?;
     Ok(())
 }

@@ -140,9 +140,9 @@ impl ClientConnection {
                 self.complete_login(xid, &principal_mapping.id(&principal, default_realm.as_deref()), None);
             }
             // The fault is this server's. Clients treat a rejection as final, but retry after a lost connection.
-            Err(error @ KerberosError::Credentials(_)) if !self.allows_failed_login() => {
+            Err(error @ (KerberosError::Credentials(_) | KerberosError::File(_))) => {
                 let remote = self.host.handle.remote;
-                tracing::warn!(%remote, %error, "cannot load this server's Kerberos keys; closing connection");
+                tracing::warn!(%remote, %error, "cannot use this server's keytab or replay cache; closing connection");
                 self.pipeline.close();
             }
             Err(error) => self.handle_bad_credentials(xid, "", &error.to_string()),
