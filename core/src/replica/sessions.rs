@@ -219,7 +219,8 @@ impl Replica {
 }
 
 /// The session timeout, in milliseconds, that marks a partly closed session in the log. `create_session_txn` never
-/// logs this value for a new session. A ZooKeeper leader simply lets a marked session expire.
+/// logs this value for a new session. A ZooKeeper leader does not know the marker, and lets a client resume the session
+/// until its next tick.
 pub(super) const CLOSING_MARKER_TIMEOUT_MS: i32 = 1;
 /// The cxid of the transaction that marks a session as closing. No client requested that transaction.
 const NO_CXID: i32 = i32::MIN;
@@ -411,8 +412,12 @@ impl Replica {
     /// Returns whether it did.
     ///
     /// The session is first marked as closing in the log. After a failover, the next leader then finishes the close and
-    /// does not let the client resume a session that has lost some of its znodes.
+    /// does not let the client resume a session that has lost some of its znodes. A ZooKeeper leader would, so there
+    /// are no batches while a ZooKeeper member is connected.
     fn delete_ephemeral_batch(&mut self, session: i64, closing: &mut PendingSessionClose) -> bool {
+        if !self.peer.has_only_menagerie_members() {
+            return false;
+        }
         let batch_limit = usize::try_from(self.config.work_per_iteration).unwrap_or(usize::MAX);
         let shared = std::sync::Arc::clone(&self.shared);
         let tree = shared.tree();

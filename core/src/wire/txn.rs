@@ -257,13 +257,18 @@ impl Txn {
     }
 }
 
-/// Returns whether a `closeSession` record has no path list, so that the remaining input is empty or only a digest. A
-/// 12-byte digest could also be decoded as two empty paths, but no session owns an empty path.
+/// Returns whether a `closeSession` record has no path list, so that the remaining input is empty or only a digest.
+///
+/// The only valid list of a digest's size has one path of four bytes. Other input counts as a digest of any
+/// version, because ZooKeeper with `closeSessionTxn.enabled=false` logs the start of its leader's list as the digest.
 fn ends_without_paths(reader: &JuteReader<'_>) -> Result<bool, DecodeError> {
     const DIGEST_BYTES: usize = 12;
     Ok(match reader.remaining() {
         0 => true,
-        DIGEST_BYTES => reader.clone().int()? == DIGEST_VERSION,
+        DIGEST_BYTES => {
+            let mut list = reader.clone();
+            (list.int()?, list.int()?) != (1, 4)
+        }
         _ => false,
     })
 }
@@ -491,6 +496,16 @@ mod tests {
         let bytes =
             hex("01000016371f0000 00000001 0000000000000002 000001a20ab6b993 fffffff5 00000001 00000004 2f616263");
         assert_eq!(assert_round_trip(&bytes).txn, Txn::CloseSession { paths: Some(vec!["/abc".into()]) });
+    }
+
+    /// Regression test: with `closeSessionTxn.enabled=false`, a ZooKeeper follower takes the first 12 bytes of the path
+    /// list for the digest, and logs only these bytes. Such a record was rejected as corrupt.
+    #[test]
+    fn close_session_with_a_truncated_path_list_is_decoded() {
+        for rest in ["00000000 00000002 00000000", "00000001 00000007 2f6c6561", "00000003 00000002 2f610000"] {
+            let bytes = hex(&format!("0100001802c50000 00000002 0000000000000003 000001a2e99bc0a2 fffffff5 {rest}"));
+            assert_eq!(assert_round_trip(&bytes).txn, Txn::CloseSession { paths: None }, "{rest}");
+        }
     }
 
     #[test]

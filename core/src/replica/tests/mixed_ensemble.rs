@@ -16,11 +16,14 @@ fn requests_of_a_zookeeper_learner_are_proposed_in_order() {
     for is_closed_by_client in [true, false] {
         let mut ensemble = mixed_ensemble();
         let (leader, follower) = (ensemble.leader(), ensemble.follower());
-        let [closing, other] = [1, 2].map(|conn| ensemble.open_session(follower, conn));
+        let [closing, other, earlier] = [1, 2, 3].map(|conn| ensemble.open_session(follower, conn));
         for _ in 0..20 {
             ensemble.call(follower, 1, closing, OpCode::Create, &create("/e", 3));
+            ensemble.call(follower, 3, earlier, OpCode::Create, &create("/e", 3));
         }
+        // While this close is in flight, the budget makes the next one wait in the queue.
         ensemble.member(leader).replica.config.work_per_iteration = 4;
+        ensemble.member(leader).replica.close_session(earlier, 0, TxnOrigin::Internal);
         if is_closed_by_client {
             ensemble.member(follower).send(1, closing, OpCode::CloseSession, &PathOnlyMessage::default());
         } else {
@@ -33,6 +36,23 @@ fn requests_of_a_zookeeper_learner_are_proposed_in_order() {
         assert_eq!(tree.ephemeral_count(), 0);
         assert_eq!(tree.node("/second").unwrap().stat().czxid, tree.last_zxid(), "{is_closed_by_client}");
     }
+}
+
+/// Regression test: a large session was closed in several transactions. If a ZooKeeper member became leader in between,
+/// the client could resume the session, although some of its ephemeral znodes were gone.
+#[test]
+fn large_session_is_closed_in_one_transaction() {
+    let mut ensemble = mixed_ensemble();
+    let (leader, follower) = (ensemble.leader(), ensemble.follower());
+    let session = ensemble.open_session(leader, CONN);
+    for _ in 0..20 {
+        ensemble.call(leader, CONN, session, OpCode::Create, &create("/e", 3));
+    }
+    let before = ensemble.members[&leader].shared.tree().last_zxid();
+    ensemble.member(leader).replica.config.work_per_iteration = 4;
+    ensemble.call(leader, CONN, session, OpCode::CloseSession, &PathOnlyMessage::default());
+    let tree = ensemble.members[&follower].shared.tree();
+    assert_eq!((tree.ephemeral_count(), tree.last_zxid().0 - before.0), (0, 1));
 }
 
 /// Regression test: the leader rejected a `closeSession` from a session's previous connection. A ZooKeeper learner
