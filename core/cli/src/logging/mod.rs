@@ -2,6 +2,7 @@
 
 mod audit_text;
 mod escape;
+mod partial_line;
 mod rate_limit;
 mod retention;
 mod stderr;

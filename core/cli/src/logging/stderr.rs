@@ -12,11 +12,12 @@ use menagerie_core::server::LogMessageQueue;
 use tracing::Level;
 
 use super::LogFormat;
+use super::partial_line::PartialLineTracker;
 use super::rate_limit::count_line;
 
 const QUEUE_CAPACITY_BYTES: usize = 4 << 20;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
-const DROPPED_NOTICE: &str = "log lines dropped: standard error is blocked or too slow";
+const DROPPED_NOTICE: &str = "log lines dropped: standard error was blocked, too slow or not writable";
 
 static QUEUE: LogMessageQueue<Vec<u8>> = LogMessageQueue::new(QUEUE_CAPACITY_BYTES);
 static IS_QUEUED: AtomicBool = AtomicBool::new(false);
@@ -44,19 +45,35 @@ impl Write for StderrWriter {
 /// # Errors
 /// Fails if the writing thread cannot be started. The thread runs until the process exits.
 pub(crate) fn start_queue(format: LogFormat) -> io::Result<()> {
-    // The notice bypasses `MENAGERIE_LOG`, because the dropped lines may belong to the audit log.
-    let write = move |lines: Vec<u8>, dropped: u64| {
-        // Write errors are ignored, because there is nowhere to report them.
-        if dropped > 0 {
-            let notice = count_line(format == LogFormat::Json, Level::ERROR, module_path!(), DROPPED_NOTICE, dropped);
-            let _ = writeln!(io::stderr(), "{notice}");
-        }
-        let _ = io::stderr().write_all(&lines);
-    };
+    let mut gap = StderrLogGap::default();
+    let write = move |lines: Vec<u8>, dropped: u64| gap.write(&mut io::stderr(), format, &lines, dropped);
     thread::Builder::new().name("menagerie-log".to_owned()).spawn(move || QUEUE.run(write))?;
     IS_QUEUED.store(true, Ordering::Relaxed);
     panic::set_hook(Box::new(log_panic));
     Ok(())
+}
+
+/// The lines that are missing from standard error and have not been reported yet.
+#[derive(Default)]
+struct StderrLogGap {
+    lost_lines: u64,
+    output: PartialLineTracker,
+}
+
+impl StderrLogGap {
+    /// Writes `lines`, after a notice if earlier lines are missing. `dropped` is the number that the queue has dropped.
+    fn write(&mut self, out: &mut impl Write, format: LogFormat, lines: &[u8], dropped: u64) {
+        self.lost_lines += dropped;
+        if self.lost_lines > 0 {
+            // The notice bypasses `MENAGERIE_LOG`, because the missing lines may belong to the audit log.
+            let is_json = format == LogFormat::Json;
+            let notice = count_line(is_json, Level::ERROR, module_path!(), DROPPED_NOTICE, self.lost_lines);
+            if self.output.write_lines(out, format!("{notice}\n").as_bytes()).is_ok() {
+                self.lost_lines = 0;
+            }
+        }
+        self.lost_lines += u64::from(self.output.write_lines(out, lines).is_err());
+    }
 }
 
 /// Waits until the queued lines are written, for at most `FLUSH_TIMEOUT`.
@@ -73,4 +90,22 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
     QUEUE.push(text.into_bytes(), size);
     // The process may abort next.
     flush();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression test: lines that did not fit on a full disk, including audit records, were lost without a notice.
+    #[test]
+    fn lines_lost_to_write_errors_are_counted() {
+        let (mut gap, mut full_disk, mut freed_disk) = (StderrLogGap::default(), [0; 3], Vec::new());
+        let mut remaining = &mut full_disk[..];
+        gap.write(&mut remaining, LogFormat::Json, b"first\n", 0);
+        gap.write(&mut remaining, LogFormat::Json, b"second\n", 5);
+        gap.write(&mut freed_disk, LogFormat::Json, b"third\n", 0);
+        let text = String::from_utf8_lossy(&freed_disk);
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(matches!(lines[..], ["", notice, "third"] if notice.contains(r#""count":7"#)), "{text}");
+    }
 }

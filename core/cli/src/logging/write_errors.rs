@@ -7,6 +7,7 @@ use tracing::Level;
 use tracing_subscriber::fmt::MakeWriter;
 
 use super::LogFormat;
+use super::partial_line::PartialLineTracker;
 use super::rate_limit::count_line;
 use super::stderr::StderrWriter;
 
@@ -23,8 +24,7 @@ pub(super) struct ErrorReportingAuditFile<M> {
 struct AuditFileWriteState {
     /// The number of records lost since the last successful write.
     lost_records: u64,
-    /// Whether the file ends with a part of a record.
-    has_partial_line: bool,
+    output: PartialLineTracker,
 }
 
 /// Writes to the audit file. Each write must consist of one whole record.
@@ -66,26 +66,13 @@ impl AuditFileWriteState {
     /// Writes `record` on a line of its own. If writes have just begun to fail or to succeed again, returns a message
     /// for the log and the number of lost records.
     fn append(&mut self, file: &mut impl Write, record: &[u8]) -> Option<(String, u64)> {
-        let separator: &[u8] = if self.has_partial_line { b"\n" } else { b"" };
-        if let Err(error) = self.write_all(file, separator).and_then(|()| self.write_all(file, record)) {
+        if let Err(error) = self.output.write_lines(file, record) {
             self.lost_records += 1;
             let message = format!("cannot write to audit.file, so audit records are lost; check its disk: {error}");
             return (self.lost_records == 1).then_some((message, 1));
         }
         let lost = std::mem::take(&mut self.lost_records);
         (lost > 0).then(|| ("audit.file is writable again; audit records were lost".to_owned(), lost))
-    }
-
-    fn write_all(&mut self, file: &mut impl Write, mut bytes: &[u8]) -> io::Result<()> {
-        while !bytes.is_empty() {
-            match file.write(bytes) {
-                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(written) => (self.has_partial_line, bytes) = (bytes[written - 1] != b'\n', &bytes[written..]),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
     }
 }
 

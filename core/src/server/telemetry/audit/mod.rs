@@ -10,6 +10,7 @@
 mod record;
 mod request;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -99,17 +100,27 @@ impl AuditWriter {
 
     /// Writes records until the log is closed or all handles are dropped.
     pub(crate) fn run(&self) {
-        self.0.run(|record, lost| {
+        self.run_with(|record, lost| {
             if lost > 0 {
                 tracing::error!(
                     target: record::TARGET,
                     operation = "auditLog",
                     result = "failure",
                     lost,
-                    "audit records dropped: queue full"
+                    "audit records dropped: the queue was full or a write failed"
                 );
             }
             record.write();
+        });
+    }
+
+    /// Passes each record to `write`, with the number of records that were lost before it. A record is lost if `write`
+    /// panics. The application chooses the `tracing` subscriber, and its failure must not end the auditing.
+    fn run_with(&self, mut write: impl FnMut(AuditRecord, u64)) {
+        let mut lost = 0;
+        self.0.run(|record, dropped| {
+            lost += dropped;
+            lost = catch_unwind(AssertUnwindSafe(|| write(record, lost))).map_or(lost + 1, |()| 0);
         });
     }
 }
@@ -129,5 +140,21 @@ mod tests {
         writer.0.run(|_, dropped| lost += dropped);
         assert_eq!(lost, 5);
         AuditLog::default().log(|| unreachable!("a disabled audit log must not build records"));
+    }
+
+    /// Regression test: a panic in the log's writer ended the audit thread, and the server ran on without auditing.
+    #[test]
+    fn record_whose_write_panics_is_counted_as_lost() {
+        let (audit, writer) = AuditLog::open();
+        for user in ["alice", "bob"] {
+            audit.log(|| AuditRecord::new(user.to_owned(), "create", AuditOutcome::Success));
+        }
+        drop(audit);
+        let mut written = Vec::new();
+        writer.run_with(|record, lost| {
+            assert_ne!(record.user, "alice", "the simulated failure");
+            written.push((record.user, lost));
+        });
+        assert_eq!(written, [("bob".to_owned(), 1)]);
     }
 }
