@@ -159,6 +159,16 @@ fn load(
             config.data_dir.display()
         )));
     }
+    if contents == text.as_bytes()
+        && value("clientPort") == Some("0")
+        && let Some(address) = config.client_address
+    {
+        return Err(contradiction(format!(
+            "the client port is set to 0, but this member's entry in ZOO_SERVERS opens the plaintext port {}: remove \
+             the semicolon and the port from each entry",
+            address.port()
+        )));
+    }
     if settings.is_customised() && contents != text.as_bytes() {
         check_existing_file(file, &entries, settings, &config)?;
         let message = format!(

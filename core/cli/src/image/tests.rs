@@ -339,3 +339,15 @@ fn login_variables_do_not_silently_replace_flags() {
     let config = configured(&tempdir().unwrap(), &format!("{auth}|JVMFLAGS=-Djava.security.auth.login.config=/a"));
     assert!(format!("{:?}", config.unwrap().warnings).contains("JAAS file in the JVM flags is ignored"));
 }
+
+/// Regression test: `ZOO_PORT_NUMBER=0` left the plaintext port open if the member list named one.
+#[test]
+fn closed_plaintext_port_must_not_be_in_the_member_list() {
+    let variables = |port: &str| {
+        let servers = format!("server.1=a:1:2{port} server.2=b:1:2{port} server.3=c:1:2{port}");
+        format!("ZOO_SERVERS={servers}|ZOO_TLS_CLIENT_ENABLE=yes|ZOO_PORT_NUMBER=0")
+    };
+    let home = tempdir().unwrap();
+    assert_rejected(&home, &variables(";2181"), "plaintext port 2181");
+    assert_eq!(configured(&home, &variables("")).unwrap().client_address, None);
+}
