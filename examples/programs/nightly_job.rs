@@ -15,8 +15,12 @@ fn main() -> Result<(), Error> {
     let runtime = BlockingRuntime::connect(hosts)?;
     let guard = runtime.wait(Lock::acquire("/nightly/lock"))?;
     let last = runtime.wait(SharedValue::open_as(TextCodec, "/nightly/last", String::new()))?;
-    if runtime.wait(last.get())?.value == night {
+    let last_night = runtime.wait(last.get())?.value;
+    if last_night == night {
         println!("{night}: already done by another host");
+    } else if last_night > night {
+        // Dates of the form YYYY-MM-DD sort as text.
+        println!("{night}: skipped, because {last_night} is already done");
     } else {
         for _step in 0..10 {
             // Blocking code cannot be cancelled, so check between steps whether another host may have taken over.

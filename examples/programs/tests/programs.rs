@@ -136,6 +136,18 @@ async fn nightly_job_runs_on_exactly_one_host() {
     );
 }
 
+/// Regression test: a late start for an earlier night repeated it, and made the job repeat the latest night too.
+#[tokio::test(flavor = "multi_thread")]
+async fn nightly_job_does_not_go_back_to_an_earlier_night() {
+    let server = server().await;
+    for (night, outcome) in [("2026-12-23", "done"), ("2026-12-22", "skipped"), ("2026-12-23", "already done")] {
+        let mut job = start(env!("CARGO_BIN_EXE_nightly_job"), &server.connect_string(), &[night]);
+        let line = job.wait_for_line(night);
+        assert!(line.starts_with(&format!("{night}: {outcome}")), "{line}");
+        assert!(wait_for_exit(&mut job).success());
+    }
+}
+
 /// Regression test: `nightly_job` recorded the night as done although it had lost its lock.
 #[tokio::test(flavor = "multi_thread")]
 async fn nightly_job_writes_nothing_after_losing_its_lock() {

@@ -31,7 +31,7 @@ const MAX_LATENCY_NS: u64 = 60_000_000_000;
 const ERROR_BACKOFF: Duration = Duration::from_millis(10);
 
 /// Time limit for the requests still in flight when the measurement ends.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs the workload and returns the report.
 pub(super) async fn run(
@@ -199,6 +199,12 @@ impl BenchClientConnection {
                 }
             }
         }
+        // The waiters' remaining turns can outlast `DRAIN_TIMEOUT`, so stop waiting for the lock. Replies arrive in
+        // order, so the reply to one more read shows that the server has answered all earlier requests.
+        for (_, request) in in_flight.iter_mut().filter(|(_, request)| matches!(request, PendingBenchRequest::Lock(_)))
+        {
+            *request = PendingBenchRequest::Get(self.client.get_data(&self.requests.directory));
+        }
         self.drain(in_flight, pace, &mut stats, &mut window).await;
         BenchConnectionStats { directory: self.requests.directory, created: self.requests.created, ..stats }
     }
@@ -330,6 +336,8 @@ pub(super) fn count_error(errors: &mut BTreeMap<String, u64>, error: &Error) {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
+    use menagerie_core::embedded::Server;
+    use menagerie_core::wire::CreateMode;
     use tokio::io::AsyncWriteExt;
 
     use super::*;
@@ -380,6 +388,24 @@ mod tests {
             (BenchClientConnection { client, requests, depth: 1 }, BenchConnectionStats::new().unwrap());
         worker.drain(stuck.into(), RequestPacing::ClosedLoop, &mut stats, &mut window).await;
         assert_eq!(stats.errors.get("OPERATIONTIMEOUT"), Some(&1));
+    }
+
+    /// Regression test: a connection that still waited for the lock long after the measurement counted as a timeout,
+    /// although the server had answered every request.
+    #[tokio::test]
+    async fn waiting_for_the_lock_at_the_end_is_not_an_error() {
+        let server = Server::start().await.unwrap();
+        let holder = Client::connect(server.connect_string()).await.unwrap();
+        holder.create("/lock", "", CreateMode::Persistent).await.unwrap();
+        holder.create("/lock/holder-", "", CreateMode::EphemeralSequential).await.unwrap();
+        let (options, requests) = generator(BenchWorkload::Lock, "/lock");
+        let (window, controller) = BenchWindowHandle::new(&options, None);
+        controller.end();
+        let client = Client::connect(server.connect_string()).await.unwrap();
+        let worker = BenchClientConnection { client, requests, depth: 1 };
+        let stats = BenchConnectionStats::new().unwrap();
+        assert_eq!(worker.run(RequestPacing::ClosedLoop, stats, window, Arc::default()).await.errors, BTreeMap::new());
+        assert_eq!(holder.get_children("/lock").await.unwrap().len(), 1);
     }
 
     /// Regression test: after the measurement, `--raw` counted neither error replies nor a lost connection.

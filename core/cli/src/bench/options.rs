@@ -56,7 +56,7 @@ pub struct BenchOptions {
     #[arg(long, conflicts_with_all = ["client_configuration", "rate", "znodes", "sessions"])]
     pub raw: bool,
 
-    /// Size of each znode's data
+    /// Size of each znode's data; the znodes of `lock` are always empty
     #[arg(long, value_name = "BYTES", default_value_t = 100)]
     pub size: usize,
 

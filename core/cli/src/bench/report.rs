@@ -80,7 +80,7 @@ impl BenchReport {
             hosts: options.connect.clone(),
             connections: options.connections,
             depth: options.has_depth().then(|| options.depth()),
-            size: options.size,
+            size: if options.workload == Some(BenchWorkload::Lock) { 0 } else { options.size },
             elapsed,
             operations: 0,
             latencies,

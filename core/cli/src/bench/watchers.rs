@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use hdrhistogram::Histogram;
 use menagerie_core::client::{AddWatchMode, Client, PersistentWatch, WatchedEventKind};
-use tokio::sync::Notify;
+use menagerie_core::wire::ErrorCode;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 
 use super::bench_root::BenchRootZnode;
 use super::interrupt::ShutdownSignalCounter;
-use super::load::{count_error, histogram};
+use super::load::{DRAIN_TIMEOUT, count_error, histogram};
 use super::options::BenchOptions;
 use super::process::MonitoredProcesses;
 use super::report::BenchReport;
@@ -45,9 +46,22 @@ pub(super) async fn run(
         tasks.spawn(watcher.listen(histogram()?, Arc::clone(&tracker), window.clone(), Arc::clone(&events)));
     }
     let path = bench_root.key(0);
+    let changes = change(client, &path, data, &tracker, window.clone());
+    let (changes_ended, on_changes_ended) = oneshot::channel::<()>();
     let (measured, errors) = tokio::join!(
-        controller.measure(&window, options, &events, server, interrupt),
-        change(client, &path, data, &tracker, window.clone()),
+        async {
+            let measured = controller.measure(&window, options, &events, server, interrupt).await;
+            tokio::select! {
+                _ = on_changes_ended => {}
+                // Second interrupt: stop waiting for the last reply.
+                () = interrupt.wait_for_count(2) => drop(controller),
+            }
+            measured
+        },
+        async {
+            let _notify_on_drop = changes_ended;
+            changes.await
+        },
     );
     let results = tasks.join_all().await;
     sessions::close_unless_interrupted(clients, interrupt).await;
@@ -82,7 +96,8 @@ async fn prepare(
     Ok(watchers)
 }
 
-/// Changes the znode repeatedly until the measurement ends. Returns the error counts.
+/// Changes the znode repeatedly until the measurement ends, and waits up to `DRAIN_TIMEOUT` for the last reply. Returns
+/// the error counts.
 async fn change(
     client: &Client,
     path: &str,
@@ -91,10 +106,13 @@ async fn change(
     mut window: BenchWindowHandle,
 ) -> BenchErrorCounts {
     let mut errors = BenchErrorCounts::new();
+    let mut in_flight = None;
     let changes = async {
         loop {
             tracker.start_change();
-            match client.set_data(path, data.clone(), -1).await {
+            let reply = in_flight.insert(client.set_data(path, data.clone(), -1)).await;
+            in_flight = None;
+            match reply {
                 Ok(_) => tracker.all_notified.notified().await,
                 Err(error) => {
                     count_error(&mut errors, &error);
@@ -106,6 +124,16 @@ async fn change(
     tokio::select! {
         () = changes => {}
         () = window.closed() => {}
+    }
+    if let Some(last) = in_flight {
+        tokio::select! {
+            reply = tokio::time::timeout(DRAIN_TIMEOUT, last) => match reply {
+                Ok(Ok(_)) => {}
+                Ok(Err(error)) => count_error(&mut errors, &error),
+                Err(_) => *errors.entry(ErrorCode::OperationTimeout.to_string()).or_default() += 1,
+            },
+            () = window.abandoned() => {}
+        }
     }
     errors
 }
@@ -211,5 +239,28 @@ impl BenchWatcherClient {
             }
         }
         (latencies, errors)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+    use crate::text::parse_args;
+
+    /// Regression test: if the server hung near the end of a run, `bench watch` reported no errors and exited with 0.
+    #[tokio::test(start_paused = true)]
+    async fn unanswered_change_counts_as_an_error() {
+        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let builder = Client::builder().hosts(silent.local_addr().unwrap().to_string()).seed(1);
+        let client = builder.session_timeout(DRAIN_TIMEOUT * 6).dedicated_thread(false).connect_lazily().unwrap();
+        let (window, controller) = BenchWindowHandle::new(&parse_args(&["watch"]), None);
+        let tracker = BenchWatchCountdown::new(1);
+        let end = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            controller.end();
+        };
+        let (errors, ()) = tokio::join!(change(&client, "/key", Bytes::new(), &tracker, window), end);
+        assert_eq!(errors, BTreeMap::from([("OPERATIONTIMEOUT".to_owned(), 1)]));
     }
 }

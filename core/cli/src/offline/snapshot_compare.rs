@@ -79,7 +79,7 @@ impl SnapshotDiffPrinter<'_> {
         Ok(())
     }
 
-    fn print_node(&mut self, sign: char, path: &str, changes: &[(&str, String, String)]) -> io::Result<()> {
+    fn print_node(&mut self, sign: char, path: &str, changes: &[SnapshotFieldChange]) -> io::Result<()> {
         self.count += 1;
         if self.json {
             let changes: serde_json::Map<_, _> = changes
@@ -91,6 +91,7 @@ impl SnapshotDiffPrinter<'_> {
         }
         write!(self.out, "{sign} {}", render::path(path))?;
         for (index, (field, left, right)) in changes.iter().enumerate() {
+            let [left, right] = [left, right].map(|value| value.as_deref().unwrap_or("null"));
             write!(self.out, "{} {field} {left} -> {right}", if index == 0 { ":" } else { "," })?;
         }
         writeln!(self.out)
@@ -105,15 +106,18 @@ fn difference_name(sign: char) -> &'static str {
     }
 }
 
-/// Returns `(field, left value, right value)` for each field that differs. For JSON, data is given in full as base64.
-fn changes(left: &LoadedSnapshotZnode, right: &LoadedSnapshotZnode, json: bool) -> Vec<(&'static str, String, String)> {
-    let data = |node: &LoadedSnapshotZnode| match render::base64(node.data.as_deref()) {
-        Some(base64) if json => base64,
-        _ => render::data(node.data.as_deref(), render::DATA_SHOWN),
+/// A field's name, its left value and its right value. `None` stands for null data.
+type SnapshotFieldChange = (&'static str, Option<String>, Option<String>);
+
+/// Returns the fields that differ. For JSON, data is given in full as base64.
+fn changes(left: &LoadedSnapshotZnode, right: &LoadedSnapshotZnode, json: bool) -> Vec<SnapshotFieldChange> {
+    let data = |node: &LoadedSnapshotZnode| {
+        let data = node.data.as_deref();
+        if json { render::base64(data) } else { Some(render::data(data, render::DATA_SHOWN)) }
     };
+    let data = (left.data != right.data).then(|| ("data", data(left), data(right)));
     let (a, b) = (&left.stat, &right.stat);
     let fields = [
-        ("data", data(left), data(right), left.data != right.data),
         ("acl", render::acl(&left.acl), render::acl(&right.acl), left.acl != right.acl),
         ("czxid", a.czxid.to_string(), b.czxid.to_string(), a.czxid != b.czxid),
         ("mzxid", a.mzxid.to_string(), b.mzxid.to_string(), a.mzxid != b.mzxid),
@@ -126,7 +130,7 @@ fn changes(left: &LoadedSnapshotZnode, right: &LoadedSnapshotZnode, json: bool) 
         ("owner", hex(a.ephemeral_owner), hex(b.ephemeral_owner), a.ephemeral_owner != b.ephemeral_owner),
     ];
     let changed = fields.into_iter().filter(|(.., differs)| *differs);
-    changed.map(|(field, left, right, _)| (field, left, right)).collect()
+    data.into_iter().chain(changed.map(|(field, left, right, _)| (field, Some(left), Some(right)))).collect()
 }
 
 /// Prints, level by level, the subtrees whose totals differ by more than `limits` (bytes, znodes). Returns `true` if
@@ -172,4 +176,19 @@ fn print_subtree_differences(
 fn only(side: &str, sum: SubtreeTotals) -> String {
     let SubtreeTotals { bytes, descendants } = sum;
     format!("found only in {side} tree. Descendant size: {bytes}. Descendant count: {descendants}")
+}
+
+#[cfg(test)]
+mod tests {
+    use menagerie_core::wire::StatPersisted;
+
+    use super::*;
+
+    /// Regression test: null data was printed as the string `"null"`, which is valid base64 for three other bytes.
+    #[test]
+    fn null_data_is_null_in_json() {
+        let node = |data| LoadedSnapshotZnode { data, acl: Vec::new().into(), stat: StatPersisted::default() };
+        let changed = changes(&node(None), &node(Some(Box::from(*b"a"))), true);
+        assert_eq!(json!(changed), json!([["data", null, "YQ=="]]));
+    }
 }

@@ -55,6 +55,8 @@ pub(super) fn touches_subtree(txn: &Txn, top: &str) -> bool {
         | Txn::Reconfig { path, .. }
         | Txn::SetAcl { path, .. }
         | Txn::Check { path, .. } => is_at(path),
+        // ZooKeeper logs the operations that precede the error in a failed multi, although none of them is applied.
+        Txn::Multi(txns) if txns.iter().any(|txn| matches!(txn, Txn::Error { .. })) => false,
         Txn::Multi(txns) => txns.iter().any(|txn| touches_subtree(txn, top)),
         Txn::CloseSession { paths } => paths.iter().flatten().any(|path| is_at(path)),
         Txn::CreateSession { .. } | Txn::Error { .. } => false,
@@ -117,7 +119,9 @@ mod tests {
         {
             assert_eq!(touches_subtree(&delete(path), top), is_in, "{path} {top}");
         }
-        assert!(touches_subtree(&Txn::Multi(vec![Txn::Error { err: 0 }, delete("/a/b")]), "/a"));
+        assert!(touches_subtree(&Txn::Multi(vec![delete("/b"), delete("/a/b")]), "/a"));
+        // Regression test: ZooKeeper logs the first operations of a failed multi, which were listed as changes.
+        assert!(!touches_subtree(&Txn::Multi(vec![delete("/a/b"), Txn::Error { err: -101 }]), "/a"));
         assert!(touches_subtree(&Txn::CloseSession { paths: Some(vec!["/a".into()]) }, "/a"));
         assert!(!touches_subtree(&Txn::CloseSession { paths: None }, "/a"));
     }
