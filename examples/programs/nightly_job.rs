@@ -16,11 +16,13 @@ fn main() -> Result<(), Error> {
     let guard = runtime.wait(Lock::acquire("/nightly/lock"))?;
     let last = runtime.wait(SharedValue::open_as(TextCodec, "/nightly/last", String::new()))?;
     let last_night = runtime.wait(last.get())?.value;
+    // Dates of the form YYYY-MM-DD sort as text.
+    if last_night > night {
+        println!("{night}: skipped, because {last_night} is already done");
+        return runtime.wait(guard.release());
+    }
     if last_night == night {
         println!("{night}: already done by another host");
-    } else if last_night > night {
-        // Dates of the form YYYY-MM-DD sort as text.
-        println!("{night}: skipped, because {last_night} is already done");
     } else {
         for _step in 0..10 {
             // Blocking code cannot be cancelled, so check between steps whether another host may have taken over.
