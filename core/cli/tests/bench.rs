@@ -10,7 +10,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::{Server, port};
 use menagerie_core::four_letter::FourLetterClient;
 use menagerie_core::wire::proto::Create2Response;
-use menagerie_core::wire::{Acl, HostPort, OpCode, Perms, Stat};
+use menagerie_core::wire::{Acl, ErrorCode, HostPort, OpCode, Perms, Stat};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -351,6 +351,35 @@ async fn second_interrupt_stops_closing_sessions() {
         assert!(began.elapsed() < CLEANUP_STALL_TIMEOUT, "{args}: {output:?}");
         assert_eq!(output.status.code(), Some(130), "{args}: {output:?}");
     }
+}
+
+/// Regression test: `watch` reported no error if a watcher's server had stopped sending events.
+#[tokio::test(flavor = "multi_thread")]
+async fn watchers_check_their_servers_after_the_measurement() {
+    let server = scripted::ScriptedServer::start().await;
+    let args = "watch --connections 1 --warmup 0 --seconds 1 --json";
+    let running = BenchProcess::start(&server.listener.local_addr().unwrap().to_string(), args);
+    let mut writer = accept_setup(&server, &["/bench", "/bench/k0"]).await;
+    let (mut watcher, _) = server.accept_session().await;
+    let answer_the_change = async {
+        let change = writer.expect(OpCode::SetData).await;
+        writer.reply(change.xid, 2, 0, &[0; 68]).await;
+        std::future::pending().await
+    };
+    let fail_the_check = async {
+        let watch = watcher.request().await;
+        watcher.reply(watch.xid, 1, 0, &[0; 4]).await;
+        let check = watcher.expect(OpCode::Exists).await;
+        watcher.reply(check.xid, 2, ErrorCode::NoAuth.code(), &[]).await;
+        // The next request shows that the benchmark has handled the reply.
+        watcher.request().await;
+    };
+    tokio::select! {
+        () = answer_the_change => {}
+        () = fail_the_check => {}
+    }
+    let output = running.wait_for_exit(BenchProcess::interrupt).await;
+    assert_eq!(json_report(&output)["errors"]["NOAUTH"], 1, "{output:?}");
 }
 
 /// Regression test: if the ACL denied the benchmark's root znode, the error gave only `NOAUTH`, asked whether a server

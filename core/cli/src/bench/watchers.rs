@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hdrhistogram::Histogram;
-use menagerie_core::client::{AddWatchMode, Client, PersistentWatch, WatchedEventKind};
+use menagerie_core::client::{AddWatchMode, Client, Error, PersistentWatch, WatchedEventKind};
 use menagerie_core::wire::ErrorCode;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
@@ -47,23 +47,22 @@ pub(super) async fn run(
     }
     let path = bench_root.key(0);
     let changes = change(client, &path, data, &tracker, window.clone());
-    let (changes_ended, on_changes_ended) = oneshot::channel::<()>();
-    let (measured, errors) = tokio::join!(
+    let (drained, on_drained) = oneshot::channel::<()>();
+    let (measured, (errors, results)) = tokio::join!(
         async {
             let measured = controller.measure(&window, options, &events, server, interrupt).await;
             tokio::select! {
-                _ = on_changes_ended => {}
-                // Second interrupt: stop waiting for the last reply.
+                _ = on_drained => {}
+                // Second interrupt: stop waiting for the last replies.
                 () = interrupt.wait_for_count(2) => drop(controller),
             }
             measured
         },
         async {
-            let _notify_on_drop = changes_ended;
-            changes.await
+            let _notify_on_drop = drained;
+            tokio::join!(changes, tasks.join_all())
         },
     );
-    let results = tasks.join_all().await;
     sessions::close_unless_interrupted(clients, interrupt).await;
     let BenchWindowStats { elapsed, cost, .. } = measured.ok_or(BenchError::Interrupted)?;
     let mut report = BenchReport::new(options, "watch", histogram()?, elapsed, cost);
@@ -89,6 +88,7 @@ async fn prepare(
         let client = connect(options).await?;
         let watch = client.watch(&bench_root.key(0), AddWatchMode::Persistent).await;
         watchers.push(BenchWatcherClient {
+            path: bench_root.key(0),
             watch: watch.map_err(|error| server_error(options, "watch a znode", error))?,
             client,
         });
@@ -126,16 +126,25 @@ async fn change(
         () = window.closed() => {}
     }
     if let Some(last) = in_flight {
-        tokio::select! {
-            reply = tokio::time::timeout(DRAIN_TIMEOUT, last) => match reply {
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => count_error(&mut errors, &error),
-                Err(_) => *errors.entry(ErrorCode::OperationTimeout.to_string()).or_default() += 1,
-            },
-            () = window.abandoned() => {}
-        }
+        drain(last, &mut window, &mut errors).await;
     }
     errors
+}
+
+/// Waits up to `DRAIN_TIMEOUT` for the reply to a request at the end of the measurement, and counts any failure.
+async fn drain<T>(
+    reply: impl Future<Output = Result<T, Error>>,
+    window: &mut BenchWindowHandle,
+    errors: &mut BenchErrorCounts,
+) {
+    tokio::select! {
+        reply = tokio::time::timeout(DRAIN_TIMEOUT, reply) => match reply {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) => count_error(errors, &error),
+            Err(_) => *errors.entry(ErrorCode::OperationTimeout.to_string()).or_default() += 1,
+        },
+        () = window.abandoned() => {}
+    }
 }
 
 /// Tracks how many watchers have yet to receive the event for the current change.
@@ -196,6 +205,7 @@ impl BenchWatchCountdown {
 
 /// A connection and its persistent watch.
 struct BenchWatcherClient {
+    path: String,
     watch: PersistentWatch,
     client: Client,
 }
@@ -237,6 +247,10 @@ impl BenchWatcherClient {
                 events.fetch_add(1, Ordering::Relaxed);
                 latencies.saturating_record(changed_at.elapsed().as_nanos() as u64);
             }
+        }
+        if !self.client.has_ended() {
+            // A server that hangs sends neither an event nor an error, so check that it still answers.
+            drain(self.client.exists(&self.path), &mut window, &mut errors).await;
         }
         (latencies, errors)
     }
