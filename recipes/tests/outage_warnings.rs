@@ -320,3 +320,23 @@ async fn shared_value_watch_recovers_from_the_watch_limit() -> TestResult {
     soon("the update arrives", updates.wait_for(|now| now.value == 2)).await??;
     Ok(())
 }
+
+/// Regression test: while a worker retried an unreadable assignment, it did not log a denied registration update.
+#[tokio::test]
+async fn denied_registration_update_is_reported_during_other_retries() -> TestResult {
+    let (cluster, tasks) = start_with_tasks().await?;
+    let (lines, _guard) = capture_logs();
+    let master = cluster.master("m1").await?;
+    let mut worker = cluster.worker_with(|worker| worker.name("w1").grace_period(Duration::from_hours(1))).await?;
+    let _hang = tasks.submit_raw("hang", "").await?;
+    worker.started().await?;
+    master.shut_down().await?;
+    let options = CreateOptions::new(CreateMode::Persistent).acl(world_acl("cdwa")?);
+    cluster.service.client().await?.create(&cluster.path("assign/w1/task-x"), "", options).await?;
+    skip_time(Duration::from_secs(10)).await?;
+    wait_for_log_line(&lines, &["WARN", "task-x", "NOAUTH"]).await?;
+    cluster.set_permissions("workers/w1", "cdra").await?;
+    worker.request_shutdown();
+    wait_for_log_line(&lines, &["cannot update the worker's registration"]).await?;
+    Ok(())
+}

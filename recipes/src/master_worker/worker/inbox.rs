@@ -65,6 +65,8 @@ pub(super) struct WorkerInboxLoop<'a> {
     reported: BTreeSet<String>,
     /// Whether updates of the registration wait until `retry_at`, because one was denied.
     is_registration_deferred: bool,
+    /// Whether a denied update of the registration has been logged since the last successful one.
+    is_registration_reported: bool,
     retry_at: Option<Instant>,
     backoff: Backoff,
     handlers: JoinSet<Option<TaskHandlerResult>>,
@@ -207,6 +209,7 @@ impl<'a> WorkerInboxLoop<'a> {
             deferred: BTreeSet::new(),
             reported: BTreeSet::new(),
             is_registration_deferred: false,
+            is_registration_reported: false,
             retry_at: None,
             backoff: Backoff::new(),
             handlers: JoinSet::new(),
@@ -515,7 +518,7 @@ impl<'a> WorkerInboxLoop<'a> {
         match self.writer.commit(client, &prefix, &batch).await? {
             MasterWorkerMultiOutcome::Committed(_) => {
                 if !prefix.is_empty() {
-                    self.advertised = Some(wanted);
+                    (self.advertised, self.is_registration_reported) = (Some(wanted), false);
                 }
                 for task in tasks {
                     self.on_committed(task);
@@ -587,7 +590,7 @@ impl<'a> WorkerInboxLoop<'a> {
     }
 
     fn defer_registration(&mut self, error: &client::Error) {
-        if self.backoff.is_initial() {
+        if !std::mem::replace(&mut self.is_registration_reported, true) {
             warn!(%error, "cannot update the worker's registration; retrying until it succeeds");
         }
         self.schedule_retry();
