@@ -199,11 +199,12 @@ impl Txn {
         }
     }
 
-    /// Returns whether ZooKeeper logs a wrong digest for this transaction, so that a mismatch says nothing about the
+    /// Returns whether ZooKeeper can log a wrong digest for this transaction, so that a mismatch says nothing about the
     /// tree. That is the case for a multi that sets the data of the root and also creates or deletes a child of the
-    /// root: `PrepRequestProcessor` tracks the two changes to the root separately.
+    /// root: `PrepRequestProcessor` tracks the two changes to the root separately. It is also the case for a
+    /// `closeSession` without a path list, whose digest may really be the start of the leader's list.
     pub fn has_unreliable_digest(&self) -> bool {
-        let Txn::Multi(txns) = self else { return false };
+        let Txn::Multi(txns) = self else { return matches!(self, Txn::CloseSession { paths: None }) };
         let changes_children_of_root = |txn: &Txn| match txn {
             Txn::Create(_, CreateTxn { path, .. })
             | Txn::CreateContainer(CreateTxn { path, .. })
@@ -506,6 +507,8 @@ mod tests {
             let bytes = hex(&format!("0100001802c50000 00000002 0000000000000003 000001a2e99bc0a2 fffffff5 {rest}"));
             assert_eq!(assert_round_trip(&bytes).txn, Txn::CloseSession { paths: None }, "{rest}");
         }
+        // A list of two paths looks like a digest of the current version.
+        assert!(Txn::CloseSession { paths: None }.has_unreliable_digest());
     }
 
     #[test]

@@ -102,12 +102,16 @@ fn display_name(name: Result<Name, Error>) -> Result<String, KerberosError> {
 /// Distinguishes a rejected ticket from a failure to access the keytab or the replay cache. For the latter, MIT's
 /// library reports `errno` as the minor status.
 fn accept_error(error: Error) -> KerberosError {
+    /// `EIO`, `ENFILE` and `EMFILE`, which have no `ErrorKind`. The numbers are the same on Linux, macOS and the BSDs.
+    const OTHER_FILE_ERRORS: [u32; 3] = [5, 23, 24];
     match io::Error::from_raw_os_error(error.minor.cast_signed()).kind() {
         ErrorKind::NotFound
+        | ErrorKind::NotADirectory
         | ErrorKind::PermissionDenied
         | ErrorKind::ReadOnlyFilesystem
         | ErrorKind::StorageFull
         | ErrorKind::QuotaExceeded => KerberosError::File(error_message(error)),
+        _ if OTHER_FILE_ERRORS.contains(&error.minor) => KerberosError::File(error_message(error)),
         _ => token_error(error),
     }
 }
