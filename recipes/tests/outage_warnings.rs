@@ -116,7 +116,7 @@ async fn missing_chroot_is_named_in_the_error_and_the_log() -> TestResult {
     wait_for_log_line(&lines, &["chroot=\"/app\"", "does not exist"]).await?;
     // A recipe that creates its parent znodes also creates the chroot.
     Lock::acquire("/lock").on(&client).await?.release().await?;
-    wait_for_log_line(&lines, &["the chroot exists now"]).await
+    wait_for_log_line(&lines, &["the missing chroot has been created; the client can use it now"]).await
 }
 
 /// Regression test: after a session expiry, the client retried opening a new session without logging anything.

@@ -52,7 +52,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The ensemble {{ $labels.job }} keeps changing its leader.
-          description: The log line "leaving current role" gives the reason. Check the network and the disks.
+          description: The log line "this member stops leading, following or observing" gives the reason. Check the network and the disks.
 
   - name: menagerie-storage
     rules:

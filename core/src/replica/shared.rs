@@ -14,7 +14,7 @@ use super::extension_state::MemberExtensionFlags;
 use super::fairness::SessionFairnessTracker;
 use crate::state::auth::AclVerdictCache;
 use crate::state::session::SessionPasswordTable;
-use crate::state::tree::{DataTree, SnapshotLineage, TreeChange};
+use crate::state::tree::{DataTree, SnapshotAncestryVerdict, TreeChange};
 use crate::state::watch::WatchTable;
 use crate::wire::proto::ConnectRequest;
 use crate::wire::txn::SessionPassword;
@@ -203,7 +203,7 @@ impl SharedReplicaState {
 
     /// Compares a leader's snapshot with the committed part of the tree. Holds the tree's read lock for a time linear
     /// in its size.
-    pub fn lineage(&self, snapshot: &DataTree) -> SnapshotLineage {
+    pub fn lineage(&self, snapshot: &DataTree) -> SnapshotAncestryVerdict {
         let tree = self.tree();
         tree.lineage(self.committed(), snapshot)
     }

@@ -662,9 +662,9 @@ impl ZabPeer {
         if reason == RoleExitReason::DiskStalled {
             tracing::error!(%reason, "disk stalled; this member is out of service until the disk recovers");
         } else if matches!(reason, RoleExitReason::DiskTooSlow | RoleExitReason::FallenBehind) {
-            tracing::warn!(%reason, "leaving current role");
+            tracing::warn!(%reason, "this member stops leading, following or observing");
         } else {
-            tracing::info!(%reason, "leaving current role");
+            tracing::info!(%reason, "this member stops leading, following or observing");
         }
         for link in links {
             self.core.emit(ZabOutput::Disconnect { link });

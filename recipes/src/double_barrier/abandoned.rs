@@ -20,7 +20,7 @@ use crate::reliable_write::cleanup::{BackgroundDeleteResult, ZnodeCleanupGuard};
 struct AbandonedDoubleBarrierZnodes(Mutex<BTreeSet<(String, String)>>);
 
 /// A drop guard that records a member's znode as abandoned, unless the member was admitted.
-pub(super) struct BarrierEntryGuard {
+pub(super) struct AbandonBarrierEntryOnDrop {
     client: Client,
     key: (String, String),
     /// Resolves to the result of the member znode's background delete. `None` once the barrier has opened for this
@@ -28,12 +28,12 @@ pub(super) struct BarrierEntryGuard {
     removal: Option<BoxFuture<'static, BackgroundDeleteResult>>,
 }
 
-impl BarrierEntryGuard {
+impl AbandonBarrierEntryOnDrop {
     /// Creates the guard for one attempt to enter the barrier. `name` is the member's znode, which `cleanup` deletes.
     /// `client` must be bound to a session.
     pub(super) fn start(client: &Client, directory: &str, name: String, cleanup: &ZnodeCleanupGuard) -> Self {
         let key = (client.complete_path(directory), name);
-        BarrierEntryGuard { client: client.clone(), key, removal: Some(Box::pin(cleanup.outcome())) }
+        AbandonBarrierEntryOnDrop { client: client.clone(), key, removal: Some(Box::pin(cleanup.outcome())) }
     }
 
     pub(super) fn mark_admitted(mut self) {
@@ -41,7 +41,7 @@ impl BarrierEntryGuard {
     }
 }
 
-impl Drop for BarrierEntryGuard {
+impl Drop for AbandonBarrierEntryOnDrop {
     fn drop(&mut self) {
         let Some(removal) = self.removal.take() else { return };
         let (abandoned, key) =

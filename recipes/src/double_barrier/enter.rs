@@ -9,7 +9,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tracing::{Instrument, debug, debug_span};
 
 use super::DoubleBarrierGuard;
-use super::abandoned::{BarrierEntryGuard, delete_abandoned};
+use super::abandoned::{AbandonBarrierEntryOnDrop, delete_abandoned};
 use super::state::{DoubleBarrierSnapshot, created_before, member_stats, ready_path};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::random;
@@ -160,7 +160,7 @@ impl DoubleBarrierBuilder {
         // `ready` is persistent, so the last member to leave must delete it too.
         let target = ZnodeCleanupTarget::WithLastSibling { path: member_path.clone(), sibling: ready_path(&directory) };
         let cleanup = ZnodeCleanupGuard::arm_for(&client, CreateMode::Persistent, target);
-        let attempt = BarrierEntryGuard::start(&client, &directory, name, &cleanup);
+        let attempt = AbandonBarrierEntryOnDrop::start(&client, &directory, name, &cleanup);
         let node = join(&client, &directory, member_path, parents).await?;
         let node_loss = watch_node(&client, &node);
         let mut waiting = WaitingBarrierMember { client, directory, size, node, node_loss };

@@ -29,7 +29,9 @@ pub(crate) async fn warn_until_created(client: WeakClient, first: Call<Option<St
                 chroot,
                 "the chroot of the connect string does not exist; create it or correct the connect string"
             ),
-            Ok(Some(_)) if warnings.has_warned() => return tracing::warn!(chroot, "the chroot exists now"),
+            Ok(Some(_)) if warnings.has_warned() => {
+                return tracing::warn!(chroot, "the missing chroot has been created; the client can use it now");
+            }
             Ok(None) => {}
             Err(error) if error.is_retryable() => {}
             Ok(Some(_)) | Err(_) => return,

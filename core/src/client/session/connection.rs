@@ -12,7 +12,7 @@ use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchRegistrationOutcome;
 use super::{
     ClientSessionStateMachine, ClientSideConnectionPhase, MAX_BACKOFF, MIN_BACKOFF, NewOrResumedSession,
-    PendingControlRequests, SessionOutput, backoff, rewatch,
+    PendingPingAuthAndRewatchRequests, SessionOutput, backoff, rewatch,
 };
 use crate::client::error::ClientErrorCause;
 use crate::client::event::WatchedEventKind;
@@ -136,7 +136,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             self.reset_backoff();
         }
         self.control.clear();
-        self.pending_control = PendingControlRequests::default();
+        self.pending_control = PendingPingAuthAndRewatchRequests::default();
         self.read_write_search = None;
         self.switch_deadline = None;
         if self.state.is_connected() {

@@ -122,7 +122,7 @@ pub(super) enum SessionOutput<T, W> {
 
 /// A copy of the session's observable state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct SessionStateMachineStatus {
+pub(super) struct ClientSessionDetails {
     pub(super) credentials: Option<SessionCredentials>,
     pub(super) timeout: Duration,
     pub(super) last_zxid: Zxid,
@@ -138,7 +138,7 @@ pub(super) struct SessionStateMachineStatus {
     pub(super) expired_early: bool,
 }
 
-impl SessionStateMachineStatus {
+impl ClientSessionDetails {
     /// Returns the session ID, or 0 before a session is established.
     pub(super) fn id(&self) -> i64 {
         self.credentials.map_or(0, |credentials| credentials.id)
@@ -146,7 +146,7 @@ impl SessionStateMachineStatus {
 
     /// Returns the snapshot to use until the session task publishes one.
     pub(super) fn initial(config: &SessionConfig) -> Self {
-        SessionStateMachineStatus {
+        ClientSessionDetails {
             credentials: config.resume,
             timeout: config.session_timeout,
             last_zxid: config.resume.map_or(config.last_zxid, |resume| resume.last_zxid),
@@ -218,7 +218,7 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     /// and pings.
     control: BytesMut,
     /// Send times of the control requests that await a reply.
-    pending_control: PendingControlRequests,
+    pending_control: PendingPingAuthAndRewatchRequests,
     /// Number of connections on which the session was established.
     connections: u64,
     read_write_search: Option<ReadWriteServerSearch>,
@@ -258,8 +258,9 @@ struct StoredAuthRequest<T> {
     responders: Vec<T>,
 }
 
+/// The unanswered pings, `auth` requests and `setWatches` requests, which use reserved xids.
 #[derive(Debug, Default)]
-struct PendingControlRequests {
+struct PendingPingAuthAndRewatchRequests {
     pings: VecDeque<TimeSinceSessionStart>,
     rewatches: VecDeque<TimeSinceSessionStart>,
     /// Events to deliver with the next `setWatches` reply. A connection loss discards them: their watches have not
@@ -324,7 +325,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             sasl_exchange: None,
             login_state: None,
             control: BytesMut::new(),
-            pending_control: PendingControlRequests::default(),
+            pending_control: PendingPingAuthAndRewatchRequests::default(),
             connections: 0,
             read_write_search: None,
             switch_deadline: None,
@@ -466,10 +467,10 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     }
 
     /// Returns a copy of the session's observable state.
-    pub(super) fn snapshot(&self) -> SessionStateMachineStatus {
+    pub(super) fn snapshot(&self) -> ClientSessionDetails {
         let credentials =
             SessionCredentials { id: self.id, password: self.password, last_zxid: self.newest_zxid_seen() };
-        SessionStateMachineStatus {
+        ClientSessionDetails {
             credentials: (self.id != 0).then_some(credentials),
             timeout: self.timeout,
             last_zxid: self.last_zxid,

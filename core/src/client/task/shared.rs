@@ -12,7 +12,7 @@ use super::published::SessionDriverStatus;
 use crate::client::HostConnectFailure;
 use crate::client::error::ClientErrorCause;
 use crate::client::session::request::SessionCommand;
-use crate::client::session::{SessionConfig, SessionStateMachineStatus};
+use crate::client::session::{ClientSessionDetails, SessionConfig};
 use crate::client::state::SessionStateSender;
 
 /// The concrete command type that the session task receives.
@@ -50,7 +50,7 @@ impl UnstartedSession {
     pub(crate) fn new(config: SessionConfig) -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
         let published = SessionDriverStatus {
-            session: SessionStateMachineStatus::initial(&config),
+            session: ClientSessionDetails::initial(&config),
             server: None,
             valid_until: None,
             disconnected_since: Some(Instant::now().into_std()),

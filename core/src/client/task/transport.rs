@@ -26,7 +26,7 @@ use crate::client::net::connector::{ClientTransportStream, ServerConnector, Stre
 use crate::client::net::linger::LingeringSocketSet;
 use crate::client::net::probe::{self, SrvrServingState};
 use crate::client::session::request::{ApplicationWatchSink, CallResponder, SessionCommand, TimeSinceSessionStart};
-use crate::client::session::{ClientSessionStateMachine, SessionOutput, SessionStateMachineStatus};
+use crate::client::session::{ClientSessionDetails, ClientSessionStateMachine, SessionOutput};
 use crate::wire::HostPort;
 
 /// Size of a new read buffer. Large enough to handle the replies of a whole pipeline in one read.
@@ -98,7 +98,7 @@ struct SessionDriver {
     probe: Option<FourLetterProbeFuture>,
     /// Address of the connected server.
     server: Option<SocketAddr>,
-    published: Option<(Option<SocketAddr>, SessionStateMachineStatus)>,
+    published: Option<(Option<SocketAddr>, ClientSessionDetails)>,
     /// Takes over the socket if the runtime drops this driver while it is connected.
     lingering: Arc<LingeringSocketSet>,
 }

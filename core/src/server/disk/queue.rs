@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use super::fsync_time::FsyncTimeMovingAverage;
 use crate::server::mailbox::{EventLoopStoppedError, LogRollRequest};
 use crate::server::nonpoison::Mutex;
-use crate::state::tree::SnapshotLineage;
+use crate::state::tree::SnapshotAncestryVerdict;
 use crate::storage::ReceivedSnapshot;
 use crate::wire::Zxid;
 use crate::zab::DiskWriteSeq;
@@ -51,7 +51,7 @@ pub(crate) enum NonAppendDiskOperation {
     CurrentEpoch(u32),
     HistoryLost { reason: String },
     Truncate { to: Zxid },
-    Install(Box<ReceivedSnapshot>, SnapshotLineage),
+    Install(Box<ReceivedSnapshot>, SnapshotAncestryVerdict),
 }
 
 /// The pending disk tasks.

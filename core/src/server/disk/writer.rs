@@ -19,7 +19,7 @@ use crate::server::config::directories::disk;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, LogRollRequest};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::state::tree::{DataTree, SnapshotLineage};
+use crate::state::tree::{DataTree, SnapshotAncestryVerdict};
 use crate::storage::{
     self, DirLock, DiscardedHistoryRetention, Error, LogAndSnapshotStore, LogRollOrSnapshotAction, SnapshotTrigger,
 };
@@ -471,7 +471,7 @@ impl DiskWriter {
             && matches!(
                 operation,
                 NonAppendDiskOperation::Truncate { .. }
-                    | NonAppendDiskOperation::Install(_, SnapshotLineage::Descendant)
+                    | NonAppendDiskOperation::Install(_, SnapshotAncestryVerdict::Descendant)
             );
         let may_purge = is_superseded && self.snapshotter.retained_snapshots().is_some();
         self.store.set_retention(if may_purge {
@@ -898,7 +898,7 @@ mod tests {
         snapshot::write_stream(&mut image, SnapshotCursor::new(&tree), &BTreeMap::new(), |visit| visit(&tree)).unwrap();
         let (dir, options) = (&writer.space.probe.snapshot_dir, storage::StorageRecoveryOptions::default());
         let received = storage::receive_snapshot(&disk(), dir, 1, zxid, &mut &image[..], &options).unwrap();
-        let operation = NonAppendDiskOperation::Install(Box::new(received), SnapshotLineage::Descendant);
+        let operation = NonAppendDiskOperation::Install(Box::new(received), SnapshotAncestryVerdict::Descendant);
         let mut tasks = vec![DiskTask::Operation { seq: 1, operation, reload: true }];
         tasks.extend(appends);
         DiskTaskSender(Arc::clone(&writer.queue)).send(&mut tasks).unwrap();

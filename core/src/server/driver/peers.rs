@@ -19,7 +19,7 @@ use crate::server::disk::queue::NonAppendDiskOperation;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, EventLoopStoppedError};
 use crate::server::nonpoison::Mutex;
 use crate::server::quorum::{LearnerSnapshotSource, QuorumTransport, ReceivedSnapshotStore};
-use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineage};
+use crate::state::tree::{DataTree, SnapshotAncestryVerdict, SnapshotCursor};
 use crate::storage::{self, ReceivedSnapshot, StorageRecoveryOptions, snapshot};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
@@ -275,7 +275,7 @@ pub(crate) struct DiskReceivedSnapshotStore {
 }
 
 /// A received snapshot, and how it relates to the state that it would replace.
-type ReceivedSnapshotWithLineage = (ReceivedSnapshot, SnapshotLineage);
+type ReceivedSnapshotWithLineage = (ReceivedSnapshot, SnapshotAncestryVerdict);
 
 impl DiskReceivedSnapshotStore {
     pub(crate) fn new(snapshot_dir: PathBuf, options: StorageRecoveryOptions, events: EventLoopInputSender) -> Self {
@@ -309,8 +309,9 @@ impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
             // The send fails only if the server is stopping.
             let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotMembers { link, members }.into()));
         }
-        let lineage = self.shared.get().map_or(SnapshotLineage::Unknown, |shared| shared.lineage(received.tree()));
-        if let SnapshotLineage::Conflict { path } = &lineage {
+        let lineage =
+            self.shared.get().map_or(SnapshotAncestryVerdict::Unknown, |shared| shared.lineage(received.tree()));
+        if let SnapshotAncestryVerdict::Conflict { path } = &lineage {
             tracing::warn!(link, path, "the leader's snapshot conflicts with a znode that this member has committed");
             let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
         }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::metrics::{
-    ActivitySampleBuffer, LengthLimitedZnodePath, OpCodeMetricGroup, SampledRequestOrWatchEvent,
+    ActivitySampleBuffer, OpCodeMetricGroup, SampledRequestOrWatchEvent, ShortenedTelemetryPath,
     TrafficSamplingCategory,
 };
 use crate::inspect::activity::{
@@ -140,7 +140,7 @@ impl HeavyHitterSketch {
         entry.client.get_or_insert_with(|| Arc::new(client.details()));
     }
 
-    fn path_entry(&mut self, tracked: &LengthLimitedZnodePath) -> (Arc<str>, &mut HeavyHitterEntry) {
+    fn path_entry(&mut self, tracked: &ShortenedTelemetryPath) -> (Arc<str>, &mut HeavyHitterEntry) {
         let path: Arc<str> = Arc::from(&*tracked.path);
         let entry = self.paths.entry(Arc::clone(&path)).or_default();
         entry.is_subtree |= tracked.is_shortened;

@@ -16,7 +16,7 @@ const SYSTEM_PATH: &str = "/zookeeper";
 
 /// How a snapshot relates to the committed part of a tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum SnapshotLineage {
+pub enum SnapshotAncestryVerdict {
     /// The snapshot is consistent with the tree. If the root has persistent children other than `/zookeeper`, the two
     /// also share at least one child of the root that is not ephemeral.
     Descendant,
@@ -32,19 +32,19 @@ pub enum SnapshotLineage {
 impl DataTree {
     /// Compares `snapshot` with the effects of this tree's transactions up to `committed`. Later transactions are
     /// ignored, because they may never commit. Takes time linear in the size of the trees.
-    pub fn lineage(&self, committed: Zxid, snapshot: &DataTree) -> SnapshotLineage {
+    pub fn lineage(&self, committed: Zxid, snapshot: &DataTree) -> SnapshotAncestryVerdict {
         let committed = committed.min(snapshot.last_zxid);
         let mut walk = LeaderSnapshotLineageCheck { own: self, snapshot, committed, stack: vec![(ROOT, ROOT)] };
         let mut is_proven = true;
         while let Some((own_slot, other_slot)) = walk.stack.pop() {
             let (Some(own), Some(other)) = (self.arena.get(own_slot), snapshot.arena.get(other_slot)) else { continue };
             match walk.compare(own, other) {
-                None => return SnapshotLineage::Conflict { path: super::NodeRef::new(self, own).path() },
+                None => return SnapshotAncestryVerdict::Conflict { path: super::NodeRef::new(self, own).path() },
                 Some(children) if own_slot == ROOT => is_proven = children.persistent == 0 || children.shared > 0,
                 Some(_) => {}
             }
         }
-        if is_proven { SnapshotLineage::Descendant } else { SnapshotLineage::Unknown }
+        if is_proven { SnapshotAncestryVerdict::Descendant } else { SnapshotAncestryVerdict::Unknown }
     }
 }
 
@@ -187,16 +187,16 @@ mod tests {
             (1, "+/a +/a/b +/a/c -/a/c | =/a", "/a/b"),
         ] {
             let lineage = own.lineage(own.last_zxid(), &tree(time_ms, history));
-            assert_eq!(lineage, SnapshotLineage::Conflict { path: path.to_owned() }, "{history}");
+            assert_eq!(lineage, SnapshotAncestryVerdict::Conflict { path: path.to_owned() }, "{history}");
         }
     }
 
     #[test]
     fn descent_needs_a_shared_znode() {
         let (own, committed) = (tree(1, "+/a"), Zxid::new(1, 1));
-        assert_eq!(own.lineage(committed, &tree(1, "+/a | +/b")), SnapshotLineage::Descendant);
-        assert_eq!(own.lineage(committed, &tree(1, "+/a | -/a +/a")), SnapshotLineage::Unknown);
-        assert_eq!(DataTree::new().lineage(Zxid::ZERO, &own), SnapshotLineage::Descendant);
+        assert_eq!(own.lineage(committed, &tree(1, "+/a | +/b")), SnapshotAncestryVerdict::Descendant);
+        assert_eq!(own.lineage(committed, &tree(1, "+/a | -/a +/a")), SnapshotAncestryVerdict::Unknown);
+        assert_eq!(DataTree::new().lineage(Zxid::ZERO, &own), SnapshotAncestryVerdict::Descendant);
     }
 
     #[test]
@@ -224,7 +224,7 @@ mod tests {
                 }
             }
             let lineage = own.lineage(tree(1, &known).last_zxid(), &loader.finish(cursor.start()).unwrap());
-            assert!(!matches!(lineage, SnapshotLineage::Conflict { .. }), "seed {seed}: {lineage:?}");
+            assert!(!matches!(lineage, SnapshotAncestryVerdict::Conflict { .. }), "seed {seed}: {lineage:?}");
         }
     }
 }

@@ -28,7 +28,7 @@ pub use acl_table::placeholder_acl;
 pub use change::{TreeChange, TxnOutcome};
 pub use cursor::{SnapshotCursor, SnapshotNode, SnapshotTraversalStatus};
 pub use digest::node_digest;
-pub use lineage::SnapshotLineage;
+pub use lineage::SnapshotAncestryVerdict;
 pub use loader::{TreeLoadError, TreeLoader};
 pub use node::{NodeKind, NodeRef};
 pub use owners::ReaperCursor;

@@ -3,7 +3,7 @@
 use menagerie_core::replica::pipeline::ReplicaToConnectionMessage;
 use menagerie_core::replica::{ConnId, ReplicaInput, ReplicaOutput};
 use menagerie_core::state::session::{PROTECT_MARKER_SESSION, RELEASE_MARKER_SESSION};
-use menagerie_core::state::tree::SnapshotLineage;
+use menagerie_core::state::tree::SnapshotAncestryVerdict;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::quorum::{PROBE_SESSION, ServerState, ZabPacket};
@@ -204,7 +204,7 @@ impl ServerSimWorld {
     fn check_lineage(&self, to: SimMemberIndex, message: &SimLinkMessage) -> Result<(), SimViolation> {
         if let (SimLinkMessage::Snapshot(_, txns), Some(running)) = (message, &self.members[to].running)
             && running.replica.peer().epochs().has_history()
-            && let SnapshotLineage::Conflict { path } = running.shared.lineage(&replay_log(txns, None).0)
+            && let SnapshotAncestryVerdict::Conflict { path } = running.shared.lineage(&replay_log(txns, None).0)
         {
             let detail = format!("member {to} finds that its leader's snapshot contradicts {path}");
             return violated(self.now_ms, "no legitimate leader is refused", detail);

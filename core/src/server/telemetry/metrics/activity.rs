@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 
 use super::namespaces::SharedNamespaceMetricsMap;
-use super::operation::{LengthLimitedZnodePath, OpCodeMetricGroup, TrafficSamplingCategory};
+use super::operation::{OpCodeMetricGroup, ShortenedTelemetryPath, TrafficSamplingCategory};
 use super::timeline::WriteLatencyTracker;
 use super::values::CounterMetric;
 use crate::inspect::activity::{ActivityReportClientInfo, MemberReport};
@@ -79,7 +79,7 @@ pub(crate) struct ActivitySampleBuffer {
 pub(crate) struct SampledRequestOrWatchEvent {
     pub(crate) client: SampledClientIdentity,
     pub(crate) op: OpCodeMetricGroup,
-    pub(crate) path: Option<LengthLimitedZnodePath>,
+    pub(crate) path: Option<ShortenedTelemetryPath>,
     pub(crate) bytes: u64,
     /// The number of messages that the sample stands for.
     pub(crate) weight: u64,
@@ -90,7 +90,7 @@ pub(crate) struct SampledRequestOrWatchEvent {
 pub(crate) struct WatchTriggerSample {
     /// The session that made the change. It may be connected to another member.
     pub(crate) session: i64,
-    pub(crate) path: LengthLimitedZnodePath,
+    pub(crate) path: ShortenedTelemetryPath,
     /// The number of watch events that the sample stands for.
     pub(crate) weight: u64,
 }
@@ -165,7 +165,7 @@ impl RequestActivityMetrics {
             return;
         }
         if let Some(weight) = self.draw(TrafficSamplingCategory::Trigger, watchers / 2, fastrand::u32(..)) {
-            let path = LengthLimitedZnodePath::new(path.as_bytes());
+            let path = ShortenedTelemetryPath::new(path.as_bytes());
             if let Some(mut buffer) = self.admit(TrafficSamplingCategory::Trigger) {
                 buffer.triggers.push(WatchTriggerSample { session, path, weight: weight * watchers as u64 });
             }

@@ -19,7 +19,7 @@ pub(crate) use activity::{
 pub(crate) use batch::ReplyBatchMetrics;
 pub(crate) use ensemble::{EnsembleMetrics, ZabMetricsRecorder, ZabMetricsSample};
 pub(crate) use namespaces::{MAX_NAMESPACES, OTHER_NAMESPACES, is_plain_namespace, namespace_of};
-pub(crate) use operation::{LengthLimitedZnodePath, OpCodeMetricGroup, TrafficSamplingCategory};
+pub(crate) use operation::{OpCodeMetricGroup, ShortenedTelemetryPath, TrafficSamplingCategory};
 #[cfg(feature = "admin")]
 pub(crate) use values::bucket_of;
 pub(crate) use values::{CounterMetric, Histogram, MetricSummaryValues, SummaryMetric, ThreadStallTimer, nth_sample};

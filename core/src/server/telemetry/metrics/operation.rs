@@ -116,22 +116,22 @@ impl OpCodeMetricGroup {
     /// Returns the path in `record`, which is a request without its header, or a watch event frame. For a multi, that
     /// is its first path. Returns `None` if the operation has no tracked path, the record is malformed, or the path
     /// starts with `EXTENSIONS_PATH`.
-    pub(super) fn path_in(self, record: &[u8]) -> Option<LengthLimitedZnodePath> {
+    pub(super) fn path_in(self, record: &[u8]) -> Option<ShortenedTelemetryPath> {
         let (length, rest) = record.get(self.path_offset()?..)?.split_first_chunk::<4>()?;
         let path = rest.get(..usize::try_from(i32::from_be_bytes(*length)).ok()?)?;
-        (!path.starts_with(EXTENSIONS_PATH.as_bytes())).then(|| LengthLimitedZnodePath::new(path))
+        (!path.starts_with(EXTENSIONS_PATH.as_bytes())).then(|| ShortenedTelemetryPath::new(path))
     }
 }
 
 /// A valid path of bounded length.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct LengthLimitedZnodePath {
+pub(crate) struct ShortenedTelemetryPath {
     pub(crate) path: Box<str>,
     /// Whether `path` stands for a descendant that is too long or too deep, or for an invalid path.
     pub(crate) is_shortened: bool,
 }
 
-impl LengthLimitedZnodePath {
+impl ShortenedTelemetryPath {
     pub(crate) fn new(full: &[u8]) -> Self {
         let head = full.get(..=MAX_PATH_BYTES).unwrap_or(full);
         let slashes = || head.iter().enumerate().filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
@@ -140,7 +140,7 @@ impl LengthLimitedZnodePath {
         let end = slashes().nth(MAX_PATH_DEPTH).or_else(|| slashes().next_back().filter(|_| drops_name));
         let kept = std::str::from_utf8(&head[..end.unwrap_or(head.len())]).ok();
         let path = kept.filter(|kept| path::validate(kept).is_ok()).unwrap_or("/");
-        LengthLimitedZnodePath { path: path.into(), is_shortened: path.as_bytes() != full }
+        ShortenedTelemetryPath { path: path.into(), is_shortened: path.as_bytes() != full }
     }
 }
 
@@ -164,8 +164,8 @@ mod tests {
             ("/a\nb", "/"),
             ("", "/"),
         ] {
-            let expected = LengthLimitedZnodePath { path: kept.into(), is_shortened: kept != full };
-            assert_eq!(LengthLimitedZnodePath::new(full.as_bytes()), expected);
+            let expected = ShortenedTelemetryPath { path: kept.into(), is_shortened: kept != full };
+            assert_eq!(ShortenedTelemetryPath::new(full.as_bytes()), expected);
         }
     }
 
