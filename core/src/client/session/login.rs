@@ -84,7 +84,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         tracing::error!(
             session = format_args!("0x{:x}", self.id),
             reason,
-            "SASL authentication failed; closing the client"
+            "SASL authentication failed; this client is closed and will not reconnect"
         );
         self.finish(SessionState::AuthFailed, false);
     }

@@ -65,8 +65,8 @@ pub(super) struct WorkerInboxLoop<'a> {
     reported: BTreeSet<String>,
     /// Whether updates of the registration wait until `retry_at`, because one was denied.
     is_registration_deferred: bool,
-    /// Whether a denied update of the registration has been logged since the last successful one.
-    is_registration_reported: bool,
+    /// The number of denied updates of the registration since the last successful one. Only the first is logged.
+    registration_denials: u64,
     retry_at: Option<Instant>,
     backoff: Backoff,
     handlers: JoinSet<Option<TaskHandlerResult>>,
@@ -209,7 +209,7 @@ impl<'a> WorkerInboxLoop<'a> {
             deferred: BTreeSet::new(),
             reported: BTreeSet::new(),
             is_registration_deferred: false,
-            is_registration_reported: false,
+            registration_denials: 0,
             retry_at: None,
             backoff: Backoff::new(),
             handlers: JoinSet::new(),
@@ -518,7 +518,7 @@ impl<'a> WorkerInboxLoop<'a> {
         match self.writer.commit(client, &prefix, &batch).await? {
             MasterWorkerMultiOutcome::Committed(_) => {
                 if !prefix.is_empty() {
-                    (self.advertised, self.is_registration_reported) = (Some(wanted), false);
+                    (self.advertised, self.registration_denials) = (Some(wanted), 0);
                 }
                 for task in tasks {
                     self.on_committed(task);
@@ -590,7 +590,8 @@ impl<'a> WorkerInboxLoop<'a> {
     }
 
     fn defer_registration(&mut self, error: &client::Error) {
-        if !std::mem::replace(&mut self.is_registration_reported, true) {
+        self.registration_denials += 1;
+        if self.registration_denials == 1 {
             warn!(%error, "cannot update the worker's registration; retrying until it succeeds");
         }
         self.schedule_retry();
