@@ -7,7 +7,6 @@
 //! `master_worker master|worker|submit|status --connect HOSTS`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::fmt::Display;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -99,7 +98,7 @@ async fn square_numbers(tasks: &TaskClient, cluster: &mut MasterWorkerDemo, bar:
 }
 
 /// Shows a bar for each slot of each worker, with the progress that the client reads from the servers.
-async fn show_progress(tasks: &TaskClient, bars: &MultiProgress, style: &ProgressStyle) -> Infallible {
+async fn show_progress(tasks: &TaskClient, bars: &MultiProgress, style: &ProgressStyle) -> ! {
     let new_bar = |name: &'static str| bars.add(ProgressBar::new(100).with_style(style.clone()).with_prefix(name));
     let slots = WORKERS.map(|name| (name, [name; CONCURRENCY].map(new_bar)));
     loop {
@@ -256,7 +255,7 @@ impl MasterOrWorkerRuntime {
     /// Connects a new client and runs `role` with it.
     fn start<F>(hosts: &str, role: impl FnOnce(&Client) -> F + Send + 'static) -> Result<Self>
     where
-        F: Future<Output = std::result::Result<Infallible, menagerie_recipes::Error>> + Send + 'static,
+        F: Future<Output = std::result::Result<!, menagerie_recipes::Error>> + Send + 'static,
     {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let hosts = hosts.to_owned();

@@ -34,7 +34,7 @@ jobs:
         run: |
           docker run --rm --init --privileged --cgroupns host --volume /var/lib/docker \
             --volume "$PWD:/source:ro" --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro" \
-            rust:1.95-bookworm bash -euc '
+            rust:1.100-bookworm bash -euc '
               apt-get update -q
               apt-get install -y -q --no-install-recommends docker.io iptables
               dockerd >/var/log/dockerd.log 2>&1 &

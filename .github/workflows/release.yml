@@ -29,7 +29,7 @@ jobs:
   # Built on Debian 12, so that the programs need no newer C library than it has.
   programs:
     runs-on: ubuntu-latest
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 60
     env:
       DEBFULLNAME: ${{ vars.DEBFULLNAME }}

@@ -134,7 +134,7 @@ fn tests(text: &str) -> BTreeSet<String> {
         if line.starts_with("#[test]") || line.starts_with("#[tokio::test") {
             is_test = true;
         } else if !line.starts_with("#[") && !line.starts_with("//") {
-            let function = line.strip_prefix("async ").unwrap_or(line).strip_prefix("fn ");
+            let function = line.trim_prefix("async ").strip_prefix("fn ");
             if is_test && let Some((name, _)) = function.and_then(|function| function.split_once('(')) {
                 found.insert(name.to_owned());
             }

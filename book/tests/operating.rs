@@ -45,7 +45,7 @@ fn documented_tls_settings_parse_without_warnings() -> Result {
 fn documented_migration_plan_matches_the_golden_file() -> Result {
     let plan = read("core/cli/src/migrate/golden/plan.txt")?;
     let blocks = blocks(&page("replacing.md")?, "text");
-    assert!(!blocks.is_empty());
+    assert_ne!(blocks, Vec::<String>::new());
     for block in blocks {
         assert!(plan.contains(&block), "the tool does not print\n{block}");
     }

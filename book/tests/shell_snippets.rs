@@ -44,7 +44,7 @@ fn offline_tool_examples_match_the_golden_files() -> Result {
     let golden = read("core/cli/tests/cmd/offline_log.txt")? + &read("core/cli/tests/cmd/offline_snapshot.txt")?;
     let mut shown = blocks(&read("book/src/reference/offline-tools.md")?, "text");
     shown.retain(|block| block.starts_with("$ "));
-    assert!(!shown.is_empty());
+    assert_ne!(shown, Vec::<String>::new());
     for block in shown {
         assert!(golden.contains(&block.replace("version-2", "$FILES/whole")), "{block}");
     }

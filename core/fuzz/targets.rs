@@ -412,7 +412,7 @@ pub(crate) fn zoo_cfg(bytes: &[u8]) {
     }
     match ServerConfig::from_args(&[file.display().to_string()]) {
         Ok(config) => drop(config.validate()),
-        Err(error) => assert!(!error.to_string().is_empty()),
+        Err(error) => assert_ne!(error.to_string(), ""),
     }
     if let Ok(text) = std::str::from_utf8(bytes) {
         round_trip_text::<EnsembleConfig>(text);
@@ -445,7 +445,7 @@ pub(crate) fn acl_quota(bytes: &[u8]) {
     let ids = [Id::new("ip", "127.0.0.1"), Id::new("ip", "::1"), Id::new("digest", "bob:x")];
     let _ = auth::permits(&config, &acl, &ids, Perms::READ);
     if let Ok(normal) = auth::normalise(&config, &acl, &ids, MAX_BYTES) {
-        assert!(!normal.is_empty());
+        assert_ne!(normal, []);
         assert_eq!(auth::normalise(&config, &normal, &ids, MAX_BYTES).as_ref(), Ok(&normal));
     }
     let _ = auth::authenticate(&config, "digest", Some(bytes), &text);
@@ -457,7 +457,7 @@ pub(crate) fn connect_string(bytes: &[u8]) {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
     let _inside = runtime.enter();
     if let Err(error) = Client::builder().hosts(&*text).connect_lazily() {
-        assert!(!error.to_string().is_empty());
+        assert_ne!(error.to_string(), "");
     }
 }
 
@@ -465,7 +465,7 @@ pub(crate) fn connect_string(bytes: &[u8]) {
 pub(crate) fn shell_line(bytes: &[u8]) {
     let line = String::from_utf8_lossy(bytes);
     if let Err(failure) = menagerie::shell::check_syntax(&line) {
-        assert!(!failure.to_string().is_empty());
+        assert_ne!(failure.to_string(), "");
     }
 }
 

@@ -39,7 +39,7 @@ async fn run_recipes_command(service: &TestService, path: &str) -> TestResult<Ve
 async fn summary(service: &TestService, path: &str) -> TestResult<String> {
     let lines = run_recipes_command(service, path).await?;
     let first = lines.first().ok_or("the shell printed nothing")?;
-    Ok(first.strip_prefix(&format!("{path}: ")).unwrap_or(first).to_owned())
+    Ok(first.trim_prefix(&format!("{path}: ")).to_owned())
 }
 
 /// Regression test: as soon as any client waited, the shell listed the holder of the newest permit as waiting too.

@@ -61,7 +61,6 @@
 //!
 //! Tested with lost replies and contention.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -189,7 +188,7 @@ impl RateLimit {
         callers: CallCombinerReceiver<(), bool>,
         interval: Duration,
         may_wait: bool,
-    ) -> Infallible {
+    ) -> ! {
         loop {
             callers.oldest().await;
             let mut batch_end = callers.next_id();

@@ -1,7 +1,9 @@
 //! Tests for the ambient client after its session expires or it is closed.
 
+use std::assert_matches;
+
 use crate::support::{
-    AMBIENT_CLIENT_LOCK, TestResult, TestService, assert_matches, client_builder, create_znode, expire_and_wait, soon,
+    AMBIENT_CLIENT_LOCK, TestResult, TestService, client_builder, create_znode, expire_and_wait, soon,
     start_with_client,
 };
 use futures_util::{FutureExt, poll};

@@ -1,14 +1,15 @@
 //! Tests for the guarantees of `Barrier` and `DoubleBarrier`.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error, assert_matches,
-    cancel_at_each_poll, create_znode, during_partition, eventually, lost_messages, poll_times, soon, spawn,
-    start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_children,
-    wait_for_fault, wait_for_requests, with_fault,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error, cancel_at_each_poll,
+    create_znode, during_partition, eventually, lost_messages, poll_times, soon, spawn, start_with_client,
+    start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_children, wait_for_fault,
+    wait_for_requests, with_fault,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
@@ -248,7 +249,7 @@ async fn scenario_16_stale_ready_znode_does_not_open_the_barrier() -> TestResult
         let first = soon("the first participant enters", first).await???;
         let second = soon("the second participant enters", second).await???;
         tokio::try_join!(first.leave(), second.leave())?;
-        assert!(service.children(&path).await?.is_empty());
+        assert_eq!(service.children(&path).await?, Vec::<String>::new());
     }
     Ok(())
 }
@@ -379,7 +380,7 @@ async fn expired_participant_counts_as_having_left() -> TestResult {
     assert_matches!(loss, GuardLossReason::SessionExpired | GuardLossReason::NodeDeleted);
     soon("the surviving participant leaves", leaving).await???;
     assert_matches!(second.leave().await, Err(Error::SessionExpired));
-    assert!(service.children(&path).await?.is_empty());
+    assert_eq!(service.children(&path).await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -395,7 +396,7 @@ async fn lost_reply_does_not_duplicate_a_participant_or_reopen_the_barrier() -> 
         proxy.inject_all([ProxyFault::BeforeReply(OpCode::Delete), ProxyFault::BeforeReply(OpCode::Multi)]);
         soon("leave succeeds despite a lost reply", inside.leave()).await??;
         assert!(!proxy.is_armed());
-        assert!(service.children(&path).await?.is_empty());
+        assert_eq!(service.children(&path).await?, Vec::<String>::new());
     }
     Ok(())
 }

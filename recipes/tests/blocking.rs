@@ -1,13 +1,14 @@
 //! Tests for `blocking::BlockingRuntime`, which runs recipes from threads outside an async runtime.
 #![allow(clippy::disallowed_methods, reason = "a test blocks its thread as an application does")]
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::thread;
 use std::time::Duration;
 
 use crate::support::{
-    TestResult, TestService, WAIT_TIMEOUT, assert_matches, block_past_session_timeout, client_builder, eventually,
-    expire_and_wait, soon, start_with_runtime,
+    TestResult, TestService, WAIT_TIMEOUT, block_past_session_timeout, client_builder, eventually, expire_and_wait,
+    soon, start_with_runtime,
 };
 use menagerie_core::client::Client;
 use menagerie_recipes::blocking::BlockingRuntime;

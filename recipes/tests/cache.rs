@@ -1,10 +1,11 @@
 //! Tests for the guarantees of `Cache`.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use crate::support::{
-    ProxyFault, TestResult, TestService, assert_matches, create_znode, eventually, soon, start_with_client,
-    start_with_watch_limit, subtree_paths, wait_for_fault,
+    ProxyFault, TestResult, TestService, create_znode, eventually, soon, start_with_client, start_with_watch_limit,
+    subtree_paths, wait_for_fault,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{AddWatchMode, CreateMode, OpCode};

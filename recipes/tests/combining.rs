@@ -1,11 +1,12 @@
 //! Tests that concurrent callers on one client do not race each other, even if each has its own handle.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, assert_matches, create_znode, soon, start_with_client,
-    start_with_follower_proxy, start_with_proxy, total_requests, wait_for_fault, wait_for_requests,
+    FaultProxy, ProxyFault, TestResult, create_znode, soon, start_with_client, start_with_follower_proxy,
+    start_with_proxy, total_requests, wait_for_fault, wait_for_requests,
 };
 use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};

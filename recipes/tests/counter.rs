@@ -1,11 +1,12 @@
 //! Tests for the guarantees of `Counter` and `IdAllocator`.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_matches, create_znode,
-    during_partition, eventually, lost_messages, poll_times, soon, spawn, start_with_client, start_with_proxy,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, create_znode, during_partition,
+    eventually, lost_messages, poll_times, soon, spawn, start_with_client, start_with_proxy,
     start_with_proxy_and_other, with_fault,
 };
 use menagerie_core::client::Version;

@@ -1,14 +1,15 @@
 //! Tests for the guarantees of service discovery (`ServiceRegistry` and `ServiceResolver`).
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::persistent_node::{wait_until_absent, wait_until_present};
 use crate::support::{
-    ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error, assert_matches, eventually, lost_messages,
-    soon, start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_requests,
+    ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error, eventually, lost_messages, soon,
+    start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_requests,
     with_fault,
 };
 use futures_util::FutureExt;
@@ -136,7 +137,7 @@ async fn instance_uses_curators_format_and_is_updated_in_place() -> TestResult {
     }
     registration.unregister().await?;
     assert_eq!(next_event(&mut events).await?, "-1");
-    assert!(service.children(&format!("{base}/web")).await?.is_empty());
+    assert_eq!(service.children(&format!("{base}/web")).await?, Vec::<String>::new());
     Ok(())
 }
 

@@ -1,15 +1,16 @@
 //! Tests for the guarantees of `Election`.
 
+use std::assert_matches;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss, assert_matches,
-    cancel_at_each_poll, client_builder, create_znode, eventually, expire_while_partitioned, lead_until_lost,
-    lock_ignoring_poison, poll_times, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other,
-    start_with_two_clients, wait_for_children, wait_for_disconnect, with_fault,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss, cancel_at_each_poll,
+    client_builder, create_znode, eventually, expire_while_partitioned, lead_until_lost, lock_ignoring_poison,
+    poll_times, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_two_clients,
+    wait_for_children, wait_for_disconnect, with_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
@@ -151,7 +152,7 @@ async fn finished_work_yields_leadership_and_requeues() -> TestResult {
     for run in runs {
         let _id = soon("the run ends", run).await???;
     }
-    assert!(service.children(&path).await?.is_empty());
+    assert_eq!(service.children(&path).await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -469,7 +470,7 @@ async fn election_operations_survive_lost_replies() -> TestResult {
         assert_eq!(service.children(&path).await?.len(), 1);
         with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Multi), || leadership.proclaim("said")).await??;
         with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Delete), || leadership.resign()).await??;
-        assert!(service.children(&path).await?.is_empty());
+        assert_eq!(service.children(&path).await?, Vec::<String>::new());
     }
     Ok(())
 }

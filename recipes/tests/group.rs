@@ -1,11 +1,12 @@
 //! Tests for the guarantees of `Group`.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::persistent_node::{wait_for_new_session, wait_until_absent, wait_until_present};
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, WAIT_TIMEOUT, assert_matches, cancel_at_each_poll, create_znode,
-    eventually, expire_while_partitioned, poll_once, poll_times, soon, spawn, start_with_client, start_with_proxy,
+    PollTimesOutcome, ProxyFault, TestResult, WAIT_TIMEOUT, cancel_at_each_poll, create_znode, eventually,
+    expire_while_partitioned, poll_once, poll_times, soon, spawn, start_with_client, start_with_proxy,
     start_with_proxy_and_other, start_with_two_clients, wait_for_disconnect, wait_for_fault, wait_for_partition,
     wait_for_requests, with_fault,
 };
@@ -326,7 +327,7 @@ async fn scenario_18_group_operations_survive_lost_replies() -> TestResult {
         let (data, stat) = client.get_data(member.path()).await?;
         assert_eq!((&data[..], stat.czxid), (&b"two"[..], czxid), "the znode must not be recreated");
         with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Delete), || member.leave()).await??;
-        assert!(service.children(&path).await?.is_empty());
+        assert_eq!(service.children(&path).await?, Vec::<String>::new());
     }
     Ok(())
 }

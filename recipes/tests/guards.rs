@@ -1,11 +1,12 @@
 //! Tests for behaviour that several kinds of guard share: revocation requests, listing contenders, and error
 //! conversions.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::election::start_with_election;
 use crate::support::{
-    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, assert_loss, assert_matches, catch_up_after_a_delay, client_builder,
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, assert_loss, catch_up_after_a_delay, client_builder,
     during_partition, eventually, lead_until_lost, soon, spawn, start_ensemble, start_with_client, start_with_proxy,
     start_with_proxy_and_other, start_with_two_clients, wait_for_children,
 };
@@ -28,7 +29,7 @@ async fn rw_lock_revocation_request_reaches_all_holders_and_no_waiters() -> Test
     let (service, client, other) = start_with_two_clients().await?;
     let path = service.path("table");
     let (lock, revoker) = (RwLock::at(&path).on(&client), RwLock::at(&path).on(&other));
-    assert!(revoker.request_revoke("no holder").await?.is_empty());
+    assert_eq!(revoker.request_revoke("no holder").await?, []);
     let (one, two) = (lock.read().payload("host-1").await?, lock.read().await?);
     let (writer, late) = (lock.write().enqueue().await?, lock.read().payload("host-4").enqueue().await?);
     // An empty reason produces the same bytes as Curator's `Revoker`. Any other reason follows on a second line.

@@ -1,11 +1,12 @@
 //! Tests for the guarantees of `Latch`.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, assert_client_error, assert_matches, create_znode,
-    eventually, poll_times, soon, spawn, start_with_client, start_with_follower, start_with_proxy,
-    start_with_watch_limit, wait_for_requests, waits_for_catch_up, with_fault,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, assert_client_error, create_znode, eventually, poll_times,
+    soon, spawn, start_with_client, start_with_follower, start_with_proxy, start_with_watch_limit, wait_for_requests,
+    waits_for_catch_up, with_fault,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};

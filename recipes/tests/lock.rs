@@ -1,14 +1,15 @@
 //! Tests for the guarantees of `Lock`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error, assert_loss, assert_matches,
-    create_znode, eventually, soon, spawn, start_with_client, start_with_proxy, start_with_runtime,
-    start_with_two_clients, wait_for_children, wait_for_fault, with_fault,
+    FaultProxy, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error, assert_loss, create_znode,
+    eventually, soon, spawn, start_with_client, start_with_proxy, start_with_runtime, start_with_two_clients,
+    wait_for_children, wait_for_fault, with_fault,
 };
 use menagerie_core::client::{Client, MultiOpOutcome, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
@@ -192,7 +193,7 @@ async fn scenario_18_acquire_and_release_apply_once_despite_lost_replies() -> Te
         assert_eq!(service.children(&path).await?.len(), 1);
 
         with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Delete), || guard.release()).await??;
-        assert!(service.children(&path).await?.is_empty());
+        assert_eq!(service.children(&path).await?, Vec::<String>::new());
     }
     Ok(())
 }
@@ -215,7 +216,7 @@ async fn disconnect_loses_the_lock_unless_the_loss_policy_is_expired() -> TestRe
     assert_eq!(guard.lost().await, GuardLossReason::Suspended);
     assert!(!guard.is_valid() && steady.is_valid());
     soon("the release returns", guard.release()).await??;
-    assert!(service.children(&path).await?.is_empty());
+    assert_eq!(service.children(&path).await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -352,7 +353,7 @@ async fn denied_delete_returns_an_error_and_leaves_no_watch() -> TestResult {
     // Znodes that cannot be deleted remain until the session ends.
     assert_eq!(service.children(&path).await?.len(), 3);
     client.close().await?;
-    assert!(service.children(&path).await?.is_empty());
+    assert_eq!(service.children(&path).await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -389,7 +390,7 @@ async fn fenced_writes_apply_only_while_held() -> TestResult {
 async fn contenders_are_listed_in_order_with_their_payloads() -> TestResult {
     let (service, first, second) = start_with_two_clients().await?;
     let path = service.path("lock");
-    assert!(Lock::at(&path).on(&first).contenders().await?.is_empty());
+    assert_eq!(Lock::at(&path).on(&first).contenders().await?, []);
     let guard = Lock::acquire(&path).on(&first).payload("host-1").await?;
     let ticket = Lock::acquire(&path).on(&second).payload("host-2").enqueue().await?;
     let queue = Lock::at(&path).on(&second).contenders().await?;

@@ -56,7 +56,7 @@ async fn scenario_03_failover_to_a_lagging_follower_creates_no_duplicate_znode()
             assert_eq!(nodes().await?.len(), 1, "a duplicate znode was created");
             assert!(guard.path().ends_with(&nodes().await?[0]));
             soon("the release returns", guard.release()).await??;
-            assert!(nodes().await?.is_empty());
+            assert_eq!(nodes().await?, Vec::<String>::new());
         }
         assert!(to_behind.request_count(OpCode::Sync) > syncs, "the znode lookup was not preceded by a sync");
     }

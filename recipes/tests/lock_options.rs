@@ -1,13 +1,13 @@
 //! Tests for the optional features of `Lock`: revocation, leases, multiple locks, durable locks and contender streams.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::lock::start_with_lock;
 use crate::support::{
     AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    assert_loss, assert_matches, during_partition, eventually, expire_while_partitioned, poll_times, soon, spawn,
-    start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_children,
-    with_fault,
+    assert_loss, during_partition, eventually, expire_while_partitioned, poll_times, soon, spawn, start_with_client,
+    start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_children, with_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
@@ -274,7 +274,7 @@ async fn durable_lock_outlives_its_session_and_can_be_reclaimed() -> TestResult 
     assert!(next.token() > token);
     drop(next);
     soon("the last waiter acquires the lock", ticket.wait()).await??.release().await?;
-    assert!(service.children(&path).await?.is_empty());
+    assert_eq!(service.children(&path).await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -295,7 +295,7 @@ async fn a_durable_lock_survives_lost_replies() -> TestResult {
         assert_eq!(first.token(), second.token());
         drop(first);
         soon("the release returns", second.release()).await??;
-        assert!(service.children(&path).await?.is_empty());
+        assert_eq!(service.children(&path).await?, Vec::<String>::new());
     }
     for owner in ["", "two\nlines"] {
         assert_matches!(lock.acquire().durable(owner).await, Err(Error::Invalid(_)));
@@ -341,7 +341,7 @@ async fn cancelled_reclaim_keeps_the_durable_lock() -> TestResult {
             let guard = soon("the lock is reclaimed", lock.reclaim("host-7")).await??;
             guard.ok_or("nothing to reclaim")?.release().await?;
         }
-        assert!(service.children(&path).await?.is_empty());
+        assert_eq!(service.children(&path).await?, Vec::<String>::new());
     }
     Ok(())
 }
@@ -361,7 +361,7 @@ async fn durable_waiter_does_not_rejoin_after_its_position_is_reclaimed() -> Tes
     holder.release().await?;
     let guard = soon("the new process acquires the lock", reclaiming).await???.ok_or("nothing to reclaim")?;
     guard.release().await?;
-    assert!(service.children(&path).await?.is_empty());
+    assert_eq!(service.children(&path).await?, Vec::<String>::new());
     Ok(())
 }
 

@@ -1,12 +1,13 @@
 //! Tests that every master-worker task gets exactly one outcome, regardless of crashes, lost replies and denied
 //! requests.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::support::task_cluster::{MasterWorkerFixture, completed, failure, start_cluster, start_with_tasks};
 use crate::support::{
-    ProxyFault, TestResult, assert_matches, capture_logs, client_builder, eventually, lost_messages, soon,
-    wait_for_fault, wait_for_log_line, wait_for_requests, world_acl,
+    ProxyFault, TestResult, capture_logs, client_builder, eventually, lost_messages, soon, wait_for_fault,
+    wait_for_log_line, wait_for_requests, world_acl,
 };
 use futures_util::TryStreamExt;
 use menagerie_core::client::{Client, CreateOptions, Version};
@@ -256,7 +257,7 @@ async fn scenario_24_master_crash_during_assignment_assigns_the_task_once() -> T
         cluster.allow_completions(3);
         assert_eq!(completed(&handle).await?.output, "36");
         assert_eq!(cluster.handler_calls(), 1, "{fault:?}");
-        assert!(cluster.assignments().await?.is_empty());
+        assert_eq!(cluster.assignments().await?, Vec::<String>::new());
     }
     Ok(())
 }
@@ -282,7 +283,7 @@ async fn scenario_24_master_and_worker_die_together_and_nothing_is_lost() -> Tes
         assert_eq!((done.worker.as_str(), done.output), ("w2", (number * number).to_string().into()));
         assert_eq!(done.attempts, if number == 0 { 2 } else { 1 });
     }
-    assert!(tasks.list().await?.is_empty());
+    assert_eq!(tasks.list().await?, []);
     Ok(())
 }
 
@@ -328,7 +329,7 @@ async fn lost_replies_do_not_duplicate_tasks_or_results() -> TestResult {
         assert!(!proxy.is_armed() && !worker.proxy.is_armed(), "the collect or commit fault did not fire");
         // After a lost reply, the worker finds that its assignment is gone.
         assert_eq!(if round == 0 { worker.dropped().await? } else { worker.committed().await? }, handle.name());
-        assert!(tasks.list().await?.is_empty());
+        assert_eq!(tasks.list().await?, []);
         assert_eq!(cluster.handler_calls(), round + 1);
     }
     Ok(())
@@ -544,7 +545,7 @@ async fn result_is_returned_even_if_the_task_cannot_be_deleted() -> TestResult {
     assert_eq!(cluster.children("tasks").await?, [handle.name()]);
     cluster.set_permissions("tasks", "cdrwa").await?;
     assert_eq!(completed(&tasks.attach_raw(handle.name()).await?).await?.output, "5");
-    assert!(tasks.list().await?.is_empty());
+    assert_eq!(tasks.list().await?, []);
     Ok(())
 }
 

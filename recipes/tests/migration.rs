@@ -1,12 +1,13 @@
 //! Tests for the guarantees of `Migration`.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    assert_client_error, assert_matches, client_builder, create_znode, create_znodes, eventually, lost_messages,
-    poll_times, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other, total_requests,
-    wait_for_children, wait_for_fault, world_acl,
+    assert_client_error, client_builder, create_znode, create_znodes, eventually, lost_messages, poll_times, soon,
+    spawn, start_with_client, start_with_proxy, start_with_proxy_and_other, total_requests, wait_for_children,
+    wait_for_fault, world_acl,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};

@@ -121,7 +121,7 @@ impl Subscriber for RecordingSubscriber {
             event.record(&mut FieldVisitor(&mut fields));
             fields.remove("kind");
             fields.remove("outcome");
-            let loss = fields.remove("loss").map(|loss| format!(" {loss}")).unwrap_or_default();
+            let loss = fields.remove("loss").map_or_default(|loss| format!(" {loss}"));
             let recipe = fields.remove("recipe");
             let metric = |(name, value): (String, String)| CapturedMetricSample {
                 name,
@@ -173,7 +173,7 @@ async fn wait_time_hold_time_and_queue_length_are_recorded() -> TestResult {
         assert!(value.parse::<f64>()? >= 0.0, "{value}");
     }
     assert!(recorder.values(LOSSES).is_empty(), "a release must not count as a loss");
-    assert!(recorder.values(ORPHANS).is_empty());
+    assert_eq!(recorder.values(ORPHANS), Vec::<String>::new());
     Ok(())
 }
 
@@ -223,7 +223,7 @@ async fn removed_orphan_znode_is_counted() -> TestResult {
         _ = Lock::acquire(&path).on(&client).into_future() => return Err("acquired without a reply".into()),
         fired = wait_for_fault(&proxy) => fired?,
     }
-    assert!(recorder.values(ORPHANS).is_empty());
+    assert_eq!(recorder.values(ORPHANS), Vec::<String>::new());
     proxy.heal();
     service.assert_no_orphans(&path).await?;
     eventually("the orphan is counted", async || Ok(recorder.values(ORPHANS)), |counted| *counted == ["1"]).await?;
@@ -315,7 +315,7 @@ async fn task_has_linked_spans_and_metrics() -> TestResult {
     let task = cluster.tasks().await?.submit_raw("echo", "").trace_context("00-abc-01").await?;
     let backlog = async || Ok(subscriber.values("gauge.menagerie_recipes.task_backlog").pop());
     eventually("the backlog is reported", backlog, |last| last.as_deref() == Some("1")).await?;
-    assert!(!subscriber.values("gauge.menagerie_recipes.task_age_seconds").is_empty());
+    assert_ne!(subscriber.values("gauge.menagerie_recipes.task_age_seconds"), Vec::<String>::new());
     let mut worker = cluster.worker("w1").await?;
     worker.committed().await?;
     completed(&task).await?;

@@ -1,10 +1,11 @@
 //! Tests for overflow of a znode's two 32-bit counters: its data version and its count of created children.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::support::{
-    PreloadedZnode, ProxyFault, TestResult, assert_matches, create_znodes, during_partition, poll_once, soon,
-    start_with_client, start_with_znodes,
+    PreloadedZnode, ProxyFault, TestResult, create_znodes, during_partition, poll_once, soon, start_with_client,
+    start_with_znodes,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
@@ -123,7 +124,7 @@ async fn promise_06_scenario_14_lock_has_one_holder_after_sequence_overflow() ->
     assert_eq!(queue, tickets.iter().map(|ticket| ticket.path().to_owned()).collect::<Vec<_>>());
     for ticket in tickets {
         let guard = soon("the next contender acquires the lock", ticket.wait()).await??;
-        assert!(lock.contenders().await?[0].path == guard.path());
+        assert_eq!(lock.contenders().await?[0].path, guard.path());
         guard.release().await?;
     }
     Ok(())

@@ -1,13 +1,14 @@
 //! Tests for the guarantees of `Partitioner`.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
     LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    assert_loss, assert_matches, cancel_at_each_poll, create_znodes, eventually, expire_and_wait, lock_ignoring_poison,
-    poll_times, skip_time, soon, spawn, start_with_client, start_with_proxy, wait_for_children,
+    assert_loss, cancel_at_each_poll, create_znodes, eventually, expire_and_wait, lock_ignoring_poison, poll_times,
+    skip_time, soon, spawn, start_with_client, start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};

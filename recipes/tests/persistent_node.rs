@@ -1,5 +1,6 @@
 //! Tests for the guarantees of `PersistentNode`.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,8 +13,8 @@ use menagerie_recipes::{Error, MissingParentPolicy, NodeConflictPolicy, Persiste
 use tokio::sync::watch;
 
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, assert_matches, create_znode, create_znodes, eventually, expire_and_wait,
-    skip_time, soon, spawn, start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other,
+    FaultProxy, ProxyFault, TestResult, create_znode, create_znodes, eventually, expire_and_wait, skip_time, soon,
+    spawn, start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other,
     start_with_two_clients, wait_for_fault, with_fault,
 };
 
@@ -152,7 +153,7 @@ async fn frequent_sets_do_not_prevent_recreation_after_expiry() -> TestResult {
     let old = client.session_id();
     service.expire(&client).await?;
     let set = async {
-        for number in 0_u64.. {
+        for number in 0..u64::MAX {
             drop(node.set(number.to_string()).now_or_never());
             tokio::task::yield_now().await;
         }

@@ -1,15 +1,16 @@
 //! Tests for the guarantees of `Queue`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
 use crate::support::{
-    FaultProxy, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_matches,
-    client_builder, create_znode, during_partition, eventually, expire_and_wait, lost_messages, poll_times, soon,
-    spawn, start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other,
-    start_with_two_clients, wait_for_children, wait_for_requests, with_fault,
+    FaultProxy, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, client_builder,
+    create_znode, during_partition, eventually, expire_and_wait, lost_messages, poll_times, soon, spawn,
+    start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other, start_with_two_clients,
+    wait_for_children, wait_for_requests, with_fault,
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt};
@@ -281,7 +282,7 @@ async fn zookeeper_layout_interoperates_with_lockless_consumers() -> TestResult 
     let taken = take(&queue).await?;
     assert_eq!((taken.payload().as_str(), taken.item()), ("theirs", &*format!("{path}/qn-0000000001")));
     taken.ack().await?;
-    assert!(service.children(&path).await?.is_empty());
+    assert_eq!(service.children(&path).await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -670,7 +671,7 @@ async fn nack_after_delays_and_reject_dead_letters() -> TestResult {
         assert_eq!(dead[0].reason, DeadLetterReason::Rejected("it\nnever works".to_owned()));
         assert_eq!(dead[0].attempts, 3);
         let locks = if layout == QueueLayout::Native { path + "/locks" } else { path + "-locks" };
-        assert!(service.children(&locks).await?.is_empty());
+        assert_eq!(service.children(&locks).await?, Vec::<String>::new());
     }
     // In a layout without delays, `nack_after` fails and the item is released immediately.
     let plain = queue(&client, &service.path("plain"), QueueLayout::Curator);
@@ -705,7 +706,7 @@ async fn scenario_18_nack_after_reject_and_put_back_apply_once_despite_lost_repl
         let current = take(&queue(&other, &path, QueueLayout::Native)).await?;
         assert_matches!(late.reject("too late").await, Err(Error::Lost { .. }));
         current.ack().await?;
-        assert!(own_queue.dead_letters().await?.is_empty());
+        assert_eq!(own_queue.dead_letters().await?, []);
     }
     Ok(())
 }
@@ -778,7 +779,10 @@ impl Codec<String> for PanickingCodec {
 
     fn decode(&self, bytes: &Bytes) -> Result<String, CodecError> {
         let text: String = TextCodec.decode(bytes)?;
-        if text == "bad" { std::panic::resume_unwind(Box::new("on purpose")) } else { Ok(text) }
+        if text == "bad" {
+            std::panic::resume_unwind(Box::new("on purpose"))
+        }
+        Ok(text)
     }
 }
 

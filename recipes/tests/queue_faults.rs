@@ -1,5 +1,6 @@
 //! Tests for `Queue` under faults: lost replies, session expiry, disconnections and cancelled takes.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use menagerie_core::client::Version;
@@ -10,10 +11,10 @@ use tokio::task::JoinHandle;
 
 use crate::queue::{drain, drain_synced, put, queue, start_with_queue, take, wait_for_child_watches};
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss, assert_matches,
-    create_znode, during_partition, eventually, expire_while_partitioned, lost_messages, poll_times, soon, spawn,
-    start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other, start_with_two_clients,
-    wait_for_fault, wait_for_requests, waits_for_catch_up, with_fault, world_acl,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss, create_znode,
+    during_partition, eventually, expire_while_partitioned, lost_messages, poll_times, soon, spawn, start_with_client,
+    start_with_follower, start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_fault,
+    wait_for_requests, waits_for_catch_up, with_fault, world_acl,
 };
 
 /// Spawns a task that waits for the next item.

@@ -1,12 +1,13 @@
 //! Tests for the guarantees of `RateLimit`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use crate::support::{
-    PausedClockGuard, ProxyFault, TestResult, TestService, assert_matches, create_znode, lost_messages, poll_once,
-    soon, spawn, start_with_client, start_with_follower, start_with_proxy, wait_for_children, wait_for_requests,
-    waits_for_catch_up, with_fault,
+    PausedClockGuard, ProxyFault, TestResult, TestService, create_znode, lost_messages, poll_once, soon, spawn,
+    start_with_client, start_with_follower, start_with_proxy, wait_for_children, wait_for_requests, waits_for_catch_up,
+    with_fault,
 };
 use futures_util::future::try_join_all;
 use menagerie_core::client::Version;

@@ -1,5 +1,6 @@
 //! Tests that recipes back off when an ACL or a read-only server keeps refusing them.
 
+use std::assert_matches;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,9 +9,9 @@ use std::time::Duration;
 use crate::support::task_cluster::{MasterWorkerFixture, start_cluster};
 use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, assert_client_error, assert_loss,
-    assert_matches, client_builder, create_znode, create_znodes, during_partition, eventually, lead_until_lost,
-    server_config, skip_time, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other,
-    start_with_watch_limit, total_requests, wait_for_children, wait_for_fault, wait_for_requests, world_acl,
+    client_builder, create_znode, create_znodes, during_partition, eventually, lead_until_lost, server_config,
+    skip_time, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_watch_limit,
+    total_requests, wait_for_children, wait_for_fault, wait_for_requests, world_acl,
 };
 use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{Client, ClientBuilder, CreateOptions};

@@ -1,10 +1,11 @@
 //! Tests for requests that are within the client's size limit, but above the server's `jute.maxbuffer`.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, assert_client_error, assert_matches, soon, spawn,
-    start_with_proxy, wait_for_children, wait_for_partition, with_fault,
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, assert_client_error, soon, spawn, start_with_proxy,
+    wait_for_children, wait_for_partition, with_fault,
 };
 use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{Client, CreateOptions, Version};

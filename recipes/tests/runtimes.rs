@@ -1,9 +1,10 @@
 //! Tests for guards whose client's Tokio runtime shuts down or is blocked. Holders are notified, other clients do not
 //! wait for abandoned znodes, and a blocked thread does not lose the session.
 
+use std::assert_matches;
+
 use crate::support::{
-    TestResult, TestService, assert_matches, block_past_session_timeout, client_builder, eventually, soon,
-    start_with_runtime,
+    TestResult, TestService, block_past_session_timeout, client_builder, eventually, soon, start_with_runtime,
 };
 use menagerie_core::client::Client;
 use menagerie_recipes::cache::CacheBuilder;

@@ -1,13 +1,14 @@
 //! Tests for the guarantees of `RwLock`.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, PausedClockGuard, ProxyFault, TestResult, TestService, assert_loss, assert_matches, during_partition,
-    eventually, poll_once, soon, spawn, start_with_client, start_with_follower, start_with_proxy,
-    start_with_proxy_and_other, wait_for_children, wait_for_requests, waits_for_catch_up, with_fault,
+    FaultProxy, PausedClockGuard, ProxyFault, TestResult, TestService, assert_loss, during_partition, eventually,
+    poll_once, soon, spawn, start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other,
+    wait_for_children, wait_for_requests, waits_for_catch_up, with_fault,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -40,7 +41,7 @@ async fn readers_share_writers_exclude_and_order_is_fifo() -> TestResult {
     assert_eq!(late.position().await?, 1);
     writer.release().await?;
     soon("the reader acquires the lock", late.wait()).await??.release().await?;
-    assert!(service.children(&path).await?.is_empty());
+    assert_eq!(service.children(&path).await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -145,7 +146,7 @@ async fn scenario_13_downgrade_does_not_admit_a_queued_writer() -> TestResult {
         assert!(writer.token() > token);
         writer.release().await?;
         soon("the last reader acquires the lock", behind_it.wait()).await??.release().await?;
-        assert!(service.children(&path).await?.is_empty());
+        assert_eq!(service.children(&path).await?, Vec::<String>::new());
     }
     Ok(())
 }
@@ -157,7 +158,7 @@ async fn downgrade_of_a_lost_lock_fails() -> TestResult {
     let writer = RwLock::write(&path).on(&client).await?;
     service.client().await?.delete(writer.path(), Version::Any).await?;
     assert_loss(writer.downgrade().await, GuardLossReason::NodeDeleted);
-    assert!(service.children(&path).await?.is_empty());
+    assert_eq!(service.children(&path).await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -189,7 +190,7 @@ async fn try_upgrade_succeeds_only_for_the_sole_contender() -> TestResult {
     let writer = expect_upgrade(reader).await?;
     assert!(writer.token() > token);
     writer.release().await?;
-    assert!(service.children(&path).await?.is_empty());
+    assert_eq!(service.children(&path).await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -221,7 +222,7 @@ async fn an_upgrade_survives_lost_replies() -> TestResult {
         let names = service.children(&service.path("lock")).await?;
         assert!(names.len() == 1 && names[0].contains("-__WRIT__"), "{names:?}");
         soon("the release returns", writer.release()).await??;
-        assert!(service.children(&service.path("lock")).await?.is_empty());
+        assert_eq!(service.children(&service.path("lock")).await?, Vec::<String>::new());
     }
     Ok(())
 }

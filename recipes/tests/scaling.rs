@@ -1,13 +1,14 @@
 //! Tests that the cost of one event does not grow with the size of a recipe. They count requests, callbacks and copies.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::support::task_cluster::MasterWorkerFixture;
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, assert_matches, create_znode, create_znodes, eventually, soon,
-    start_with_client, start_with_proxy, start_with_proxy_and_other, total_requests, with_fault,
+    FaultProxy, ProxyFault, TestResult, TestService, create_znode, create_znodes, eventually, soon, start_with_client,
+    start_with_proxy, start_with_proxy_and_other, total_requests, with_fault,
 };
 use futures_util::future::try_join_all;
 use futures_util::{FutureExt, StreamExt};
@@ -356,7 +357,7 @@ async fn blind_writes_are_checked_in_a_pipeline() -> TestResult {
     let delete = runner
         .run(|txn| async move { (0..2 * SIZE).try_for_each(|number| txn.delete(&format!("{root}/{number:03}"))) });
     assert_pipelined(&client, delete).await??;
-    assert!(client.get_children(root).await?.is_empty());
+    assert_eq!(client.get_children(root).await?, Vec::<String>::new());
     Ok(())
 }
 

@@ -339,7 +339,7 @@ async fn shutdown_waits_for_the_run_and_records_it() -> TestResult {
     drop(finish);
     hourly.runner_result().await??;
     assert_eq!(hourly.outcomes(&[Succeeded]).await?.next, at(2 * HOUR));
-    assert!(service.children(&service.path("hourly/runners")).await?.is_empty());
+    assert_eq!(service.children(&service.path("hourly/runners")).await?, Vec::<String>::new());
     Ok(())
 }
 

@@ -1,8 +1,8 @@
 //! Tests for the `with` methods, which run work under a guard and release the guard before they return.
 
-use crate::support::{
-    LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, TestService, assert_loss, assert_matches, start_with_client,
-};
+use std::assert_matches;
+
+use crate::support::{LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, TestService, assert_loss, start_with_client};
 use futures_util::FutureExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_recipes::lock::ExclusiveLock;

@@ -1,13 +1,14 @@
 //! Tests for the guarantees of `Semaphore`.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    ProxyFault, TestResult, TestService, assert_loss, assert_matches, create_znode, during_partition, eventually,
-    lost_messages, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other,
-    start_with_watch_limit, wait_for_children, wait_for_fault, wait_for_requests, with_fault,
+    ProxyFault, TestResult, TestService, assert_loss, create_znode, during_partition, eventually, lost_messages, soon,
+    spawn, start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_watch_limit, wait_for_children,
+    wait_for_fault, wait_for_requests, with_fault,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -48,7 +49,7 @@ async fn permits_are_granted_in_fifo_order() -> TestResult {
     assert_eq!((both.count(), both.token()), (2, holders[0].token));
     both.release().await?;
     soon("the second waiter acquires a permit", late).await???.release().await?;
-    assert!(service.children(&format!("{path}/leases")).await?.is_empty());
+    assert_eq!(service.children(&format!("{path}/leases")).await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -262,9 +263,9 @@ async fn lost_reply_does_not_acquire_a_permit_twice() -> TestResult {
         let acquire = || pool.acquire_many(2).loss_policy(GuardLossPolicy::Expired);
         let both = with_fault(&proxy, fault, acquire).await??;
         assert_eq!(service.children(&format!("{path}/leases")).await?.len(), 2);
-        assert!(service.children(&format!("{path}/locks")).await?.is_empty());
+        assert_eq!(service.children(&format!("{path}/locks")).await?, Vec::<String>::new());
         with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Delete), || both.release()).await??;
-        assert!(service.children(&format!("{path}/leases")).await?.is_empty());
+        assert_eq!(service.children(&format!("{path}/leases")).await?, Vec::<String>::new());
     }
     Ok(())
 }
@@ -304,7 +305,7 @@ async fn losing_one_permit_loses_the_whole_guard() -> TestResult {
     assert_eq!(soon("the holder sees the loss", three.lost()).await?, GuardLossReason::NodeDeleted);
     assert_loss(three.fenced().set_data(&state, "2", Version::Any).commit().await, GuardLossReason::NodeDeleted);
     assert_loss(three.release().await, GuardLossReason::NodeDeleted);
-    assert!(service.children(&format!("{path}/leases")).await?.is_empty());
+    assert_eq!(service.children(&format!("{path}/leases")).await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -354,7 +355,7 @@ async fn mismatched_fixed_permit_count_is_rejected() -> TestResult {
     let refused =
         [pool(3).acquire().await.err(), pool(1).try_acquire().await.err(), pool(3).acquire().enqueue().await.err()];
     for (error, permit_count) in refused.into_iter().zip(["3", "1", "3"]) {
-        let text = error.as_ref().map(Error::to_string).unwrap_or_default();
+        let text = error.as_ref().map_or_default(Error::to_string);
         let names_both = text.contains("2 permits") && text.contains(&format!("expects {permit_count}"));
         assert!(matches!(error, Some(Error::Invalid(_))) && names_both, "{error:?}");
     }
@@ -426,7 +427,7 @@ async fn ticket_reports_its_queue_position() -> TestResult {
     let ticket = pool.acquire().enqueue().await?;
     client.delete(ticket.path(), Version::Any).await?;
     assert_loss(soon("the waiter sees the loss", ticket.wait()).await?, GuardLossReason::NodeDeleted);
-    assert!(pool.holders().await?.is_empty());
+    assert_eq!(pool.holders().await?, []);
     Ok(())
 }
 

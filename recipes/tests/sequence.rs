@@ -1,10 +1,11 @@
 //! Tests for the guarantees of `Sequence`.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use crate::support::{
-    PollTimesOutcome, TestResult, TestService, WAIT_TIMEOUT, assert_matches, eventually, lost_messages, poll_times,
-    soon, spawn, start_with_client, start_with_proxy, with_fault,
+    PollTimesOutcome, TestResult, TestService, WAIT_TIMEOUT, eventually, lost_messages, poll_times, soon, spawn,
+    start_with_client, start_with_proxy, with_fault,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;

@@ -2,6 +2,7 @@
 //!
 //! To add a recipe, write a function that ends with [`SessionExpiryFixture::close`], and name it in [`ROWS`].
 
+use std::assert_matches;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -26,8 +27,8 @@ use menagerie_recipes::{
 use tokio::sync::watch;
 
 use crate::support::{
-    AMBIENT_CLIENT_LOCK, FaultProxy, TestResult, TestService, assert_matches, client_builder, eventually,
-    expire_while_partitioned, four_letter_word, soon, wait_for_children,
+    AMBIENT_CLIENT_LOCK, FaultProxy, TestResult, TestService, client_builder, eventually, expire_while_partitioned,
+    four_letter_word, soon, wait_for_children,
 };
 
 type SessionExpiryCase = (&'static str, fn(&SessionExpiryFixture) -> LocalBoxFuture<'_, TestResult>);

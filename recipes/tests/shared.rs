@@ -1,13 +1,14 @@
 //! Tests for the guarantees of the shared value recipe.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
+use std::assert_matches;
 use std::sync::{Arc, OnceLock};
 
 use crate::queue::PanickingCodec;
 use crate::support::{
-    ProxyFault, TestResult, WAIT_TIMEOUT, assert_client_error, assert_matches, during_partition, eventually,
-    lost_messages, soon, start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other,
-    start_with_two_clients, waits_for_catch_up,
+    ProxyFault, TestResult, WAIT_TIMEOUT, assert_client_error, during_partition, eventually, lost_messages, soon,
+    start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other, start_with_two_clients,
+    waits_for_catch_up,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;

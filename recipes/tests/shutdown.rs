@@ -1,5 +1,6 @@
 //! Tests for graceful shutdown: work in progress finishes before its guard is released.
 
+use std::assert_matches;
 use std::future::pending;
 use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
@@ -7,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, assert_matches, create_znode, eventually, expire_and_wait,
-    soon, start_with_client, start_with_proxy,
+    LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, create_znode, eventually, expire_and_wait, soon,
+    start_with_client, start_with_proxy,
 };
 use futures_util::FutureExt;
 use menagerie_core::client::Version;
@@ -72,7 +73,7 @@ async fn promise_05_work_finishes_before_its_item_is_released() -> TestResult {
     };
     soon("`run_until` returns", shares.run_until(shutdown, work)).await??;
     assert_eq!(ended.load(Ordering::Relaxed), 2, "both fenced writes must succeed");
-    assert!(client.get_ephemerals("/").await?.is_empty());
+    assert_eq!(client.get_ephemerals("/").await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -92,7 +93,7 @@ async fn leader_finishes_its_work_before_resigning() -> TestResult {
         }
     });
     assert_eq!(soon("the leader stops", leader.until(stopped())).await??, Some(true), "the fenced write must succeed");
-    assert!(client.get_ephemerals("/").await?.is_empty());
+    assert_eq!(client.get_ephemerals("/").await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -140,7 +141,7 @@ async fn suspended_leader_shuts_down_without_restarting_its_work() -> TestResult
     let (ended, disruption) = tokio::join!(soon("the leader stops", run.until(stopped())), disruption);
     disruption?;
     assert_eq!((ended??, begun.load(Ordering::Relaxed)), (None, 1));
-    assert!(election.candidates().await?.is_empty());
+    assert_eq!(election.candidates().await?, []);
     Ok(())
 }
 

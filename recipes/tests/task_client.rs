@@ -1,13 +1,14 @@
 //! Tests for `TaskClient`: lost replies, session expiry, bulk submits, and the cost of a task in requests and bytes.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::support::task_cluster::{MasterWorkerFixture, completed, start_cluster, start_with_tasks};
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, assert_matches, catch_up_after_a_delay, client_builder,
-    during_partition, expire_and_wait, lost_messages, soon, spawn, start_ensemble, start_with_watch_limit,
-    wait_for_fault, wait_for_partition, world_acl,
+    FaultProxy, ProxyFault, TestResult, TestService, catch_up_after_a_delay, client_builder, during_partition,
+    expire_and_wait, lost_messages, soon, spawn, start_ensemble, start_with_watch_limit, wait_for_fault,
+    wait_for_partition, world_acl,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};

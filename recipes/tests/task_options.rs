@@ -1,6 +1,7 @@
 //! Tests for the life of a master-worker task: retries, timeouts, cancellation, dead letters, draining and expiry.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -9,9 +10,8 @@ use crate::support::task_cluster::{
     MasterWorkerFixture, completed, dead_letter_errors, failure, number, start_cluster, start_with_tasks,
 };
 use crate::support::{
-    LONG_SESSION_TIMEOUT, PausedClockGuard, ProxyFault, TestResult, TestService, assert_matches,
-    block_past_session_timeout, client_builder, eventually, lock_ignoring_poison, skip_time, soon, spawn,
-    wait_for_fault,
+    LONG_SESSION_TIMEOUT, PausedClockGuard, ProxyFault, TestResult, TestService, block_past_session_timeout,
+    client_builder, eventually, lock_ignoring_poison, skip_time, soon, spawn, wait_for_fault,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
@@ -285,7 +285,7 @@ async fn delayed_requeue_keeps_a_newer_dead_letter_with_the_same_key() -> TestRe
     assert_matches!(soon("`requeue` returns", requeue).await??, Err(Error::DeadLetterNotFound { .. }));
     assert_eq!(dead_letter_errors(&tasks).await?, ["xx"]);
     tasks.delete_dead_letter(TASK).await?;
-    assert!(tasks.dead_letters().await?.is_empty());
+    assert_eq!(tasks.dead_letters().await?, []);
     Ok(())
 }
 
@@ -602,7 +602,7 @@ async fn shutdown_at_the_end_of_an_outage_hands_tasks_back() -> TestResult {
     // The runtime has one thread, so the shutdown begins before the worker has confirmed its registration.
     soon("the client reconnects", states.wait_for(SessionState::is_connected)).await?;
     worker.shut_down().await?;
-    assert!(cluster.assignments().await?.is_empty());
+    assert_eq!(cluster.assignments().await?, Vec::<String>::new());
     Ok(())
 }
 

@@ -60,7 +60,7 @@ async fn expire_ends_the_session_on_server_and_client() -> TestResult {
     let guard = Lock::acquire(&path).on(&client).loss_policy(GuardLossPolicy::Expired).await?;
     proxy.partition().await;
     service.expire(&client).await?;
-    assert!(service.children(&path).await?.is_empty());
+    assert_eq!(service.children(&path).await?, Vec::<String>::new());
     // The client is partitioned and has not learned of the expiry yet.
     assert_eq!(guard.lost().loss(), None);
     proxy.heal();

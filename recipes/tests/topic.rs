@@ -1,10 +1,11 @@
 //! Tests for the guarantees of `Topic`.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::support::{
-    TestResult, assert_matches, create_znodes, eventually, expire_while_partitioned, lost_messages, soon,
-    start_with_client, start_with_proxy_and_other, with_fault,
+    TestResult, create_znodes, eventually, expire_while_partitioned, lost_messages, soon, start_with_client,
+    start_with_proxy_and_other, with_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};

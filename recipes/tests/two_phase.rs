@@ -1,10 +1,11 @@
 //! Tests for the guarantees of the two-phase commit recipe.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_matches, client_builder,
-    create_znode, eventually, poll_times, soon, spawn, start_with_client, start_with_follower, start_with_proxy,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, client_builder, create_znode,
+    eventually, poll_times, soon, spawn, start_with_client, start_with_follower, start_with_proxy,
     start_with_watch_limit, wait_for_disconnect, wait_for_fault, wait_for_requests, waits_for_catch_up, with_fault,
 };
 use futures_util::future::try_join_all;
@@ -80,7 +81,7 @@ async fn acknowledge(
         participant.done().await?;
     }
     soon("the transaction is removed", tx.finished()).await??;
-    assert!(service.children(&service.path("tx")).await?.is_empty());
+    assert_eq!(service.children(&service.path("tx")).await?, Vec::<String>::new());
     Ok(())
 }
 
@@ -133,7 +134,7 @@ async fn single_no_vote_aborts_with_its_reason() -> TestResult {
         assert_matches!(gone, Err(Error::Client(error)) if error.is_no_node());
     }
     participants[0].done().await?;
-    assert!(service.children(&service.path("tx")).await?.is_empty());
+    assert_eq!(service.children(&service.path("tx")).await?, Vec::<String>::new());
     assert!(client.exists(&format!("{}/{id}", service.path("tx"))).await?.is_none());
     Ok(())
 }
@@ -267,7 +268,7 @@ async fn each_step_applies_once_despite_lost_replies() -> TestResult {
                 with_fault(&proxy, fault(OpCode::Multi), || participant.done()).await??;
             }
             soon("the transaction is removed", tx.finished()).await??;
-            assert!(service.children(&service.path("tx")).await?.is_empty());
+            assert_eq!(service.children(&service.path("tx")).await?, Vec::<String>::new());
         }
     }
     Ok(())
@@ -530,7 +531,7 @@ async fn forget_removes_an_unacknowledged_transaction() -> TestResult {
             proxy.inject_all(fault);
             soon("`forget` returns", successor.forget()).await??;
             assert!(!proxy.is_armed());
-            assert!(service.children(&service.path("tx")).await?.is_empty());
+            assert_eq!(service.children(&service.path("tx")).await?, Vec::<String>::new());
             soon("`finished` returns", waiting).await???;
             // A late acknowledgement from the slow participant succeeds and changes nothing.
             participants[2].done().await?;
@@ -578,7 +579,7 @@ async fn all_operations_work_with_the_ambient_client() -> TestResult {
     let (service, client, _) = setup().await?;
     let path = service.path("tx");
     with_client(client, async {
-        assert!(TwoPhaseCommit::unfinished(&path).await?.is_empty());
+        assert_eq!(TwoPhaseCommit::unfinished(&path).await?, []);
         let tx = TwoPhaseCommit::coordinate(&path, ["a"]).begin().await?;
         let participant = TwoPhaseCommit::participant(&path, tx.id(), "a").await?;
         assert_eq!(participant.vote(TwoPhaseVote::Yes, "").await?, Counted);
@@ -616,7 +617,7 @@ async fn malformed_vote_aborts_the_transaction() -> TestResult {
     assert_eq!(soon("the coordinator reads the decision", tx.decision()).await??, expected);
     assert_matches!(transactions.participant(tx.id(), "b").await, Err(Error::Malformed { .. }));
     tx.forget().await?;
-    assert!(transactions.unfinished().await?.is_empty());
+    assert_eq!(transactions.unfinished().await?, []);
     Ok(())
 }
 
@@ -685,7 +686,7 @@ async fn unreadable_vote_aborts_the_transaction_at_the_timeout() -> TestResult {
     participants[0].done().await?;
     assert_eq!(transactions.unfinished().await?.len(), 1);
     tx.forget().await?;
-    assert!(transactions.unfinished().await?.is_empty());
+    assert_eq!(transactions.unfinished().await?, []);
     Ok(())
 }
 
@@ -772,6 +773,6 @@ async fn copied_transaction_keeps_its_commit_until_all_have_acknowledged() -> Te
         assert_eq!(participant.decision().await?, Committed);
         participant.done().await?;
     }
-    assert!(copy.unfinished().await?.is_empty());
+    assert_eq!(copy.unfinished().await?, []);
     Ok(())
 }

@@ -1,13 +1,13 @@
 //! Tests for the guarantees of optimistic transactions (`OptimisticTxnRunner`).
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
     FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error,
-    assert_matches, client_builder, create_znode, create_znodes, during_partition, eventually, lost_messages,
-    poll_times, soon, spawn, start_with_client, start_with_follower, start_with_proxy, waits_for_catch_up, with_fault,
-    world_acl,
+    client_builder, create_znode, create_znodes, during_partition, eventually, lost_messages, poll_times, soon, spawn,
+    start_with_client, start_with_follower, start_with_proxy, waits_for_catch_up, with_fault, world_acl,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::path::parent;
@@ -74,7 +74,7 @@ async fn concurrent_transactions_lose_no_updates() -> TestResult {
     // A witness is an ephemeral znode that shows whether a commit was applied. A session has one per concurrent commit.
     assert!(service.children(&service.path("witnesses")).await?.len() <= TASKS as usize);
     client.close().await?;
-    assert!(service.children(&service.path("witnesses")).await?.is_empty());
+    assert_eq!(service.children(&service.path("witnesses")).await?, Vec::<String>::new());
     Ok(())
 }
 

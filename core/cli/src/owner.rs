@@ -58,7 +58,7 @@ impl DirectoryUserAndGroup {
     /// this. Private keys are often readable only through a supplementary group, such as `ssl-cert`.
     fn groups(&self) -> Vec<u32> {
         let output = Command::new("id").arg("-G").arg(self.uid.to_string()).output();
-        let text = output.map(|output| output.stdout).unwrap_or_default();
+        let text = output.map_or_default(|output| output.stdout);
         String::from_utf8_lossy(&text).split_whitespace().filter_map(|gid| gid.parse().ok()).collect()
     }
 }

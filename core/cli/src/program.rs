@@ -1,6 +1,5 @@
 //! The `menagerie` binary: parses the command line, sets up logging and dispatches to a subcommand.
 
-use std::convert::Infallible;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -205,7 +204,7 @@ async fn serve(is_development: bool, config: ServerConfig, log_format: LogFormat
 }
 
 /// Logs each SIGHUP. Operators send it to make a daemon reload its configuration or reopen its log.
-async fn log_hangups(mut hangups: Signal) -> Infallible {
+async fn log_hangups(mut hangups: Signal) -> ! {
     while hangups.recv().await.is_some() {
         info!(
             "ignoring SIGHUP: TLS key and trust stores are reloaded automatically, and audit.file is rotated daily; \

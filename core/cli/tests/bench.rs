@@ -364,7 +364,7 @@ async fn watchers_check_their_servers_after_the_measurement() {
     let answer_the_change = async {
         let change = writer.expect(OpCode::SetData).await;
         writer.reply(change.xid, 2, 0, &[0; 68]).await;
-        std::future::pending().await
+        std::future::pending::<()>().await;
     };
     let fail_the_check = async {
         let watch = watcher.request().await;

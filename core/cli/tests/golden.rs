@@ -27,7 +27,7 @@ async fn output_matches_the_transcripts() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cmd");
     let mut files: Vec<_> = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
-    assert!(!files.is_empty());
+    assert_ne!(files, Vec::<std::path::PathBuf>::new());
     let mut stale = Vec::new();
     for file in files {
         let name = file.file_name().unwrap().to_string_lossy();

@@ -56,7 +56,7 @@ pub async fn send_with_limit(
         response.pop();
         response.truncate(response.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1));
     }
-    Ok(String::from_utf8_lossy(&response).into_owned())
+    Ok(String::from_utf8_lossy_owned(response))
 }
 
 /// Returns the value of the line `name: value` in a response to `srvr`.

@@ -393,8 +393,8 @@ fn watch_storms(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Di
             return None;
         }
         let writer = traffic.writer.map(|writer| complete(writer, reports));
-        let watchers = fan_out.map(|fan_out| format!(" to about {fan_out:.0} watchers")).unwrap_or_default();
-        let by = writer.as_ref().map(|writer| format!("; the writer is {}", describe(writer))).unwrap_or_default();
+        let watchers = fan_out.map_or_default(|fan_out| format!(" to about {fan_out:.0} watchers"));
+        let by = writer.as_ref().map_or_default(|writer| format!("; the writer is {}", describe(writer)));
         let cause = format!("{znode} sends {events:.0} watch events/s{watchers}{by}.");
         let next_step = format!("Write the znode less often, or let fewer clients watch it.{}", limit(writer.as_ref()));
         let finding = DiagnosticFinding::new(DiagnosticFindingKind::WatchStorm, cause, next_step);
@@ -419,7 +419,7 @@ fn busy_clients(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Di
             let cause = format!("{znode} is polled by {client}: {load}.");
             (DiagnosticFindingKind::PollingClient, cause, "Make the client set a watch instead.")
         } else if outliers == 1 && requests >= MIN_HEAVY_RATE && share >= 0.5 {
-            let under = activity.path.as_ref().map(|prefix| format!(" under {prefix}")).unwrap_or_default();
+            let under = activity.path.as_ref().map_or_default(|prefix| format!(" under {prefix}"));
             let cause = format!("Most requests come from {client}{under}: {load}.");
             (DiagnosticFindingKind::HeavyClient, cause, "Check whether this load is intended.")
         } else {
@@ -564,7 +564,7 @@ mod tests {
     #[test]
     fn idle_and_evenly_busy_ensembles_have_no_findings() {
         let mut reports = ensemble();
-        assert!(causes(&reports).is_empty());
+        assert_eq!(causes(&reports), Vec::<String>::new());
         for number in 0..12 {
             add(&mut reports[number as usize % 3], number, "/config", [2000.0 + 100.0 * f64::from(number), 0.0, 0.0]);
             add(&mut reports[number as usize % 3], 20 + number, "/queue", [0.0, 900.0, 900.0]);

@@ -277,7 +277,7 @@ fn member_with_secure_port(config: &EnsembleConfig) -> Option<i64> {
 }
 
 fn entries(list: Option<&String>) -> impl Iterator<Item = &str> {
-    list.map(String::as_str).unwrap_or_default().split(',').map(str::trim).filter(|entry| !entry.is_empty())
+    list.map_or_default(String::as_str).split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
 /// Checks the size of the request's lists, and the ids in their `server.N` entries. A current member keeps its id even

@@ -46,7 +46,7 @@ impl WatermarkFileContents {
             read => read.map_err(Error::io("read", &path))?,
         };
         let mut marks = Self::default();
-        for (kind, value) in bytes.chunks_exact(SLOT_BYTES).filter_map(decode_slot) {
+        for (kind, value) in bytes.as_chunks().0.iter().filter_map(decode_slot) {
             match kind {
                 KIND_EPOCHS => marks.epochs = Some(((value >> 32) as u32, value as u32)),
                 KIND_END => marks.raise(Zxid(value as i64)),
@@ -203,8 +203,8 @@ fn encode_slot(kind: [u8; 4], value: u64) -> [u8; SLOT_BYTES] {
     slot
 }
 
-fn decode_slot(slot: &[u8]) -> Option<([u8; 4], u64)> {
+fn decode_slot(slot: &[u8; SLOT_BYTES]) -> Option<([u8; 4], u64)> {
     let (value, rest) = slot.split_first_chunk::<8>()?;
     let (kind, value) = (*rest.first_chunk::<4>()?, u64::from_be_bytes(*value));
-    (encode_slot(kind, value) == slot).then_some((kind, value))
+    (encode_slot(kind, value) == *slot).then_some((kind, value))
 }

@@ -44,7 +44,7 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<PropertyEntry>, PropertiesSyntaxError> 
     if matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
         return Err(PropertiesSyntaxError { line: 1, message: "the file is UTF-16; save it as ASCII".to_owned() });
     }
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    let bytes = bytes.trim_prefix("\u{feff}".as_bytes());
     // ISO-8859-1 is the first 256 code points, so each byte is its own character.
     let text: String = bytes.iter().map(|&byte| char::from(byte)).collect();
     let mut properties = Vec::new();
@@ -119,7 +119,7 @@ fn split(logical: &str) -> (&str, &str) {
     for (at, c) in logical.char_indices() {
         if !escaped && (is_blank(c) || matches!(c, '=' | ':')) {
             let rest = logical[at..].trim_start_matches(is_blank);
-            let value = rest.strip_prefix(['=', ':']).unwrap_or(rest);
+            let value = rest.trim_prefix(['=', ':']);
             return (&logical[..at], value.trim_start_matches(is_blank));
         }
         escaped = c == '\\' && !escaped;

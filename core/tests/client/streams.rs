@@ -38,7 +38,7 @@ struct BufferingStream {
 impl Connect for BufferingConnector {
     fn connect(&self, host: HostPort) -> OpenStreamFuture {
         self.attempts.lock().unwrap().push(host.to_string());
-        let fails = self.fails.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
+        let fails = self.fails.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
         let server = self.server;
         Box::pin(async move {
             if fails {

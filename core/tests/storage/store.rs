@@ -102,7 +102,7 @@ fn state_of(history: &TxnGenerator) -> TreeAndSessionsDump {
 
 fn state(recovered: &RecoveredData) -> TreeAndSessionsDump {
     assert_eq!(recovered.report.digests.mismatched, 0, "{}", recovered.report);
-    assert!(recovered.report.gaps.is_empty());
+    assert_eq!(recovered.report.gaps, []);
     (recovered.last_zxid, dump(&recovered.tree), recovered.sessions.clone())
 }
 

@@ -282,7 +282,7 @@ fn model_stat(stat: &Stat) -> ModelStat {
 fn result(result: MultiResult) -> ModelResponse {
     match result {
         MultiResult::Created { path, stat } => {
-            ModelResponse::Created { path, stat: stat.as_ref().map(model_stat).unwrap_or_default() }
+            ModelResponse::Created { path, stat: stat.as_ref().map_or_default(model_stat) }
         }
         MultiResult::DataSet { stat } => ModelResponse::Stat(model_stat(&stat)),
         MultiResult::Error { err } => ModelResponse::Error(ErrorCode::from_i32(err)),

@@ -110,9 +110,8 @@ impl CertificateAuthority {
     /// `name` is given.
     pub fn java_properties(&self, name: Option<&str>) -> io::Result<PathBuf> {
         let key_store = name.map(|name| self.key_store(name)).transpose()?;
-        let key_store = key_store
-            .map(|key_store| format!("zookeeper.ssl.keyStore.location={}\n", key_store.display()))
-            .unwrap_or_default();
+        let key_store =
+            key_store.map_or_default(|key_store| format!("zookeeper.ssl.keyStore.location={}\n", key_store.display()));
         let text = format!(
             "zookeeper.client.secure=true\nzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty\n\
              zookeeper.ssl.trustStore.location={}\n{key_store}",

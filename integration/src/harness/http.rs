@@ -56,7 +56,7 @@ impl AdminHttpClient {
     /// Sends one request on a new connection. `user` is `user:password`. Uses HTTP/1.0, so the response body is never
     /// chunked.
     pub fn send(self, method: &str, path: &str, user: Option<&str>, body: &[u8]) -> io::Result<HttpResponse> {
-        let user = user.map(|user| format!("Authorization: digest {user}\r\n")).unwrap_or_default();
+        let user = user.map_or_default(|user| format!("Authorization: digest {user}\r\n"));
         let head =
             format!("{method} {path} HTTP/1.0\r\nHost: localhost\r\n{user}Content-Length: {}\r\n\r\n", body.len());
         let (mut stream, mut response) = (self.connect()?, Vec::new());

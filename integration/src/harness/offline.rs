@@ -34,8 +34,8 @@ pub fn run(args: &[&str], files: &[&Path]) -> io::Result<OfflineToolRunResult> {
     let output = binary::command()?.args(args).args(files).output()?;
     Ok(OfflineToolRunResult {
         code: output.status.code().unwrap_or(-1),
-        stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
-        stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+        stdout: String::from_utf8_lossy_owned(output.stdout),
+        stderr: String::from_utf8_lossy_owned(output.stderr),
     })
 }
 

@@ -161,7 +161,7 @@ pub fn run(command: &mut Command) -> io::Result<String> {
         let (program, printed) = (command.get_program().display(), output_text(&output));
         return Err(io::Error::other(format!("{program} failed with {}: {}", output.status, printed.trim_end())));
     }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }
 
 /// Runs a command to completion, and returns its standard output followed by its standard error.

@@ -1,6 +1,5 @@
 //! Polling with a deadline.
 
-use std::convert::Infallible;
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
@@ -25,7 +24,7 @@ pub fn for_value<T, E>(timeout: Duration, mut poll: impl FnMut() -> Result<Optio
 /// Blocks until `condition` holds. Returns false after `timeout`.
 #[must_use]
 pub fn until(timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
-    for_value(timeout, || Ok::<_, Infallible>(condition().then_some(()))) == Ok(Some(()))
+    for_value(timeout, || Ok::<_, !>(condition().then_some(()))) == Ok(Some(()))
 }
 
 /// Waits until `condition` holds, without blocking the thread. Returns false after `timeout`.

@@ -104,7 +104,7 @@ impl SimulateArgs {
                             println!("{line}");
                         }
                     }
-                    let bug = self.planted.as_ref().map(|bug| format!(" --planted {bug}")).unwrap_or_default();
+                    let bug = self.planted.as_ref().map_or_default(|bug| format!(" --planted {bug}"));
                     println!("{violation}");
                     let hint = reproduce_hint(&format!("{selector}{} --seed {current}{bug}", self.flags()));
                     println!("after {} seeds; {hint}", runs + 1);

@@ -107,7 +107,7 @@ fn child(module: &RustItemPath, name: &str) -> RustItemPath {
 }
 
 fn module_of(path: &str) -> RustItemPath {
-    let names = path.strip_suffix(".rs").unwrap_or(path).split('/').map(str::to_owned);
+    let names = path.trim_suffix(".rs").split('/').map(str::to_owned);
     names.filter(|name| name != "mod" && name != "lib").collect()
 }
 

@@ -95,7 +95,7 @@ fn root_reexports(sources: &[RustSourceFile]) -> BTreeMap<String, String> {
 /// Returns the top-level module of a file, or `None` for the crate root, which may import anything.
 fn top_module(path: &str) -> Option<&str> {
     let first = path.split('/').next()?;
-    let module = first.strip_suffix(".rs").unwrap_or(first);
+    let module = first.trim_suffix(".rs");
     (module != "lib").then_some(module)
 }
 
@@ -108,7 +108,7 @@ fn rows<'a>(document: &'a str, header: &str) -> Vec<Vec<&'a str>> {
 
 fn cells(line: &str) -> Vec<&str> {
     let Some(inner) = line.strip_prefix('|') else { return Vec::new() };
-    inner.strip_suffix('|').unwrap_or(inner).split('|').map(str::trim).collect()
+    inner.trim_suffix('|').split('|').map(str::trim).collect()
 }
 
 fn backticked(cell: &str) -> impl Iterator<Item = String> {

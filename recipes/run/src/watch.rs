@@ -85,11 +85,11 @@ async fn run_once(
     signals: &mut ForwardedSignals,
 ) -> Result<Option<u8>, MenagerieRunCliError> {
     let node = snapshot.get(&options.path);
-    let version = node.map(|node| node.stat.version.to_string()).unwrap_or_default();
+    let version = node.map_or_default(|node| node.stat.version.to_string());
     let mut command = options.command.build();
     command.stdin(Stdio::piped()).env(PATH_VARIABLE, &options.path).env("MENAGERIE_VERSION", version);
     let mut job = RunningCommand::start(command, signals).await?;
-    let input = job.feed(node.map(|node| node.value.clone()).unwrap_or_default());
+    let input = job.feed(node.map_or_default(|node| node.value.clone()));
     let status = feed_until(input, job.forward_signals(signals)).await;
     let code = exit_code(status?);
     if job.is_shutting_down() {

@@ -295,7 +295,7 @@ impl Error {
 }
 
 fn reason_suffix(unavailable_reason: Option<&ClientUnavailableReason>) -> String {
-    unavailable_reason.map(|unavailable_reason| format!(": {unavailable_reason}")).unwrap_or_default()
+    unavailable_reason.map_or_default(|unavailable_reason| format!(": {unavailable_reason}"))
 }
 
 /// Returns `true` if a request failed because the session expired, the client was closed or authentication failed.

@@ -183,7 +183,7 @@ impl UriSpec {
 }
 
 fn value<T>(field: &str, instance: &ServiceInstance<T>) -> String {
-    let number = |port: Option<u16>| port.map(|port| port.to_string()).unwrap_or_default();
+    let number = |port: Option<u16>| port.map_or_default(|port| port.to_string());
     match field {
         "scheme" => if instance.ssl_port.is_some() { "https" } else { "http" }.to_owned(),
         "name" => instance.name.clone(),

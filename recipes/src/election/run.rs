@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::pending;
 use std::marker::PhantomData;
+use std::mem::DropGuard;
 use std::ops::ControlFlow;
 use std::pin::Pin;
 
@@ -235,7 +236,10 @@ where
     F: FnMut(LeadershipContext) -> W,
     W: Future<Output = ControlFlow<R>>,
 {
-    let _absent_on_drop = CandidateRoleResetGuard(role);
+    // Reset the role at the end of the term, even if the term is cancelled or its work panics.
+    let _absent_on_drop = DropGuard::new(role, |role| {
+        role.send_replace(CandidateRole::Absent);
+    });
     let set_role = |new: CandidateRole| {
         role.send_if_modified(|known| std::mem::replace(known, new) != new);
     };
@@ -293,14 +297,5 @@ where
             shutdown.run_until_requested(resigned).await.transpose()?;
         }
         return Ok(done);
-    }
-}
-
-/// A drop guard that resets the role at the end of a term, including a term that is cancelled or whose work panics.
-struct CandidateRoleResetGuard<'a>(&'a watch::Sender<CandidateRole>);
-
-impl Drop for CandidateRoleResetGuard<'_> {
-    fn drop(&mut self) {
-        self.0.send_replace(CandidateRole::Absent);
     }
 }

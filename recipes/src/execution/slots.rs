@@ -1,5 +1,6 @@
 //! The limit on concurrent handlers, which also counts blocking handlers that cannot be stopped.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -65,7 +66,11 @@ impl TaskHandlerPermit {
         handler: impl FnOnce() -> Result<T, HandlerError> + Send + 'static,
     ) -> Result<T, HandlerError> {
         let (slot, span) = (Arc::new(self), Span::current());
-        let mut guard = MarkHandlerAbandonedOnDrop(Some(Arc::clone(&slot)));
+        let abandon_on_drop = DropGuard::new(Arc::clone(&slot), |slot| {
+            warn!("blocking handler cannot be stopped if it has started; its slot stays occupied until it returns");
+            slot.is_abandoned.store(true, Ordering::Relaxed);
+            slot.abandoned.send_modify(|count| *count += 1);
+        });
         let joined = tokio::task::spawn_blocking(move || {
             // This closure owns `slot`, so the slot stays occupied until `handler` returns.
             if slot.is_abandoned.load(Ordering::Relaxed) {
@@ -74,7 +79,7 @@ impl TaskHandlerPermit {
             span.in_scope(handler)
         })
         .await;
-        drop(guard.0.take());
+        drop(DropGuard::dismiss(abandon_on_drop));
         joined.unwrap_or_else(|error| match error.try_into_panic() {
             Ok(panic) => Err(panic_error(&*panic)),
             Err(error) => Err(error.into()),
@@ -86,18 +91,6 @@ impl Drop for TaskHandlerPermit {
     fn drop(&mut self) {
         if *self.is_abandoned.get_mut() {
             self.abandoned.send_modify(|count| *count -= 1);
-        }
-    }
-}
-
-struct MarkHandlerAbandonedOnDrop(Option<Arc<TaskHandlerPermit>>);
-
-impl Drop for MarkHandlerAbandonedOnDrop {
-    fn drop(&mut self) {
-        if let Some(slot) = &self.0 {
-            warn!("blocking handler cannot be stopped if it has started; its slot stays occupied until it returns");
-            slot.is_abandoned.store(true, Ordering::Relaxed);
-            slot.abandoned.send_modify(|count| *count += 1);
         }
     }
 }

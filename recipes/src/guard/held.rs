@@ -160,9 +160,7 @@ impl HeldResource {
             cleanup,
             monitor,
             auto_revoke: None,
-            revocation_requested_at: Arc::new(
-                hold_options.revocation_requested_at.map(OnceLock::from).unwrap_or_default(),
-            ),
+            revocation_requested_at: Arc::new(hold_options.revocation_requested_at.map_or_default(OnceLock::from)),
             lease: None,
             _hold_timer: HoldDurationRecorder::start(hold_options.recipe),
             _registration: registration,

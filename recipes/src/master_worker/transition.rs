@@ -258,7 +258,7 @@ impl PreparedAssignmentEnd {
         let path = paths.dead_letter(&self.assignment.task);
         if is_keyed(&self.assignment.task) && (is_conflict(error) || error.is_not_empty()) {
             let Ok(found) = dead_letter_znodes(client, &path).await else { return false };
-            let znodes = found.map(|(znodes, _)| znodes).unwrap_or_default();
+            let znodes = found.map_or_default(|(znodes, _)| znodes);
             if znodes != self.replaced || error.is_node_exists() {
                 self.replace_dead_letter(&path, znodes);
                 return true;

@@ -2,6 +2,7 @@
 //! session expiry.
 
 use std::future::pending;
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::Bytes;
@@ -312,7 +313,13 @@ async fn run(
     status: watch::Sender<PersistentNodeStatus>,
     is_displaced: watch::Sender<bool>,
 ) {
-    let _end_on_drop = NodeKeeperExitGuard { status: &status, path: spec.path.clone() };
+    // End a `Present` status if this task is dropped, which happens when the client's runtime shuts down.
+    let _end_on_drop = DropGuard::new(spec.path.clone(), |path| {
+        let is_present = matches!(*status.borrow(), PersistentNodeStatus::Present { .. });
+        if is_present {
+            status.send_replace(PersistentNodeStatus::Ended(Error::lost(path, GuardLossReason::SessionClosed)));
+        }
+    });
     let client = spec.client.clone();
     let mut reconciler =
         NodeReconciler::new(MaintainedZnodeSpec { client: client.bind_session(), ..spec }, is_displaced);
@@ -341,22 +348,6 @@ async fn run(
         Err(error) => {
             debug!(path = reconciler.path(), %error, "stopped maintaining znode");
             status.send_replace(PersistentNodeStatus::Ended(error));
-        }
-    }
-}
-
-/// Ends a `Present` status if the task is dropped, which happens when the client's runtime shuts down.
-struct NodeKeeperExitGuard<'a> {
-    status: &'a watch::Sender<PersistentNodeStatus>,
-    path: String,
-}
-
-impl Drop for NodeKeeperExitGuard<'_> {
-    fn drop(&mut self) {
-        let is_present = matches!(*self.status.borrow(), PersistentNodeStatus::Present { .. });
-        if is_present {
-            self.status
-                .send_replace(PersistentNodeStatus::Ended(Error::lost(&self.path, GuardLossReason::SessionClosed)));
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The life cycle of one item assigned to this member: acquire the item's lock, pass it to the application as a
 //! `PartitionShareGuard`, and release the lock when the application gives it up.
 
-use std::sync::{Arc, Weak};
+use std::mem::DropGuard;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -50,17 +51,6 @@ pub(super) struct PartitionItemLockTask {
 struct ReturnedPartitionItemLock {
     held: HeldResource,
     reply: Option<PartitionReleaseResultSender>,
-}
-
-/// Releases the item's lock if its task is dropped while the application still holds the `PartitionShareGuard`.
-struct ReleasePartitionItemOnDrop(Weak<HeldResource>);
-
-impl Drop for ReleasePartitionItemOnDrop {
-    fn drop(&mut self) {
-        if let Some(held) = self.0.upgrade() {
-            drop(held.force_release(GuardLossReason::Released));
-        }
-    }
 }
 
 impl PartitionItemLockTask {
@@ -132,7 +122,12 @@ impl PartitionItemLockTask {
     /// Returns `None` if the lock was released by force because `release_within` elapsed.
     async fn offer_share(&self, held: HeldResource) -> Result<Option<ReturnedPartitionItemLock>, Error> {
         let held = Arc::new(held);
-        let _release_on_drop = ReleasePartitionItemOnDrop(Arc::downgrade(&held));
+        // Release the lock if this task is dropped while the application still holds the share.
+        let _release_on_drop = DropGuard::new(Arc::downgrade(&held), |held| {
+            if let Some(held) = held.upgrade() {
+                drop(held.force_release(GuardLossReason::Released));
+            }
+        });
         let (share, mut on_release) =
             PartitionShareGuard::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
         let offer = PendingPartitionShare::new(share);

@@ -1,6 +1,5 @@
 //! Runs a handler for each item of a queue, with retries, dead letters and graceful shutdown.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::future::pending;
 use std::pin::pin;
@@ -150,7 +149,7 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
     /// # Cancel safety
     /// Dropping the future cancels the running handlers and returns their items to the queue. Their deliveries count;
     /// [`run_until`](Self::run_until) avoids that.
-    pub async fn run(self) -> Result<Infallible, Error> {
+    pub async fn run(self) -> Result<!, Error> {
         self.run_until(pending::<()>()).await?;
         // Without a shutdown signal, `run_until` returns only errors.
         pending().await
@@ -171,7 +170,7 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
                 Ok(()) = failed.changed() => {}
             }
         });
-        let (cancel, cancelled) = oneshot::channel::<Infallible>();
+        let (cancel, cancelled) = oneshot::channel::<!>();
         let runner = Arc::new(QueueConsumerContext {
             handler,
             timeout,
@@ -202,7 +201,7 @@ struct RunningQueueConsumer<T> {
     work: BoxFuture<'static, Result<(), Error>>,
     runner: Arc<QueueConsumerContext<T>>,
     /// Dropping this sender cancels the handlers.
-    cancel: Option<oneshot::Sender<Infallible>>,
+    cancel: Option<oneshot::Sender<!>>,
 }
 
 impl<T> DrainableJobConsumer for RunningQueueConsumer<T> {

@@ -51,7 +51,7 @@ mod tests {
         assert_eq!(unframe(bytes).unwrap(), [&b"ab"[..]]);
         let several = Bytes::from_static(&[0, 1, 0, 1, 1, 0, 0, 0, 1, b'a', 1, 0, 0, 0, 0, 1, 0, 0, 0, 1, b'c', 2]);
         assert_eq!(unframe(several).unwrap(), [&b"a"[..], b"", b"c"]);
-        assert!(unframe(Bytes::from_static(&[0, 1, 0, 1, 2])).unwrap().is_empty());
+        assert_eq!(unframe(Bytes::from_static(&[0, 1, 0, 1, 2])).unwrap(), Vec::<Bytes>::new());
     }
 
     #[test]

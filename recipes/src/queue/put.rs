@@ -1,6 +1,5 @@
 //! The producer side of a queue.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -110,7 +109,7 @@ impl QueuePutBuilder {
 
 /// Commits the bounded puts of one session one at a time. If they ran concurrently, all but one would fail the check of
 /// the directory's version.
-async fn put_in_order(client: Client, callers: CallCombinerReceiver<PreparedQueuePut, ()>) -> Infallible {
+async fn put_in_order(client: Client, callers: CallCombinerReceiver<PreparedQueuePut, ()>) -> ! {
     loop {
         let (id, put) = callers.oldest().await;
         tokio::select! {

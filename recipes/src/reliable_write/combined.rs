@@ -1,6 +1,5 @@
 //! Applies all concurrent updates of a register on one session with a single compare-and-set.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -92,7 +91,7 @@ impl BatchingCasRegister {
         ZnodeCasRegister::new(client, &self.path, self.without_receipts, self.parents)
     }
 
-    async fn serve(self, callers: CallCombinerReceiver<CasUpdateRequest, Bytes>) -> Infallible {
+    async fn serve(self, callers: CallCombinerReceiver<CasUpdateRequest, Bytes>) -> ! {
         loop {
             let (oldest, _) = callers.oldest().await;
             // Use a new register for each batch. Unless `without_receipts` is set, a register detects a retry by a

@@ -1,7 +1,6 @@
 //! Naming schemes for protected znodes. Each name contains a GUID that is unique to one attempt, so the znode can be
 //! found again if the reply to its create is lost.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use menagerie_core::client::{self, Call, Client, WeakClient};
@@ -173,11 +172,7 @@ pub(crate) async fn find(client: &Client, directory: &str, prefix: &str) -> Resu
 }
 
 /// Replies to each caller with the sorted names in `directory`, as of some time after its call.
-async fn serve_listings(
-    client: Client,
-    directory: String,
-    callers: CallCombinerReceiver<(), Arc<[String]>>,
-) -> Infallible {
+async fn serve_listings(client: Client, directory: String, callers: CallCombinerReceiver<(), Arc<[String]>>) -> ! {
     loop {
         callers.oldest().await;
         // A lagging server is only known to be current as of the `sync`, so later callers need another listing.

@@ -1,6 +1,5 @@
 //! A runner: waits for the leadership, and then starts and records the ticks.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -67,7 +66,7 @@ impl Schedule {
     ///
     /// # Cancel safety
     /// Dropping the future cancels the active runs and leaves the election in the background.
-    pub async fn run<F, W>(&self, handler: F) -> Result<Infallible, Error>
+    pub async fn run<F, W>(&self, handler: F) -> Result<!, Error>
     where
         F: FnMut(ScheduleTick) -> W,
         W: Future<Output = Result<(), HandlerError>> + Send,

@@ -6,7 +6,6 @@
 //! queue at once, so the queue is never longer than the number of pending calls.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use menagerie_core::client::Client;
@@ -45,7 +44,7 @@ struct CallCombinerTaskHandle<Q, R> {
     /// The number of calls whose `QueuedCallGuard` exists, including answered ones.
     calls: usize,
     /// Dropping this sender cancels the worker.
-    _stop: oneshot::Sender<Infallible>,
+    _stop: oneshot::Sender<!>,
 }
 
 /// Removes a call from its queue on drop, and keeps the worker running until then.
@@ -72,7 +71,7 @@ pub(crate) async fn call<Q, R, W>(
 where
     Q: Send + 'static,
     R: Send + 'static,
-    W: Future<Output = Infallible> + Send + 'static,
+    W: Future<Output = !> + Send + 'static,
 {
     call_and_keep_worker(client, path, options, request, start).await.map(|(reply, _guard)| reply)
 }
@@ -88,7 +87,7 @@ pub(crate) async fn call_and_keep_worker<Q, R, W>(
 where
     Q: Send + 'static,
     R: Send + 'static,
-    W: Future<Output = Infallible> + Send + 'static,
+    W: Future<Output = !> + Send + 'static,
 {
     if client.has_ended() {
         // This request fails with the error that ended the session.

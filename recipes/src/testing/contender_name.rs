@@ -10,7 +10,7 @@ const MARKERS: [&str; 8] =
 /// of `MARKERS` and a 32-bit sequence number.
 pub(super) fn is_contender(name: &str) -> bool {
     MARKERS.iter().any(|marker| {
-        name.strip_prefix("_c_").unwrap_or(name).split_once(marker).is_some_and(|(guid, sequence)| {
+        name.trim_prefix("_c_").split_once(marker).is_some_and(|(guid, sequence)| {
             Uuid::try_parse(guid).is_ok() && sequence.parse::<i32>().is_ok() && sequence.len() >= 10
         })
     })

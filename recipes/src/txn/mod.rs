@@ -76,7 +76,6 @@ mod plan;
 mod transaction;
 mod witness;
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use menagerie_core::client::Client;
@@ -211,7 +210,7 @@ async fn back_off(attempt: usize) {
 
 /// Lets the transactions that conflicted on one znode retry one at a time. Each caller receives a sender, and the next
 /// caller is admitted when that sender is dropped or after `MAX_TURN`.
-async fn grant_turns(callers: CallCombinerReceiver<(), oneshot::Sender<Infallible>>) -> Infallible {
+async fn grant_turns(callers: CallCombinerReceiver<(), oneshot::Sender<!>>) -> ! {
     loop {
         let ((id, ()), (turn, ended)) = (callers.oldest().await, oneshot::channel());
         callers.reply(id, Ok(turn));

@@ -251,7 +251,7 @@ mod tests {
         for is_oneshot_only in [false, true] {
             let mut names = ChildChangeWatch { is_oneshot_only, ..ChildChangeWatch::new("/a".to_owned()) };
             assert_eq!(drain(&mut names, &client).await?, ["missing"]);
-            assert!(drain(&mut names, &client).await?.is_empty());
+            assert_eq!(drain(&mut names, &client).await?, Vec::<String>::new());
             client.create("/a", "", CreateMode::Persistent).await?;
             assert_eq!(drain(&mut names, &client).await?, ["list "]);
             client.create("/a/b", "", CreateMode::Persistent).await?;

@@ -120,8 +120,7 @@ async fn recipes_survive_a_rolling_restart() -> Result {
 /// one from the same image.
 #[tokio::test]
 async fn recipes_survive_a_rolling_upgrade() -> Result {
-    let old =
-        std::env::var("MENAGERIE_TEST_OLD_IMAGE").map(|image| MenagerieDockerImage::new(&image)).unwrap_or_default();
+    let old = std::env::var("MENAGERIE_TEST_OLD_IMAGE").map_or_default(|image| MenagerieDockerImage::new(&image));
     under_load(DockerEnsemble::builder(3).image(old), async |ensemble, workload| {
         for id in ensemble.ids() {
             ensemble.replace(id, &MenagerieDockerImage::default()).await?;

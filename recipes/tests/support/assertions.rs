@@ -5,17 +5,6 @@ use std::fmt::Debug;
 use menagerie_core::wire::ErrorCode;
 use menagerie_recipes::{Error, GuardLossReason};
 
-/// Asserts that a value matches a pattern, and prints the value if it does not.
-macro_rules! assert_matches {
-    ($value:expr, $pattern:pat $(if $guard:expr)? $(,)?) => {
-        match $value {
-            $pattern $(if $guard)? => {}
-            ref other => panic!("expected {}, not {other:?}", stringify!($pattern $(if $guard)?)),
-        }
-    };
-}
-pub(crate) use assert_matches;
-
 /// Asserts that a call failed with the client error `code`.
 #[track_caller]
 pub(crate) fn assert_client_error<T: Debug>(outcome: Result<T, Error>, code: ErrorCode) {

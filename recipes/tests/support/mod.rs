@@ -27,7 +27,7 @@ use tracing::subscriber::DefaultGuard;
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
 
-pub(crate) use assertions::{assert_client_error, assert_loss, assert_matches};
+pub(crate) use assertions::{assert_client_error, assert_loss};
 pub(crate) use faults::{
     cancel_at_each_poll, catch_up_after_a_delay, during_partition, expire_and_wait, expire_while_partitioned,
     lost_messages, wait_for_disconnect, wait_for_fault, wait_for_partition, waits_for_catch_up, with_fault,

@@ -1,7 +1,6 @@
 //! A master-worker cluster for tests. Each master and worker has its own session, in most cases behind a proxy.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -116,7 +115,7 @@ impl MasterWorkerFixture {
     }
 
     /// Runs `worker` in this cluster as it is, without the standard test handlers and without a proxy.
-    pub(crate) async fn spawn(&self, worker: Worker) -> TestResult<JoinHandle<Result<Infallible, Error>>> {
+    pub(crate) async fn spawn(&self, worker: Worker) -> TestResult<JoinHandle<Result<!, Error>>> {
         Ok(tokio::spawn(worker.on(&self.service.client().await?).root(&self.root).run()))
     }
 
@@ -290,6 +289,6 @@ pub(crate) fn number(input: &Bytes) -> Result<isize, HandlerError> {
 
 async fn when_sent(requested: oneshot::Receiver<()>) {
     if requested.await.is_err() {
-        pending::<Infallible>().await;
+        pending::<!>().await;
     }
 }

@@ -11,7 +11,7 @@ pub struct ShutdownSignalCounter(SignalReceiver);
 impl ShutdownSignalCounter {
     /// Installs the signal handlers. If that fails, the signals terminate the process as usual.
     pub fn listen() -> Self {
-        Self(SignalReceiver::install().map(SignalReceiver::with_hangup).unwrap_or_default())
+        Self(SignalReceiver::install().map_or_default(SignalReceiver::with_hangup))
     }
 
     /// Returns whether a signal has been counted. Signals are counted only while `wait_for_count` or

@@ -132,7 +132,7 @@ fn hint(error: &Error, hosts: &str) -> String {
     if error.is_refused() || error.is_timeout() || error.is_connection_loss() {
         return format!("\n  hint: is a server running at {hosts}? `menagerie server` starts one on 127.0.0.1:2181");
     }
-    error.advice().map(|advice| format!("\n  hint: {advice}")).unwrap_or_default()
+    error.advice().map_or_default(|advice| format!("\n  hint: {advice}"))
 }
 
 /// Validates the options, runs the benchmark, and deletes its znodes unless `skip_cleanup` is set.

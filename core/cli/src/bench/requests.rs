@@ -185,6 +185,6 @@ mod tests {
             let result = tokio::time::timeout(Duration::from_secs(30), cycle.wait_for_reply(&client)).await.unwrap();
             assert_eq!(result.is_ok(), succeeds);
         }
-        assert!(client.get_children("/lock").await.unwrap().is_empty());
+        assert_eq!(client.get_children("/lock").await.unwrap(), Vec::<String>::new());
     }
 }

@@ -335,7 +335,7 @@ fn missing_data_directory_is_not_created_if_autocreate_is_off() {
 fn login_variables_do_not_silently_replace_flags() {
     let auth = "ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USERS=a|ZOO_SERVER_PASSWORDS=b";
     let optional = fresh(&format!("{auth}|JVMFLAGS=-Dzookeeper.sessionRequireClientSASLAuth=false"));
-    assert!(optional.auth.enforced_schemes.is_empty());
+    assert_eq!(optional.auth.enforced_schemes, Vec::<String>::new());
     let config = configured(&tempdir().unwrap(), &format!("{auth}|JVMFLAGS=-Djava.security.auth.login.config=/a"));
     assert!(format!("{:?}", config.unwrap().warnings).contains("JAAS file in the JVM flags is ignored"));
 }

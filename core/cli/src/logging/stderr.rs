@@ -84,7 +84,7 @@ pub(crate) fn flush() {
 /// Replaces the default panic hook, whose message would overtake the queued lines and could block forever.
 fn log_panic(panic: &PanicHookInfo<'_>) {
     let backtrace = Some(Backtrace::capture()).filter(|backtrace| backtrace.status() == BacktraceStatus::Captured);
-    let backtrace = backtrace.map(|backtrace| backtrace.to_string()).unwrap_or_default();
+    let backtrace = backtrace.map_or_default(|backtrace| backtrace.to_string());
     let text = format!("thread '{}' {panic}\n{backtrace}", thread::current().name().unwrap_or("<unnamed>"));
     let size = text.len();
     QUEUE.push(text.into_bytes(), size);

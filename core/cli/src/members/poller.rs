@@ -316,7 +316,7 @@ async fn ask_session(client: &Client, with_history: bool) -> Result<MemberPollRe
             Err(error) => Err(error.to_string()),
         },
         Err(error) if error.code() == Some(ErrorCode::Unimplemented) => {
-            let ensemble = client.config().await.map(|(ensemble, _)| ensemble).unwrap_or_default();
+            let ensemble = client.config().await.map_or_default(|(ensemble, _)| ensemble);
             // The top byte of a session id is the id of the server that created the session.
             let id = ensemble.members.keys().copied().find(|id| id & 0xff == (client.session_id() >> 56) & 0xff);
             let port = client.status().server.map(|address| address.port());

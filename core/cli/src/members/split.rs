@@ -86,7 +86,7 @@ mod tests {
         ] {
             let mut members = [follower(1, 3, &[1, 2, 3]), other];
             mark(&mut members, &[]);
-            assert!(conflicts(&members).is_empty());
+            assert_eq!(conflicts(&members), Vec::<&str>::new());
             let confirmed = suspected(&members);
             mark(&mut members, &confirmed);
             assert_eq!(conflicts(&members), expected.as_slice());
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn zookeeper_behind_a_load_balancer_is_not_a_second_leader() {
         let balanced = PolledMemberStatus { id: Some(2), role: "leader".to_owned(), ..PolledMemberStatus::default() };
-        assert!(suspected(&[follower(1, 3, &[1, 2, 3]), balanced]).is_empty());
+        assert_eq!(suspected(&[follower(1, 3, &[1, 2, 3]), balanced]), Vec::<String>::new());
     }
 
     /// Regression test: the voters of ZooKeeper servers were not compared, so two followers of different ensembles
@@ -107,10 +107,10 @@ mod tests {
     fn voters_of_zookeeper_followers_are_compared() {
         let zookeeper = |id, voters: &[i64]| PolledMemberStatus { report: None, ..follower(id, 0, voters) };
         assert_eq!(suspected(&[zookeeper(1, &[1, 2, 3]), zookeeper(4, &[4, 5, 6])]).len(), 1);
-        assert!(suspected(&[zookeeper(1, &[1, 2, 3]), zookeeper(4, &[1, 2, 3, 4])]).is_empty());
+        assert_eq!(suspected(&[zookeeper(1, &[1, 2, 3]), zookeeper(4, &[1, 2, 3, 4])]), Vec::<String>::new());
         let read_only = PolledMemberStatus { role: "read-only".to_owned(), ..zookeeper(1, &[1, 2, 3]) };
-        assert!(suspected(&[read_only, zookeeper(4, &[4, 5, 6])]).is_empty());
+        assert_eq!(suspected(&[read_only, zookeeper(4, &[4, 5, 6])]), Vec::<String>::new());
         let unidentified = |voters| PolledMemberStatus { id: None, ..zookeeper(0, voters) };
-        assert!(suspected(&[unidentified(&[1, 2, 3]), unidentified(&[1, 2, 3, 4])]).is_empty());
+        assert_eq!(suspected(&[unidentified(&[1, 2, 3]), unidentified(&[1, 2, 3, 4])]), Vec::<String>::new());
     }
 }

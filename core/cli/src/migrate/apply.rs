@@ -2,7 +2,6 @@
 //! step. All output goes through [`MigrationReporter`].
 #![expect(clippy::disallowed_methods, reason = "this operator tool uses the real clock and spawns commands")]
 
-use std::convert::Infallible;
 use std::io;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -97,7 +96,7 @@ async fn between_steps<T>(
     interrupts: &mut InterruptListener,
     work: impl Future<Output = T>,
 ) -> Result<T, EnsembleMigrationError> {
-    let done = interrupts.run_until_interrupted(async { Ok::<_, Infallible>(work.await) }).await;
+    let done = interrupts.run_until_interrupted(async { Ok::<_, !>(work.await) }).await;
     done.map_err(|MigrateCommandStepError::Signal(signal)| EnsembleMigrationError::Interrupted {
         signal,
         description: "no step was in progress".to_owned(),
@@ -309,7 +308,7 @@ impl MemberMigrationRunner<'_> {
         let is_settled = catch_up.mismatches.replace(mismatches) == Some(mismatches);
         let found = checks::find(survey, self.goal);
         if let Some(finding) = found.iter().find(|finding| finding.severity == FindingSeverity::Blocker) {
-            let prefix = finding.member.map(|id| format!("server.{id}: ")).unwrap_or_default();
+            let prefix = finding.member.map_or_default(|id| format!("server.{id}: "));
             return Err(format!("{prefix}{} (action: {})", finding.description, finding.remedy));
         }
         let compared_at = digests::compared_at(survey, self.step.id, leader);

@@ -85,7 +85,7 @@ mod tests {
         let (path, acl) = ("/caf\u{e9}".to_owned(), Acl::open());
         let txn = Txn::Create(false, CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: 1 });
         let mut tree = DataTree::new();
-        assert!(find(1, &ServerConfig::default(), &tree).is_empty());
+        assert_eq!(find(1, &ServerConfig::default(), &tree), []);
         let header = TxnHeader { zxid: Zxid(1), kind: txn.kind().code(), ..TxnHeader::default() };
         tree.apply(&header, &txn, &mut Vec::new());
         let found = find(1, &ServerConfig::default(), &tree);

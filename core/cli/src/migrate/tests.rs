@@ -308,7 +308,7 @@ fn absolute_jaas_url_is_not_a_blocker() {
     let mut survey = healthy();
     let setting = ("java.security.auth.login.config".to_owned(), "file:/conf/file".to_owned());
     survey.local.get_mut(&1).unwrap().keys.push(setting);
-    assert!(blockers(&survey).is_empty());
+    assert_eq!(blockers(&survey), []);
 }
 
 /// Regression test: relative paths were checked in the tool's working directory, so they passed although a server that
@@ -417,7 +417,7 @@ fn member_that_every_quorum_needs_gets_a_warning() {
         found.filter(|it| it.description.contains("every quorum")).map(|it| it.member.unwrap()).collect()
     };
     let mut survey = healthy();
-    assert!(warned(&survey, Menagerie).is_empty());
+    assert_eq!(warned(&survey, Menagerie), Vec::<i64>::new());
     survey.ensemble = format!("group.1=1:2:3\nweight.1=3\n{MEMBERS}").parse().unwrap();
     assert_eq!(warned(&survey, Menagerie), [1]);
     assert!(warned(&survey, Apache).is_empty(), "the member need not be replaced");

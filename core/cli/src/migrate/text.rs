@@ -56,7 +56,7 @@ pub(super) fn findings(findings: &[MigrationFinding]) -> String {
         }
         let _ = writeln!(text, "{title}");
         for finding in these {
-            let prefix = finding.member.map(|id| format!("server.{id}: ")).unwrap_or_default();
+            let prefix = finding.member.map_or_default(|id| format!("server.{id}: "));
             let _ = writeln!(text, "  - {prefix}{}\n    action: {}", finding.description, finding.remedy);
         }
     }

@@ -300,7 +300,7 @@ fn print_plan(
         writeln!(out, "{will} {action}: {}", source::name(path))?;
     }
     if let Some((path, end, length)) = &plan.cut {
-        let copied = backup.map(|dir| format!(", after copying it to {}", dir.display())).unwrap_or_default();
+        let copied = backup.map_or_default(|dir| format!(", after copying it to {}", dir.display()));
         writeln!(out, "{will} truncate {} from {length} to {end} bytes{copied}", source::name(path))?;
     }
     Ok(())
@@ -421,14 +421,14 @@ mod tests {
         }
         disk.remove(&dir.join("log.1")).unwrap();
         write_log_from(&disk, 3);
-        let refused = plan_to(&disk, 5).err().map(|failure| failure.to_string()).unwrap_or_default();
+        let refused = plan_to(&disk, 5).err().map_or_default(|failure| failure.to_string());
         assert!(refused.contains("has a gap between 0x0 and 0x3"), "{refused}");
 
         // Regression test: a snapshot above `--max-buffer` was ignored like a corrupt one, but a server could load it.
         let (mut large, data) = (DataTree::new(), Some(vec![0; 2 << 20].into()));
         apply(&mut large, Zxid(4), &Txn::SetData { path: "/".into(), data, version: 1 });
         write_snapshot(&disk, dir, &large);
-        let refused = plan_to(&disk, 5).err().map(|failure| failure.to_string()).unwrap_or_default();
+        let refused = plan_to(&disk, 5).err().map_or_default(|failure| failure.to_string());
         assert!(refused.contains("snapshot.4") && refused.contains("--max-buffer"), "{refused}");
     }
 

@@ -74,7 +74,7 @@ impl ParsedShellArgs {
         words: &mut Iter<'_, String>,
     ) -> Result<(), String> {
         let (name, attached) = text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
-        match find(accepted, name.strip_prefix('-').unwrap_or(name)) {
+        match find(accepted, name.trim_prefix('-')) {
             Some(flag) => self.set(flag, attached, words),
             None => self.parse_short_flags(accepted, text, words),
         }
@@ -92,7 +92,7 @@ impl ParsedShellArgs {
             };
             if flag.value.is_some() {
                 let rest = &letters[at + 1..];
-                let attached = Some(rest.strip_prefix('=').unwrap_or(rest)).filter(|rest| !rest.is_empty());
+                let attached = Some(rest.trim_prefix('=')).filter(|rest| !rest.is_empty());
                 return self.set(flag, attached, words);
             }
             self.flags.insert(flag.name, String::new());

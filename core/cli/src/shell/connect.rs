@@ -115,13 +115,13 @@ pub(super) async fn report_outages(client: &Client, report: impl Fn(&str)) -> Sh
                 continue;
             }
         }
-        let reason = client.unavailable_reason().map(|reason| reason.to_string()).unwrap_or_default();
+        let reason = client.unavailable_reason().map_or_default(|reason| reason.to_string());
         report(&format!("{reason}\n  waiting for a server; press Ctrl-C to cancel the command"));
     }
 }
 
 fn outage_error(client: &Client, options: &ShellOptions, address_option: &str, waited: Duration) -> ShellError {
-    let reason = client.unavailable_reason().map(|reason| reason.to_string()).unwrap_or_default();
+    let reason = client.unavailable_reason().map_or_default(|reason| reason.to_string());
     let hint = hint(client.status().connect_failure, options.readonly, address_option);
     ShellError::no_connection(format_args!("no connection for {:.1} s: {reason}\n  hint: {hint}", waited.as_secs_f64()))
 }
@@ -134,7 +134,7 @@ fn connect_error(
     waited: Option<Duration>,
     failure: Option<ConnectFailure>,
 ) -> ShellError {
-    let within = waited.map(|waited| format!(" within {:.1} s", waited.as_secs_f64())).unwrap_or_default();
+    let within = waited.map_or_default(|waited| format!(" within {:.1} s", waited.as_secs_f64()));
     let summary = format!("cannot connect to {}{within}", options.server);
     let reason = failure.map_or_else(|| "no server has answered yet".to_owned(), |failure| failure.to_string());
     let hint = hint(failure, options.readonly, address_option);

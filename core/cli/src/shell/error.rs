@@ -124,8 +124,7 @@ impl From<CommandParseError> for ShellError {
         match error {
             CommandParseError::Unknown { name, hint } => Self::usage(format_args!("unknown command `{name}`: {hint}")),
             CommandParseError::Usage { name, detail } => {
-                let usage =
-                    super::catalogue::find(name).map(super::catalogue::ShellCommandSpec::usage).unwrap_or_default();
+                let usage = super::catalogue::find(name).map_or_default(super::catalogue::ShellCommandSpec::usage);
                 Self::usage(format_args!("{name}: {detail}\n  usage: {name} {usage}"))
             }
         }
@@ -146,7 +145,7 @@ fn missing_chroot_hint(reason: &ClientUnavailableReason, path: &str) -> String {
 }
 
 fn hint_line(hint: Option<String>) -> String {
-    hint.map(|hint| format!("\n  hint: {hint}")).unwrap_or_default()
+    hint.map_or_default(|hint| format!("\n  hint: {hint}"))
 }
 
 /// Returns the error message. Uses the wording of `zkCli.sh` where it has one, because users and scripts rely on it.
@@ -164,7 +163,7 @@ pub(super) fn describe(error: &Error, path: &str) -> String {
         Some(code @ ErrorCode::BadArguments) => {
             // A server sends only the error code. If the client rejected the request itself, it also has a reason.
             let reason = Some(error.reason().to_string()).filter(|reason| reason != code.name());
-            let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+            let reason = reason.map_or_default(|reason| format!(": {reason}"));
             format!("Arguments are not valid : {path}{reason}")
         }
         Some(ErrorCode::ReconfigDisabled) => "KeeperErrorCode = Reconfig is disabled".to_owned(),

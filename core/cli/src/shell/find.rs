@@ -77,7 +77,7 @@ fn owner(text: &str) -> Result<EphemeralOwnerFilter, String> {
     if text == "me" {
         return Ok(EphemeralOwnerFilter::Me);
     }
-    let digits = text.strip_prefix("0x").unwrap_or(text);
+    let digits = text.trim_prefix("0x");
     let id = u64::from_str_radix(digits, 16)
         .map_err(|_| format!("-owner {text}: a session id such as 0x1f, or `me`, is expected"))?;
     Ok(EphemeralOwnerFilter::Session(id as i64))

@@ -324,7 +324,7 @@ impl Shell {
 
 /// Returns the first word of `line`, valid or not, or an empty string if there is none.
 fn first_word(line: &str) -> String {
-    words::split_partial(line).into_iter().next().map(|word| word.text).unwrap_or_default()
+    words::split_partial(line).into_iter().next().map_or_default(|word| word.text)
 }
 
 /// Returns whether `line` is an `addauth` command, whose arguments must be neither printed nor saved.

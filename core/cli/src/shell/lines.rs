@@ -42,10 +42,10 @@ impl<R: AsyncBufRead + Unpin> LineReader<R> {
             }
         }
         let line = std::mem::take(&mut self.partial_line);
-        let line = line.strip_suffix(b"\n").unwrap_or(&line);
-        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        let line = line.trim_suffix(b"\n");
+        let line = line.trim_suffix(b"\r");
         // Concatenated scripts can have a byte order mark at the start of any line.
-        let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+        let line = line.trim_prefix("\u{feff}".as_bytes());
         let number = self.number;
         Some(std::str::from_utf8(line).map(str::to_owned).map_err(|_| ReadLineError {
             text: String::from_utf8_lossy(line).into_owned(),

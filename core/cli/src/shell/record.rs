@@ -122,7 +122,7 @@ impl From<&ZnodeContents> for ExportedZnode {
             owner: (owner != 0).then(|| hex(owner)),
             data,
             base64,
-            acl: Some(acl_text(&znode.acl)).filter(|_| znode.acl != Acl::open()),
+            acl: (znode.acl != Acl::open()).then(|| acl_text(&znode.acl)),
             counter: counter(znode.stat.cversion, znode.stat.num_children),
         }
     }

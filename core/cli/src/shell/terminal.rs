@@ -82,7 +82,7 @@ fn greet(shell: &Shell, style: TerminalStyle, runtime: &Handle) {
             .is_ok()
     });
     if !connected {
-        let reason = shell.client().unavailable_reason().map(|reason| reason.to_string()).unwrap_or_default();
+        let reason = shell.client().unavailable_reason().map_or_default(|reason| reason.to_string());
         println!("{}", style.dim(&format!("{reason}\n  commands will wait for a server; press Ctrl-C to cancel one")));
     }
 }

@@ -5,9 +5,9 @@ mod snapshot;
 mod tables;
 
 use std::io::{self, IsTerminal, Write};
+use std::mem::DropGuard;
 use std::time::Duration;
 
-use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Interval, MissedTickBehavior};
@@ -102,19 +102,13 @@ async fn print(poller: &mut EnsemblePoller, options: &TopCommandOptions) -> io::
     }
 }
 
-/// Restores the terminal when dropped, except during a panic, when ratatui's panic hook has already restored it.
-struct TerminalGuard(DefaultTerminal);
-
-impl Drop for TerminalGuard {
-    fn drop(&mut self) {
+async fn show_live(poller: &mut EnsemblePoller, options: &TopCommandOptions) -> io::Result<u8> {
+    let mut terminal = DropGuard::new(ratatui::try_init().inspect_err(|_| ratatui::restore())?, |_terminal| {
+        // During a panic, ratatui's panic hook has already restored the terminal.
         if !std::thread::panicking() {
             ratatui::restore();
         }
-    }
-}
-
-async fn show_live(poller: &mut EnsemblePoller, options: &TopCommandOptions) -> io::Result<u8> {
-    let mut terminal = TerminalGuard(ratatui::try_init().inspect_err(|_| ratatui::restore())?);
+    });
     let (sender, mut updates) = watch::channel(Vec::<PolledMemberStatus>::new());
     poller.include_history();
     // Poll concurrently with the key handling, so that a member that hangs does not delay the keys.
@@ -130,7 +124,7 @@ async fn show_live(poller: &mut EnsemblePoller, options: &TopCommandOptions) -> 
     let interact = async {
         let (mut screen, mut members, mut events) = (TopViewState::new(options.window), Vec::new(), read_events());
         loop {
-            terminal.0.draw(|frame| screen.draw(frame, &members))?;
+            terminal.draw(|frame| screen.draw(frame, &members))?;
             tokio::select! {
                 Ok(()) = updates.changed(), if !screen.is_paused => members.clone_from(&*updates.borrow_and_update()),
                 event = events.recv() => match event.transpose()? {

@@ -15,7 +15,7 @@ const DEFAULT_PORT: u16 = 2181;
 /// Fails if the string is invalid. The message suggests a correction where possible.
 pub(crate) fn parse(text: &str) -> Result<(Vec<HostPort>, Chroot), Error> {
     parse_strict(text).map_err(|reason| {
-        let hint = suggestion(text).map(|suggestion| format!("; did you mean {suggestion}")).unwrap_or_default();
+        let hint = suggestion(text).map_or_default(|suggestion| format!("; did you mean {suggestion}"));
         Error::invalid(format_args!("cannot connect to {text:?}: {reason}{hint}"))
     })
 }

@@ -76,7 +76,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// with its error code.
     pub(super) fn on_close_reply(&mut self, code: ErrorCode) {
         let is_refused = !matches!(code, ErrorCode::Ok | ErrorCode::SessionExpired);
-        let refused = self.closing.take_if(|_| is_refused).map(|closing| closing.responders).unwrap_or_default();
+        let refused = self.closing.take_if(|_| is_refused).map_or_default(|closing| closing.responders);
         self.finish(SessionState::Closed, true);
         for responder in refused {
             self.complete(Some(responder), Err(ClientErrorCause::Code { code, write: false }));
@@ -156,7 +156,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         self.control.clear();
         let no_server = format_failures(&self.hosts.failures());
         let reason = Some(no_server).filter(|reason| !reason.is_empty()).map(Into::into);
-        let responders = self.closing.take().map(|closing| closing.responders).unwrap_or_default();
+        let responders = self.closing.take().map_or_default(|closing| closing.responders);
         let cause = ClientErrorCause::from_final_state(state);
         self.fail_outstanding(&cause);
         for request in self.pending.drain_queued() {

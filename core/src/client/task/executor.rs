@@ -4,7 +4,6 @@
 //! heartbeats. The *background thread* runs work that may call application code, such as a codec, and starts on first
 //! use. Both stop when the last client has been dropped and its tasks have finished, or when that runtime shuts down.
 
-use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak, mpsc};
 use std::time::Duration;
@@ -52,16 +51,16 @@ struct PerRuntimeClientThreads {
 #[derive(Debug)]
 struct ClientRuntimeThread {
     runtime: Handle,
-    keep_alive: oneshot::Sender<Infallible>,
+    keep_alive: oneshot::Sender<!>,
 }
 
 /// Guard held by a task in the runtime that created the client. When that runtime shuts down, dropping the guard stops
 /// a dedicated thread, so an exiting program closes its sessions.
 struct RuntimeThreadStopGuard {
     /// Dropping this sender stops the thread.
-    stop_tx: Option<oneshot::Sender<Infallible>>,
+    stop_tx: Option<oneshot::Sender<!>>,
     /// Disconnects when the thread has finished.
-    done_rx: mpsc::Receiver<Infallible>,
+    done_rx: mpsc::Receiver<!>,
     /// Set once the guard's task has been spawned. A runtime that is shutting down drops the task before that.
     is_spawned: Arc<AtomicBool>,
     /// Keeps the set alive until the thread has exited, so that the application's runtime waits for the sockets.
@@ -181,10 +180,10 @@ impl ClientRuntimeThread {
 /// Spawns a thread with its own runtime. The thread stops at most `MAX_CLOSE_DELAY` after `parent` shuts down.
 fn spawn_thread(name: &str, parent: &Handle, close_delays: CloseDelayGuardCounter) -> io::Result<ClientRuntimeThread> {
     let (handle_tx, handle_rx) = mpsc::channel();
-    let (keep_alive_tx, keep_alive_rx) = oneshot::channel::<Infallible>();
-    let (stop_tx, stop_rx) = oneshot::channel::<Infallible>();
-    let (done_tx, done_rx) = mpsc::channel::<Infallible>();
-    let (exited_tx, exited_rx) = oneshot::channel::<Infallible>();
+    let (keep_alive_tx, keep_alive_rx) = oneshot::channel::<!>();
+    let (stop_tx, stop_rx) = oneshot::channel::<!>();
+    let (done_tx, done_rx) = mpsc::channel::<!>();
+    let (exited_tx, exited_rx) = oneshot::channel::<!>();
     thread::Builder::new().name(name.to_owned()).spawn(move || {
         // Create and drop the runtime on this thread, because tokio forbids dropping one in an async context.
         let runtime = match Builder::new_current_thread().enable_all().build() {

@@ -1,7 +1,6 @@
 //! The session task. It owns the stream and the timer, feeds the `ClientSessionStateMachine` and executes
 //! its outputs. After an expiry it continues with the client's next session.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -493,7 +492,7 @@ impl ClientTransportState {
 }
 
 /// Runs `attempts`, which keep their results. Never completes. Cancel safe.
-async fn advance_all(attempts: &mut [ConnectAttempt]) -> Infallible {
+async fn advance_all(attempts: &mut [ConnectAttempt]) -> ! {
     std::future::poll_fn(|cx| {
         for attempt in &mut *attempts {
             attempt.advance(cx);

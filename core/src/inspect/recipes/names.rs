@@ -88,7 +88,7 @@ impl ContenderName {
         // `x-<session>-<sequence>` is the scheme of `WriteLock` in ZooKeeper's recipes. The session id is signed.
         guid.or_else(|| {
             let rest = name.strip_prefix("x-")?;
-            let (session, number) = rest.strip_prefix('-').unwrap_or(rest).split_once('-')?;
+            let (session, number) = rest.trim_prefix('-').split_once('-')?;
             let is_session = !session.is_empty() && session.bytes().all(|byte| byte.is_ascii_hexdigit());
             let contender = ContenderName {
                 framework: DetectedRecipeLibrary::ZooKeeper,
@@ -163,7 +163,7 @@ pub(super) fn is_guid(text: &str) -> bool {
 /// A server appends ten digits, with a minus sign after an overflow. Once the counter has overflowed, Menagerie's
 /// recipes write 24 digits instead: a 9, an 18-digit zxid, and five more digits.
 fn position(digits: &str) -> Option<ContenderSortKey> {
-    let positive = digits.strip_prefix('-').unwrap_or(digits);
+    let positive = digits.trim_prefix('-');
     if !positive.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }

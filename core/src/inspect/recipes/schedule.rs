@@ -55,7 +55,7 @@ impl StoredScheduleStatus {
 
     /// Returns the next tick, followed by the history from newest to oldest.
     pub(super) fn into_ticks(self, now_ms: i64) -> Vec<ScheduleDisplayRow> {
-        let zone = self.time_zone.map(|zone| format!(" in {zone}")).unwrap_or_default();
+        let zone = self.time_zone.map_or_default(|zone| format!(" in {zone}"));
         let ahead_ms = unix_ms(&self.next).map(|next_ms| next_ms.saturating_sub(now_ms));
         let role = if ahead_ms.is_some_and(|ms| ms < -MAX_DELAY_MS) {
             RecipeZnodeRole::Overdue
@@ -87,7 +87,7 @@ impl StoredScheduleHistoryEntry {
         };
         let recorded_ms = unix_ms(&self.recorded);
         let took = recorded_ms.zip(self.ended.as_deref().and_then(unix_ms));
-        let took = took.map(|(began, ended)| format!(", took {}", duration(ended - began))).unwrap_or_default();
+        let took = took.map_or_default(|(began, ended)| format!(", took {}", duration(ended - began)));
         let subject = match (role, self.ticks) {
             (RecipeZnodeRole::Missed, 1) => "1 tick".to_owned(),
             (RecipeZnodeRole::Missed, ticks) => format!("{ticks} ticks"),

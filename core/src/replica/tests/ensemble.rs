@@ -340,7 +340,7 @@ fn resuming_a_session_elsewhere_closes_its_old_connection() {
     ensemble.resume(leader, 8, session);
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
     assert!(ensemble.was_closed(follower, CONN), "the session has moved");
-    assert!(ensemble.reply_codes(follower).is_empty());
+    assert_eq!(ensemble.reply_codes(follower), Vec::<i32>::new());
     assert!(!ensemble.members[&leader].has_znode("/a"));
     ensemble.assert_same_digest();
 }
@@ -779,7 +779,7 @@ fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
     member.send(CONN, session, OpCode::Sync, &PathOnlyMessage { path: "/a".into() });
     ensemble.run_until_idle();
     assert!(ensemble.was_closed(follower, CONN), "the session has moved");
-    assert!(ensemble.reply_codes(follower).is_empty());
+    assert_eq!(ensemble.reply_codes(follower), Vec::<i32>::new());
 }
 
 /// A member slows down its own heavy client because of a light client of another member.

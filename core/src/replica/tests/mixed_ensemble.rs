@@ -81,7 +81,7 @@ fn close_from_the_previous_connection_does_not_answer_a_write_with_the_same_cxid
     ensemble.call(new, 8, session, OpCode::Create, &create("/a", 0));
     assert_eq!(ensemble.members[&old].xid, ensemble.members[&new].xid);
     ensemble.end_lag();
-    assert!(ensemble.reply_codes(new).is_empty());
+    assert_eq!(ensemble.reply_codes(new), Vec::<i32>::new());
     assert!(ensemble.was_closed(new, 8));
 }
 
@@ -100,7 +100,7 @@ fn multi_of_a_session_that_has_moved_closes_the_connection() {
     ensemble.member(leader).replica.propose(now, session, xid, rejection, TxnOrigin::Internal);
     ensemble.run_until_idle();
     assert!(ensemble.was_closed(follower, CONN));
-    assert!(ensemble.reply_codes(follower).is_empty());
+    assert_eq!(ensemble.reply_codes(follower), Vec::<i32>::new());
 }
 
 /// Regression test: until its first write, a ZooKeeper leader puts the start of its epoch into replies. No transaction

@@ -5,7 +5,7 @@ use super::error::KerberosError;
 use crate::wire::Secret;
 
 #[derive(Debug)]
-pub(super) struct GssContext(std::convert::Infallible);
+pub(super) struct GssContext(!);
 
 impl GssContext {
     pub(super) fn initiate(_: Option<&str>, _: &GssTargetName) -> Result<(Self, Secret), KerberosError> {

@@ -305,7 +305,7 @@ mod tests {
         let name = rcgen::string::TeletexString::try_from("*.example.org")?;
         params.distinguished_name.push(rcgen::DnType::CommonName, rcgen::DnValue::TeletexString(name));
         let certificate = params.self_signed(&rcgen::KeyPair::generate()?)?;
-        let found = ParsedCertificate::parse(certificate.der()).map(|parsed| parsed.names()).unwrap_or_default();
+        let found = ParsedCertificate::parse(certificate.der()).map_or_default(|parsed| parsed.names());
         assert!(found.matches_host("zk1.example.org") && !found.matches_host("zk1.example.com"), "{found:?}");
         Ok(())
     }

@@ -83,9 +83,9 @@ fn set_store(
             return Err(format!("a file of the type {NO_BCFKS}"));
         }
         "location" => store.location = CertificateStoreSource::File(value.into()),
-        "keyLocation" => store.key_file = Some(value.into()).filter(|_| !value.is_empty()),
+        "keyLocation" => store.key_file = (!value.is_empty()).then(|| value.into()),
         "password" => store.password = value.to_owned().into(),
-        "passwordPath" => store.password_file = Some(value.into()).filter(|_| !value.is_empty()),
+        "passwordPath" => store.password_file = (!value.is_empty()).then(|| value.into()),
         // The type is only validated; the format is detected from the file's contents.
         "type" if ["", "PEM", "PKCS12", "JKS"].iter().any(|known| known.eq_ignore_ascii_case(value)) => {}
         "type" => return Err(NO_BCFKS.to_owned()),

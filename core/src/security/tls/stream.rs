@@ -113,7 +113,7 @@ pub(crate) async fn certificate_matches_peer(
     address: IpAddr,
     hosts: &[String],
 ) -> bool {
-    let names = ParsedCertificate::parse(certificate).map(|certificate| certificate.names()).unwrap_or_default();
+    let names = ParsedCertificate::parse(certificate).map_or_default(|certificate| certificate.names());
     names.matches_host(&address.to_string())
         || hosts.iter().any(|host| names.matches_host(host))
         || any_resolves_to(&names, address).await
@@ -126,7 +126,7 @@ pub(crate) async fn certificate_belongs_to_host(
     address: IpAddr,
     hosts: &[String],
 ) -> bool {
-    let names = ParsedCertificate::parse(certificate).map(|certificate| certificate.names()).unwrap_or_default();
+    let names = ParsedCertificate::parse(certificate).map_or_default(|certificate| certificate.names());
     if hosts.iter().any(|host| names.matches_host(host)) {
         return true;
     }

@@ -1,6 +1,5 @@
 //! Accepts HTTP connections and enforces the connection limit and the idle timeout.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -139,7 +138,7 @@ impl HttpListener {
         let (peer, endpoints, idle_timeout) = (Arc::new(peer), self.endpoints, self.idle_timeout);
         let service = service_fn(move |request| {
             let (admin, request) = (Arc::clone(&admin), HttpRequest::new(request, Arc::clone(&peer), idle_timeout));
-            async move { Ok::<_, Infallible>(router::route(&admin, endpoints, request).await) }
+            async move { Ok::<_, !>(router::route(&admin, endpoints, request).await) }
         });
         let mut stream = TimeoutWriter::new(stream);
         stream.set_timeout(Some(idle_timeout));

@@ -169,8 +169,8 @@ fn keep_client_addresses(
 /// Returns whether the last line of `text` ends with an odd number of backslashes, which continues it on the next line.
 /// As in `properties::parse`, only the line terminator may follow the backslashes.
 fn ends_in_continuation(text: &[u8]) -> bool {
-    let text = text.strip_suffix(b"\n").unwrap_or(text);
-    let text = text.strip_suffix(b"\r").unwrap_or(text);
+    let text = text.trim_suffix(b"\n");
+    let text = text.trim_suffix(b"\r");
     text.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1
 }
 

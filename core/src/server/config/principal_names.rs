@@ -49,7 +49,7 @@ impl PrincipalMapping {
         let shortened = || {
             let parts = parts(principal)?;
             let short = self.rules.0.iter().find_map(|rule| rule.apply(&parts, default_realm))?;
-            let host = parts.get(2).filter(|_| !self.remove_host).map(|host| format!("/{host}")).unwrap_or_default();
+            let host = parts.get(2).filter(|_| !self.remove_host).map_or_default(|host| format!("/{host}"));
             let realm = if self.remove_realm { String::new() } else { format!("@{}", parts[0]) };
             (!short.is_empty() && !short.contains(['/', '@'])).then(|| format!("{short}{host}{realm}"))
         };

@@ -4,6 +4,7 @@
 //! with its fsync. So the log task performs that append on the executor, if the disk is fast. If such an fsync stalls,
 //! the executor moves its other tasks to another thread, and reads continue. The disk thread performs all other tasks.
 
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex};
 
 use super::commits::RECORD_INTERVAL;
@@ -28,7 +29,7 @@ impl SharedDiskWriter {
     /// Runs the log task until the event loop or the disk thread exits. This task performs short appends on the
     /// executor, and wakes the disk thread for all other work.
     pub(crate) async fn run_log_task(self, executor: ServerTaskSpawner) {
-        let _close = DiskQueueCloseGuard(&self.queue);
+        let _close_on_exit = DropGuard::new(&*self.queue, DiskTaskQueue::close);
         while self.queue.pushed().await {
             let is_done = !executor.is_busy()
                 && self.writer.try_lock().is_ok_and(|mut writer| writer.as_mut().is_some_and(DiskWriter::log_inline));
@@ -46,7 +47,7 @@ impl SharedDiskWriter {
     /// Returns the first write or fsync error, unless a restart can repair it. Returns `Error::Stopped` if the log task
     /// has panicked.
     pub(crate) fn run_thread(self) -> Result<(), Error> {
-        let _close = DiskQueueCloseGuard(&self.queue);
+        let _close_on_exit = DropGuard::new(&*self.queue, DiskTaskQueue::close);
         let mut keeps_tasks = false;
         loop {
             let is_open = self.queue.wait_for_tasks(keeps_tasks, RECORD_INTERVAL);
@@ -59,14 +60,5 @@ impl SharedDiskWriter {
             }
             keeps_tasks = writer.needs_thread();
         }
-    }
-}
-
-/// Closes the queue when one of its consumers exits or panics.
-struct DiskQueueCloseGuard<'a>(&'a DiskTaskQueue);
-
-impl Drop for DiskQueueCloseGuard<'_> {
-    fn drop(&mut self) {
-        self.0.close();
     }
 }

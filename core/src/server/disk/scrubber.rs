@@ -189,7 +189,7 @@ impl DiskScrubber {
             } else {
                 tracing::warn!(
                     file = %file.path.display(),
-                    "not enough disk space to keep a copy of the damaged snapshot"
+                    "not enough disk space to keep a copy of the damaged snapshot; repairing it without a copy"
                 );
             }
         }

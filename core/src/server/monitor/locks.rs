@@ -196,7 +196,7 @@ mod tests {
         let queue = |first: i64| tree(&[("/a".to_owned(), (first..=4).rev().map(|n| ("lock-", n)).collect())]);
         let mut monitor = ContendedLockSampler::default();
         for (first, now_ms) in [(1, 0), (2, 4000), (2, 8000)] {
-            assert!(stuck(&mut monitor, &queue(first), now_ms).is_empty());
+            assert_eq!(stuck(&mut monitor, &queue(first), now_ms), []);
         }
         assert_eq!(stuck(&mut monitor, &queue(2), 9000), [("/a".to_owned(), 2, 5000, 2)]);
         assert!(stuck(&mut monitor, &queue(4), 10_000).is_empty() && monitor.holders.is_empty());

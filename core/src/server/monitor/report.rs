@@ -27,7 +27,7 @@ pub(crate) fn build(context: &ServerContext, tree: &DataTree, ids: &[Id], with_h
         (&context.metrics, &context.config.tracking, context.metrics.activity.published());
     let with_ack_latency = |(lag, _): (LearnerLag, _)| {
         let earlier = published.learners.iter().find(|earlier| earlier.id == lag.id);
-        LearnerLag { ack_latency: earlier.map(|earlier| earlier.ack_latency).unwrap_or_default(), ..lag }
+        LearnerLag { ack_latency: earlier.map_or_default(|earlier| earlier.ack_latency), ..lag }
     };
     let watches = context.shared.watches().len() as u64;
     let mut report = MemberReport {

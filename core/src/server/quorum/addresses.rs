@@ -82,7 +82,7 @@ impl SharedQuorumMemberList {
 
     fn addresses(&self, id: ServerId, port: impl Fn(&PeerAddress) -> u16) -> Vec<HostPort> {
         let current = self.read();
-        let addresses = current.members.get(&id).map(|member| member.addresses.as_slice()).unwrap_or_default();
+        let addresses = current.members.get(&id).map_or_default(|member| member.addresses.as_slice());
         addresses.iter().map(|address| HostPort { host: address.host.clone(), port: port(address) }).collect()
     }
 

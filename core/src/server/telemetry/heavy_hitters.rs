@@ -471,7 +471,7 @@ mod tests {
         let main = |paths: &[(&str, u64)]| {
             let mut paths: Vec<(Arc<str>, u64)> =
                 paths.iter().map(|(path, weight)| ((*path).into(), *weight)).collect();
-            majority_prefix(&mut paths).map(|(path, _)| path.to_string()).unwrap_or_default()
+            majority_prefix(&mut paths).map_or_default(|(path, _)| path.to_string())
         };
         assert_eq!(main(&[("/b", 1), ("/a/x", 9), ("/c", 1)]), "/a/x");
         assert_eq!(main(&[("/a", 2), ("/a-b", 3), ("/a/x", 2)]), "/a");

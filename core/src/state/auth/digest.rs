@@ -70,7 +70,7 @@ pub(super) fn decode(mut credentials: &[u8]) -> String {
         let (byte, rest) = match credentials {
             [0xed, 0xa0..=0xbf, 0x80..=0xbf, rest @ ..] | [0xed, 0xa0..=0xbf, rest @ ..] => (0xff, rest),
             [byte, rest @ ..] => (*byte, rest),
-            [] => return String::from_utf8_lossy(&bytes).into_owned(),
+            [] => return String::from_utf8_lossy_owned(bytes),
         };
         bytes.push(byte);
         credentials = rest;

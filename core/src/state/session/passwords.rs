@@ -152,9 +152,9 @@ pub fn password(session_id: i64) -> [u8; PASSWORD_LENGTH] {
     let seed = (session_id ^ 0xB341_5C00) as u64;
     let mut state = (seed ^ MULTIPLIER) & MASK;
     let mut password = [0; PASSWORD_LENGTH];
-    for word in password.chunks_exact_mut(4) {
+    for word in password.as_chunks_mut().0 {
         state = state.wrapping_mul(MULTIPLIER).wrapping_add(0xB) & MASK;
-        word.copy_from_slice(&((state >> 16) as u32).to_le_bytes());
+        *word = ((state >> 16) as u32).to_le_bytes();
     }
     password
 }

@@ -192,7 +192,7 @@ mod tests {
         let mut tracker = SessionTracker::new(2000);
         tracker.open(1, 4000, 500);
         assert_eq!(tracker.next_due_ms(), Some(6000));
-        assert!(tracker.take_expired(5999).is_empty());
+        assert_eq!(tracker.take_expired(5999), Vec::<i64>::new());
         assert_eq!(tracker.take_expired(6000), [1]);
         assert!(tracker.take_expired(6000).is_empty(), "an expired session should be returned only once");
         assert_eq!(tracker.touch(1, 6000), Err(SessionTouchError::Closing));
@@ -214,7 +214,7 @@ mod tests {
         tracker.open(1, 4000, 0);
         tracker.open(2, 9000, 0);
         tracker.extend_all(6500, 8000);
-        assert!(tracker.take_expired(13_999).is_empty());
+        assert_eq!(tracker.take_expired(13_999), Vec::<i64>::new());
         assert_eq!(tracker.touch(2, 8000), Ok(()));
         assert_eq!(tracker.take_expired(14_000), [1]);
         assert_eq!((tracker.take_expired(17_999), tracker.take_expired(18_000)), (vec![], vec![2]));
@@ -242,7 +242,7 @@ mod tests {
         let mut tracker = SessionTracker::new(1000);
         tracker.open(1, 1000, 0);
         tracker.set_closing(1);
-        assert!(tracker.take_expired(u64::MAX).is_empty());
+        assert_eq!(tracker.take_expired(u64::MAX), Vec::<i64>::new());
         assert_eq!(tracker.check(1), Err(SessionTouchError::Closing));
         tracker.remove(1);
         assert!(tracker.is_empty());

@@ -52,12 +52,12 @@ pub(super) fn of_stat(body_crc: u32, stat: &StatPersisted) -> u64 {
 fn stat_bytes(stat: &StatPersisted) -> [u8; 60] {
     let mut bytes = [0; 60];
     let longs = [stat.czxid.0, stat.mzxid.0, stat.pzxid.0, stat.ctime, stat.mtime];
-    for (chunk, value) in bytes.chunks_exact_mut(8).zip(longs) {
-        chunk.copy_from_slice(&value.to_be_bytes());
+    for (chunk, value) in bytes.as_chunks_mut().0.iter_mut().zip(longs) {
+        *chunk = value.to_be_bytes();
     }
     let ints = [stat.version, stat.cversion, stat.aversion];
-    for (chunk, value) in bytes[40..].chunks_exact_mut(4).zip(ints) {
-        chunk.copy_from_slice(&value.to_be_bytes());
+    for (chunk, value) in bytes[40..].as_chunks_mut().0.iter_mut().zip(ints) {
+        *chunk = value.to_be_bytes();
     }
     bytes[52..].copy_from_slice(&stat.ephemeral_owner.to_be_bytes());
     bytes

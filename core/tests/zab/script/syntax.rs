@@ -147,7 +147,7 @@ fn notification(tokens: &mut ZabScriptLineTokens<'_>) -> VoteNotification {
     let round = tokens.id();
     tokens.next();
     let peer_epoch = tokens.id();
-    let config = tokens.try_next().map(config).unwrap_or_default();
+    let config = tokens.try_next().map_or_default(config);
     VoteNotification { state, leader, zxid, round, peer_epoch, version: VoteNotification::VERSION, config }
 }
 
@@ -165,7 +165,7 @@ fn parse_config(config: &Bytes) -> EnsembleConfig {
 /// Formats a configuration. The script's initial, unversioned configuration is omitted.
 fn show_config(config: Option<&Bytes>) -> String {
     let newer = config.map(parse_config).filter(|members| members.version != 0);
-    newer.map(|members| format!(" with {}", show_members(&members))).unwrap_or_default()
+    newer.map_or_default(|members| format!(" with {}", show_members(&members)))
 }
 
 fn request(tokens: &mut ZabScriptLineTokens<'_>) -> ForwardedRequest {

@@ -91,7 +91,7 @@ fn parse_load(load: &[&str], common: &[&str]) -> Result<NamedBenchWorkload, Benc
 /// Returns clap's error message without the `error: ` prefix.
 fn error_text(error: &clap::Error) -> String {
     let text = error.to_string();
-    text.strip_prefix("error: ").unwrap_or(&text).trim_end().to_owned()
+    text.trim_prefix("error: ").trim_end().to_owned()
 }
 
 #[cfg(test)]

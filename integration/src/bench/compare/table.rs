@@ -61,7 +61,7 @@ impl BenchComparisonTable {
         for (errors, measurement) in self.errors.iter_mut().zip(measurements) {
             *errors += measurement.errors;
         }
-        let [a, b, c] = [0, 1, 2].map(|side| measurements.get(side).map(|it| it.metrics.clone()).unwrap_or_default());
+        let [a, b, c] = [0, 1, 2].map(|side| measurements.get(side).map_or_default(|it| it.metrics.clone()));
         let rows = &mut self.loads[load].rows;
         for (name, a) in a {
             let find = |metrics: &[(&str, f64)]| metrics.iter().find(|it| it.0 == name).map(|it| it.1);
@@ -96,7 +96,7 @@ impl BenchComparisonTable {
                 let [a, b] = row.medians().map(format_value);
                 let [min, ratio, max] = row.ratios();
                 let name = row.name.replace('_', " ");
-                let c = row.third().map(|c| format!("   c {}", format_value(c))).unwrap_or_default();
+                let c = row.third().map_or_default(|c| format!("   c {}", format_value(c)));
                 let _ = writeln!(out, "  {name:<32}{a:>13}{b:>13}{ratio:>8.2}   {min:.2} – {max:.2}{c}");
             }
         }

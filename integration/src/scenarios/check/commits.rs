@@ -100,7 +100,7 @@ pub fn check_exactly_once(history: &RecipeHistory, subject: &str, committed: &[i
 
 /// Returns the names of the children of `path`, or none if the znode does not exist.
 pub fn children(tree: &DataTree, path: &str) -> Vec<String> {
-    tree.node(path).map(|node| node.children().map(str::to_owned).collect()).unwrap_or_default()
+    tree.node(path).map_or_default(|node| node.children().map(str::to_owned).collect())
 }
 
 /// Returns the operations of a multi, or else `txn` itself.

@@ -201,8 +201,7 @@ async fn run_master(actor: &RecipeScenarioActor) -> ScenarioStepResult {
 }
 
 async fn run_master_with(actor: &RecipeScenarioActor, master: Master) -> ScenarioStepResult {
-    master.on(&actor.client).root(ROOT).name(actor.host()).run().await?;
-    Err(ScenarioStepError::Aborted("the master stopped".to_owned()))
+    master.on(&actor.client).root(ROOT).name(actor.host()).run().await?
 }
 
 fn worker(actor: &RecipeScenarioActor) -> Worker {
@@ -237,8 +236,7 @@ async fn write_fenced(contexts: &Mutex<Vec<TaskContext>>, current: &TaskContext)
 }
 
 async fn run_worker(actor: &RecipeScenarioActor) -> ScenarioStepResult {
-    worker(actor).run().await?;
-    Err(ScenarioStepError::Aborted("the worker stopped".to_owned()))
+    worker(actor).run().await?
 }
 
 /// Runs a worker that shuts down gracefully, and hands back its prefetched and unfinished tasks.

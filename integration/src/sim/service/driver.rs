@@ -323,8 +323,7 @@ impl ServerSimWorld {
             ReplicaOutput::Zab(ZabOutput::SendSnapshot { link, zxid }) => {
                 self.withdraw_forgotten_acks(at, link)?;
                 self.begin_transfer(at, link);
-                let mut snapshot =
-                    self.members[at].running.as_ref().map(|it| it.applied().to_vec()).unwrap_or_default();
+                let mut snapshot = self.members[at].running.as_ref().map_or_default(|it| it.applied().to_vec());
                 if self.has_bug(ServerSimBug::SnapshotShort) {
                     snapshot.pop();
                 }

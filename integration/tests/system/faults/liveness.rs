@@ -86,7 +86,7 @@ fn outrun(ensemble: &ProcessEnsemble, learner: i64, proxy: &QuorumPortProxy) -> 
         std::thread::sleep(Duration::from_millis(50));
         let asked = Instant::now();
         let Ok(version) = read_version(&mut reader) else { return Ok(acknowledged.len()) };
-        let lag = acknowledged.get(version).map(|missed| asked - *missed).unwrap_or_default();
+        let lag = acknowledged.get(version).map_or_default(|missed| asked - *missed);
         if lag > SYNC_LIMIT.1 {
             return Err(format!("member {learner} served a read that was {lag:?} behind").into());
         }

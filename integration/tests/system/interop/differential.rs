@@ -134,7 +134,7 @@ pub(super) fn scripts() -> TestResult<Vec<(PathBuf, DifferentialScript)>> {
         let script = parse::script(&workspace::read(&file)?).map_err(|error| format!("{}: {error}", file.display()))?;
         scripts.push((file, script));
     }
-    assert!(!scripts.is_empty());
+    assert_ne!(scripts, []);
     Ok(scripts)
 }
 

@@ -170,7 +170,7 @@ fn random_steps_detect_a_mutation_and_shrink_the_script() -> TestResult {
     let found = outcome.counterexample.ok_or("the mutation was not detected")?;
     assert!(mutation_count.load(Ordering::Relaxed) > 0);
     let text = found.script.to_string();
-    let last = found.script.steps.last().map(ToString::to_string).unwrap_or_default();
+    let last = found.script.steps.last().map_or_default(ToString::to_string);
     assert!(last.contains("delete"), "{text}");
     // The minimal script has at most one client per znode, a parent, a child, and the rejected delete.
     assert!(found.script.steps.len() <= 8, "{text}");

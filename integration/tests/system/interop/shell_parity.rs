@@ -279,7 +279,7 @@ fn merge_stderr(command: &Command) -> Command {
 /// Removes the parts of a shell's output that may differ between the shells, and moves watch events into `events`.
 fn normalize(printed: &str, events: &mut Vec<String>) -> String {
     let mut lines = Vec::new();
-    for line in printed.lines().map(|line| line.strip_prefix("error: ").unwrap_or(line)) {
+    for line in printed.lines().map(|line| line.trim_prefix("error: ")) {
         if line.starts_with("WatchedEvent ") {
             // ZooKeeper's shell also prints session events. `menagerie cli` omits them when it is not interactive.
             if !line.contains("type:None") {

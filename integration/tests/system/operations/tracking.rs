@@ -38,8 +38,7 @@ async fn report_names_a_poller_and_the_writer_behind_watch_events() -> TestResul
         Ok(())
     };
     let is_ready = |report: &MemberReport| {
-        let [config, flag] =
-            ["/config", "/flag"].map(|path| entry(report, path).map(|it| it.rates).unwrap_or_default());
+        let [config, flag] = ["/config", "/flag"].map(|path| entry(report, path).map_or_default(|it| it.rates));
         config.watch_events_per_s > 0.0 && flag.requests_per_s > 10.0 * config.requests_per_s
     };
     let report = report_when(&watcher, &load, is_ready).await?;

@@ -366,7 +366,7 @@ fn fragmented_records_and_key_updates_are_handled() -> TestResult {
         tcp.set_nodelay(true)?;
         while tls.is_handshaking() || tls.wants_write() {
             let mut piece = [0; 41];
-            if let length @ 1.. = tls.write_tls(&mut &mut piece[..])? {
+            if let length @ 1.. = tls.write_tls(&mut piece.as_mut_slice())? {
                 tcp.write_all(&piece[..length])?;
                 std::thread::sleep(Duration::from_millis(2));
             } else {

@@ -146,7 +146,7 @@ async fn plain_members_become_encrypted_as_the_book_describes() -> TestResult {
     let page = workspace::read(PAGE)?;
     for number in 1..=3 {
         let settings = round_settings(&page, number, &authority)?;
-        assert!(!settings.is_empty());
+        assert_ne!(settings, []);
         rolling.ensemble.member_mut(number as i64).set_software(menagerie.clone());
         rolling.restart_all_with(&settings).await?;
     }

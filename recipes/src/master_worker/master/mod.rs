@@ -9,7 +9,6 @@ mod sweep;
 mod term;
 mod unhandled;
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -125,7 +124,7 @@ impl Master {
     ///
     /// # Cancel safety
     /// Dropping the future resigns, and removes the master's znode and watches.
-    pub async fn run(self) -> Result<Infallible, Error> {
+    pub async fn run(self) -> Result<!, Error> {
         self.run_until(pending::<()>()).await?;
         // Without a shutdown signal, `run_until` returns only errors.
         pending().await

@@ -1,6 +1,5 @@
 //! Deletes old dead letters, and the receipts of submitters that have died.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use menagerie_core::client::{Error, Version};
@@ -21,7 +20,7 @@ const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_SWEEP_INTERVAL: Duration = Duration::from_hours(1);
 
 /// Periodically deletes the children of `directory` that are older than `ttl`.
-pub(super) async fn sweep_periodically(term: &MasterTerm, directory: &str, ttl: Duration) -> Infallible {
+pub(super) async fn sweep_periodically(term: &MasterTerm, directory: &str, ttl: Duration) -> ! {
     loop {
         if let Err(error) = sweep(term, directory, ttl).await
             && !term.client.has_ended()

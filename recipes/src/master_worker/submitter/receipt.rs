@@ -205,7 +205,7 @@ mod tests {
         while !receipts.is_empty() {
             receipts.commit(&mut writer, &client, Vec::new(), &[]).await?;
         }
-        assert!(client.get_children(&paths.receipts).await?.is_empty());
+        assert_eq!(client.get_children(&paths.receipts).await?, Vec::<String>::new());
         Ok(())
     }
 }

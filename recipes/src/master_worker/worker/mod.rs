@@ -5,7 +5,6 @@ mod handler;
 mod inbox;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::future::pending;
 use std::num::NonZero;
 use std::sync::Arc;
@@ -204,7 +203,7 @@ impl Worker {
     /// # Cancel safety
     /// Dropping the future cancels the running handlers and unregisters the worker. For its tasks this counts as a
     /// worker death; [`Worker::run_until`] avoids that.
-    pub async fn run(self) -> Result<Infallible, Error> {
+    pub async fn run(self) -> Result<!, Error> {
         self.run_until(pending::<()>()).await?;
         // Without a shutdown signal, `run_until` returns only errors.
         pending().await

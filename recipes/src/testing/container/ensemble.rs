@@ -75,7 +75,7 @@ impl DockerEnsembleBuilder {
     /// # Errors
     /// Fails if the Docker engine is unreachable, the image does not exist or a member does not start.
     pub async fn start(self) -> Result<DockerEnsemble> {
-        let mut engine = DockerEngine::connect(format!("{}:{}", self.image.name(), self.image.tag())).await?;
+        let mut engine = DockerEngine::connect(format!("{}:{}", self.image.name(), self.image.tag)).await?;
         let mut ensemble = DockerEnsemble {
             members: BTreeMap::new(),
             settings: self.clone(),
@@ -260,7 +260,7 @@ impl DockerEnsemble {
     /// Builds a container request from a `GenericImage`. Starting [`MenagerieDockerImage`] itself would wait for the
     /// server to serve clients, which a single member cannot do without a quorum.
     fn request(&self, image: &MenagerieDockerImage, volume: &str) -> ContainerRequest<GenericImage> {
-        let request = GenericImage::new(image.name(), image.tag()).with_labels(self.engine.labels.clone());
+        let request = GenericImage::new(image.name(), &image.tag).with_labels(self.engine.labels.clone());
         request.with_network(&self.client_network).with_mount(Mount::volume_mount(volume, "/data"))
     }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use testcontainers::Image;
-use testcontainers::core::{CmdWaitFor, ContainerState, ExecCommand, WaitFor, error};
+use testcontainers::core::{CmdWaitFor, ContainerState, ExecCommand, ImageSelection, WaitFor, error};
 
 use crate::testing::WAIT_TIMEOUT;
 
@@ -27,7 +27,7 @@ pub const IMAGE_VARIABLE: &str = "MENAGERIE_TEST_IMAGE";
 #[derive(Clone, Debug)]
 pub struct MenagerieDockerImage {
     name: String,
-    tag: String,
+    pub(super) tag: String,
 }
 
 impl MenagerieDockerImage {
@@ -56,8 +56,8 @@ impl Image for MenagerieDockerImage {
         &self.name
     }
 
-    fn tag(&self) -> &str {
-        &self.tag
+    fn image_selection(&self) -> ImageSelection {
+        ImageSelection::Tag(self.tag.clone())
     }
 
     fn ready_conditions(&self) -> Vec<WaitFor> {

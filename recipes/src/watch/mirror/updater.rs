@@ -1,7 +1,6 @@
 //! The background task that keeps a mirror up to date across reconnects and session expiry.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
@@ -92,7 +91,7 @@ impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
         }
     }
 
-    async fn report_suspensions(&self, mut states: SessionStateWatch) -> Infallible {
+    async fn report_suspensions(&self, mut states: SessionStateWatch) -> ! {
         loop {
             // A final state needs no handling here: it makes the requests in `follow_session` fail.
             if !states.wait_for(|state| !state.is_connected()).await.is_connected() {
@@ -104,7 +103,7 @@ impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
         }
     }
 
-    async fn follow_session(&self, client: &Client) -> Result<Infallible, client::Error> {
+    async fn follow_session(&self, client: &Client) -> Result<!, client::Error> {
         let root = self.scope.root();
         // Set the watch before the first read, so that no later change is missed.
         let mut watch = self.watch_root(client).await?;

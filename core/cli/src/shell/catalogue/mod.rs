@@ -79,10 +79,7 @@ mod tests {
 
     #[test]
     fn usage_lists_flags_then_arguments() {
-        assert_eq!(
-            find("SET").map(ShellCommandSpec::usage).unwrap_or_default(),
-            "[-s] [-v version] [-b] [--json] path data"
-        );
-        assert_eq!(find("close").map(ShellCommandSpec::usage).unwrap_or_default(), "");
+        assert_eq!(find("SET").map_or_default(ShellCommandSpec::usage), "[-s] [-v version] [-b] [--json] path data");
+        assert_eq!(find("close").map_or_default(ShellCommandSpec::usage), "");
     }
 }

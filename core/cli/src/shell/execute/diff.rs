@@ -127,7 +127,7 @@ impl SubtreeDiffCursor {
 
 /// Returns `path` relative to `root`, with a leading slash.
 fn relative_to(root: &str, path: &str) -> String {
-    let rest = if root == "/" { path } else { path.strip_prefix(root).unwrap_or(path) };
+    let rest = if root == "/" { path } else { path.trim_prefix(root) };
     if rest.is_empty() { "/".to_owned() } else { rest.to_owned() }
 }
 

@@ -206,8 +206,8 @@ fn entry_line(
     // Some queue layouts keep their locks beside the queue, not below it.
     let below = entry.path.strip_prefix(root).filter(|rest| root == "/" || rest.starts_with('/'));
     let name = below.map_or(entry.path.as_str(), |rest| rest.trim_start_matches('/'));
-    let session = session.map(|session| format!("  session {}", hex(session))).unwrap_or_default();
-    let address = address.map(|address| format!(" at {address}")).unwrap_or_default();
+    let session = session.map_or_default(|session| format!("  session {}", hex(session)));
+    let address = address.map_or_default(|address| format!(" at {address}"));
     let since = format!("  since {}{}", java_time(entry.stat.ctime), format::ago(now - entry.stat.ctime));
     let text = String::from_utf8_lossy(&entry.data);
     let mut payload: String = text.chars().take(MAX_PAYLOAD_CHARS).collect();

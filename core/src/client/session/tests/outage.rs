@@ -191,7 +191,7 @@ fn long_outage_emits_warnings_and_a_recovery() {
     harness.fail_connection();
     let hosts = [Refuses, Unreachable];
     simulate(&mut harness, &hosts, TIMEOUT - SECOND * 2);
-    assert!(harness.outage_log.is_empty());
+    assert_eq!(harness.outage_log, Vec::<String>::new());
     simulate(&mut harness, &hosts, SECOND);
     assert_eq!(harness.outage_log, ["outage 9.0"], "one session timeout after the last reply");
     let failures: Vec<String> = harness.failures.iter().map(ToString::to_string).collect();

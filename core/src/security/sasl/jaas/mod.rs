@@ -100,7 +100,7 @@ impl JaasConfig {
     /// leading `=`, which makes Java skip its other JAAS files, is ignored.
     #[doc(hidden)]
     pub fn file_path(location: &str) -> PathBuf {
-        let location = location.strip_prefix('=').unwrap_or(location);
+        let location = location.trim_prefix('=');
         file_url_path(location).map_or_else(|| PathBuf::from(location), PathBuf::from)
     }
 
@@ -205,7 +205,7 @@ impl JaasSection {
 fn file_url_path(url: &str) -> Option<String> {
     let mut path = strip_file_scheme(url)?;
     if let Some(rest) = path.strip_prefix("//") {
-        path = Some(rest.strip_prefix("localhost").unwrap_or(rest)).filter(|rest| rest.starts_with('/'))?;
+        path = Some(rest.trim_prefix("localhost")).filter(|rest| rest.starts_with('/'))?;
     }
     Some(percent_encoding::percent_decode_str(path).decode_utf8().ok()?.into_owned())
 }

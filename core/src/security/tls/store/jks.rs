@@ -70,7 +70,7 @@ fn decrypt_key(encrypted: &[u8], password: &[u8]) -> Result<Vec<u8>, KeyStoreDec
     // there.
     let at = encrypted.windows(KEY_PROTECTOR.len()).position(|window| window == KEY_PROTECTOR).ok_or_else(corrupt)?;
     let after_oid = &encrypted[at + KEY_PROTECTOR.len()..];
-    let after_oid = after_oid.strip_prefix(&[0x05, 0x00]).unwrap_or(after_oid);
+    let after_oid = after_oid.trim_prefix(&[0x05, 0x00]);
     let bytes = octets(after_oid).ok_or_else(corrupt)?;
     let (salt, rest) = bytes.split_first_chunk::<DIGEST_LEN>().ok_or_else(corrupt)?;
     let (encrypted, check) = rest.split_last_chunk::<DIGEST_LEN>().ok_or_else(corrupt)?;

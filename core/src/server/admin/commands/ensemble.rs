@@ -17,7 +17,7 @@ const ELECTION: MemberPortGetter = |address| address.election_port;
 pub(super) fn leader(context: &ServerContext) -> AdminResult {
     let leader = context.leader();
     let id = leader.ok_or_else(|| AdminError::new(StatusCode::OK, "server is not initialized"))?;
-    let hosts = context.members().members.get(&id).map(|leader| hosts(leader).join("|")).unwrap_or_default();
+    let hosts = context.members().members.get(&id).map_or_default(|leader| hosts(leader).join("|"));
     Ok(json!({ "is_leader": leader == context.config.server_id, "leader_id": id, "leader_ip": hosts }))
 }
 

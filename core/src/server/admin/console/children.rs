@@ -105,6 +105,7 @@ impl AclFilteredTree<'_> {
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "the tree is local, but the shell's implementation sends requests")]
 impl RecipeScanZnodeSource for AclFilteredTree<'_> {
     type Error = ConsoleError;
 

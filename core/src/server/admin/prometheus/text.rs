@@ -74,8 +74,7 @@ impl PrometheusEncoder {
         recent: &[u64],
         all: MetricSummaryValues,
     ) {
-        let (first, only) =
-            key.map(|key| (format!("key=\"{key}\","), format!("{{key=\"{key}\"}}"))).unwrap_or_default();
+        let (first, only) = key.map_or_default(|key| (format!("key=\"{key}\","), format!("{{key=\"{key}\"}}")));
         let count: u64 = recent.iter().sum();
         for quantile in quantiles {
             let value =

@@ -73,7 +73,7 @@ impl ServerConfigDraft {
         if provider == PROMETHEUS {
             let host = metrics_host.as_deref().unwrap_or("0.0.0.0");
             let address = self.resolve("metricsProvider.httpHost", host, metrics_port.unwrap_or(7000))?;
-            self.config.admin.metrics_address = Some(address).filter(|_| self.config.admin.address != Some(address));
+            self.config.admin.metrics_address = (self.config.admin.address != Some(address)).then_some(address);
         } else if !provider.is_empty() && !provider.starts_with(BUILT_IN_PROVIDERS) {
             let message = format!("Java classes cannot be loaded here; {PROMETHEUS} is built in");
             self.warn_about_key("metricsProvider.className", message);

@@ -656,7 +656,7 @@ fn jvm_flags_apply_to_positional_arguments() {
     let plain = ServerConfig { client_address, data_log_dir: data_dir.clone(), data_dir, ..ServerConfig::default() };
     assert_eq!(read(&["0", "/no/such/dir"], "-Xmx1g").unwrap(), plain);
     let flags = "-Dzookeeper.enforce.auth.enabled=true -Dzookeeper.enforce.auth.schemes=digest";
-    assert!(!read(&["2181", "/d"], flags).unwrap().auth.enforced_schemes.is_empty());
+    assert_ne!(read(&["2181", "/d"], flags).unwrap().auth.enforced_schemes, Vec::<String>::new());
     assert!(read(&["2181", "/d"], "-Dzookeeper.emulate353TTLNodes=true").is_err());
     assert_eq!(read(&[], flags).unwrap().warnings.len(), 2, "the development server only warns");
 }

@@ -185,7 +185,7 @@ impl ServerConfigDraft {
     /// Resolves the listen address in `key`. The syntax is checked only after the lookup has failed, so every name that
     /// the system's resolver accepts is allowed.
     pub(super) fn resolve(&self, key: &str, host: &str, port: u16) -> Result<SocketAddr, ConfigError> {
-        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        let bare = host.strip_circumfix('[', ']').unwrap_or(host);
         let mut addresses = ipv4_first((bare, port).to_socket_addrs().into_iter().flatten());
         addresses.next().ok_or_else(|| {
             if may_resolve_later(bare) {

@@ -1,6 +1,5 @@
 //! A stub for builds without the `tls` feature. It rejects configurations that enable client TLS.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 
 use tokio::net::TcpStream;
@@ -10,7 +9,7 @@ use crate::security::tls::TlsConfigError;
 use crate::server::{ServerConfig, ServerContext, ServerError};
 
 /// An uninhabited stand-in for the client TLS acceptor.
-pub(crate) struct ClientTlsAcceptor(Infallible);
+pub(crate) struct ClientTlsAcceptor(!);
 
 impl ClientTlsAcceptor {
     /// Returns `None`, because TLS is not compiled in.

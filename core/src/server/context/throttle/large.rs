@@ -38,7 +38,7 @@ impl LargeRequestLimiter {
     /// Reserves `bytes` for a large request. Returns `None` if that would exceed the limit.
     pub(crate) fn reserve(self: &Arc<Self>, bytes: usize) -> Option<LargeRequestPermit> {
         let add_within_limit = |held: usize| held.checked_add(bytes).filter(|all| *all <= self.max_bytes);
-        self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add_within_limit).ok()?;
+        self.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add_within_limit).ok()?;
         Some(LargeRequestPermit { limiter: Arc::clone(self), bytes })
     }
 }

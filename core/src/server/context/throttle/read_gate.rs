@@ -4,6 +4,7 @@
 //! A connection keeps its permit until it has yielded once. The next expensive read therefore starts behind every task
 //! that was runnable meanwhile, and a cheap request waits for about one expensive read.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -44,15 +45,6 @@ impl Default for ExpensiveReadGate {
     }
 }
 
-/// Counts one waiting read until it is dropped.
-struct ExpensiveReadWaiterGuard<'a>(&'a AtomicUsize);
-
-impl Drop for ExpensiveReadWaiterGuard<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 impl ExpensiveReadGate {
     /// Waits for the permit for a read of the estimated `cost`. Never returns `None`, because the gate is never closed.
     ///
@@ -60,7 +52,9 @@ impl ExpensiveReadGate {
     /// Dropping the future gives up its position. A future that is kept but not polled blocks the reads behind it.
     pub(crate) async fn acquire(&self, cost: usize) -> Option<OwnedSemaphorePermit> {
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        let _waiting = ExpensiveReadWaiterGuard(&self.waiting);
+        let _waiting = DropGuard::new(&self.waiting, |waiting| {
+            waiting.fetch_sub(1, Ordering::Relaxed);
+        });
         let first_large = if cost > LARGE_READ_COST { self.first_large.acquire().await.ok() } else { None };
         while first_large.is_some() && self.unsent.is_exceeded() {
             tokio::time::sleep(MEMORY_POLL_INTERVAL).await;

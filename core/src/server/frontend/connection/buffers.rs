@@ -42,7 +42,8 @@ mod tests {
         let mut slot = BytesMut::new();
         acquire(&mut slot);
         slot.resize(bytes, 7);
-        let _reference = Some(slot.split().freeze()).filter(|_| is_referenced);
+        let filled = slot.split().freeze();
+        let _reference = is_referenced.then_some(filled);
         release(&mut slot);
         assert_eq!(slot.capacity(), 0);
         POOL.with_borrow_mut(Vec::pop).is_some_and(|buffer| buffer.is_empty())

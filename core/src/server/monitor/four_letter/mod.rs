@@ -81,7 +81,7 @@ pub(crate) async fn answer(
     let is_serving = context.mode().is_some();
     if !is_serving && !ANSWERED_ALWAYS.contains(&word) {
         let reason = context.damage_explanation().filter(|_| word == "srvr");
-        let notice = reason.map(|reason| format!("{DAMAGE_NOTICE_PREFIX}{reason}\n")).unwrap_or_default();
+        let notice = reason.map_or_default(|reason| format!("{DAMAGE_NOTICE_PREFIX}{reason}\n"));
         let is_full = word == "srvr" && context.metrics.disk_is_full.load(Ordering::Relaxed);
         let disk = if is_full { DISK_FULL_NOTICE } else { "" };
         return Some(format!("{NOT_SERVING}{notice}{disk}"));

@@ -75,7 +75,7 @@ impl AuditLog {
         change: impl FnOnce(AuditRecord) -> AuditRecord,
     ) {
         let Some(queue) = &self.0 else { return };
-        let user = queue.user.get_or_init(|| OsUser::current().map(|user| user.name).unwrap_or_default());
+        let user = queue.user.get_or_init(|| OsUser::current().map_or_default(|user| user.name));
         self.log(|| change(AuditRecord::new(user.clone(), operation, result)));
     }
 

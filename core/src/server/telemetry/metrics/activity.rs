@@ -209,7 +209,7 @@ impl RequestActivityMetrics {
     #[inline]
     fn draw(&self, class: TrafficSamplingCategory, size: usize, random: u32) -> Option<u64> {
         let shift = self.settings.shifts[class as usize].load(Ordering::Relaxed);
-        let shift = shift.saturating_sub(usize::BITS - size.leading_zeros());
+        let shift = shift.saturating_sub(size.bit_width());
         (random.trailing_zeros() >= shift).then_some(1_u64 << shift)
     }
 

@@ -96,7 +96,7 @@ fn replayed_create_updates_only_the_acl_and_the_parent() {
     assert_eq!((node.persisted().czxid, node.persisted().version), (Zxid(2), 1));
     assert_eq!(node.acl().as_ref(), read_only);
     assert_eq!((fixture.persisted("/").cversion, fixture.persisted("/").pzxid), (5, Zxid(4)));
-    assert!(fixture.changes.is_empty());
+    assert_eq!(fixture.changes, []);
 }
 
 #[test]

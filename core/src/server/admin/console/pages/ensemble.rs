@@ -65,8 +65,8 @@ fn member_table(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Ma
             member.role(),
             html! { @for address in addresses { span.path { (address.host) ":" (address.quorum_port) } " " } },
             html! { @if let Some(zxid) = member.zxid() { span.id { (zxid) } } },
-            member.lag_txns.map(number).unwrap_or_default().render(),
-            member.connections().map(number).unwrap_or_default().render(),
+            member.lag_txns.map_or_default(number).render(),
+            member.connections().map_or_default(number).render(),
             member.version().render(),
         ]
     });

@@ -35,7 +35,7 @@ pub(super) fn all(request: &ConsoleRequest) -> Vec<ConsoleMemberStatus> {
     let leader = members.iter().filter(|member| member.mode() == Some("leader")).max_by_key(|leader| leader.zxid());
     let leader_zxid = leader.and_then(ConsoleMemberStatus::zxid);
     let learners: Vec<LearnerLag> =
-        leader.and_then(ConsoleMemberStatus::report).map(|report| report.learners.clone()).unwrap_or_default();
+        leader.and_then(ConsoleMemberStatus::report).map_or_default(|report| report.learners.clone());
     for member in &mut members {
         // Prefer the lag that the leader reports. The difference of the zxids is less exact, because the members read
         // them at different times.

@@ -112,9 +112,9 @@ fn row(
     [
         path_link("recipe", path, path),
         detected.map_or(recipe, |detected| detected.recipe).kind().render(),
-        holder.map(entry_label).unwrap_or_default(),
-        holder.and_then(owner).map(|session| clients.origin(session)).unwrap_or_default(),
-        holder.map(|entry| ago(request, entry.stat.ctime)).unwrap_or_default(),
+        holder.map_or_default(entry_label),
+        holder.and_then(owner).map_or_default(|session| clients.origin(session)),
+        holder.map_or_default(|entry| ago(request, entry.stat.ctime)),
         state,
     ]
 }
@@ -143,8 +143,8 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
                 (preview(&entry.data))
                 @if !entry.details.is_empty() { br; small title=(entry.details) { (shorten(&entry.details, 120)) } }
             },
-            owner(entry).map(session_link).unwrap_or_default(),
-            owner(entry).map(|session| clients.origin(session)).unwrap_or_default(),
+            owner(entry).map_or_default(session_link),
+            owner(entry).map_or_default(|session| clients.origin(session)),
             ago(request, entry.stat.ctime),
             path_link("tree", &entry.path, &short_name(&detected.path, &entry.path)),
         ]

@@ -38,7 +38,7 @@ impl<'a, T: 'a> ConsoleTableColumn<'a, T> {
         value: impl Fn(&T) -> Option<f64> + Copy + 'a,
         format: impl Fn(f64) -> String + 'a,
     ) -> Self {
-        let cell = move |row: &T| value(row).map(&format).unwrap_or_default().render();
+        let cell = move |row: &T| value(row).map_or_default(&format).render();
         ConsoleTableColumn { name, key: Some(ColumnSortKeyFn::Number(Box::new(value))), cell: Box::new(cell) }
     }
 

@@ -265,7 +265,7 @@ async fn pause_before_a_huge_write_is_limited_by_the_session_timeout() {
     handle.timeout_ms.store(30, Ordering::Relaxed);
     record_load(&connection, &[(1, 1_000_000), (2, 1)]);
     connection.feed([request(1, OpCode::SetData, &vec![0; 1_000_000])]);
-    assert!(forwarded(&events).is_empty());
+    assert_eq!(forwarded(&events), Vec::<i32>::new());
     connection.host.scheduler.ready(&connection.host.context).await;
     connection.iterate(None);
     assert_eq!(forwarded(&events), [1]);

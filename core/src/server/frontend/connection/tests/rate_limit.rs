@@ -33,7 +33,7 @@ fn rate_limited_client_that_does_not_ping_gets_a_reply_in_time() {
         send(client, 0, read_request(1));
     }
     let (last, _) = clients.last_mut().unwrap();
-    assert!(send(last, 2_500, read_request(2)).is_empty());
+    assert_eq!(send(last, 2_500, read_request(2)), Vec::<i32>::new());
     assert_eq!(send(last, 3_500, read_request(3)), [1], "the client's read timeout is 4 s");
     assert_eq!(send(last, 6_000, ping()), [-2]);
     assert!(send(last, 7_000, read_request(4)).is_empty(), "the reply to the ping was enough");

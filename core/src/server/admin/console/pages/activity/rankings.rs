@@ -89,7 +89,7 @@ fn clients(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficR
     ];
     let end = TrafficColumn::plain("", |row| {
         let button = |session| operator::button(request, "end-session", &[("id", session)], "End session");
-        row.client.session.as_deref().map(button).unwrap_or_default()
+        row.client.session.as_deref().map_or_default(button)
     });
     ranking(request, ("clients", "Clients"), first, [mostly(), end], rows.collect())
 }
@@ -112,7 +112,7 @@ fn identities(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &Traff
     })];
     let limit = TrafficColumn::plain("", |row| {
         let button = |identity| operator::button(request, "limit", &[("identity", identity)], "Limit");
-        row.client.identity.as_deref().map(button).unwrap_or_default()
+        row.client.identity.as_deref().map_or_default(button)
     });
     ranking(request, ("identities", "Identities"), first, [mostly(), limit], rows.collect())
 }
