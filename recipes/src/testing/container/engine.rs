@@ -28,8 +28,9 @@ pub(super) struct DockerEngine {
 
 impl DockerEngine {
     pub(super) async fn connect(image: String) -> Result<Self> {
-        let docker = docker_client_instance().await?;
-        docker.ping().await.map_err(|error| format!("cannot reach the Docker engine: {error}"))?;
+        let unreachable = |error: &dyn std::error::Error| format!("cannot reach the Docker engine: {error}");
+        let docker = docker_client_instance().await.map_err(|error| unreachable(&error))?;
+        docker.ping().await.map_err(|error| unreachable(&error))?;
         let labels = [(LABEL.to_owned(), image)].into();
         Ok(DockerEngine { docker, labels, networks: Vec::new(), volumes: Vec::new() })
     }
