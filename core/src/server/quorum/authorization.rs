@@ -37,7 +37,14 @@ impl InboundPeerIdentity {
     /// # Errors
     /// Members must authenticate, and the id is not listed or the certificate belongs to another host. Also fails if
     /// the peer's address is unknown. The caller must close the connection.
-    #[cfg_attr(not(feature = "tls"), expect(clippy::unused_async, reason = "without TLS there is nothing to wait for"))]
+    #[cfg_attr(
+        not(feature = "tls"),
+        expect(
+            clippy::unused_async,
+            clippy::unused_async_trait_impl,
+            reason = "without TLS there is nothing to wait for"
+        )
+    )]
     pub(super) async fn authorize(&self, shared: &QuorumTransportState, id: ServerId) -> io::Result<()> {
         let address = self.address.ok_or(io::ErrorKind::NotConnected)?;
         if !shared.may_join(id) {

@@ -111,7 +111,14 @@ impl QuorumTlsMode {
     }
 
     /// Performs the server side of the TLS handshake, if any. `hosts` are the members' hosts.
-    #[cfg_attr(not(feature = "tls"), expect(clippy::unused_async, reason = "without TLS there is nothing to wait for"))]
+    #[cfg_attr(
+        not(feature = "tls"),
+        expect(
+            clippy::unused_async,
+            clippy::unused_async_trait_impl,
+            reason = "without TLS there is nothing to wait for"
+        )
+    )]
     pub(super) async fn accept(
         &self,
         stream: TcpStream,
@@ -127,7 +134,14 @@ impl QuorumTlsMode {
     }
 
     /// Performs the client side of the TLS handshake, if any. `host` is the name that was connected to.
-    #[cfg_attr(not(feature = "tls"), expect(clippy::unused_async, reason = "without TLS there is nothing to wait for"))]
+    #[cfg_attr(
+        not(feature = "tls"),
+        expect(
+            clippy::unused_async,
+            clippy::unused_async_trait_impl,
+            reason = "without TLS there is nothing to wait for"
+        )
+    )]
     pub(super) async fn open(&self, stream: TcpStream, host: &str) -> io::Result<PeerStream> {
         #[cfg(feature = "tls")]
         if let QuorumTlsMode::Tls(tls) = self
