@@ -29,6 +29,7 @@ impl SharedDiskWriter {
     /// Runs the log task until the event loop or the disk thread exits. This task performs short appends on the
     /// executor, and wakes the disk thread for all other work.
     pub(crate) async fn run_log_task(self, executor: ServerTaskSpawner) {
+        // The queue must close when either of its two consumers exits or panics.
         let _close_on_exit = DropGuard::new(&*self.queue, DiskTaskQueue::close);
         while self.queue.pushed().await {
             let is_done = !executor.is_busy()

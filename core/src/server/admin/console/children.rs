@@ -105,7 +105,7 @@ impl AclFilteredTree<'_> {
     }
 }
 
-#[expect(clippy::unused_async_trait_impl, reason = "the tree is local, but the shell's implementation sends requests")]
+#[expect(clippy::unused_async_trait_impl, reason = "the trait is async because the shell reads over the network")]
 impl RecipeScanZnodeSource for AclFilteredTree<'_> {
     type Error = ConsoleError;
 
