@@ -127,6 +127,9 @@ impl Replica {
                 }
             }
         }
+        if matches!(record.txn, Txn::Error { err } if err == ErrorCode::SessionMoved.code()) {
+            self.end_if_fenced(session);
+        }
         match *origin {
             TxnOrigin::Internal => {}
             TxnOrigin::Operator { conn } => {
@@ -191,6 +194,8 @@ fn apply(
     match record.txn {
         Txn::CreateSession { timeout_ms, .. } => {
             shared.session_table().insert(header.client_id, timeout_ms);
+            // From now on, the tree decides the password of an upgraded session, as it does on the other members.
+            shared.local_passwords().remove(header.client_id);
         }
         Txn::CloseSession { .. } => {
             shared.session_table().remove(&header.client_id);

@@ -39,13 +39,17 @@ pub(super) struct RevalidationReply {
 impl Replica {
     /// Handles a request forwarded by a learner. Unless this leadership is ending, a forwarded write always produces a
     /// transaction, if only an error transaction, because the learner waits for it.
-    pub(super) fn on_forwarded_request(&mut self, link: QuorumLinkId, forwarded: ForwardedRequest) {
+    pub(super) fn on_forwarded_request(&mut self, link: QuorumLinkId, mut forwarded: ForwardedRequest) {
         if !self.may_propose() {
             return;
         }
+        let is_fenced = self.check_fence(&mut forwarded);
         // A learner matches SYNC packets to its syncs by order, so a sync is not deferred behind a session's close.
         if forwarded.op == OpCode::Sync.code() {
             return self.peer.handle(self.now.monotonic_ms, zab::ZabInput::AnswerSync { link: Some(link) });
+        }
+        if is_fenced {
+            return self.reject_forwarded(forwarded.session, forwarded.cxid, ErrorCode::SessionMoved);
         }
         // ZooKeeper's `CommitProcessor` matches commits to forwarded requests by order, across all sessions. Requests
         // of a ZooKeeper learner must therefore never wait in the close queue, where later ones would overtake them.
@@ -199,9 +203,7 @@ impl Replica {
             OpCode::Sync => {
                 // The path is not validated, only echoed, even if it is null.
                 let answer = decode_body::<Option<String>>(&request.body);
-                let after = self.last_proposed();
-                self.leading.syncs.push_back((after, vec![DeferredReply::Ready { conn, xid, answer }]));
-                self.peer.handle(now.monotonic_ms, zab::ZabInput::AnswerSync { link: None });
+                self.sync_on_leader(DeferredReply::Ready { conn, xid, answer });
             }
             OpCode::CloseSession => self.close_session(session, xid, origin(None)),
             // On the leader, reconfig is the only write that consumes no zxid when it cannot be decoded.
@@ -215,6 +217,12 @@ impl Replica {
                 self.propose(now, session, xid, txn, origin(steps));
             }
         }
+    }
+
+    /// Sends `reply` once a quorum has confirmed this leader, and all current proposals are applied.
+    pub(super) fn sync_on_leader(&mut self, reply: DeferredReply) {
+        self.leading.syncs.push_back((self.last_proposed(), vec![reply]));
+        self.peer.handle(self.now.monotonic_ms, zab::ZabInput::AnswerSync { link: None });
     }
 
     /// Validates a write and converts it to a transaction. A failed write becomes a [`Txn::Error`]. If an operation in

@@ -15,7 +15,7 @@ use crate::wire::jute::Encode;
 use crate::wire::proto::{MultiOp, MultiRequest, PathOnlyMessage};
 use crate::wire::quorum::{ForwardedRequest, SessionTouch};
 use crate::wire::txn::{SessionPassword, Txn, TxnHeader, TxnRecord};
-use crate::wire::{ErrorCode, OpCode};
+use crate::wire::{ErrorCode, Id, OpCode};
 use crate::zab;
 
 /// A client that is waiting for the leader to revalidate its session.
@@ -142,15 +142,18 @@ impl Replica {
         self.send_to_leader(session, xid, op, body, Some(request.ids.to_vec()));
     }
 
-    /// Forwards a sync, and replies with `answer` once all earlier requests are answered. The leader ignores a sync's
-    /// path, so an empty one is sent.
+    /// Forwards a sync, and replies with `answer` once all earlier requests are answered.
     fn forward_sync(&mut self, request: &ReplicaClientRequest, answer: Result<Option<String>, ErrorCode>) {
         let ReplicaClientRequest { conn, session, xid, .. } = *request;
-        let sync = PendingRequestOnLearner::Sync(DeferredReply::Ready { conn, xid, answer });
+        self.sync_on_learner(session, xid, request.ids.to_vec(), DeferredReply::Ready { conn, xid, answer });
+    }
+
+    /// Sends a sync to the leader, and `reply` once the sync and the session's earlier requests are answered. The leader
+    /// ignores a sync's path, so an empty one is sent.
+    pub(super) fn sync_on_learner(&mut self, session: i64, cxid: i32, ids: Vec<Id>, reply: DeferredReply) {
         self.learning.syncs.push_back(session);
-        self.learning.forwarded.entry(session).or_default().push_back(sync);
-        let path = PathOnlyMessage::default().to_bytes();
-        self.send_to_leader(session, xid, OpCode::Sync, path, Some(request.ids.to_vec()));
+        self.learning.forwarded.entry(session).or_default().push_back(PendingRequestOnLearner::Sync(reply));
+        self.send_to_leader(session, cxid, OpCode::Sync, PathOnlyMessage::default().to_bytes(), Some(ids));
     }
 
     pub(super) fn forward_new_session(
@@ -170,15 +173,9 @@ impl Replica {
         self.send_to_leader(session, 0, OpCode::CreateSession, body.freeze(), None);
     }
 
-    pub(super) fn send_to_leader(
-        &mut self,
-        session: i64,
-        cxid: i32,
-        op: OpCode,
-        body: Bytes,
-        ids: Option<Vec<crate::wire::Id>>,
-    ) {
-        let request = ForwardedRequest { session, cxid, op: op.code(), body, ids };
+    pub(super) fn send_to_leader(&mut self, session: i64, cxid: i32, op: OpCode, body: Bytes, ids: Option<Vec<Id>>) {
+        let mut request = ForwardedRequest { session, cxid, op: op.code(), body, ids };
+        self.attach_session_password(&mut request);
         self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Forward(request));
     }
 

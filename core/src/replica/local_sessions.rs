@@ -6,6 +6,16 @@
 //!
 //! The quorum protocol does not mark requests as local. As in ZooKeeper's `LeaderSessionTracker`, the leader takes an
 //! unknown session id from another member to be a local session of that member.
+//!
+//! # Fencing
+//!
+//! Any other member tells a client that its local session has expired. The session's own member may still be forwarding
+//! a write, which must not take effect once the client has concluded that it was lost. So the other member first has
+//! the leader *fence* the session, which makes the leader refuse the session's later writes.
+//!
+//! Only the session's own member can check the password, and a wrong password must have no effect. The leader therefore
+//! records the password that the client presented, and compares it with the one that accompanies each forwarded write.
+//! A session with ZooKeeper's guessable password is never fenced, because any client could end it that way.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -16,31 +26,38 @@ use super::request::{decode_body, null_as_empty};
 use super::{ConnId, Replica, ReplicaClientRequest, ReplicaOutput, SessionOwner, TxnOrigin};
 use crate::state::session::SessionTouchError;
 use crate::state::tree::DataTree;
-use crate::wire::proto::{CreateRequest, MultiOp, MultiRequest};
-use crate::wire::{CreateMode, ErrorCode, OpCode};
+use crate::wire::proto::{ConnectRequest, CreateRequest, MultiOp, MultiRequest};
+use crate::wire::quorum::ForwardedRequest;
+use crate::wire::txn::SessionPassword;
+use crate::wire::{CreateMode, ErrorCode, Id, OpCode};
 
-/// The number of closed global sessions that a leader remembers.
-const MAX_CLOSED_SESSIONS: usize = 100_000;
+/// The number of closed global sessions that a leader remembers, and also the number of fenced sessions.
+const MAX_RECENT_SESSIONS: usize = 100_000;
+/// The number of unanswered syncs at which a member closes a connection instead of fencing its session. While the log
+/// is paused, each retry of a client adds one.
+const MAX_PENDING_SYNCS: usize = 10_000;
 
-/// The global sessions that this leader closed most recently.
-///
-/// A learner forwards a session's writes until it has applied the close. Without this set, such a write would pass for
-/// that of a local session, and take effect after the session has lost its locks.
+/// The scheme of the identity that a learner appends to a local session's requests. Its id is the session's password.
+const PASSWORD_SCHEME: &str = "session-password";
+/// The scheme of the identity in a sync that fences a session. Its id is the password that the client presented.
+const FENCE_SCHEME: &str = "session-fence";
+
+/// A set of up to `MAX_RECENT_SESSIONS` sessions, which evicts the oldest one.
 #[derive(Debug, Default)]
-pub(super) struct RecentlyClosedSessions {
-    ids: BTreeSet<i64>,
-    order: VecDeque<i64>,
+pub(super) struct RecentSessions<K> {
+    keys: BTreeSet<K>,
+    order: VecDeque<K>,
 }
 
-impl RecentlyClosedSessions {
-    pub(super) fn insert(&mut self, session: i64) {
-        if self.ids.insert(session) {
-            self.order.push_back(session);
+impl<K: Ord + Copy> RecentSessions<K> {
+    pub(super) fn insert(&mut self, key: K) {
+        if self.keys.insert(key) {
+            self.order.push_back(key);
         }
-        if self.order.len() > MAX_CLOSED_SESSIONS
+        if self.order.len() > MAX_RECENT_SESSIONS
             && let Some(oldest) = self.order.pop_front()
         {
-            self.ids.remove(&oldest);
+            self.keys.remove(&oldest);
         }
     }
 }
@@ -99,8 +116,7 @@ impl Replica {
         } else if !creates_ephemeral(op, &request.body) {
             return false;
         } else if self.config.local_sessions_upgrading_enabled {
-            self.upgrade_session(session);
-            return false;
+            return !self.upgrade_session(session);
         } else if op == OpCode::Multi {
             // The leader must validate the multi, because an earlier operation may fail first.
             return false;
@@ -112,18 +128,23 @@ impl Replica {
     }
 
     /// Makes a local session global. Its `createSession` transaction and the record of its identity precede all of
-    /// its later requests.
-    fn upgrade_session(&mut self, session: i64) {
-        let Some(&SessionOwner::Local { timeout_ms, .. }) = self.clients.owners.get(session) else { return };
+    /// its later requests. Returns `false` if the session has ended instead.
+    fn upgrade_session(&mut self, session: i64) -> bool {
+        let Some(&SessionOwner::Local { timeout_ms, .. }) = self.clients.owners.get(session) else { return false };
+        let password = self.shared.local_passwords().protected(session);
+        if password.is_some() && self.is_leader() && !self.logs_session_passwords() {
+            self.end_if_local(session);
+            return false;
+        }
         tracing::debug!(session = format_args!("0x{session:x}"), "upgrading local session");
         self.clients.local.remove(session);
         self.shared.set_local_session_count(self.clients.local.len());
-        let password = self.shared.local_passwords().protected(session);
         self.open_global_session(session, timeout_ms, password, TxnOrigin::Internal);
         let identity = self.shared.local_identities().get(&session).cloned().flatten();
         if let Some(identity) = identity {
             self.create_identity_record(self.now, session, identity);
         }
+        true
     }
 
     /// Sends `reply` after the replies to all earlier requests of `session`.
@@ -135,7 +156,7 @@ impl Replica {
         }
     }
 
-    /// Sends the response that resumes a local session, or ends the session and answers its `closeSession`.
+    /// Sends the response to a resume, or ends a local session and answers its `closeSession`.
     pub(super) fn send_local_session_reply(&mut self, tree: &DataTree, reply: LocalSessionReply) {
         match reply {
             LocalSessionReply::Resume { conn, session, timeout_ms, read_only } => {
@@ -144,6 +165,14 @@ impl Replica {
                     self.accept_resume(conn, accept_response(password, session, timeout_ms, read_only));
                 }
             }
+            LocalSessionReply::Fenced { conn } => match self.learning.catching_up.remove(&conn) {
+                // The session became global before the fence. The client's next attempt gets a definite answer.
+                Some(request) if self.shared.has_session(request.session_id) => {
+                    self.outputs.push_back(ReplicaOutput::Close { conn });
+                }
+                Some(request) => self.reject_resume(conn, request.session_id, request.read_only),
+                None => {}
+            },
             LocalSessionReply::Close { conn, session, xid } => {
                 if self.end_local_session(session) == Some(conn) {
                     let sink = self.shared.sink();
@@ -197,8 +226,86 @@ impl Replica {
     fn may_be_local_to_a_learner(&self, session: i64) -> bool {
         self.config.local_sessions_enabled
             && (session >> 56) as u8 != self.config.server_id
-            && !self.leading.closed_sessions.ids.contains(&session)
+            && !self.leading.closed_sessions.keys.contains(&session)
     }
+}
+
+impl Replica {
+    /// Reports a session that this member does not know as expired. If it may be another member's local session, first
+    /// fences it, and waits until the writes that the leader has already proposed are applied.
+    pub(super) fn reject_unknown_session(&mut self, conn: ConnId, request: &ConnectRequest) {
+        let session = request.session_id;
+        let presented = request.password.as_deref().and_then(|bytes| bytes.try_into().ok()).map(SessionPassword);
+        let Some(password) = presented.filter(|_| self.config.local_sessions_enabled) else {
+            return self.reject_resume(conn, session, request.read_only);
+        };
+        if self.leading.syncs.len() + self.learning.syncs.len() >= MAX_PENDING_SYNCS {
+            return self.outputs.push_back(ReplicaOutput::Close { conn });
+        }
+        self.learning.catching_up.insert(conn, request.clone());
+        let reply = DeferredReply::LocalSession(LocalSessionReply::Fenced { conn });
+        if self.is_leader() {
+            self.fence(session, password);
+            self.sync_on_leader(reply);
+        } else {
+            self.sync_on_learner(session, 0, vec![password_id(FENCE_SCHEME, password)], reply);
+        }
+    }
+
+    /// Makes this leader refuse the later writes of `session`, if it is a local session and has `password`.
+    fn fence(&mut self, session: i64, password: SessionPassword) {
+        if self.clients.sessions.check(session) != Err(SessionTouchError::Unknown) {
+            return;
+        }
+        self.leading.fenced_sessions.insert((session, password.0));
+        let passwords = self.shared.local_passwords();
+        let is_own = passwords.protected(session).is_some() && passwords.accepts(session, &password.0);
+        drop(passwords);
+        if is_own {
+            self.end_if_local(session);
+        }
+    }
+
+    /// Appends the unguessable password of its session to a request that this learner forwards, if the session is
+    /// local or its upgrade is not yet applied.
+    pub(super) fn attach_session_password(&self, request: &mut ForwardedRequest) {
+        if self.config.local_sessions_enabled
+            && let Some(password) = self.shared.local_passwords().protected(request.session)
+        {
+            request.ids.get_or_insert_default().push(password_id(PASSWORD_SCHEME, password));
+        }
+    }
+
+    /// Removes the passwords from the identities of a forwarded request. Fences the session if the request asks for
+    /// that, or is an upgrade that would lose the password. Returns whether the request comes from a fenced session.
+    pub(super) fn check_fence(&mut self, request: &mut ForwardedRequest) -> bool {
+        let Some(ids) = &mut request.ids else { return false };
+        let (issued, presented) = (pop_password(ids, PASSWORD_SCHEME), pop_password(ids, FENCE_SCHEME));
+        let is_upgrade = request.op == OpCode::CreateSession.code();
+        if let Some(password) = presented.or(issued.filter(|_| is_upgrade && !self.logs_session_passwords())) {
+            self.fence(request.session, password);
+        }
+        issued.is_some_and(|password| self.leading.fenced_sessions.keys.contains(&(request.session, password.0)))
+    }
+
+    /// Handles a committed `SESSIONMOVED` error of `session`. Unless the session is global, the leader has fenced it, so
+    /// its own member ends it.
+    pub(super) fn end_if_fenced(&mut self, session: i64) {
+        let is_global = self.shared.session_table().contains_key(&session);
+        if !is_global && let Some(conn) = self.end_local_session(session) {
+            self.outputs.push_back(ReplicaOutput::Close { conn });
+        }
+    }
+}
+
+fn password_id(scheme: &str, password: SessionPassword) -> Id {
+    Id::new(scheme, format!("{:032x}", u128::from_be_bytes(password.0)))
+}
+
+/// Removes the last of `ids` if it has `scheme`, and returns the password in it.
+fn pop_password(ids: &mut Vec<Id>, scheme: &str) -> Option<SessionPassword> {
+    let id = ids.pop_if(|id| id.scheme == scheme)?;
+    u128::from_str_radix(&id.id, 16).ok().map(|number| SessionPassword(number.to_be_bytes()))
 }
 
 /// Returns whether a request asks for an ephemeral znode. As in ZooKeeper, a multi does not count if it contains a

@@ -98,7 +98,7 @@ impl Replica {
     }
 
     /// Ends `session` if it is a local session of this member. Returns whether it was.
-    fn end_if_local(&mut self, session: i64) -> bool {
+    pub(super) fn end_if_local(&mut self, session: i64) -> bool {
         let is_local = !matches!(self.clients.local.check(session), Err(SessionTouchError::Unknown));
         if is_local && let Some(conn) = self.end_local_session(session) {
             self.outputs.push_back(ReplicaOutput::Close { conn });

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::leader::{ContainerAndTtlReaper, RevalidationReply};
 use super::learner::{PendingRequestOnLearner, PendingRevalidations, SessionTouchTimer};
-use super::local_sessions::RecentlyClosedSessions;
+use super::local_sessions::RecentSessions;
 use super::reply::{DeferredReply, accept_response, close_reply, error_reply};
 use super::session_protection::SessionPasswordMode;
 use super::sessions::SessionCloseQueue;
@@ -22,7 +22,7 @@ use super::{
 use crate::state::session::{DeterministicIdMap, SessionPasswordTable, SessionTracker, derive_password};
 use crate::state::tree::PendingTreeOverlay;
 use crate::wire::jute::ChunkedJuteEncoder;
-use crate::wire::proto::ConnectRequest;
+use crate::wire::proto::{ConnectRequest, PASSWORD_LENGTH};
 use crate::wire::quorum::ServerState;
 use crate::wire::{ErrorCode, OpCode, Zxid};
 use crate::zab::ZabRole;
@@ -165,7 +165,14 @@ pub(super) struct ReplicaLeaderState {
     pub(super) revalidation_replies: VecDeque<RevalidationReply>,
     /// Sessions queued for closing.
     pub(super) close_queue: SessionCloseQueue,
-    pub(super) closed_sessions: RecentlyClosedSessions,
+    /// The global sessions that this leader closed most recently.
+    ///
+    /// A learner forwards a session's writes until it has applied the close. Without this set, such a write would pass
+    /// for that of a local session, and take effect after the session has lost its locks.
+    pub(super) closed_sessions: RecentSessions<i64>,
+    /// The unknown sessions that were most recently reported as expired, each with the password that its client
+    /// presented. See [`super::local_sessions`].
+    pub(super) fenced_sessions: RecentSessions<(i64, [u8; PASSWORD_LENGTH])>,
     pub(super) reaper: ContainerAndTtlReaper,
     pub(super) protection: SessionPasswordMode,
 }
@@ -185,7 +192,8 @@ impl ReplicaLeaderState {
             next_data_limit_warning_ms: 0,
             revalidation_replies: VecDeque::new(),
             close_queue: SessionCloseQueue::default(),
-            closed_sessions: RecentlyClosedSessions::default(),
+            closed_sessions: RecentSessions::default(),
+            fenced_sessions: RecentSessions::default(),
             reaper: ContainerAndTtlReaper::new(now, config),
             protection: SessionPasswordMode::Off { has_warned: false },
         }
@@ -201,7 +209,8 @@ pub(super) struct ReplicaLearnerState {
     pub(super) syncs: VecDeque<i64>,
     pub(super) revalidating: PendingRevalidations,
     /// Connect requests whose password is checked again once this member has caught up with the leader. A leader
-    /// also keeps such requests here, until a quorum has confirmed that it still leads.
+    /// also keeps such requests here, until a quorum has confirmed that it still leads. On any member, a request also
+    /// waits here while its session is being fenced.
     pub(super) catching_up: BTreeMap<ConnId, ConnectRequest>,
     pub(super) touch_timer: SessionTouchTimer,
     /// The former owners of the sessions whose connections have closed since activity was last reported to the leader.

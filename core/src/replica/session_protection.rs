@@ -126,6 +126,13 @@ impl Replica {
         }
     }
 
+    /// Returns whether this leader puts unguessable passwords into `createSession` transactions. If not, it cannot
+    /// upgrade a local session that has such a password: the other members would reject that password.
+    pub(super) fn logs_session_passwords(&mut self) -> bool {
+        self.update_session_protection();
+        self.leading.protection == SessionPasswordMode::On
+    }
+
     /// Returns the `createSession` transaction for a new session. It carries the `offered` password, which comes from
     /// the member that opens the session, only while this leader gives out unguessable passwords.
     pub(super) fn create_session_txn(&mut self, timeout_ms: i32, offered: Option<SessionPassword>) -> Txn {
@@ -149,13 +156,16 @@ impl Replica {
     /// Called just before the transaction that ends the protection (the release) is applied to `tree`.
     pub(super) fn on_release(&mut self, tree: &DataTree) {
         let sessions: BTreeSet<i64> = tree.session_passwords().protected_sessions().collect();
-        let mut affected = sessions.clone();
-        affected.extend(self.shared.local_passwords().protected_sessions());
+        let local: BTreeSet<i64> = self.shared.local_passwords().protected_sessions().collect();
         self.shared.local_passwords().release();
-        for session in affected {
-            if let Some(conn) = self.local_owner(session) {
-                self.outputs.push_back(ReplicaOutput::Close { conn });
+        for session in sessions.union(&local) {
+            let Some(conn) = self.local_owner(*session) else { continue };
+            if local.contains(session) {
+                // Drop the connection's queued requests. They could no longer be fenced, and an upgrade would lose the
+                // only password that the client has.
+                self.on_disconnected(conn);
             }
+            self.outputs.push_back(ReplicaOutput::Close { conn });
         }
         if self.leading.protection == SessionPasswordMode::ReleaseProposed {
             let until_ms = self.now.monotonic_ms + u64::try_from(self.config.max_session_timeout_ms).unwrap_or(0);

@@ -130,6 +130,8 @@ impl Replica {
             // This leader has proposed the session's creation but not yet applied it. The client's next attempt gets a
             // definite answer.
             self.outputs.push_back(ReplicaOutput::Close { conn });
+        } else if is_unknown {
+            self.reject_unknown_session(conn, request);
         } else {
             self.reject_resume(conn, session, request.read_only);
         }

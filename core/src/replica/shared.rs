@@ -65,7 +65,7 @@ pub struct SharedReplicaState {
     /// A session that becomes global keeps its entry, because the znode with its identity is committed only later.
     local_identities: Mutex<BTreeMap<i64, Option<Bytes>>>,
     /// The unguessable passwords of the sessions that were opened here as local or read-only sessions. An upgraded
-    /// session keeps its entry.
+    /// session keeps its entry until its `createSession` transaction is applied.
     local_passwords: Mutex<SessionPasswordTable>,
     /// The connections whose requests must wait for a write from an earlier connection of the same session.
     blocked_connections: Mutex<BTreeSet<ConnId>>,

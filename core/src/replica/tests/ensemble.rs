@@ -20,6 +20,8 @@ pub(super) struct ReplicaTestEnsemble {
     pub(super) echo_votes: bool,
     /// A member that receives nothing from the others, and the inputs that are withheld from it.
     pub(super) lagging: Option<(i64, Vec<ZabInput>)>,
+    /// If set, disk writes do not finish, and their completions are collected here with the member's id.
+    pub(super) delayed_disk_writes: Option<Vec<(i64, ReplicaInput)>>,
     pub(super) now: MonotonicAndWallTime,
 }
 
@@ -85,6 +87,7 @@ impl ReplicaTestEnsemble {
             drop_probe_answers: false,
             echo_votes: false,
             lagging: None,
+            delayed_disk_writes: None,
             now: START,
         };
         for id in [1, 2, 3] {
@@ -127,6 +130,14 @@ impl ReplicaTestEnsemble {
         let (id, withheld) = self.lagging.take().unwrap();
         for input in withheld {
             self.zab_input(id, input);
+        }
+        self.run_until_idle();
+    }
+
+    /// Finishes the delayed disk writes, and runs the ensemble until it is idle.
+    pub(super) fn finish_disk_writes(&mut self) {
+        for (id, input) in self.delayed_disk_writes.take().unwrap() {
+            self.input(id, input);
         }
         self.run_until_idle();
     }
@@ -176,7 +187,10 @@ impl ReplicaTestEnsemble {
             ReplicaOutput::Persist { seq, write } => {
                 let plain = !matches!(write, ZabDiskWrite::Truncate { .. } | ZabDiskWrite::InstallSnapshot { .. });
                 assert!(plain, "unexpected TRUNC or SNAP: members start empty and never lag");
-                self.input(id, ReplicaInput::Persisted { through: seq });
+                match &mut self.delayed_disk_writes {
+                    Some(delayed) => delayed.push((id, ReplicaInput::Persisted { through: seq })),
+                    None => self.input(id, ReplicaInput::Persisted { through: seq }),
+                }
             }
             ReplicaOutput::Zab(output) => self.perform_zab(id, output),
             other => self.outputs.push((id, other)),

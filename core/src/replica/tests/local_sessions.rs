@@ -90,3 +90,103 @@ fn write_of_a_closed_global_session_does_not_pass_for_a_local_one() {
     }
     ensemble.assert_same_digest();
 }
+
+/// Starts an ensemble with unguessable passwords, and opens a local session on the leader or on a follower. Returns
+/// that member's id, the ids of the two other members, and a request that resumes the session.
+fn protected_local_session(on_leader: bool) -> (ReplicaTestEnsemble, i64, Vec<i64>, ConnectRequest) {
+    let mut ensemble = ReplicaTestEnsemble::with(|config| {
+        config.local_sessions_enabled = true;
+        config.local_sessions_upgrading_enabled = true;
+        config.session_secret = Some(vec![config.server_id; 32].into());
+    });
+    let home = if on_leader { ensemble.leader() } else { ensemble.follower() };
+    let ConnectResponse { session_id, password, .. } = ensemble.connect(home, CONN, 0).unwrap();
+    let others = (1..=3).filter(|id| *id != home).collect();
+    (ensemble, home, others, ConnectRequest { session_id, password, ..ConnectRequest::default() })
+}
+
+fn has_reported_expiry(ensemble: &ReplicaTestEnsemble, id: i64) -> bool {
+    let is_expiry = |it: &_| matches!(it, ReplicaOutput::Connected { response, .. } if response.timeout_ms == 0);
+    ensemble.outputs.iter().any(|(of, output)| *of == id && is_expiry(output))
+}
+
+/// Regression test: a write that was delayed on its way to the leader took effect after another member had reported its
+/// session as expired. Recipes repeat such a write in the next session.
+#[test]
+fn write_of_a_local_session_is_refused_after_its_expiry_was_reported() {
+    // The ephemeral create upgrades the session first.
+    for (on_leader, other, flags) in [(true, 0, 0), (true, 0, 1), (false, 0, 0), (false, 1, 0), (false, 0, 1)] {
+        let (mut ensemble, home, others, request) = protected_local_session(on_leader);
+        let (session, other) = (request.session_id, others[other]);
+        ensemble.process(other, ReplicaInput::Connect { conn: CONN, request });
+        assert!(has_reported_expiry(&ensemble, other));
+        ensemble.call(home, CONN, session, OpCode::Create, &create("/late", flags));
+        let case = format!("from member {home} to {other}, flags {flags}");
+        assert!(!ensemble.member(other).has_znode("/late"), "{case}");
+        assert!(ensemble.was_closed(home, CONN) && ensemble.reply_codes(home).is_empty(), "{case}");
+        assert!(ensemble.members.values().all(|member| !member.shared.has_session(session)), "{case}");
+        assert_eq!(ensemble.member(home).shared.local_session_count(), 0, "{case}");
+    }
+}
+
+#[test]
+fn expiry_of_a_local_session_is_reported_only_after_its_proposed_write() {
+    for (other, flags) in [(0, 0), (1, 0), (0, 1), (1, 1)] {
+        let (mut ensemble, home, others, request) = protected_local_session(false);
+        let other = others[other];
+        ensemble.delayed_disk_writes = Some(Vec::new());
+        ensemble.call(home, CONN, request.session_id, OpCode::Create, &create("/proposed", flags));
+        ensemble.process(other, ReplicaInput::Connect { conn: CONN, request });
+        assert!(!has_reported_expiry(&ensemble, other), "member {other}, flags {flags}");
+        ensemble.finish_disk_writes();
+        assert!(ensemble.member(other).has_znode("/proposed"));
+        // An ephemeral create has made the session global, so its client must try again.
+        let answer = (has_reported_expiry(&ensemble, other), ensemble.was_closed(other, CONN));
+        assert_eq!(answer, (flags == 0, flags == 1), "member {other}, flags {flags}");
+    }
+}
+
+#[test]
+fn wrong_password_on_another_member_does_not_end_a_local_session() {
+    for on_leader in [true, false] {
+        let (mut ensemble, home, others, ConnectRequest { session_id, .. }) = protected_local_session(on_leader);
+        for other in others {
+            // This sends ZooKeeper's password, which any client can compute.
+            assert_eq!(ensemble.connect(other, CONN, session_id).unwrap().timeout_ms, 0);
+        }
+        ensemble.call(home, CONN, session_id, OpCode::Create, &create("/persistent", 0));
+        ensemble.call(home, CONN, session_id, OpCode::Create, &create("/ephemeral", 1));
+        assert_eq!(ensemble.reply_codes(home), [0, 0]);
+    }
+}
+
+/// Regression test (simulation seed 1464): a session that became global while the leader returned to ZooKeeper's
+/// passwords lost its own. Other members reported it as expired, although it still had its ephemeral znode.
+#[test]
+fn upgrade_during_a_password_release_leaves_no_session_that_cannot_be_resumed() {
+    for on_leader in [true, false] {
+        let (mut ensemble, home, others, request) = protected_local_session(on_leader);
+        let (leader, session) = (ensemble.leader(), request.session_id);
+        ensemble.member(leader).replica.config.session_secret = None;
+        ensemble.call(home, CONN, session, OpCode::Create, &create("/lock", 1));
+        ensemble.process(others[0], ReplicaInput::Connect { conn: CONN, request });
+        assert!(has_reported_expiry(&ensemble, others[0]) && ensemble.was_closed(home, CONN));
+        assert!(ensemble.members.values().all(|it| !it.has_znode("/lock") && !it.shared.has_session(session)));
+    }
+}
+
+/// Regression test: a request that was queued when the passwords were released still ran, and could make its session
+/// global although the client did not have ZooKeeper's password yet.
+#[test]
+fn connection_cannot_write_after_its_password_was_released() {
+    let (mut ensemble, home, _, request) = protected_local_session(false);
+    let leader = ensemble.leader();
+    ensemble.member(leader).replica.config.session_secret = None;
+    ensemble.advance_in_steps(2, 500);
+    assert!(ensemble.was_closed(home, CONN));
+    ensemble.call(home, CONN, request.session_id, OpCode::Create, &create("/lock", 1));
+    assert!(!ensemble.member(leader).has_znode("/lock"));
+    ensemble.resume(home, CONN + 1, request.session_id);
+    ensemble.call(home, CONN + 1, request.session_id, OpCode::Create, &create("/lock", 1));
+    assert_eq!(ensemble.reply_codes(home), [0]);
+}

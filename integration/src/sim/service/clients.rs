@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use menagerie_core::replica::{ConnId, ReplicaInput};
+use menagerie_core::state::session::password;
 use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, xid};
 use menagerie_core::wire::{CreateMode, ErrorCode, Zxid};
@@ -33,6 +34,8 @@ struct SimClientLink {
     member: SimMemberIndex,
     /// The session id in the connect request, or 0 for a new session. Set when the request arrives.
     requested_session: i64,
+    /// True if the connect request has a password other than ZooKeeper's.
+    has_unguessable_password: bool,
     /// True once the connect request has reached the member.
     has_connect_request: bool,
     /// The arrival time of the last message to the member. Later messages cannot arrive earlier.
@@ -348,6 +351,7 @@ impl ServerSimWorld {
             running.connections.insert(conn, SimConnection::new(conn, self.options.planted_bug));
             let Ok(request) = ConnectRequest::from_bytes(&frame) else { return Ok(()) };
             link.requested_session = request.session_id;
+            link.has_unguessable_password = request.password.as_deref() != Some(&password(request.session_id));
             if running.is_read_only && request.read_only != Some(true) {
                 *self.model.read_only_cases.entry("read-only flag missing").or_default() += 1;
             }
@@ -435,6 +439,10 @@ impl ServerSimWorld {
                 return violated(self.now_ms, "read-only service needs the flag", detail);
             }
             self.model.read_only_sessions.extend(is_accepted.then_some(response.session_id));
+        } else if let Some(link) = self.model.clients.links.get(&conn).filter(|link| link.has_unguessable_password)
+            && let Some(running) = self.members[at].running.as_ref().filter(|_| !is_accepted)
+        {
+            self.oracle.reported_expiries.entry(link.requested_session).or_insert(running.shared.tree().last_zxid());
         }
         self.operator_connected(conn, response);
         let running = self.members[at].running.as_mut();

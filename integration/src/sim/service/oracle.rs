@@ -27,6 +27,9 @@ pub struct ServerSimOracle {
     pub commits: SimCommitChecker,
     /// The amount by which the injected corruption changes a tree's digest, once it has been injected.
     pub corruption: Option<u64>,
+    /// The sessions with unguessable passwords that a member has reported as expired, each with that member's last
+    /// zxid. No later transaction of such a session may change the tree.
+    pub reported_expiries: BTreeMap<i64, Zxid>,
     records: Vec<TxnRecord>,
     /// The tree's digest after each committed transaction.
     digests: Vec<u64>,
@@ -45,6 +48,7 @@ impl ServerSimOracle {
         ServerSimOracle {
             commits: SimCommitChecker::new(quorum),
             corruption: None,
+            reported_expiries: BTreeMap::new(),
             records,
             digests,
             commit_times: Vec::new(),
@@ -174,7 +178,12 @@ impl ServerSimOracle {
         let record = TxnRecord::from_bytes(payload);
         let record = record.or_else(|error| violated(at_ms, "transactions decode", error.to_string()))?;
         update_sessions(&mut self.sessions, &record);
+        let (session, digest_before) = (record.header.client_id, self.tree.digest());
         self.tree.apply(&record.header, &record.txn, &mut Vec::new());
+        if self.tree.digest() != digest_before && self.reported_expiries.get(&session).is_some_and(|at| zxid > at) {
+            let detail = format!("session 0x{session:x} wrote {zxid} after its expiry was reported");
+            return violated(at_ms, "sessions end once", detail);
+        }
         if let Some(digest) = &record.digest
             && !self.is_explained(digest.tree_digest as u64, self.tree.digest())
         {

@@ -4,6 +4,7 @@
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
+use menagerie_core::state::session::password;
 use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{
     ConnectRequest, ConnectResponse, MultiOp, MultiRequest, MultiResponse, MultiResult, xid,
@@ -87,7 +88,6 @@ fn check_session_life_cycles(ensemble: &mut ProcessEnsemble, upgrading: bool) ->
         let dump = ensemble.member(id).four_letter_word("dump")?;
         assert!(dump.contains("Local Session Sets (") && dump.contains(&format!("\t0x{:x}\n", session.session_id)));
 
-        assert!(resume(other_port, &session)?.is_none(), "a local session moved from member {id} to {other}");
         let mut connection = resume(port, &session)?.ok_or("a local session cannot resume on its own member")?;
         let ephemeral = ephemeral_request(&format!("/ephemeral-{id}"));
         if upgrading {
@@ -107,6 +107,18 @@ fn check_session_life_cycles(ensemble: &mut ProcessEnsemble, upgrading: bool) ->
         connection.wait_for_hang_up()?;
         wait_for_ephemerals(ensemble, 0)?;
         assert!(resume(port, &session)?.is_none(), "a closed session resumed on member {id}");
+
+        let mut connection = RawConnection::open(port)?;
+        let session = connection.open_session(SESSION_MS)?;
+        assert!(resume(other_port, &session)?.is_none(), "a local session moved from member {id} to {other}");
+        if session.password.as_deref() != Some(&password(session.session_id)) {
+            // The session is fenced, so its own member closes the connection at the next write, if not before.
+            assert!(call(&mut connection, OpCode::Create, &create_request("/late", "")).is_err(), "member {id}");
+            assert!(resume(port, &session)?.is_none(), "a fenced session resumed on member {id}");
+        } else {
+            let mut connection = resume(port, &session)?.ok_or("a refusal elsewhere has ended a local session")?;
+            assert_eq!(call(&mut connection, OpCode::Create, &persistent)?, ErrorCode::NodeExists, "member {id}");
+        }
     }
     Ok(())
 }
