@@ -1,7 +1,8 @@
 //! Tests `export`, `import` and other multi-step commands when the connection is lost or the session lacks permissions.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
-use menagerie_core::client::Client;
+use bytes::Bytes;
+use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode, Perms};
 use tokio::io::AsyncWriteExt;
@@ -21,6 +22,28 @@ async fn dash_is_not_a_file_name() {
     assert!(shell.run("export / -", 0).stdout.starts_with(b"{\"export\":1"));
     assert!(!shell.home.path().join("-").exists());
     assert!(stderr(&shell.run("import -", 2)).contains("save it to a file first"));
+}
+
+/// Regression test: `cp`, `mv`, `export` and `import` turned null data into empty data, and `diff` did not report it.
+#[tokio::test(flavor = "multi_thread")]
+async fn null_data_stays_distinct_from_empty_data() {
+    let shell = CliFixture::start().await;
+    let client = shell.client().await;
+    let (original, swapped) = ([None, Some(Bytes::new())], [Some(Bytes::new()), None]);
+    for (path, data) in ["/a", "/a/x", "/b", "/b/x"].into_iter().zip([original.clone(), swapped].concat()) {
+        client.create_nullable(path, data, CreateOptions::default()).await.unwrap();
+    }
+    let data_below = async |root: &str| {
+        let reads = [root, &format!("{root}/x")].map(|path| client.get_nullable_data(path));
+        futures_util::future::join_all(reads).await.into_iter().map(|read| read.unwrap().0).collect::<Vec<_>>()
+    };
+    shell.run_all(&["cp /a /copied", "mv /copied /moved", "export /a a.jsonl", "import a.jsonl /imported"]);
+    assert_eq!([data_below("/moved").await, data_below("/imported").await], [original.clone(), original.clone()]);
+    shell.run_all(&["diff /a /moved", "import a.jsonl /imported"]);
+    assert_eq!(stdout(&shell.run("diff /a /b", 1)), "~ /  (data: null and empty)\n~ /x  (data: empty and null)\n");
+    assert!(stderr(&shell.run("import a.jsonl /b", 1)).contains("/b already exists and its data (null or empty)"));
+    shell.run("import -o a.jsonl /b", 0);
+    assert_eq!(data_below("/b").await, original);
 }
 
 /// Starts a server with a znode `/a` that anyone may read and only `bob` may change. The working directory holds his

@@ -36,13 +36,21 @@ pub(super) enum ZnodeWalkItem {
 pub(super) struct ZnodeContents {
     pub(super) path: String,
     pub(super) stat: Stat,
-    pub(super) data: Bytes,
+    /// The data, or `None` if it is null.
+    pub(super) data: Option<Bytes>,
     pub(super) acl: Vec<Acl>,
+}
+
+impl ZnodeContents {
+    /// Returns the size of the data in bytes, which is 0 for null data.
+    pub(super) fn data_len(&self) -> usize {
+        self.data.as_ref().map_or(0, Bytes::len)
+    }
 }
 
 struct PendingZnodeRead {
     node: VisitedNode,
-    data: Call<(Bytes, Stat)>,
+    data: Call<(Option<Bytes>, Stat)>,
     acl: Call<(Vec<Acl>, Stat)>,
 }
 
@@ -94,7 +102,7 @@ impl ZnodeContentsWalk {
                 Some(Ok(node)) if self.skips_system && is_system(&self.client, &node.path) => {}
                 Some(Ok(node)) => {
                     self.inflight_bytes += node.stat.data_length.max(0) as usize;
-                    let (data, acl) = (self.client.get_data(&node.path), self.client.get_acl(&node.path));
+                    let (data, acl) = (self.client.get_nullable_data(&node.path), self.client.get_acl(&node.path));
                     let read = Box::new(PendingZnodeRead { node, data, acl });
                     self.inflight.push_back(PendingContentsWalkItem::Znode(read));
                 }

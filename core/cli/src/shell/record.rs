@@ -1,5 +1,6 @@
 //! The export file format: JSON Lines with a header, one record per znode, and an end marker.
 
+use bytes::Bytes;
 use menagerie_core::wire::{Acl, CreateMode, acl, path};
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -59,6 +60,9 @@ pub(super) struct ExportedZnode {
     /// The znode's data in base64, if it is not UTF-8.
     #[serde(default, deserialize_with = "non_null", skip_serializing_if = "Option::is_none")]
     base64: Option<String>,
+    /// Whether the znode's data is null. A record without this field, `data` or `base64` has empty data.
+    #[serde(default, rename = "nullData", skip_serializing_if = "std::ops::Not::not")]
+    null_data: bool,
     /// ACL entries as `scheme:id:permissions`. Absent means `world:anyone:cdrwa`.
     #[serde(default, deserialize_with = "non_null", skip_serializing_if = "Option::is_none")]
     acl: Option<Vec<String>>,
@@ -110,10 +114,10 @@ impl ExportEndMarker {
 impl From<&ZnodeContents> for ExportedZnode {
     fn from(znode: &ZnodeContents) -> Self {
         let owner = znode.stat.ephemeral_owner;
-        let (data, base64) = match ZnodeDataJson::of(&znode.data) {
-            _ if znode.data.is_empty() => (None, None),
-            ZnodeDataJson::Data(text) => (Some(text), None),
-            ZnodeDataJson::Base64(text) => (None, Some(text)),
+        let (data, base64) = match znode.data.as_deref().filter(|data| !data.is_empty()).map(ZnodeDataJson::of) {
+            None => (None, None),
+            Some(ZnodeDataJson::Data(text)) => (Some(text), None),
+            Some(ZnodeDataJson::Base64(text)) => (None, Some(text)),
         };
         Self {
             path: znode.path.clone(),
@@ -122,6 +126,7 @@ impl From<&ZnodeContents> for ExportedZnode {
             owner: (owner != 0).then(|| hex(owner)),
             data,
             base64,
+            null_data: znode.data.is_none(),
             acl: (znode.acl != Acl::open()).then(|| acl_text(&znode.acl)),
             counter: counter(znode.stat.cversion, znode.stat.num_children),
         }
@@ -135,14 +140,16 @@ pub(super) fn counter(cversion: i32, num_children: i32) -> u32 {
 }
 
 impl ExportedZnode {
-    /// Decodes the znode's data.
-    pub(super) fn data(&self) -> Result<Vec<u8>, String> {
+    /// Decodes the znode's data. Returns `None` for null data.
+    pub(super) fn data(&self) -> Result<Option<Bytes>, String> {
         use base64::Engine;
         match (&self.data, &self.base64) {
-            (None, None) => Ok(Vec::new()),
-            (Some(text), None) => Ok(text.as_bytes().to_vec()),
+            (None, None) => Ok((!self.null_data).then(Bytes::new)),
+            _ if self.null_data => Err("the record has both nullData and data or base64; remove one".to_owned()),
+            (Some(text), None) => Ok(Some(text.clone().into())),
             (None, Some(text)) => {
-                base64::engine::general_purpose::STANDARD.decode(text).map_err(|error| format!("base64: {error}"))
+                let data = base64::engine::general_purpose::STANDARD.decode(text);
+                data.map(|data| Some(data.into())).map_err(|error| format!("base64: {error}"))
             }
             (Some(_), Some(_)) => Err("the record has both data and base64; remove one".to_owned()),
         }
@@ -208,12 +215,11 @@ impl ExportLine {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
-    use bytes::Bytes;
     use menagerie_core::wire::{Perms, Stat};
     use proptest::prelude::*;
 
     fn znode(data: Vec<u8>, acl: Vec<Acl>, stat: Stat) -> ZnodeContents {
-        ZnodeContents { path: "/a".to_owned(), stat, data: Bytes::from(data), acl }
+        ZnodeContents { path: "/a".to_owned(), stat, data: Some(data.into()), acl }
     }
 
     #[test]
@@ -245,6 +251,7 @@ mod tests {
             (r#"{"path":"/a","data":5}"#, "invalid type"),
             (r#"{"path":"/a","base64":null}"#, "invalid type"),
             (r#"{"path":"/a","data":"x","base64":"eA=="}"#, "both data and base64"),
+            (r#"{"path":"/a","data":"","nullData":true}"#, "both nullData and data"),
             (r#"{"path":"/a","acls":["world:anyone:r"]}"#, "unknown field `acls`"),
             (r#"{"path":"/a","acl":null}"#, "invalid type"),
             (r#"{"path":"/a","acl":["world"]}"#, "scheme:id:permissions"),
@@ -278,7 +285,7 @@ mod tests {
             let line = serde_json::to_vec(&record).unwrap();
             prop_assert_eq!(ExportLine::parse(&line), Ok(ExportLine::Znode(record)));
             let Ok(ExportLine::Znode(record)) = ExportLine::parse(&line) else { return Ok(()) };
-            prop_assert_eq!((record.data(), record.acl()), (Ok(data), Ok(acl)));
+            prop_assert_eq!((record.data(), record.acl()), (Ok(Some(data.into())), Ok(acl)));
         }
 
         #[test]

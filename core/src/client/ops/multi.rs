@@ -129,17 +129,23 @@ impl MultiBuilder {
 
     /// Creates a znode; see [`Client::create`]. Like the Java client's `Op.create`, this does not request a `Stat`.
     pub fn create(self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Self {
-        self.push_create(OpCode::Create, path, data.into(), options.into())
+        self.create_nullable(path, Some(data.into()), options.into())
+    }
+
+    /// Like [`MultiBuilder::create`], but stores null data if `data` is `None`.
+    #[doc(hidden)]
+    pub fn create_nullable(self, path: &str, data: Option<Bytes>, options: CreateOptions) -> Self {
+        self.push_create(OpCode::Create, path, data, options)
     }
 
     /// Creates a znode and requests its `Stat`. Requires Menagerie, or ZooKeeper 3.8.2 or later on every member.
     pub fn create_with_stat(self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Self {
-        self.push_create(OpCode::Create2, path, data.into(), options.into())
+        self.push_create(OpCode::Create2, path, Some(data.into()), options.into())
     }
 
     /// Sets a znode's data; see [`Client::set_data`].
     pub fn set_data(self, path: &str, data: impl Into<Bytes>, version: impl Into<Version>) -> Self {
-        let (data, version) = (data.into(), version.into());
+        let (data, version) = (Some(data.into()), version.into());
         self.with(path, |path| set(path, data, version))
     }
 
@@ -158,7 +164,7 @@ impl MultiBuilder {
     }
 
     /// Adds a create. `plain_op` is its opcode unless the znode is a container or has a TTL.
-    fn push_create(mut self, plain_op: OpCode, path: &str, data: Bytes, options: CreateOptions) -> Self {
+    fn push_create(mut self, plain_op: OpCode, path: &str, data: Option<Bytes>, options: CreateOptions) -> Self {
         let record = self.client.create_record(path, data, options);
         self.operations = self.operations.and_then(|mut operations| {
             operations.push([match record? {
@@ -253,17 +259,17 @@ pub(crate) const WRAPPED_VERSION: Version = Version::Is(-1);
 ///
 /// An expected version of −1 cannot be sent, so it becomes an unconditional write followed by a check for version 0.
 /// The check passes only if the version was −1, or −2 on a server that skips −1.
-pub(crate) fn set(path: String, data: Bytes, version: Version) -> impl Iterator<Item = MultiOp> {
+pub(crate) fn set(path: String, data: Option<Bytes>, version: Version) -> impl Iterator<Item = MultiOp> {
     let check =
         (version == WRAPPED_VERSION).then(|| MultiOp::Check(PathVersionRequest { path: path.clone(), version: 0 }));
-    let write = MultiOp::SetData(SetDataRequest { path, data: Some(data), version: version.code() });
+    let write = MultiOp::SetData(SetDataRequest { path, data, version: version.code() });
     iter::once(write).chain(check)
 }
 
 /// Returns the operations that delete a znode. An expected version of −1 cannot be sent, so it becomes an unconditional
 /// write, a check for version 0 and a delete of version 0. See [`set`].
 pub(crate) fn delete(path: String, version: Version) -> impl Iterator<Item = MultiOp> {
-    let write = (version == WRAPPED_VERSION).then(|| set(path.clone(), Bytes::new(), version));
+    let write = (version == WRAPPED_VERSION).then(|| set(path.clone(), Some(Bytes::new()), version));
     let version = if version == WRAPPED_VERSION { 0 } else { version.code() };
     write.into_iter().flatten().chain(iter::once(MultiOp::Delete(PathVersionRequest { path, version })))
 }
@@ -391,8 +397,8 @@ mod tests {
     #[test]
     fn hidden_operations_do_not_appear_in_results() {
         let mut steps = MultiOpsToSend::default();
-        steps.push(set("/a".into(), Bytes::new(), Version::Is(3)));
-        steps.push(set("/b".into(), Bytes::new(), WRAPPED_VERSION));
+        steps.push(set("/a".into(), None, Version::Is(3)));
+        steps.push(set("/b".into(), None, WRAPPED_VERSION));
         steps.push(delete("/c".into(), WRAPPED_VERSION));
         steps.push(delete("/d".into(), Version::Any));
         assert_eq!((steps.ops.len(), &steps.hidden[..]), (7, &[2, 4, 5][..]));

@@ -129,7 +129,7 @@ impl Client {
     pub(crate) fn create_record(
         &self,
         path: &str,
-        data: Bytes,
+        data: Option<Bytes>,
         options: CreateOptions,
     ) -> Result<(OpCode, CreateRequestBody), Error> {
         let invalid = |error: &dyn std::fmt::Display| {
@@ -152,7 +152,7 @@ impl Client {
             self.chroot.to_server_path(path).into_owned()
         };
         let acl = options.acl.unwrap_or_else(|| self.inner.defaults.acl.clone());
-        let (data, flags) = (Some(data), mode.flags());
+        let flags = mode.flags();
         Ok(match (ttl_ms, mode) {
             (Some(ttl_ms), _) => {
                 (OpCode::CreateTtl, CreateRequestBody::Ttl(CreateTtlRequest { path, data, acl, flags, ttl_ms }))

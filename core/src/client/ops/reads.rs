@@ -52,6 +52,15 @@ impl Client {
         })
     }
 
+    /// Like [`Client::get_data`], but returns `None` for null data, which Java clients distinguish from empty data.
+    #[doc(hidden)]
+    pub fn get_nullable_data(&self, path: &str) -> Call<(Option<Bytes>, Stat)> {
+        self.path_read(OpCode::GetData, path, |meta, result| {
+            let GetDataResponse { data, stat } = meta.decode(result)?;
+            Ok((data.is_some().then(|| into_owned_data(data)), stat))
+        })
+    }
+
     /// Returns the names of the znode's children, in no particular order. Fails with NONODE.
     pub fn get_children(&self, path: &str) -> Call<Vec<String>> {
         self.path_read(OpCode::GetChildren, path, |meta, result| {

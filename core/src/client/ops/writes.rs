@@ -24,11 +24,17 @@ impl Client {
     /// The path of a sequential znode may end with `/`, in which case its name is just the sequence number. Requires
     /// ZooKeeper 3.5 or later.
     pub fn create(&self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Call<CreatedNode> {
+        self.create_nullable(path, Some(data.into()), options.into())
+    }
+
+    /// Like [`Client::create`], but stores null data if `data` is `None`.
+    #[doc(hidden)]
+    pub fn create_nullable(&self, path: &str, data: Option<Bytes>, options: CreateOptions) -> Call<CreatedNode> {
         fn decode_created(meta: &mut ReplyDecodeContext, result: RawCallResult) -> Result<CreatedNode, Error> {
             let Create2Response { path, stat } = meta.decode(result)?;
             Ok(CreatedNode { path: meta.chroot.to_client_path(path), stat })
         }
-        match self.create_record(path, data.into(), options.into()) {
+        match self.create_record(path, data, options) {
             Ok((op, CreateRequestBody::Plain(record))) => self.write(op, path, record, decode_created),
             Ok((op, CreateRequestBody::Ttl(record))) => self.write(op, path, record, decode_created),
             Err(error) => Call::failed(error),
@@ -41,7 +47,7 @@ impl Client {
     /// BADARGUMENTS if the client would refuse to send the request.
     #[doc(hidden)]
     pub fn validate_create(&self, path: &str, data: Bytes, options: CreateOptions) -> Result<(), Error> {
-        let (op, record) = self.create_record(path, data, options)?;
+        let (op, record) = self.create_record(path, Some(data), options)?;
         let frame = match record {
             CreateRequestBody::Plain(record) => encode_frame(0, op, &record),
             CreateRequestBody::Ttl(record) => encode_frame(0, op, &record),
@@ -67,13 +73,19 @@ impl Client {
 
     /// Sets a znode's data and returns its new `Stat`. Fails with NONODE or BADVERSION.
     pub fn set_data(&self, path: &str, data: impl Into<Bytes>, version: impl Into<Version>) -> Call<Stat> {
-        self.with_server_path(OpCode::SetData, path, |server_path| match version.into() {
+        self.set_nullable_data(path, Some(data.into()), version.into())
+    }
+
+    /// Like [`Client::set_data`], but stores null data if `data` is `None`.
+    #[doc(hidden)]
+    pub fn set_nullable_data(&self, path: &str, data: Option<Bytes>, version: Version) -> Call<Stat> {
+        self.with_server_path(OpCode::SetData, path, |server_path| match version {
             WRAPPED_VERSION => {
-                let ops = set(server_path, data.into(), WRAPPED_VERSION).collect();
+                let ops = set(server_path, data, WRAPPED_VERSION).collect();
                 self.write(OpCode::Multi, path, MultiRequest { ops }, decode_single_write)
             }
             version => {
-                let record = SetDataRequest { path: server_path, data: Some(data.into()), version: version.code() };
+                let record = SetDataRequest { path: server_path, data, version: version.code() };
                 self.write(OpCode::SetData, path, record, stat)
             }
         })

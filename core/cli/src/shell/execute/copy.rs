@@ -232,7 +232,8 @@ impl SubtreeCopyJob<'_> {
     fn add(&self, multi: MultiBuilder, step: ZnodeCopyOp<'_>) -> MultiBuilder {
         match step {
             ZnodeCopyOp::Create(znode) => {
-                multi.create(&self.target(znode), znode.data.clone(), CreateOptions::default().acl(znode.acl.clone()))
+                let options = CreateOptions::default().acl(znode.acl.clone());
+                multi.create_nullable(&self.target(znode), znode.data.clone(), options)
             }
             ZnodeCopyOp::Finish(znode) if self.is_move => multi.delete(&znode.path, Version::Is(znode.stat.version)),
             ZnodeCopyOp::Finish(znode) => multi.check(&znode.path, znode.stat.version),
@@ -249,7 +250,7 @@ impl SubtreeCopyJob<'_> {
             ZnodeCopyOp::Create(znode) => {
                 let acl = znode.acl.iter().map(|entry| OVERHEAD_BYTES + entry.id.scheme.len() + entry.id.id.len());
                 let path = self.client.complete_path(&self.target(znode));
-                OVERHEAD_BYTES + path.len() + znode.data.len() + acl.sum::<usize>()
+                OVERHEAD_BYTES + path.len() + znode.data_len() + acl.sum::<usize>()
             }
             ZnodeCopyOp::Finish(znode) => OVERHEAD_BYTES + self.client.complete_path(&znode.path).len(),
         }

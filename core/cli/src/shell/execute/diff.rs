@@ -156,7 +156,11 @@ fn difference(left: Option<&SubtreeDiffZnode>, right: Option<&SubtreeDiffZnode>)
 fn changes(left: &ZnodeContents, right: &ZnodeContents) -> Vec<String> {
     let mut details = Vec::new();
     if left.data != right.data {
-        details.push(format!("data: {} and {} bytes", left.data.len(), right.data.len()));
+        details.push(match (left.data_len(), right.data_len()) {
+            (0, 0) if left.data.is_none() => "data: null and empty".to_owned(),
+            (0, 0) => "data: empty and null".to_owned(),
+            (left, right) => format!("data: {left} and {right} bytes"),
+        });
     }
     if may_differ_only_in_masked_digests(&left.acl, &right.acl) {
         details.push("acl: cannot compare digests without admin permission".to_owned());
@@ -200,7 +204,7 @@ mod tests {
 
     fn found(path: &str, data: &'static str, owner: i64) -> SubtreeDiffZnode {
         let stat = Stat { ephemeral_owner: owner, ..Stat::default() };
-        let znode = ZnodeContents { path: path.to_owned(), stat, data: data.into(), acl: Acl::open() };
+        let znode = ZnodeContents { path: path.to_owned(), stat, data: Some(data.into()), acl: Acl::open() };
         SubtreeDiffZnode { path: path.to_owned(), znode: Some(znode) }
     }
 

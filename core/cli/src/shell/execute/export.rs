@@ -98,7 +98,7 @@ impl ShellCommandRunner<'_> {
 impl ExportTotals {
     fn add(&mut self, znode: &ZnodeContents) {
         self.znodes += 1;
-        self.bytes += znode.data.len() as u64;
+        self.bytes += znode.data_len() as u64;
         self.ephemerals += u64::from(znode.stat.ephemeral_owner != 0);
         self.hidden += u64::from(has_masked_digest(&znode.acl));
     }

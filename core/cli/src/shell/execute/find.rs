@@ -27,7 +27,7 @@ impl ShellCommandRunner<'_> {
             while let Some(content) = contents.next().await? {
                 match content {
                     ZnodeWalkItem::Znode(znode) => {
-                        if matches(&znode.path, &znode.stat) && filter.matches_data(&znode.data) {
+                        if matches(&znode.path, &znode.stat) && filter.matches_data(&znode.data.unwrap_or_default()) {
                             self.print_found(&znode.path, &znode.stat, with_stat, out)?;
                         }
                     }

@@ -25,7 +25,7 @@ const MAX_INFLIGHT_BYTES: usize = 4 * 1024 * 1024;
 struct PendingZnodeImport {
     index: usize,
     path: String,
-    data: Vec<u8>,
+    data: Option<Bytes>,
     acl: Vec<Acl>,
     request: ZnodeImportCall,
 }
@@ -33,9 +33,9 @@ struct PendingZnodeImport {
 enum ZnodeImportCall {
     Create(Call<CreatedNode>),
     /// Reads a znode that may already exist. Holds the error of the failed create, if one was attempted.
-    Compare(Call<(Bytes, Stat)>, Option<Error>),
+    Compare(Call<(Option<Bytes>, Stat)>, Option<Error>),
     /// Reads a znode that must not be created, because its exported ACL has a masked digest.
-    CompareMasked(Call<(Bytes, Stat)>),
+    CompareMasked(Call<(Option<Bytes>, Stat)>),
 }
 
 impl SubtreeImport<'_> {
@@ -53,14 +53,14 @@ impl SubtreeImport<'_> {
                 bytes -= self.complete_oldest(&mut inflight).await?;
             }
             let data = record.data().map_err(ShellError::refused)?;
-            bytes += data.len();
+            bytes += data.as_ref().map_or(0, Bytes::len);
             let acl = record.acl().map_err(ShellError::refused)?;
             let request = if has_masked_digest(&acl) {
-                ZnodeImportCall::CompareMasked(self.client.get_data(&path))
+                ZnodeImportCall::CompareMasked(self.client.get_nullable_data(&path))
             } else if self.options.dry_run {
-                ZnodeImportCall::Compare(self.client.get_data(&path), None)
+                ZnodeImportCall::Compare(self.client.get_nullable_data(&path), None)
             } else {
-                self.create(&record, &path, &data, &acl)
+                self.create(&record, &path, data.clone(), &acl)
             };
             inflight.push_back(PendingZnodeImport { index, path, data, acl, request });
             index += 1;
@@ -72,7 +72,7 @@ impl SubtreeImport<'_> {
         Ok(())
     }
 
-    fn create(&self, record: &ExportedZnode, path: &str, data: &[u8], acl: &[Acl]) -> ZnodeImportCall {
+    fn create(&self, record: &ExportedZnode, path: &str, data: Option<Bytes>, acl: &[Acl]) -> ZnodeImportCall {
         let mut options = CreateOptions::new(record.mode());
         if let Some(ttl) = record.ttl {
             options = options.ttl(Duration::from_millis(ttl));
@@ -80,26 +80,26 @@ impl SubtreeImport<'_> {
         if acl != Acl::open() {
             options = options.acl(self.interim_acl.clone().unwrap_or_else(|| acl.to_vec()));
         }
-        ZnodeImportCall::Create(self.client.create(path, data.to_vec(), options))
+        ZnodeImportCall::Create(self.client.create_nullable(path, data, options))
     }
 
     /// Waits for the oldest request in flight. Returns the znode's data length, or 0 if a follow-up request was queued.
     async fn complete_oldest(&mut self, inflight: &mut VecDeque<PendingZnodeImport>) -> ExecutionResult<usize> {
         let Some(PendingZnodeImport { index, path, data, acl, request }) = inflight.pop_front() else { return Ok(0) };
-        let length = data.len();
+        let length = data.as_ref().map_or(0, Bytes::len);
         match request {
             ZnodeImportCall::Create(call) => match call.await {
                 Ok(_) => self.count_created(index, length),
                 // The server checks the parent's ACL before existence, so `NOAUTH` can also mean that the znode exists.
                 Err(error) if error.is_node_exists() || error.code() == Some(ErrorCode::NoAuth) => {
-                    let request = ZnodeImportCall::Compare(self.client.get_data(&path), Some(error));
+                    let request = ZnodeImportCall::Compare(self.client.get_nullable_data(&path), Some(error));
                     inflight.push_back(PendingZnodeImport { index, path, data, acl, request });
                     return Ok(0);
                 }
                 Err(error) => self.record_failure(index, &path, error)?,
             },
             ZnodeImportCall::Compare(call, create_error) => match (call.await, create_error) {
-                (Ok((existing, stat)), _) => self.compare(index, &path, data, &acl, &existing, &stat).await?,
+                (Ok((existing, stat)), _) => self.compare(index, &path, data, &acl, existing, &stat).await?,
                 // A dry run completes its requests in file order, so the parent's outcome is already known.
                 (Err(error), None) if error.is_no_node() && self.uncreatable.contains(parent(&path)) => {
                     self.fail(index, &format!("the parent of {path} would not be created"));
@@ -112,7 +112,7 @@ impl SubtreeImport<'_> {
                 (Err(error), _) => self.record_failure(index, &path, error)?,
             },
             ZnodeImportCall::CompareMasked(call) => match call.await {
-                Ok((existing, stat)) => self.compare(index, &path, data, &acl, &existing, &stat).await?,
+                Ok((existing, stat)) => self.compare(index, &path, data, &acl, existing, &stat).await?,
                 Err(error) if error.is_no_node() => {
                     self.record_masked_digest(index, &path);
                     self.uncreatable.insert(path);
@@ -133,9 +133,9 @@ impl SubtreeImport<'_> {
         &mut self,
         index: usize,
         path: &str,
-        data: Vec<u8>,
+        data: Option<Bytes>,
         acl: &[Acl],
-        existing: &Bytes,
+        existing: Option<Bytes>,
         stat: &Stat,
     ) -> ExecutionResult {
         if stat.ephemeral_owner != 0 {
@@ -143,12 +143,13 @@ impl SubtreeImport<'_> {
             self.fail(index, &format!("{path} already exists and is ephemeral; delete it, and import again"));
             return Ok(());
         }
-        if *existing == data {
+        if existing == data {
             self.count(index, ZnodeImportOutcome::Unchanged);
             return Ok(());
         }
         if !self.options.overwrite {
-            self.record_conflict(index, path, "data");
+            let both_look_empty = existing.iter().chain(&data).all(Bytes::is_empty);
+            self.record_conflict(index, path, if both_look_empty { "data (null or empty)" } else { "data" });
             return Ok(());
         }
         self.overwrite(index, path, data, acl, stat.version).await
@@ -162,7 +163,7 @@ impl SubtreeImport<'_> {
         &mut self,
         index: usize,
         path: &str,
-        data: Vec<u8>,
+        data: Option<Bytes>,
         wanted: &[Acl],
         version: i32,
     ) -> ExecutionResult {
@@ -186,7 +187,7 @@ impl SubtreeImport<'_> {
             Err(error) => return self.record_failure(index, path, error),
         }
         if !self.options.dry_run
-            && let Err(error) = self.client.set_data(path, data, Version::Is(version)).await
+            && let Err(error) = self.client.set_nullable_data(path, data, Version::Is(version)).await
         {
             // The write failed, so restore the old ACL. If the write may have been applied, the `?` returns before
             // that, because the old ACL would expose the new data.
