@@ -464,6 +464,25 @@ fn rollback_reports_tls_settings_that_zookeeper_cannot_use() {
     }
 }
 
+/// Regression test: a rollback did not warn that ZooKeeper 3.9 rejects a snapshot with a digest if digests are
+/// disabled, or that `/zookeeper/sessions` makes walks of the whole tree fail.
+#[test]
+fn rollback_warns_about_data_that_zookeeper_treats_differently() {
+    for (settings, path, expected) in [
+        ("", "/zookeeper/other", [false, false]),
+        ("digest.enabled=false", "/zookeeper/other", [true, false]),
+        ("", "/zookeeper/sessions", [false, true]),
+    ] {
+        let mut tree = DataTree::new();
+        apply(&mut tree, Zxid(1), &Txn::Create(false, create_txn(path)));
+        let ensemble = StubEnsemble::start(settings, HEALTHY);
+        write_snapshot(&RealDisk, &ensemble.path("data/version-2"), &tree);
+        let output = ensemble.assert_passes(&["--back", "--without-digests", "--json"]);
+        let warnings = ["snapshot.1 has a digest", "/zookeeper/sessions"];
+        assert_eq!(warnings.map(|text| output.contains(text)), expected, "{settings} {path}: {output}");
+    }
+}
+
 /// Regression test: if each member listed its own host as `0.0.0.0`, as is common in containers, the member lists were
 /// reported as different.
 #[test]

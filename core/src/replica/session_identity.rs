@@ -18,7 +18,7 @@ use crate::wire::{Acl, CreateMode, Id, OpCode, Perms};
 
 /// The parent of all session identity records. Its ACL grants nothing, so only a super user can list, add or delete
 /// records. Only a super user can create or delete the parent itself, although `/zookeeper` is open to everyone.
-pub(super) const RECORDS_PATH: &str = "/zookeeper/sessions";
+pub const RECORDS_PATH: &str = "/zookeeper/sessions";
 /// The cxid of the transactions that create session identity records. No client waits for them.
 const RECORD_CXID: i32 = i32::MIN + 1;
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use menagerie_core::server::ServerConfig;
 use menagerie_core::state::tree::DataTree;
+use menagerie_core::storage::RecoveredData;
 use menagerie_core::wire::path;
 
 use super::finding::MigrationFinding;
@@ -47,13 +48,13 @@ pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
 
 /// Checks the files of a member that is about to be stopped. Returns a blocker if it could not restart or would lose
 /// transactions. Otherwise, when migrating to Menagerie, checks the ACL schemes and the settings that the data
-/// needs, as [`find`] does. For a rollback, checks that old files will still be purged.
+/// needs, as [`find`] does. For a rollback, checks for data that ZooKeeper would treat differently.
 pub(super) fn find_in_files(id: i64, config: &ServerConfig, goal: ServerImplementation) -> Vec<MigrationFinding> {
     match files::check(config) {
-        Ok(tree) if goal == ServerImplementation::Menagerie => {
+        Ok(RecoveredData { tree, .. }) if goal == ServerImplementation::Menagerie => {
             [schemes(config, &tree), data_settings::find(id, config, &tree)].concat()
         }
-        Ok(_) => data_settings::find_for_rollback(id, config).into_iter().collect(),
+        Ok(recovered) => data_settings::find_for_rollback(id, config, &recovered),
         Err(reason) => vec![unrecoverable_finding(id, &reason)],
     }
 }

@@ -1,10 +1,11 @@
 //! Finds settings that the data shows to be in use, but that `zoo.cfg` lacks. ZooKeeper probably has them as JVM flags,
-//! which may be lost when the member is replaced.
+//! which may be lost when the member is replaced. For a rollback, finds data that ZooKeeper would treat differently.
 
+use menagerie_core::replica::session_identity::RECORDS_PATH;
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::PurgeInterval;
 use menagerie_core::state::tree::DataTree;
-use menagerie_core::storage::{RealDisk, has_autopurge_marker};
+use menagerie_core::storage::{RealDisk, RecoveredData, has_autopurge_marker};
 use menagerie_core::wire::path;
 use menagerie_core::wire::quota::{Quota, QuotaNodeKind};
 
@@ -46,13 +47,33 @@ pub(super) fn find(id: i64, config: &ServerConfig, tree: &DataTree) -> Vec<Migra
     found
 }
 
-/// Returns a warning if the member purges old files only because that is Menagerie's default for its directory.
-pub(super) fn find_for_rollback(id: i64, config: &ServerConfig) -> Option<MigrationFinding> {
-    let purges_by_default = matches!(config.autopurge_purge_interval, PurgeInterval::Default)
-        && has_autopurge_marker(&RealDisk, &config.data_dir).unwrap_or(false);
-    let description = "Menagerie purges old snapshots and logs here by default, but ZooKeeper would not";
-    let remedy = "set autopurge.purgeInterval=1 in zoo.cfg, or the disk will fill";
-    purges_by_default.then(|| MigrationFinding::warning(Some(id), description, remedy))
+/// Returns a warning for each part of a member's data that ZooKeeper would treat differently from Menagerie.
+pub(super) fn find_for_rollback(id: i64, config: &ServerConfig, data: &RecoveredData) -> Vec<MigrationFinding> {
+    let mut found = Vec::new();
+    let mut warn = |description: &str, remedy| found.push(MigrationFinding::warning(Some(id), description, remedy));
+    if matches!(config.autopurge_purge_interval, PurgeInterval::Default)
+        && has_autopurge_marker(&RealDisk, &config.data_dir).unwrap_or(false)
+    {
+        let description = "Menagerie purges old snapshots and logs here by default, but ZooKeeper would not";
+        warn(description, "set autopurge.purgeInterval=1 in zoo.cfg, or the disk will fill");
+    }
+    // This is not a blocker, because the version of ZooKeeper that will start is unknown.
+    if !config.digest_enabled
+        && let Some(snapshot) = data.report.snapshot.as_ref().filter(|snapshot| snapshot.digest.is_some())
+    {
+        let file = snapshot.path.display();
+        warn(
+            &format!("{file} has a digest, so ZooKeeper 3.9 would reject it with digest.enabled=false"),
+            "remove that setting, or restart Menagerie with it and run `takesnapshot` on this member",
+        );
+    }
+    if data.tree.node(RECORDS_PATH).is_some() {
+        warn(
+            &format!("ZooKeeper lists {RECORDS_PATH}, which only a super user can read, so `ls -R /` would fail"),
+            "remove it with `deleteall`, as a super user, once the last Menagerie member is gone",
+        );
+    }
+    found
 }
 
 fn has_hard_limit(tree: &DataTree, path: &str) -> bool {

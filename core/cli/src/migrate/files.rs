@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use menagerie_core::server::{ServerConfig, ServerError};
-use menagerie_core::state::tree::DataTree;
 use menagerie_core::storage::{
     Disk, LogFileEndState, LogReader, RealDisk, RecoveredData, StorageRecoveryOptions, check_no_pending_snapshot,
     log_files, min_last_zxid, recover_from_snapshot, snapshot_files,
@@ -40,14 +39,14 @@ pub(super) fn recover(config: &ServerConfig) -> Result<(RecoveredData, Option<St
     Err(pending.or(newest).unwrap_or_else(|| format!("there is no snapshot in {}", snapshots.display())))
 }
 
-/// Checks that a member can start from its files without losing transactions, and returns its tree. A log gap before
+/// Checks that a member can start from its files without losing transactions, and returns its data. A log gap before
 /// the snapshot is harmless; it is normal after a SNAP sync.
 ///
 /// # Errors
 /// Fails if recovery fails, if a snapshot is pending, or if the log has a gap after the snapshot or ends too early.
-pub(super) fn check(config: &ServerConfig) -> Result<DataTree, String> {
+pub(super) fn check(config: &ServerConfig) -> Result<RecoveredData, String> {
     let (recovered, loss) = recover(config)?;
-    loss.map_or(Ok(recovered.tree), Err)
+    loss.map_or(Ok(recovered), Err)
 }
 
 /// Checks the header of the newest log, which ZooKeeper needs to start (ZOOKEEPER-2332). The member must be stopped,
