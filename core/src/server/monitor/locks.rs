@@ -18,7 +18,7 @@ const SAMPLE_BUDGET: usize = 1024;
 /// The maximum number of contended locks that are tracked, and that are reported.
 const MAX_TRACKED: usize = 4096;
 const MAX_REPORTED: usize = 20;
-/// The number of a lock's children that are examined to find durable contenders and children that are not contenders.
+/// The maximum number of a lock's children that are examined to find durable contenders.
 const MAX_EXAMINED_CHILDREN: usize = 256;
 /// Locks with longer paths are not reported.
 const MAX_PATH_BYTES: usize = 1024;
@@ -97,9 +97,10 @@ impl ContendedLockSampler {
         let locks = old.into_iter().take(SAMPLE_BUDGET).filter_map(|(&key, &(czxid, since_ms))| {
             let (_, lock) = tree.wait_queues(key).next().filter(|(found, _)| *found == key)?;
             let front = queue_front(tree, key, &mut budget).filter(|front| front.czxid == czxid)?;
-            let path = Some(lock.path()).filter(|path| has_ephemeral_holder(tree, path, lock))?;
+            let contenders = tree.wait_queue_len(key)?;
+            let path = Some(lock.path()).filter(|path| has_ephemeral_holder(tree, path, lock, contenders))?;
             let holder = session_only(front.session);
-            let waiters = contender_count(lock)?.saturating_sub(front.holders) as u64;
+            let waiters = contenders.saturating_sub(front.holders) as u64;
             Some((front.session, ContendedLockReport { path, holder, held_ms: now_ms - since_ms, waiters }))
         });
         locks.take(MAX_REPORTED).collect()
@@ -135,20 +136,15 @@ fn queue_front(tree: &DataTree, key: u32, budget: &mut usize) -> Option<LockHold
 
 /// Returns whether `lock` may be reported: its path is short enough, and its first ephemeral child is really the
 /// holder. In the internal lock of a semaphore, that child only waits for a lease. The holder of a durable lock is a
-/// persistent znode.
-fn has_ephemeral_holder(tree: &DataTree, path: &str, lock: NodeRef<'_>) -> bool {
+/// persistent znode, which cannot be ruled out in a large lock that has children besides its ephemeral `contenders`.
+fn has_ephemeral_holder(tree: &DataTree, path: &str, lock: NodeRef<'_>, contenders: usize) -> bool {
     let is_in_semaphore = kazoo_semaphore_path(path).is_some()
         || (path::name(path) == "locks" && tree.node(&path::join(path::parent(path), "leases")).is_some());
     let mut children = lock.children().zip(lock.child_kinds()).take(MAX_EXAMINED_CHILDREN);
     path.len() <= MAX_PATH_BYTES
         && !is_in_semaphore
+        && (lock.child_count() <= MAX_EXAMINED_CHILDREN || lock.child_count() == contenders)
         && children.all(|(name, kind)| matches!(kind, NodeKind::Ephemeral(_)) || !is_contender(name))
-}
-
-/// Returns the number of a lock's contenders, or `None` if they are mixed with too many other children to count them.
-fn contender_count(lock: NodeRef<'_>) -> Option<usize> {
-    let others = lock.children().take(MAX_EXAMINED_CHILDREN).filter(|name| !is_contender(name)).count();
-    (others == 0 || lock.child_count() <= MAX_EXAMINED_CHILDREN).then(|| lock.child_count() - others)
 }
 
 /// Returns whether a lock's child is a contender, as opposed to a nested lock or another znode of the application.
@@ -162,6 +158,7 @@ mod tests {
     use super::*;
     use crate::state::tree::TreeLoader;
     use crate::wire::StatPersisted;
+    use crate::wire::txn::{Txn, TxnHeader};
 
     /// Returns a tree with these parents and contenders. Contender `n` belongs to session `n`, and has zxid `n`.
     fn tree(parents: &[(String, Vec<(&str, i64)>)]) -> DataTree {
@@ -200,6 +197,18 @@ mod tests {
         }
         assert_eq!(stuck(&mut monitor, &queue(2), 9000), [("/a".to_owned(), 2, 5000, 2)]);
         assert!(stuck(&mut monitor, &queue(4), 10_000).is_empty() && monitor.holders.is_empty());
+    }
+
+    #[test]
+    fn waiters_that_leave_are_no_longer_counted() {
+        let mut tree = tree(&[("/a".to_owned(), (1..=3).map(|n| ("lock-", n)).collect())]);
+        for (number, expected) in [(3, vec![("/a".to_owned(), 1, 6000, 1)]), (2, vec![])] {
+            let txn = Txn::Delete { path: format!("/a/_c_{number:032x}-lock-{number:010}") };
+            let header = TxnHeader { zxid: Zxid(104 - number), kind: txn.kind().code(), ..TxnHeader::default() };
+            tree.apply(&header, &txn, &mut Vec::new());
+            assert_eq!(stuck_after_six_seconds(&tree), expected);
+        }
+        assert_eq!(tree.wait_queues(0).count(), 0);
     }
 
     #[test]
@@ -277,10 +286,14 @@ mod tests {
         assert_eq!(stuck(&mut monitor, &tree, 7000), [("/a".to_owned(), 1, 6000, 1)]);
     }
 
+    /// Regression test: other children counted as waiters if at least 256 contenders had been created before them.
     #[test]
-    fn lock_with_too_many_other_children_to_count_its_waiters_is_omitted() {
-        let nested = (0..MAX_EXAMINED_CHILDREN).map(|n| (format!("/a/{n}"), vec![]));
-        let lock = [("/a".to_owned(), vec![("lock-", 1), ("lock-", 2)])];
-        assert_eq!(stuck_after_six_seconds(&tree(&lock.into_iter().chain(nested).collect::<Vec<_>>())), []);
+    fn large_lock_is_reported_only_if_all_its_children_are_contenders() {
+        for (contenders, others, waiters) in [(2, 254, Some(1)), (2, 255, None), (300, 0, Some(299)), (300, 50, None)] {
+            let nested = (0..others).map(|n| (format!("/a/{n}"), vec![]));
+            let lock = [("/a".to_owned(), (1..=contenders).map(|n| ("lock-", n)).collect())];
+            let stuck = stuck_after_six_seconds(&tree(&lock.into_iter().chain(nested).collect::<Vec<_>>()));
+            assert_eq!(stuck.first().map(|lock| lock.3), waiters, "{contenders} contenders, {others} others");
+        }
     }
 }

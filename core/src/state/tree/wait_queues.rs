@@ -1,6 +1,6 @@
 //! An index of ephemeral sequential znodes by parent, which finds contended locks without a walk of the tree.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::DataTree;
 use super::node::{NodeKind, NodeRef, StoredNode};
@@ -12,25 +12,28 @@ const SEQUENCE_DIGITS: usize = 10;
 pub(super) struct EphemeralSequentialIndex {
     /// The parent's slot, the [`queue_position`], the creation zxid and the slot of each ephemeral sequential znode.
     entries: BTreeSet<(u32, i32, i64, u32)>,
-    /// The parents that have two entries or more.
-    contended: BTreeSet<u32>,
+    /// The number of entries of each parent that has two or more.
+    contended: BTreeMap<u32, usize>,
 }
 
 impl EphemeralSequentialIndex {
     /// Indexes `node`, if it is ephemeral and its path ends in a sequence number.
     pub(super) fn add(&mut self, path: &str, node: &StoredNode, slot: u32) {
-        if is_entry(path, node) {
-            if self.slots(node.parent).next().is_some() {
-                self.contended.insert(node.parent);
-            }
-            self.entries.insert((node.parent, queue_position(path), node.czxid().0, slot));
+        if is_entry(path, node)
+            && self.entries.insert((node.parent, queue_position(path), node.czxid().0, slot))
+            && self.slots(node.parent).nth(1).is_some()
+        {
+            *self.contended.entry(node.parent).or_insert(1) += 1;
         }
     }
 
     pub(super) fn remove(&mut self, path: &str, node: &StoredNode, slot: u32) {
-        if is_entry(path, node) {
-            self.entries.remove(&(node.parent, queue_position(path), node.czxid().0, slot));
-            if self.slots(node.parent).nth(1).is_none() {
+        if is_entry(path, node)
+            && self.entries.remove(&(node.parent, queue_position(path), node.czxid().0, slot))
+            && let Some(length) = self.contended.get_mut(&node.parent)
+        {
+            *length -= 1;
+            if *length < 2 {
                 self.contended.remove(&node.parent);
             }
         }
@@ -59,7 +62,12 @@ impl DataTree {
     /// change while the znode exists. They come in ascending key order, starting at the key `from`.
     pub fn wait_queues(&self, from: u32) -> impl Iterator<Item = (u32, NodeRef<'_>)> {
         let slots = self.wait_queues.contended.range(from..);
-        slots.filter_map(|slot| Some((*slot, NodeRef::new(self, self.arena.get(*slot)?))))
+        slots.filter_map(|(slot, _)| Some((*slot, NodeRef::new(self, self.arena.get(*slot)?))))
+    }
+
+    /// Returns the length of [`DataTree::wait_queue`] without iterating over it, or `None` if it is less than two.
+    pub fn wait_queue_len(&self, key: u32) -> Option<usize> {
+        self.wait_queues.contended.get(&key).copied()
     }
 
     /// Returns the ephemeral sequential children of a znode in queue order, each with its name. `key` identifies the
