@@ -353,6 +353,87 @@ async fn second_interrupt_stops_closing_sessions() {
     }
 }
 
+/// Checks that the benchmark closes `sessions`, and does not clean up on `preparing` until the closes are confirmed.
+async fn assert_waits_for_closes(
+    mut preparing: scripted::ScriptedServerConnection,
+    mut sessions: Vec<scripted::ScriptedServerConnection>,
+) {
+    let mut xids = Vec::new();
+    for session in &mut sessions {
+        xids.push(answer_until_close(session).await);
+    }
+    // A slow machine can only hide an early request. It cannot make this check fail.
+    let early = tokio::time::timeout(Duration::from_millis(200), preparing.request()).await;
+    assert!(early.is_err(), "the benchmark did not wait for its sessions to close");
+    for (session, xid) in sessions.iter_mut().zip(xids) {
+        session.reply(xid, 1, 0, &[]).await;
+    }
+    let xid = answer_until_close(&mut preparing).await;
+    preparing.reply(xid, 1, 0, &[]).await;
+}
+
+/// Sends an empty reply to each request before `closeSession`, and returns the xid of that request.
+async fn answer_until_close(session: &mut scripted::ScriptedServerConnection) -> i32 {
+    loop {
+        let request = session.request().await;
+        if request.op == OpCode::CloseSession {
+            return request.xid;
+        }
+        session.reply(request.xid, 1, 0, &[]).await;
+    }
+}
+
+/// Regression test: after an interrupt during the setup, the benchmark exited without waiting for its sessions to
+/// close, so they could stay open until they expired.
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupt_while_opening_sessions_closes_them() {
+    let (root, with_key) = (&["/bench"][..], &["/bench", "/bench/k0"][..]);
+    let modes =
+        [("--znodes 1", root), ("watch", with_key), ("get --keys 1", with_key), ("get --keys 1 --raw", with_key)];
+    let modes = modes.map(|(args, paths)| (format!("{args} --connections 2"), paths));
+    for (args, paths) in [("--sessions 2".to_owned(), &[][..])].into_iter().chain(modes) {
+        let server = scripted::ScriptedServer::start().await;
+        let running = BenchProcess::start(&server.address().to_string(), &args);
+        let preparing = accept_setup(&server, paths).await;
+        let mut sessions = vec![server.accept_session().await.0];
+        if args.starts_with("watch") {
+            let watch = sessions[0].request().await;
+            sessions[0].reply(watch.xid, 1, 0, &[0; 4]).await;
+        }
+        let (mut opening, _) = server.accept().await;
+        running.interrupt();
+        // Only `--sessions` also waits for the handshakes in progress.
+        if args.starts_with("--sessions") {
+            opening.grant(scripted::TIMEOUT_MS).await;
+            sessions.push(opening);
+        }
+        assert_waits_for_closes(preparing, sessions).await;
+        let output = running.wait_for_exit(|_| {}).await;
+        // `--sessions` may finish its measurement before it handles the signal.
+        assert!(matches!(output.status.code(), Some(0 | 130)), "{args}: {output:?}");
+    }
+}
+
+/// Regression test: if `--sessions` could not open a session, it exited without waiting for the others to close.
+#[tokio::test(flavor = "multi_thread")]
+async fn failure_to_open_a_session_closes_the_others() {
+    // No other test can take this port after the listener is closed.
+    let hosts = format!("127.0.0.1:{}", port::free().unwrap());
+    let server = scripted::ScriptedServer { listener: tokio::net::TcpListener::bind(&hosts).await.unwrap() };
+    // The benchmark opens 64 sessions at a time, so only the last one is refused.
+    let running = BenchProcess::start(&hosts, "--sessions 65");
+    let (preparing, mut sessions) = (accept_setup(&server, &[]).await, Vec::new());
+    while sessions.len() < 64 {
+        sessions.push(server.accept().await.0);
+    }
+    drop(server);
+    for session in &mut sessions {
+        session.grant(scripted::TIMEOUT_MS).await;
+    }
+    assert_waits_for_closes(preparing, sessions).await;
+    assert_eq!(running.wait_for_exit(|_| {}).await.status.code(), Some(3));
+}
+
 /// Regression test: `watch` reported no error if a watcher's server had stopped sending events.
 #[tokio::test(flavor = "multi_thread")]
 async fn watchers_check_their_servers_after_the_measurement() {

@@ -32,7 +32,13 @@ pub(super) async fn run(
 ) -> Result<BenchReport, BenchError> {
     let mut clients = Vec::new();
     for _ in 0..options.connections {
-        clients.push(interrupt.run_until_interrupted(connect(options)).await?);
+        match interrupt.run_until_interrupted(connect(options)).await {
+            Ok(client) => clients.push(client),
+            Err(error) => {
+                sessions::close_unless_interrupted(clients, interrupt).await;
+                return Err(error);
+            }
+        }
     }
     let before = ResourceUsage::sample(server);
     let rss_before_kib = before.as_ref().map(|usage| usage.rss_kib);

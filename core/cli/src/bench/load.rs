@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use hdrhistogram::{CreationError, Histogram};
 use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::ErrorCode;
@@ -20,6 +21,7 @@ use super::process::MonitoredProcesses;
 use super::raw::RawBenchSession;
 use super::report::{BenchReport, OpenLoopStats};
 use super::requests::{BenchRequestGenerator, PendingBenchRequest};
+use super::sessions::wait_for_close;
 use super::window::{BenchWindowHandle, BenchWindowStats};
 use super::{BenchError, connect, server_error};
 
@@ -42,7 +44,12 @@ pub(super) async fn run(
     interrupt: &mut ShutdownSignalCounter,
 ) -> Result<BenchReport, BenchError> {
     let workload = options.workload.unwrap_or(BenchWorkload::Get);
-    let workers = interrupt.run_until_interrupted(prepare(options, client, bench_root, workload)).await?;
+    let mut workers = Vec::new();
+    let prepared = prepare(options, client, bench_root, workload, &mut workers);
+    if let Err(error) = interrupt.run_until_interrupted(prepared).await {
+        wait_for_close(join_all(workers.into_iter().map(LoadGeneratorConnection::close)), interrupt).await;
+        return Err(error);
+    }
     let ops = Arc::new(AtomicU64::new(0));
     let (window, mut controller) = BenchWindowHandle::new(options, server);
     let scheduler = options.rate.map(|rate| RequestPacer::start(rate, options.connections)).transpose()?;
@@ -84,13 +91,14 @@ pub(super) async fn run(
     Ok(report)
 }
 
-/// Creates the znodes that the workload needs and opens the connections.
+/// Creates the znodes that the workload needs, and adds the connections to `workers` as it opens them.
 async fn prepare(
     options: &BenchOptions,
     client: &Client,
     bench_root: &BenchRootZnode,
     workload: BenchWorkload,
-) -> Result<Vec<LoadGeneratorConnection>, BenchError> {
+    workers: &mut Vec<LoadGeneratorConnection>,
+) -> Result<(), BenchError> {
     let data = Bytes::from(vec![b'x'; options.size]);
     if workload.has_keys() {
         let result = bench_root.create_keys(client, options.keys, &data).await;
@@ -102,7 +110,6 @@ async fn prepare(
     };
     let shared = shared.transpose().map_err(|error| server_error(options, "create a directory", error))?;
     let keys: Arc<[String]> = (0..options.keys).map(|number| bench_root.key(number)).collect();
-    let mut workers = Vec::new();
     for number in 0..options.connections {
         let directory = match workload {
             BenchWorkload::Create => bench_root.create_directory(client, &format!("c{number}")).await,
@@ -118,7 +125,7 @@ async fn prepare(
             LoadGeneratorConnection::Client(BenchClientConnection { client: connect(options).await?, requests, depth })
         });
     }
-    Ok(workers)
+    Ok(())
 }
 
 /// Creates a histogram for latencies in nanoseconds, with three significant digits.
@@ -130,6 +137,16 @@ pub(super) fn histogram() -> Result<Histogram<u64>, CreationError> {
 enum LoadGeneratorConnection {
     Client(BenchClientConnection),
     Raw(RawBenchSession, BenchRequestGenerator),
+}
+
+impl LoadGeneratorConnection {
+    /// Closes the session of a connection that has generated no load. If that fails, the session expires.
+    async fn close(self) {
+        match self {
+            Self::Client(connection) => drop(connection.client.close().await),
+            Self::Raw(mut session, _) => session.close().await,
+        }
+    }
 }
 
 /// A load-generating connection that uses `Client`.

@@ -158,7 +158,7 @@ async fn run_benchmark(
     interrupt: &mut ShutdownSignalCounter,
 ) -> Result<BenchReport, BenchError> {
     if let Some(sessions) = options.sessions {
-        return interrupt.run_until_interrupted(sessions::run(options, sessions, server)).await;
+        return sessions::run(options, sessions, server, interrupt).await;
     }
     let failed = |error| server_error(options, "create the benchmark's root znode", error);
     let created = async { bench_root.create(client).await.map_err(failed) };

@@ -36,8 +36,15 @@ pub(super) async fn run(
     interrupt: &mut ShutdownSignalCounter,
 ) -> Result<BenchReport, BenchError> {
     let data = Bytes::from(vec![b'x'; options.size]);
-    let watchers = interrupt.run_until_interrupted(prepare(options, client, bench_root, &data)).await?;
-    let clients = watchers.iter().map(|watcher| watcher.client.clone()).collect();
+    let mut clients = Vec::new();
+    let watchers =
+        match interrupt.run_until_interrupted(prepare(options, client, bench_root, &data, &mut clients)).await {
+            Ok(watchers) => watchers,
+            Err(error) => {
+                sessions::close_unless_interrupted(clients, interrupt).await;
+                return Err(error);
+            }
+        };
     let tracker = Arc::new(BenchWatchCountdown::new(watchers.len()));
     let (window, mut controller) = BenchWindowHandle::new(options, server);
     let events = Arc::new(AtomicU64::new(0));
@@ -74,18 +81,20 @@ pub(super) async fn run(
     Ok(report)
 }
 
-/// Creates the znode and opens the connections that watch it.
+/// Creates the znode and opens the connections that watch it. Adds each to `clients`, for the caller to close.
 async fn prepare(
     options: &BenchOptions,
     client: &Client,
     bench_root: &BenchRootZnode,
     data: &Bytes,
+    clients: &mut Vec<Client>,
 ) -> Result<Vec<BenchWatcherClient>, BenchError> {
     let result = bench_root.create_keys(client, 1, data).await;
     result.map_err(|error| server_error(options, "create the watched znode", error))?;
     let mut watchers = Vec::new();
     for _ in 0..options.connections {
         let client = connect(options).await?;
+        clients.push(client.clone());
         let watch = client.watch(&bench_root.key(0), AddWatchMode::Persistent).await;
         watchers.push(BenchWatcherClient {
             path: bench_root.key(0),
