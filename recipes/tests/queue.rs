@@ -169,6 +169,28 @@ async fn only_consumer_keeps_the_order_after_a_cancelled_take() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a take right after the drop of a stream skipped the items that the stream was still claiming.
+#[tokio::test]
+async fn only_consumer_keeps_the_order_after_a_dropped_stream() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let payloads = ["a", "b", "c", "d", "e", "f"];
+    for round_trips in 0..5 {
+        let queue = queue(&client, &service.path(&format!("queue-{round_trips}")), QueueLayout::Native);
+        put(&queue, &payloads).await?;
+        // With current lists of the items and the locks, the stream starts its claims at the first poll.
+        take(&queue).await?.ack().await?;
+        take(&queue).await?.ack().await?;
+        let mut stream = queue.clone().prefetch(2).into_stream();
+        drop(stream.next().now_or_never());
+        for _ in 0..round_trips {
+            client.exists("/").await?;
+        }
+        drop(stream);
+        assert_eq!(drain(&queue).await?, payloads[2..], "dropped after {round_trips} round trips");
+    }
+    Ok(())
+}
+
 /// Regression test: znodes of other layouts were ignored, so a consumer with the wrong layout waited forever on a
 /// non-empty queue.
 #[tokio::test]

@@ -265,8 +265,8 @@ impl QueueBacklogCache {
         tried: &BTreeSet<String>,
         is_waiting: bool,
     ) -> Result<QueueItemSearchResult, Error> {
-        // The lock of a cancelled take or a dropped delivery is deleted in the background. Picking before that would
-        // skip the item, or mistake the lock for another consumer's.
+        // The lock of a cancelled take, or of a dropped delivery or stream, is deleted in the background. Picking
+        // before that would skip the item, or mistake the lock for another consumer's.
         cleanup::until_descendants_deleted(client, &config.locks()).await;
         let mut now_ms = None;
         loop {

@@ -36,8 +36,7 @@ use crate::session::binding::across_sessions;
 ///
 /// Items are delivered by priority, and then in insertion order. An item that is returned to the queue keeps its
 /// position. With several consumers the order is approximate: a consumer that loses a race for an item picks one of the
-/// next items at random, to reduce contention. A dropped stream returns its prefetched items in the background, so a
-/// take that follows at once can skip them.
+/// next items at random, to reduce contention.
 ///
 /// [`QueueLayout::CuratorDelay`] orders items by due time instead, so a delayed retry changes an item's position.
 ///

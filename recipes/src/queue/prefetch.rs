@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, WeakClient};
+use menagerie_core::wire::path;
 use tokio::sync::oneshot;
 
 use super::backlog::{QueueBacklogCache, QueueItemReservation, QueueItemSearchResult};
@@ -13,11 +14,9 @@ use super::delivery::QueueDelivery;
 use super::take::{QueueItemTaker, QueueTakeOutcome};
 use crate::common::error::Error;
 use crate::common::shutdown::ShutdownSignal;
+use crate::reliable_write::cleanup::{self, PendingDeleteToken};
 use crate::session::binding::next_session;
 use crate::session::timeout::wait_label;
-
-/// The pending result of a claim that runs in the background.
-type PendingQueueItemClaim<T> = oneshot::Receiver<Result<QueueTakeOutcome<T>, Error>>;
 
 /// The prefetch state of one delivery stream.
 pub(super) struct QueueItemPrefetcher<T> {
@@ -73,7 +72,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
                 stop.run_until_requested(consumer.wait(&backlog, changed, due_in)).await;
                 continue;
             };
-            let attempt = first.await;
+            let attempt = (&mut first.result).await;
             self.claims.pop_front();
             // The sender is dropped if the client's runtime shuts down. The next iteration then fails.
             if let QueueTakeOutcome::Taken(mut delivery) = attempt.unwrap_or(Ok(QueueTakeOutcome::Missed))?
@@ -103,23 +102,44 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
     }
 }
 
-/// Claims an item in a background task, which continues while the consumer works. Dropping the receiver releases the
-/// item.
+/// A claim that runs in the background. Dropping it releases the item.
+struct PendingQueueItemClaim<T> {
+    result: oneshot::Receiver<Result<QueueTakeOutcome<T>, Error>>,
+    client: WeakClient,
+    /// The path of the item's lock.
+    lock: String,
+    /// Set on drop and shared with the claim's task. Later takes wait for the token. They would otherwise skip the item
+    /// until the task has noticed the drop and has started to delete the lock.
+    release: Arc<OnceLock<PendingDeleteToken>>,
+}
+
+impl<T> Drop for PendingQueueItemClaim<T> {
+    fn drop(&mut self) {
+        if !self.result.is_terminated()
+            && let Some(client) = self.client.upgrade()
+        {
+            self.release.get_or_init(|| cleanup::announce_delete(&client, &self.lock));
+        }
+    }
+}
+
+/// Claims an item in a background task, which continues while the consumer works.
 fn spawn_claim<T: Send + Sync + 'static>(
     consumer: QueueItemTaker<T>,
     client: &Client,
     reserved: QueueItemReservation,
     is_prefetch: bool,
 ) -> PendingQueueItemClaim<T> {
-    let (mut sender, receiver) = oneshot::channel();
-    let session = client.clone();
+    let (mut sender, result) = oneshot::channel();
+    let (lock, release) = (path::join(&consumer.config.locks(), &reserved.name), Arc::new(OnceLock::new()));
+    let (session, task_release) = (client.clone(), Arc::clone(&release));
     client.spawn(async move {
-        let attempt = tokio::select! {
+        tokio::select! {
             biased;
-            () = sender.closed() => return,
-            attempt = consumer.claim(&session, reserved, is_prefetch) => attempt,
-        };
-        drop(sender.send(attempt));
+            () = sender.closed() => {}
+            attempt = consumer.claim(&session, reserved, is_prefetch) => drop(sender.send(attempt)),
+        }
+        drop(task_release);
     });
-    receiver
+    PendingQueueItemClaim { result, client: client.downgrade(), lock, release }
 }

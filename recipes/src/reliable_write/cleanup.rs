@@ -236,9 +236,18 @@ pub(crate) fn names_being_deleted(client: &Client) -> Vec<String> {
     CleanupWorkerHandle::of(client).names.keys()
 }
 
+/// Makes [`until_deleted`] and [`until_descendants_deleted`] wait for as long as it exists.
+pub(crate) type PendingDeleteToken = Arc<watch::Sender<()>>;
+
+/// Announces that another task may soon submit a cleanup of `path`. Callers that wait for the token also wait for a
+/// cleanup that is submitted before the token is dropped.
+pub(crate) fn announce_delete(client: &Client, path: &str) -> PendingDeleteToken {
+    CleanupWorkerHandle::of(client).register(client.complete_path(path))
+}
+
 /// Waits until this session's background deletes of its ephemeral znodes at `path` have a result. Cancel safe.
 pub(crate) async fn until_deleted(client: &Client, path: &str) {
-    let mut pending = CleanupWorkerHandle::of(client).register(client.complete_path(path)).subscribe();
+    let mut pending = announce_delete(client, path).subscribe();
     // No value is ever sent. The channel closes when the last request drops the sender.
     let _closed = pending.changed().await;
 }
@@ -290,7 +299,7 @@ struct ZnodeCleanupRequest {
     registered_name: Option<Arc<()>>,
     /// Makes [`until_deleted`] and [`until_descendants_deleted`] wait from the submission of this request until its
     /// result.
-    registered_path: Option<Arc<watch::Sender<()>>>,
+    registered_path: Option<PendingDeleteToken>,
     /// Counts this request towards the session's backlog, from its submission until it is dropped.
     pending_marker: Option<Arc<PendingCleanupCountToken>>,
     done: watch::Sender<Option<BackgroundDeleteResult>>,
@@ -313,7 +322,7 @@ impl CleanupWorkerHandle {
         })
     }
 
-    fn register(&self, server_path: String) -> Arc<watch::Sender<()>> {
+    fn register(&self, server_path: String) -> PendingDeleteToken {
         self.paths.get_or_create(server_path, || watch::Sender::new(()))
     }
 
