@@ -237,6 +237,7 @@ impl IntoFuture for PersistentNodeBuilder {
     /// # Errors
     /// [`Error::Client`] if the server rejects a request. An existing znode that cannot be overwritten is left
     /// unchanged. If only the write of the `touch` child fails, an adopted znode remains, with the new data.
+    /// A non-ephemeral znode that this client may not read also remains, because its creator cannot be verified.
     /// Also fails if the data is [too large](Error#oversized-writes), and with [`Error::Unsupported`] if a TTL znode is
     /// requested and the server does not have `extendedTypesEnabled` set.
     ///

@@ -24,8 +24,8 @@ use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{
-    Counter, DoubleBarrier, Election, Error, Group, GuardLossReason, Lock, MissingParentPolicy, Partitioner,
-    PersistentNodeStatus, Queue, RwLock, SharedValue, Topic,
+    Counter, DoubleBarrier, Election, Error, Group, GuardLossReason, Lock, MissingParentPolicy, NodeConflictPolicy,
+    Partitioner, PersistentNodeStatus, Queue, RwLock, SharedValue, Topic,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -136,6 +136,26 @@ async fn contender_with_an_unreadable_znode_fails() -> TestResult {
     assert_loss(soon("the election ends", election.into_future()).await?, GuardLossReason::WatchRefused);
     let acquired = soon("`acquire_all` returns", Lock::acquire_all(paths).on(&client).into_future()).await?;
     assert_loss(acquired, GuardLossReason::WatchRefused);
+    Ok(())
+}
+
+/// Regression test: a join failed because the client could not read its new znode. The cleanup could not read it
+/// either, so the znode stayed in the group until the session ended.
+#[tokio::test]
+async fn failed_join_deletes_its_own_unreadable_znode() -> TestResult {
+    let (service, other) = start_with_client().await?;
+    let [group, foreign] = [create_znode(&service, "group").await?, service.path("group/foreign")];
+    let (proxy, acl) = (FaultProxy::start(service.hosts()).await?, world_acl("w")?);
+    let client = client_builder(proxy.hosts()).acl(acl.clone()).connect().await?;
+    other.create(&foreign, "", CreateOptions::new(CreateMode::Ephemeral).acl(acl)).await?;
+    other.create(&service.path("group/replaced"), "", CreateMode::Ephemeral).await?;
+    let lost_reply = Some(ProxyFault::BeforeReply(OpCode::Create2));
+    for (id, fault) in [("foreign", lost_reply), ("new", None), ("unanswered", lost_reply), ("replaced", None)] {
+        proxy.inject_all(fault);
+        let join = Group::join(&group, id).on(&client).on_conflict(NodeConflictPolicy::Replace);
+        assert_client_error(soon("the join fails", join.into_future()).await?, ErrorCode::NoAuth);
+    }
+    assert_eq!(wait_for_children(&service, &group, 1).await?, ["foreign"]);
     Ok(())
 }
 

@@ -119,7 +119,7 @@ impl<T: 'static> IntoFuture for GroupJoinBuilder<T> {
     /// # Errors
     /// - [`Error::Invalid`] if the id is not a valid znode name.
     /// - [`Error::Payload`] if the codec cannot encode the payload.
-    /// - [`Error::Client`] if the server rejects the create.
+    /// - [`Error::Client`] if the server rejects the create, or if the client may not read the znode.
     /// - `Error::Timeout` if the timeout elapses, for example while another session uses the id.
     /// - [`Error::Client`] or [`Error::Indeterminate`] if the payload is [too large](Error#oversized-writes).
     ///

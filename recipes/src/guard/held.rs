@@ -180,7 +180,7 @@ impl HeldResource {
         // Identify the znode by its czxid from now on, because other clients may overwrite the data, as a revocation
         // request does.
         let identity = ZnodeIncarnation::Known(node.czxid);
-        cleanup.retarget(ZnodeCleanupTarget::Ephemeral { path: node.path.clone(), identity });
+        cleanup.retarget(ZnodeCleanupTarget::Ephemeral { path: node.path.clone(), identity, unread_version: None });
         let node_loss = watch_node(client, &node);
         HeldResource::new(client.clone(), node, node_loss, cleanup, hold_options)
     }

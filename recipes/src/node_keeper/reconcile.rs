@@ -48,6 +48,9 @@ pub(crate) struct NodeReconciler {
     /// The highest zxid that the client had seen before the first unconfirmed create. A znode with a czxid up to this
     /// one does not come from that create.
     seen_before_create: Zxid,
+    /// The version that the last create gives its znode, until a read succeeds. It lets the cleanup delete an ephemeral
+    /// znode that the client's own default ACL makes unreadable.
+    unread_version: Option<i32>,
     cleanup: Option<ZnodeCleanupGuard>,
     /// Keeps other reconcilers of this session from creating the same ephemeral znode while the outcome of this one's
     /// create is unknown (`in_doubt`).
@@ -73,6 +76,7 @@ impl NodeReconciler {
             established: None,
             replaced: None,
             seen_before_create: Zxid::ZERO,
+            unread_version: None,
             cleanup: None,
             create_permit: None,
             watch: None,
@@ -225,6 +229,7 @@ impl NodeReconciler {
                 (data, stat)
             }
         };
+        self.unread_version = None;
         if self.is_owned(&stat) {
             self.adopt(stat.czxid);
         }
@@ -277,7 +282,7 @@ impl NodeReconciler {
             None => ZnodeIncarnation::Unanswered { sent: self.spec.data.clone(), after: self.seen_before_create },
         };
         if self.is_ephemeral() {
-            ZnodeCleanupTarget::Ephemeral { path, identity }
+            ZnodeCleanupTarget::Ephemeral { path, identity, unread_version: self.unread_version }
         } else {
             ZnodeCleanupTarget::NonEphemeral { path, identity, child: self.spec.ttl.map(|_| TOUCH) }
         }
@@ -304,7 +309,7 @@ impl NodeReconciler {
     }
 
     async fn create(&mut self) -> Result<(), Error> {
-        let was_in_doubt = self.begin_create().await;
+        let was_in_doubt = self.begin_create(0).await;
         let MaintainedZnodeSpec { client, path, data, .. } = &self.spec;
         match client.create(path, data.clone(), self.spec.options()).await {
             Ok(created) => {
@@ -338,12 +343,12 @@ impl NodeReconciler {
     }
 
     /// Arms the cleanup before a create is sent, so that the znode is deleted even if the reply is lost. Returns the
-    /// previous value of `in_doubt`.
-    async fn begin_create(&mut self) -> bool {
+    /// previous value of `in_doubt`. `version` is the version that the new znode will have.
+    async fn begin_create(&mut self, version: i32) -> bool {
         if self.is_ephemeral() && self.create_permit.is_none() {
             self.create_permit = Some(UnconfirmedCreatePermit::acquire(&self.spec.client, &self.spec.path).await);
         }
-        (self.czxid, self.is_synced) = (None, false);
+        (self.czxid, self.is_synced, self.unread_version) = (None, false, Some(version));
         if !self.in_doubt {
             self.seen_before_create = self.spec.client.last_zxid();
         }
@@ -379,18 +384,20 @@ impl NodeReconciler {
     /// Replaces another owner's znode in one multi. With a separate delete and create, the other owner could recreate
     /// it in between, every time.
     async fn replace(&mut self, stat: &Stat) -> Result<(), Error> {
-        let was_in_doubt = self.begin_create().await;
-        let is_retry = self.replaced.replace(stat.czxid) == Some(stat.czxid);
+        let is_retry = self.replaced == Some(stat.czxid);
         // An owner that keeps writing would make every versioned delete fail, so a retry ignores the version, unless:
         // - the old znode is at version 0 or 1. The new one gets version 1, so the old owner's writes could match it.
         // - the new znode is not ephemeral. The delete could remove another keeper's znode that should be adopted.
         let ignores_version = is_retry && stat.version > 1 && self.is_ephemeral();
         let version = if ignores_version { Version::Any } else { Version::Is(stat.version) };
+        // The deleted znode may be at version 0. Give the new znode a different version, so that an in-flight delete
+        // from the old owner fails.
+        let skips_version_zero = stat.version == 0 || ignores_version;
+        let was_in_doubt = self.begin_create(skips_version_zero.into()).await;
+        self.replaced = Some(stat.czxid);
         let MaintainedZnodeSpec { client, path, data, .. } = &self.spec;
         let mut multi = client.multi().delete(path, version).create(path, data.clone(), self.spec.options());
-        if stat.version == 0 || ignores_version {
-            // The deleted znode may be at version 0. Give the new znode a different version, so that an in-flight
-            // delete from the old owner fails.
+        if skips_version_zero {
             multi = multi.set_data(path, data.clone(), Version::Is(0));
         }
         match multi.commit().await {

@@ -43,7 +43,10 @@ pub(crate) enum ZnodeCleanupTarget {
     /// A path that other clients also use. Deleted only if this session owns the znode and its data ends with `mark`.
     Marked { path: String, mark: String },
     /// A path that other clients also use. Deleted only if this session owns the znode and it matches `identity`.
-    Ephemeral { path: String, identity: ZnodeIncarnation },
+    ///
+    /// `unread_version` is the initial version of a znode that its creator has not read yet. If the znode turns out to
+    /// be unreadable, that version is checked instead of `identity`.
+    Ephemeral { path: String, identity: ZnodeIncarnation, unread_version: Option<i32> },
     /// A path that other clients also use. Deleted only if the znode is not ephemeral and matches `identity`. In that
     /// case, its child with the name `child` is deleted first.
     NonEphemeral { path: String, identity: ZnodeIncarnation, child: Option<&'static str> },
@@ -524,8 +527,14 @@ async fn remove(
         ZnodeCleanupTarget::Marked { path, mark } => {
             delete_if(client, path, None, |data, stat| mark::has_mark(data, mark) && is_owner(client, stat)).await
         }
-        ZnodeCleanupTarget::Ephemeral { path, identity } => {
-            delete_if(client, path, None, |data, stat| is_owner(client, stat) && identity.matches(data, stat)).await
+        ZnodeCleanupTarget::Ephemeral { path, identity, unread_version } => {
+            let is_match = |data: &Bytes, stat: &Stat| is_owner(client, stat) && identity.matches(data, stat);
+            match delete_if(client, path, None, is_match).await {
+                Err(error) if is_denied(&error) => {
+                    delete_unreadable(client, path, unread_version).await.unwrap_or(Err(error))
+                }
+                removal => removal,
+            }
         }
         ZnodeCleanupTarget::NonEphemeral { path, identity, child } => {
             delete_if(client, path, *child, |data, stat| stat.ephemeral_owner == 0 && identity.matches(data, stat))
@@ -538,6 +547,29 @@ async fn remove(
             delete_last(client, sibling).await.map(|()| removal)
         }
     }
+}
+
+/// Deletes an unreadable znode if this session owns it and it has the given version. Returns `None` if it has another
+/// version, or if the version or the owner is unknown.
+async fn delete_unreadable(
+    client: &WeakClient,
+    path: &str,
+    version: &mut Option<i32>,
+) -> Option<BackgroundDeleteResult> {
+    let expected = Version::Is((*version)?);
+    // `getEphemerals` needs no permission.
+    match call_weak(client, |client| client.get_ephemerals(path)).await? {
+        Ok(owned) if !owned.iter().any(|owned| owned == path) => return Some(Ok(ZnodeCleanupOutcome::Missing)),
+        Ok(_) => match delete(client, path, expected).await {
+            Err(error) if error.is_bad_version() => {}
+            removal => return Some(removal),
+        },
+        Err(error) if error.is_retryable() => return Some(Err(error)),
+        // ZooKeeper 3.5 does not support the request, so do not repeat it.
+        Err(_) => {}
+    }
+    *version = None;
+    None
 }
 
 /// Deletes `last` if it is the only child of its parent.
@@ -646,7 +678,7 @@ mod tests {
         let (path, sent) =
             ("/names/me".to_owned(), || ZnodeIncarnation::Unanswered { sent: "left".into(), after: Zxid::ZERO });
         let set_perms = async |perms| client.set_acl("/names", vec![Acl::new(perms, "world", "anyone")], -1).await;
-        let ephemeral = ZnodeCleanupTarget::Ephemeral { path: path.clone(), identity: sent() };
+        let ephemeral = ZnodeCleanupTarget::Ephemeral { path: path.clone(), identity: sent(), unread_version: None };
         let persistent = ZnodeCleanupTarget::NonEphemeral { path: path.clone(), identity: sent(), child: None };
         for (mode, mut target) in [(CreateMode::Ephemeral, ephemeral), (CreateMode::Persistent, persistent)] {
             client.create(&path, "left", mode).await?;
