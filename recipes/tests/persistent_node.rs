@@ -4,13 +4,15 @@ use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
+use futures_util::future::join;
+use futures_util::{FutureExt, StreamExt, stream};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::persistent_node::PersistentNodeKind;
 use menagerie_recipes::{Error, MissingParentPolicy, NodeConflictPolicy, PersistentNode, PersistentNodeStatus};
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
 use crate::support::{
     FaultProxy, ProxyFault, TestResult, create_znode, create_znodes, eventually, expire_and_wait, skip_time, soon,
@@ -144,6 +146,21 @@ async fn competing_owners_back_off() -> TestResult {
     Ok(())
 }
 
+/// Regression test: against a client that wrote the znode constantly, an update was retried without a delay.
+#[tokio::test]
+async fn update_backs_off_against_a_constant_writer() -> TestResult {
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let node = PersistentNode::start(service.path("kept"), PersistentNodeKind::Ephemeral, "one").on(&client).await?;
+    let writes = stream::repeat_with(|| other.set_data(node.path(), "one", Version::Any)).buffered(8);
+    let start = Instant::now();
+    drop(timeout(Duration::from_secs(1), join(writes.for_each(async |_| ()), node.set("two"))).await);
+    // Each delay follows at most three writes. The seventh delay and all later ones last a second.
+    let attempts = proxy.request_count(OpCode::SetData) as u64;
+    assert!(attempts <= 3 * (7 + start.elapsed().as_secs()), "{attempts} attempts");
+    let is_updated = |data: &Option<String>| data.as_deref() == Some("two");
+    eventually("the update is written", || data(&client, node.path()), is_updated).await.map(drop)
+}
+
 /// Regression test: each `set` restarted the attempt to open a new session, so frequent calls prevented the znode from
 /// being recreated.
 #[tokio::test]
@@ -261,7 +278,7 @@ async fn promise_08_ttl_znode_is_removed_when_its_process_dies() -> TestResult {
 async fn ttl_znode_is_touched_immediately_in_a_new_session() -> TestResult {
     let (service, client, other) = start_with_two_clients().await?;
     let ttl = Duration::from_secs(40);
-    let start = tokio::time::Instant::now();
+    let start = Instant::now();
     let node = PersistentNode::start(service.path("kept"), PersistentNodeKind::Ttl(ttl), "here").on(&client).await?;
     expire_and_wait(&service, &client).await?;
     // Wait for the new session first, so that skipping time does not interrupt its handshake.
@@ -482,7 +499,7 @@ async fn set_on_a_lagging_server_keeps_the_znode_of_another_session() -> TestRes
         fast.delete(&path, Version::Any).await?;
         fast.create(&path, "theirs", CreateMode::Ephemeral).await?;
         let mut set = Box::pin(node.set(new_data));
-        assert!(tokio::time::timeout(Duration::from_millis(500), &mut set).await.is_err(), "{new_data}");
+        assert!(timeout(Duration::from_millis(500), &mut set).await.is_err(), "{new_data}");
         service.catch_up();
         slow.sync(&path).await?;
         assert_eq!(data(&fast, &path).await?.as_deref(), Some("theirs"));

@@ -27,6 +27,10 @@ use crate::session::outage::ShutdownOutageTimeout;
 /// How often the znode is read while the server refuses to watch it.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The number of attempts to create, replace or update the znode that follow each other without a delay. More are
+/// usually needed only if another client keeps writing or deleting the znode.
+const MAX_ATTEMPTS_WITHOUT_BACKOFF: u32 = 3;
+
 /// The known state of a znode that is kept in place. Each step stores its findings here before its next await point,
 /// which makes every step cancel safe.
 pub(crate) struct NodeReconciler {
@@ -126,7 +130,14 @@ impl NodeReconciler {
             // The path is usually free, so try the create before reading.
             self.create().await?;
         }
+        let mut attempts = 0;
         loop {
+            // Pause before the read, because the next write checks the version from that read.
+            if attempts == MAX_ATTEMPTS_WITHOUT_BACKOFF {
+                attempts = 0;
+                self.backoff.pause().await;
+            }
+            attempts += 1;
             let (data, stat) = match self.read().await {
                 Ok(found) => found,
                 Err(error) if error.is_no_node() => {
@@ -143,7 +154,12 @@ impl NodeReconciler {
                 set_status(PersistentNodeStatus::Absent);
                 self.in_doubt &= !self.is_synced;
                 self.disarm_cleanup();
-                self.resolve_conflict(&stat).await?;
+                if self.spec.on_conflict == NodeConflictPolicy::Replace && self.established.is_none() {
+                    self.replace(&stat).await?;
+                } else {
+                    self.wait_for_other_owner(&stat).await;
+                    attempts = 0;
+                }
                 continue;
             }
             if data != self.spec.data {
@@ -369,16 +385,12 @@ impl NodeReconciler {
         Ok(())
     }
 
-    /// Handles a znode that belongs to another owner: replaces it, or waits until it changes.
-    async fn resolve_conflict(&mut self, stat: &Stat) -> Result<(), Error> {
-        if self.spec.on_conflict == NodeConflictPolicy::Replace && self.established.is_none() {
-            return self.replace(stat).await;
-        }
+    /// Waits until the znode of another owner changes.
+    async fn wait_for_other_owner(&mut self, stat: &Stat) {
         debug!(path = self.spec.path, owner = stat.ephemeral_owner, "znode belongs to another owner; waiting");
         self.is_displaced.send_replace(true);
         self.changed().await;
         self.is_displaced.send_replace(false);
-        Ok(())
     }
 
     /// Replaces another owner's znode in one multi. With a separate delete and create, the other owner could recreate

@@ -47,7 +47,7 @@ pub enum NodeConflictPolicy {
     /// is itself replaced later waits.
     ///
     /// If the requested znode is not ephemeral, the replacement has to fall between two updates of the other znode, so
-    /// an owner that writes constantly delays it.
+    /// an owner that writes constantly delays it. Failed attempts are retried with backoff.
     Replace,
 }
 
