@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::support::task_cluster::{MasterWorkerFixture, completed, start_cluster};
-use crate::support::{TestResult, skip_time};
+use crate::support::task_cluster::{MasterWorkerFixture, completed, start_cluster, start_with_tasks};
+use crate::support::{TestResult, capture_logs, skip_time, wait_for_log_line};
 use menagerie_core::wire::CreateMode;
 
 /// Regression test: the master got no event for the deletion of an unreadable assignment. It tried to delete that znode
@@ -55,6 +55,26 @@ async fn death_of_a_worker_with_an_unreadable_registration_is_noticed() -> TestR
     second.registered().await?;
     skip_time(Duration::from_secs(10)).await?;
     second.started().await.map(drop)
+}
+
+/// Regression test: a worker with an unreadable registration counted as a worker for every kind, so the master never
+/// warned about a kind without one.
+#[tokio::test]
+async fn unreadable_registration_does_not_hide_a_kind_without_a_worker() -> TestResult {
+    let (lines, _subscriber) = capture_logs();
+    let (cluster, tasks) = start_with_tasks().await?;
+    let _task = tasks.submit_raw("misspelled", "").await?;
+    let mut worker = cluster.worker("w1").await?;
+    worker.registered().await?;
+    cluster.set_permissions("workers/w1", "cdwa").await?;
+    let mut master = cluster.master("m1").await?;
+    master.joined(1).await?;
+    // This only shortens the wait for the warning.
+    for _ in 0..12 {
+        skip_time(Duration::from_secs(1)).await?;
+        tasks.has_master().await?;
+    }
+    wait_for_log_line(&lines, &["no worker handles their kind", "misspelled"]).await
 }
 
 /// Regression test: if the attempt failed, the master kept counting the deleted assignment, and never retried the task.

@@ -253,14 +253,14 @@ impl<'a> MasterTaskScheduler<'a> {
         let registration = match if_exists(|| client.get_data(&paths.worker(worker))).await {
             Ok(read) => read.map(|(data, stat)| (WorkerRegistrationData::decode(&data), stat)),
             Err(error) if is_session_over(&error) => return Err(error),
-            // The worker is alive and keeps its tasks, but its capacity is unknown.
+            // The worker is alive and keeps its tasks, but its capacity and its kinds are unknown.
             Err(error) => {
                 if !was_unreadable {
                     warn!(%worker, %error, "cannot read worker znode; assigning no new tasks to it");
                 }
                 self.unreadable_workers.insert(Arc::clone(worker));
-                let no_slots = WorkerRegistrationData { slots: 0, prefetch: 0, kinds: None, is_draining: false };
-                Some((no_slots, Stat::default()))
+                let kinds = Some(BTreeSet::new());
+                Some((WorkerRegistrationData { slots: 0, prefetch: 0, kinds, is_draining: false }, Stat::default()))
             }
         };
         let registered = registration.as_ref().map(|(_, stat)| stat.czxid);
