@@ -11,7 +11,7 @@ use menagerie_core::client::{Client, SessionState, Version};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::ConnectResponse;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::{GuardLossPolicy, GuardLossReason, Lock};
+use menagerie_recipes::{GuardLossPolicy, GuardLossReason, Lock, LockNaming};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -129,11 +129,15 @@ async fn lagging_member_serves_stale_reads_until_it_catches_up() -> TestResult {
 
 /// Checks the failure messages of `assert_no_orphans` and `assert_no_watches`. The clock is advanced manually, because
 /// each assertion would otherwise wait for `WAIT_TIMEOUT` before it fails.
+///
+/// Regression test: `assert_no_orphans` missed a durable lock with a custom naming.
 #[tokio::test]
 async fn leak_assertions_name_the_leftover_znodes_and_watches() -> TestResult {
     let (service, client) = start_with_client().await?;
     let directory = service.path("app");
     let guard = Lock::acquire(format!("{directory}/lock")).on(&client).payload("host-7").await?;
+    let naming = LockNaming::Custom { before: "x-".into(), marker: "#".into() };
+    let durable = Lock::acquire(format!("{directory}/durable")).on(&client).naming(naming).durable("host-8").await?;
     let stray = "_c_01234567-89ab-cdef-0123-456789abcdef-lock-0000000009";
     client.create(&format!("{directory}/{stray}"), "", CreateMode::Persistent).await?;
     client.create(&format!("{directory}/task-0000000001"), "", CreateMode::Persistent).await?;
@@ -142,11 +146,13 @@ async fn leak_assertions_name_the_leftover_znodes_and_watches() -> TestResult {
     let session = format!("0x{:x}", client.session_id());
     assert!(orphans.contains(&format!("{}: ephemeral, of session {session}, \"host-7\"", guard.path())), "{orphans}");
     assert!(orphans.contains(&format!("{directory}/{stray}: a contender without a session")), "{orphans}");
+    assert!(orphans.contains(&format!("{}: a contender without a session", durable.path())), "{orphans}");
     assert!(!orphans.contains("task-"), "{orphans}");
     let watches = failure_message(&client, &directory, service.assert_no_watches()).await?;
     assert!(watches.contains(&format!("{} (session {session})", guard.path())), "{watches}");
 
     guard.release().await?;
+    durable.release().await?;
     client.delete(&format!("{directory}/{stray}"), Version::Any).await?;
     service.assert_no_orphans(&directory).await?;
     service.assert_no_watches().await?;

@@ -13,6 +13,7 @@ use super::client::split_connect_string;
 use super::contender_name::is_contender;
 use super::{Result, TestService, eventually, soon};
 use crate::common::retry::optional;
+use crate::guard::owner::DurableLockOwnerHeader;
 
 /// The number of characters of a leaked znode's data to include in the error.
 const MAX_SHOWN_CHARS: usize = 60;
@@ -62,8 +63,7 @@ impl TestService {
     /// Waits up to [`WAIT_TIMEOUT`](super::WAIT_TIMEOUT) for all orphans under `path` to be deleted.
     ///
     /// An orphan is a znode that its owner should have removed: any ephemeral znode, or a lock, lease or election
-    /// contender of Menagerie, Curator or Kazoo. `path` itself is not checked, and need not exist. A durable lock's
-    /// znode is recognized by its name, so it is missed if the lock has a custom naming.
+    /// contender of Menagerie, Curator or Kazoo. `path` itself is not checked, and need not exist.
     ///
     /// # Errors
     /// Fails if any orphan remains, listing each one with its session and data. Also fails if the service is
@@ -151,11 +151,17 @@ async fn orphans(client: &Client, root: &str) -> Result<Vec<LeakedNode>> {
             } else {
                 owner
             };
-        if visited.path == root || session == 0 && !is_contender(path::name(&visited.path)) {
+        // The name of every contender ends with a sequence number.
+        if visited.path == root || session == 0 && !visited.path.ends_with(|c: char| c.is_ascii_digit()) {
             continue;
         }
         // The znode may have been deleted during the walk.
         let Some((data, _)) = optional(client.get_data(&visited.path).await)? else { continue };
+        // A durable lock can have a custom naming, so it is also recognized by its data.
+        if session == 0 && !is_contender(path::name(&visited.path)) && DurableLockOwnerHeader::decode(&data).0.is_none()
+        {
+            continue;
+        }
         let data = String::from_utf8_lossy(&data).chars().take(MAX_SHOWN_CHARS).collect();
         found.push(LeakedNode { path: visited.path, session, data });
     }
