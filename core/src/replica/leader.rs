@@ -40,16 +40,12 @@ impl Replica {
     /// Handles a request forwarded by a learner. Unless this leadership is ending, a forwarded write always produces a
     /// transaction, if only an error transaction, because the learner waits for it.
     pub(super) fn on_forwarded_request(&mut self, link: QuorumLinkId, mut forwarded: ForwardedRequest) {
-        if !self.may_propose() {
+        if !self.may_propose() || self.handle_fencing(link, &mut forwarded) {
             return;
         }
-        let is_fenced = self.check_fence(&mut forwarded);
         // A learner matches SYNC packets to its syncs by order, so a sync is not deferred behind a session's close.
         if forwarded.op == OpCode::Sync.code() {
             return self.peer.handle(self.now.monotonic_ms, zab::ZabInput::AnswerSync { link: Some(link) });
-        }
-        if is_fenced {
-            return self.reject_forwarded(forwarded.session, forwarded.cxid, ErrorCode::SessionMoved);
         }
         // ZooKeeper's `CommitProcessor` matches commits to forwarded requests by order, across all sessions. Requests
         // of a ZooKeeper learner must therefore never wait in the close queue, where later ones would overtake them.
@@ -93,7 +89,7 @@ impl Replica {
         }
     }
 
-    fn reject_forwarded(&mut self, session: i64, cxid: i32, code: ErrorCode) {
+    pub(super) fn reject_forwarded(&mut self, session: i64, cxid: i32, code: ErrorCode) {
         self.propose(self.now, session, cxid, Txn::Error { err: code.code() }, TxnOrigin::Internal);
     }
 
@@ -203,7 +199,9 @@ impl Replica {
             OpCode::Sync => {
                 // The path is not validated, only echoed, even if it is null.
                 let answer = decode_body::<Option<String>>(&request.body);
-                self.sync_on_leader(DeferredReply::Ready { conn, xid, answer });
+                let after = self.last_proposed();
+                self.leading.syncs.push_back((after, vec![DeferredReply::Ready { conn, xid, answer }]));
+                self.peer.handle(now.monotonic_ms, zab::ZabInput::AnswerSync { link: None });
             }
             OpCode::CloseSession => self.close_session(session, xid, origin(None)),
             // On the leader, reconfig is the only write that consumes no zxid when it cannot be decoded.
@@ -217,12 +215,6 @@ impl Replica {
                 self.propose(now, session, xid, txn, origin(steps));
             }
         }
-    }
-
-    /// Sends `reply` once a quorum has confirmed this leader, and all current proposals are applied.
-    pub(super) fn sync_on_leader(&mut self, reply: DeferredReply) {
-        self.leading.syncs.push_back((self.last_proposed(), vec![reply]));
-        self.peer.handle(self.now.monotonic_ms, zab::ZabInput::AnswerSync { link: None });
     }
 
     /// Validates a write and converts it to a transaction. A failed write becomes a [`Txn::Error`]. If an operation in
@@ -271,7 +263,7 @@ impl Replica {
         }
         // Skip the session check for the leader's own writes, which have no session.
         let is_internal = request.op == OpCode::DeleteContainer || request.session == 0;
-        let ephemeral_error = if is_internal { None } else { self.check_write_session(request.session)? };
+        let is_local_session = !is_internal && self.check_write_session(request.session)?;
         let write = DecodedWriteRequest::decode(&self.config, request.op, &request.body)?;
         let members = match &write {
             DecodedWriteRequest::Reconfig(reconfig) => self.validate_reconfig(reconfig),
@@ -284,7 +276,7 @@ impl Replica {
             pending: &mut self.leading.pending,
             quota_warnings: &mut self.leading.quota_warnings,
             session: request.session,
-            ephemeral_error,
+            is_local_session,
             ids: &request.ids,
             verdicts: std::cell::RefCell::default(),
             acl_bytes_left: self.config.max_txn_bytes,

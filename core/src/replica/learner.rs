@@ -15,7 +15,7 @@ use crate::wire::jute::Encode;
 use crate::wire::proto::{MultiOp, MultiRequest, PathOnlyMessage};
 use crate::wire::quorum::{ForwardedRequest, SessionTouch};
 use crate::wire::txn::{SessionPassword, Txn, TxnHeader, TxnRecord};
-use crate::wire::{ErrorCode, Id, OpCode};
+use crate::wire::{ErrorCode, OpCode};
 use crate::zab;
 
 /// A client that is waiting for the leader to revalidate its session.
@@ -24,6 +24,9 @@ pub(super) struct PendingRevalidation {
     pub(super) conn: ConnId,
     pub(super) timeout_ms: i32,
     pub(super) read_only: Option<bool>,
+    /// Whether the leader was asked to fence the session instead. The client's password is then unchecked, so the
+    /// connection is never accepted.
+    pub(super) is_fence: bool,
 }
 
 /// Pending revalidations, indexed by session id and by connection.
@@ -142,18 +145,15 @@ impl Replica {
         self.send_to_leader(session, xid, op, body, Some(request.ids.to_vec()));
     }
 
-    /// Forwards a sync, and replies with `answer` once all earlier requests are answered.
+    /// Forwards a sync, and replies with `answer` once all earlier requests are answered. The leader ignores a sync's
+    /// path, so an empty one is sent.
     fn forward_sync(&mut self, request: &ReplicaClientRequest, answer: Result<Option<String>, ErrorCode>) {
         let ReplicaClientRequest { conn, session, xid, .. } = *request;
-        self.sync_on_learner(session, xid, request.ids.to_vec(), DeferredReply::Ready { conn, xid, answer });
-    }
-
-    /// Sends a sync to the leader, and `reply` once the sync and the session's earlier requests are answered. The leader
-    /// ignores a sync's path, so an empty one is sent.
-    pub(super) fn sync_on_learner(&mut self, session: i64, cxid: i32, ids: Vec<Id>, reply: DeferredReply) {
+        let sync = PendingRequestOnLearner::Sync(DeferredReply::Ready { conn, xid, answer });
         self.learning.syncs.push_back(session);
-        self.learning.forwarded.entry(session).or_default().push_back(PendingRequestOnLearner::Sync(reply));
-        self.send_to_leader(session, cxid, OpCode::Sync, PathOnlyMessage::default().to_bytes(), Some(ids));
+        self.learning.forwarded.entry(session).or_default().push_back(sync);
+        let path = PathOnlyMessage::default().to_bytes();
+        self.send_to_leader(session, xid, OpCode::Sync, path, Some(request.ids.to_vec()));
     }
 
     pub(super) fn forward_new_session(
@@ -173,7 +173,14 @@ impl Replica {
         self.send_to_leader(session, 0, OpCode::CreateSession, body.freeze(), None);
     }
 
-    pub(super) fn send_to_leader(&mut self, session: i64, cxid: i32, op: OpCode, body: Bytes, ids: Option<Vec<Id>>) {
+    pub(super) fn send_to_leader(
+        &mut self,
+        session: i64,
+        cxid: i32,
+        op: OpCode,
+        body: Bytes,
+        ids: Option<Vec<crate::wire::Id>>,
+    ) {
         let mut request = ForwardedRequest { session, cxid, op: op.code(), body, ids };
         self.attach_session_password(&mut request);
         self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Forward(request));
@@ -225,26 +232,29 @@ impl Replica {
     /// Asks the leader whether a session that a client wants to resume is still valid.
     pub(super) fn revalidate(&mut self, session: i64, revalidation: PendingRevalidation) {
         let timeout_ms = revalidation.timeout_ms;
+        self.await_revalidation(session, revalidation);
+        self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Revalidate { session, timeout_ms });
+    }
+
+    /// Records that a client waits for the leader's next answer about `session`, and disconnects an earlier one.
+    pub(super) fn await_revalidation(&mut self, session: i64, revalidation: PendingRevalidation) {
         if let Some(earlier) = self.learning.revalidating.insert(session, revalidation) {
             self.outputs.push_back(ReplicaOutput::Close { conn: earlier.conn });
         }
-        self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Revalidate { session, timeout_ms });
     }
 
     /// Handles the leader's revalidation result. It is ignored if the connection that asked for it has closed.
     pub(super) fn on_revalidated(&mut self, session: i64, valid: bool) {
-        let Some(PendingRevalidation { conn, timeout_ms, read_only }) = self.learning.revalidating.on_answer(session)
-        else {
-            return;
-        };
+        let Some(pending) = self.learning.revalidating.on_answer(session) else { return };
+        let PendingRevalidation { conn, timeout_ms, read_only, is_fence } = pending;
         if !valid {
             self.reject_resume(conn, session, read_only);
-        } else if self.shared.has_session(session) {
+        } else if !is_fence && self.shared.has_session(session) {
             let password = self.shared.password_to_issue(&self.shared.tree(), session);
             self.accept_resume(conn, accept_response(password, session, timeout_ms, read_only));
         } else {
-            // The session's close has overtaken the answer, or a ZooKeeper leader has answered before its creation was
-            // committed. The client's next attempt gets a definite answer.
+            // The leader could not fence the session yet, the session's close has overtaken the answer, or a ZooKeeper
+            // leader has answered before its creation was committed. The client's next attempt gets a definite answer.
             self.outputs.push_back(ReplicaOutput::Close { conn });
         }
     }

@@ -9,9 +9,9 @@
 //!
 //! # Fencing
 //!
-//! Any other member tells a client that its local session has expired. The session's own member may still be forwarding
-//! a write, which must not take effect once the client has concluded that it was lost. So the other member first has
-//! the leader *fence* the session, which makes the leader refuse the session's later writes.
+//! A client that reconnects to another member learns that its local session has expired. The session's own member may
+//! still be forwarding a write, which must not take effect once the client has concluded that it was lost. So the other
+//! member first has the leader *fence* the session, which makes the leader refuse the session's later writes.
 //!
 //! Only the session's own member can check the password, and a wrong password must have no effect. The leader therefore
 //! records the password that the client presented, and compares it with the one that accompanies each forwarded write.
@@ -21,6 +21,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
+use super::learner::PendingRevalidation;
 use super::reply::{DeferredReply, LocalSessionReply, accept_response, close_reply};
 use super::request::{decode_body, null_as_empty};
 use super::{ConnId, Replica, ReplicaClientRequest, ReplicaOutput, SessionOwner, TxnOrigin};
@@ -30,19 +31,17 @@ use crate::wire::proto::{ConnectRequest, CreateRequest, MultiOp, MultiRequest};
 use crate::wire::quorum::ForwardedRequest;
 use crate::wire::txn::SessionPassword;
 use crate::wire::{CreateMode, ErrorCode, Id, OpCode};
+use crate::zab::{QuorumLinkId, ZabInput};
 
-/// The number of closed global sessions that a leader remembers, and also the number of fenced sessions.
+/// The capacity of a [`RecentSessions`] set.
 const MAX_RECENT_SESSIONS: usize = 100_000;
-/// The number of unanswered syncs at which a member closes a connection instead of fencing its session. While the log
-/// is paused, each retry of a client adds one.
-const MAX_PENDING_SYNCS: usize = 10_000;
 
 /// The scheme of the identity that a learner appends to a local session's requests. Its id is the session's password.
 const PASSWORD_SCHEME: &str = "session-password";
-/// The scheme of the identity in a sync that fences a session. Its id is the password that the client presented.
+/// The scheme of the identity in a request to fence a session. Its id is the password that the client presented.
 const FENCE_SCHEME: &str = "session-fence";
 
-/// A set of up to `MAX_RECENT_SESSIONS` sessions, which evicts the oldest one.
+/// A bounded set of sessions. When it is full, an insertion evicts the oldest entry.
 #[derive(Debug, Default)]
 pub(super) struct RecentSessions<K> {
     keys: BTreeSet<K>,
@@ -156,7 +155,7 @@ impl Replica {
         }
     }
 
-    /// Sends the response to a resume, or ends a local session and answers its `closeSession`.
+    /// Sends the response that resumes a local session, or ends the session and answers its `closeSession`.
     pub(super) fn send_local_session_reply(&mut self, tree: &DataTree, reply: LocalSessionReply) {
         match reply {
             LocalSessionReply::Resume { conn, session, timeout_ms, read_only } => {
@@ -165,14 +164,6 @@ impl Replica {
                     self.accept_resume(conn, accept_response(password, session, timeout_ms, read_only));
                 }
             }
-            LocalSessionReply::Fenced { conn } => match self.learning.catching_up.remove(&conn) {
-                // The session became global before the fence. The client's next attempt gets a definite answer.
-                Some(request) if self.shared.has_session(request.session_id) => {
-                    self.outputs.push_back(ReplicaOutput::Close { conn });
-                }
-                Some(request) => self.reject_resume(conn, request.session_id, request.read_only),
-                None => {}
-            },
             LocalSessionReply::Close { conn, session, xid } => {
                 if self.end_local_session(session) == Some(conn) {
                     let sink = self.shared.sink();
@@ -205,19 +196,17 @@ impl Replica {
         Some(conn)
     }
 
-    /// Checks on the leader that `session` may write. Returns `None` for a global session. For a session that is or may
-    /// be local, returns the error that an ephemeral create gets.
+    /// Checks on the leader that `session` may write. Returns whether it is, or may be, a local session.
     ///
     /// # Errors
     /// `SESSIONEXPIRED` if the session has ended or is closing.
-    pub(super) fn check_write_session(&self, session: i64) -> Result<Option<ErrorCode>, ErrorCode> {
+    pub(super) fn check_write_session(&self, session: i64) -> Result<bool, ErrorCode> {
         match self.clients.sessions.check(session) {
-            Ok(()) => Ok(None),
-            Err(SessionTouchError::Unknown) if self.clients.local.check(session).is_ok() => {
-                Ok(Some(ErrorCode::EphemeralOnLocalSession))
-            }
-            Err(SessionTouchError::Unknown) if self.may_be_local_to_a_learner(session) => {
-                Ok(Some(ErrorCode::SessionExpired))
+            Ok(()) => Ok(false),
+            Err(SessionTouchError::Unknown)
+                if self.clients.local.check(session).is_ok() || self.may_be_local_to_a_learner(session) =>
+            {
+                Ok(true)
             }
             Err(_) => Err(ErrorCode::SessionExpired),
         }
@@ -231,31 +220,33 @@ impl Replica {
 }
 
 impl Replica {
-    /// Reports a session that this member does not know as expired. If it may be another member's local session, first
-    /// fences it, and waits until the writes that the leader has already proposed are applied.
+    /// Reports a session that this member does not know as expired. If it may be another member's local session, has the
+    /// leader fence it first.
     pub(super) fn reject_unknown_session(&mut self, conn: ConnId, request: &ConnectRequest) {
-        let session = request.session_id;
+        let ConnectRequest { session_id: session, timeout_ms, read_only, .. } = *request;
         let presented = request.password.as_deref().and_then(|bytes| bytes.try_into().ok()).map(SessionPassword);
         let Some(password) = presented.filter(|_| self.config.local_sessions_enabled) else {
-            return self.reject_resume(conn, session, request.read_only);
+            return self.reject_resume(conn, session, read_only);
         };
-        if self.leading.syncs.len() + self.learning.syncs.len() >= MAX_PENDING_SYNCS {
-            return self.outputs.push_back(ReplicaOutput::Close { conn });
-        }
-        self.learning.catching_up.insert(conn, request.clone());
-        let reply = DeferredReply::LocalSession(LocalSessionReply::Fenced { conn });
-        if self.is_leader() {
-            self.fence(session, password);
-            self.sync_on_leader(reply);
+        if !self.is_leader() {
+            self.await_revalidation(session, PendingRevalidation { conn, timeout_ms, read_only, is_fence: true });
+            let ids = vec![password_id(FENCE_SCHEME, password)];
+            self.send_to_leader(session, 0, OpCode::Ping, Bytes::new(), Some(ids));
+        } else if self.fence(session, password) {
+            self.reject_resume(conn, session, read_only);
         } else {
-            self.sync_on_learner(session, 0, vec![password_id(FENCE_SCHEME, password)], reply);
+            self.outputs.push_back(ReplicaOutput::Close { conn });
         }
     }
 
-    /// Makes this leader refuse the later writes of `session`, if it is a local session and has `password`.
-    fn fence(&mut self, session: i64, password: SessionPassword) {
+    /// Makes this leader refuse all later writes that come with `session` and `password`. If they are those of one of
+    /// its own local sessions, ends that session at once.
+    ///
+    /// Returns whether the expiry may be reported. It may not if the session is global, or has a write that is proposed
+    /// but not yet applied. The client's connection is then closed, and a later attempt gets a definite answer.
+    fn fence(&mut self, session: i64, password: SessionPassword) -> bool {
         if self.clients.sessions.check(session) != Err(SessionTouchError::Unknown) {
-            return;
+            return false;
         }
         self.leading.fenced_sessions.insert((session, password.0));
         let passwords = self.shared.local_passwords();
@@ -264,10 +255,11 @@ impl Replica {
         if is_own {
             self.end_if_local(session);
         }
+        !self.leading.proposals.iter().any(|proposal| proposal.record.header.client_id == session)
     }
 
-    /// Appends the unguessable password of its session to a request that this learner forwards, if the session is
-    /// local or its upgrade is not yet applied.
+    /// Appends the unguessable password of its session to a request that this learner forwards, if the session is local
+    /// or its upgrade is not yet applied.
     pub(super) fn attach_session_password(&self, request: &mut ForwardedRequest) {
         if self.config.local_sessions_enabled
             && let Some(password) = self.shared.local_passwords().protected(request.session)
@@ -276,20 +268,30 @@ impl Replica {
         }
     }
 
-    /// Removes the passwords from the identities of a forwarded request. Fences the session if the request asks for
-    /// that, or is an upgrade that would lose the password. Returns whether the request comes from a fenced session.
-    pub(super) fn check_fence(&mut self, request: &mut ForwardedRequest) -> bool {
-        let Some(ids) = &mut request.ids else { return false };
-        let (issued, presented) = (pop_password(ids, PASSWORD_SCHEME), pop_password(ids, FENCE_SCHEME));
-        let is_upgrade = request.op == OpCode::CreateSession.code();
-        if let Some(password) = presented.or(issued.filter(|_| is_upgrade && !self.logs_session_passwords())) {
-            self.fence(request.session, password);
+    /// Removes the password from the identities of a forwarded request. Answers a request to fence a session, and
+    /// refuses a write of a fenced session. Returns whether the request has been handled completely.
+    pub(super) fn handle_fencing(&mut self, link: QuorumLinkId, request: &mut ForwardedRequest) -> bool {
+        let ForwardedRequest { session, cxid, op, ids: Some(ref mut ids), .. } = *request else { return false };
+        if let Some(presented) = pop_password(ids, FENCE_SCHEME) {
+            let valid = !self.fence(session, presented);
+            self.peer.handle(self.now.monotonic_ms, ZabInput::SessionRevalidated { link, session, valid });
+            return true;
         }
-        issued.is_some_and(|password| self.leading.fenced_sessions.keys.contains(&(request.session, password.0)))
+        let Some(password) = pop_password(ids, PASSWORD_SCHEME) else { return false };
+        // The `createSession` transaction would omit the password, so no other member would let the client resume.
+        if op == OpCode::CreateSession.code() && !self.logs_session_passwords() {
+            self.fence(session, password);
+        }
+        let is_refused =
+            op != OpCode::Sync.code() && self.leading.fenced_sessions.keys.contains(&(session, password.0));
+        if is_refused {
+            self.reject_forwarded(session, cxid, ErrorCode::SessionMoved);
+        }
+        is_refused
     }
 
-    /// Handles a committed `SESSIONMOVED` error of `session`. Unless the session is global, the leader has fenced it, so
-    /// its own member ends it.
+    /// Handles a committed `SESSIONMOVED` error of `session`. For a session that is not global, the error means that the
+    /// leader has fenced it. Ends such a session if it was opened on this member.
     pub(super) fn end_if_fenced(&mut self, session: i64) {
         let is_global = self.shared.session_table().contains_key(&session);
         if !is_global && let Some(conn) = self.end_local_session(session) {

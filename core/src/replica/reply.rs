@@ -39,21 +39,8 @@ pub(super) enum DeferredReply {
 /// The reply to resuming or closing a local session.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum LocalSessionReply {
-    Resume {
-        conn: ConnId,
-        session: i64,
-        timeout_ms: i32,
-        read_only: Option<bool>,
-    },
-    Close {
-        conn: ConnId,
-        session: i64,
-        xid: i32,
-    },
-    /// The leader has fenced the session that `conn` asked to resume, so the expiry can be reported.
-    Fenced {
-        conn: ConnId,
-    },
+    Resume { conn: ConnId, session: i64, timeout_ms: i32, read_only: Option<bool> },
+    Close { conn: ConnId, session: i64, xid: i32 },
 }
 
 /// Builds the response that accepts a session. If the client sent the read-only flag, the response has it set to

@@ -170,8 +170,8 @@ pub(super) struct ReplicaLeaderState {
     /// A learner forwards a session's writes until it has applied the close. Without this set, such a write would pass
     /// for that of a local session, and take effect after the session has lost its locks.
     pub(super) closed_sessions: RecentSessions<i64>,
-    /// The unknown sessions that were most recently reported as expired, each with the password that its client
-    /// presented. See [`super::local_sessions`].
+    /// The id and the password from each of the latest attempts to resume an unknown session.
+    /// See [`super::local_sessions`].
     pub(super) fenced_sessions: RecentSessions<(i64, [u8; PASSWORD_LENGTH])>,
     pub(super) reaper: ContainerAndTtlReaper,
     pub(super) protection: SessionPasswordMode,
@@ -209,8 +209,7 @@ pub(super) struct ReplicaLearnerState {
     pub(super) syncs: VecDeque<i64>,
     pub(super) revalidating: PendingRevalidations,
     /// Connect requests whose password is checked again once this member has caught up with the leader. A leader
-    /// also keeps such requests here, until a quorum has confirmed that it still leads. On any member, a request also
-    /// waits here while its session is being fenced.
+    /// also keeps such requests here, until a quorum has confirmed that it still leads.
     pub(super) catching_up: BTreeMap<ConnId, ConnectRequest>,
     pub(super) touch_timer: SessionTouchTimer,
     /// The former owners of the sessions whose connections have closed since activity was last reported to the leader.

@@ -161,8 +161,8 @@ impl Replica {
         for session in sessions.union(&local) {
             let Some(conn) = self.local_owner(*session) else { continue };
             if local.contains(session) {
-                // Drop the connection's queued requests. They could no longer be fenced, and an upgrade would lose the
-                // only password that the client has.
+                // Drop the connection's queued requests. They would be forwarded without the password, so the leader
+                // could not fence them, and an upgrade would not log the only password that the client has.
                 self.on_disconnected(conn);
             }
             self.outputs.push_back(ReplicaOutput::Close { conn });

@@ -144,7 +144,10 @@ impl Replica {
         if self.clients.local.check(session).is_ok() {
             self.resume_local_session(conn, session, timeout_ms, read_only);
         } else if !self.is_leader() {
-            self.revalidate(session, PendingRevalidation { conn, timeout_ms, read_only });
+            self.revalidate(session, PendingRevalidation { conn, timeout_ms, read_only, is_fence: false });
+        } else if self.clients.local.check(session) == Err(SessionTouchError::Closing) {
+            // The close waits for the session's earlier writes, so its expiry must not be reported yet.
+            self.outputs.push_back(ReplicaOutput::Close { conn });
         } else if self.clients.sessions.touch_with_timeout(session, timeout_ms as u64, now.monotonic_ms).is_ok() {
             self.leading.protection.mark_drained(session);
             let password = self.shared.password_to_issue(&self.shared.tree(), session);

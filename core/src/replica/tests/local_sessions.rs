@@ -136,14 +136,57 @@ fn expiry_of_a_local_session_is_reported_only_after_its_proposed_write() {
         let other = others[other];
         ensemble.delayed_disk_writes = Some(Vec::new());
         ensemble.call(home, CONN, request.session_id, OpCode::Create, &create("/proposed", flags));
-        ensemble.process(other, ReplicaInput::Connect { conn: CONN, request });
-        assert!(!has_reported_expiry(&ensemble, other), "member {other}, flags {flags}");
+        ensemble.process(other, ReplicaInput::Connect { conn: CONN, request: request.clone() });
+        let case = format!("member {other}, flags {flags}");
+        assert!(!has_reported_expiry(&ensemble, other) && ensemble.was_closed(other, CONN), "{case}");
         ensemble.finish_disk_writes();
-        assert!(ensemble.member(other).has_znode("/proposed"));
-        // An ephemeral create has made the session global, so its client must try again.
-        let answer = (has_reported_expiry(&ensemble, other), ensemble.was_closed(other, CONN));
-        assert_eq!(answer, (flags == 0, flags == 1), "member {other}, flags {flags}");
+        ensemble.process(other, ReplicaInput::Connect { conn: CONN + 1, request });
+        // An ephemeral create has made the session global, so it can move.
+        assert_eq!(has_reported_expiry(&ensemble, other), flags == 0, "{case}");
+        assert!(ensemble.member(other).has_znode("/proposed") && !ensemble.was_closed(other, CONN + 1), "{case}");
     }
+}
+
+/// A client that only reads must be able to get a new session while the log is paused.
+#[test]
+fn expiry_of_a_local_session_does_not_wait_for_writes_of_other_sessions() {
+    let (mut ensemble, home, others, request) = protected_local_session(false);
+    let writer = ensemble.open_session(home, CONN + 1);
+    ensemble.delayed_disk_writes = Some(Vec::new());
+    ensemble.call(home, CONN + 1, writer, OpCode::Create, &create("/stalled", 0));
+    for other in others {
+        ensemble.process(other, ReplicaInput::Connect { conn: CONN, request: request.clone() });
+        assert!(has_reported_expiry(&ensemble, other), "member {other}");
+    }
+}
+
+/// Regression test: the leader reported the expiry at once, and the write committed afterwards.
+#[test]
+fn closing_local_session_is_reported_as_expired_only_after_its_write() {
+    for on_leader in [true, false] {
+        let (mut ensemble, home, _, request) = protected_local_session(on_leader);
+        ensemble.delayed_disk_writes = Some(Vec::new());
+        ensemble.call(home, CONN, request.session_id, OpCode::Create, &create("/late", 0));
+        ensemble.call(home, CONN, request.session_id, OpCode::CloseSession, &PathOnlyMessage::default());
+        ensemble.process(home, ReplicaInput::Connect { conn: CONN + 1, request: request.clone() });
+        assert!(!has_reported_expiry(&ensemble, home), "member {home}");
+        ensemble.finish_disk_writes();
+        ensemble.process(home, ReplicaInput::Connect { conn: CONN + 2, request });
+        assert!(has_reported_expiry(&ensemble, home) && ensemble.member(home).has_znode("/late"), "member {home}");
+    }
+}
+
+/// Regression test: a follower's client got `SESSIONEXPIRED` and gave up its session, whose later writes still ran.
+#[test]
+fn ephemeral_create_in_a_multi_does_not_report_a_local_session_as_expired() {
+    let mut ensemble = with_local_sessions(false);
+    let follower = ensemble.follower();
+    let session = ensemble.open_session(follower, CONN);
+    let ops = vec![MultiOp::Create(OpCode::Create, create("/ephemeral", 1))];
+    ensemble.call(follower, CONN, session, OpCode::Multi, &MultiRequest { ops });
+    let (_, body) = split(&ensemble.member(follower).replies()[0].frame);
+    let err = ErrorCode::EphemeralOnLocalSession.code();
+    assert_eq!(MultiResponse::from_bytes(&body).unwrap().results, [MultiResult::Error { err }]);
 }
 
 #[test]

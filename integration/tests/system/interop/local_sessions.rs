@@ -12,7 +12,7 @@ use menagerie_core::wire::proto::{
 use menagerie_core::wire::{ErrorCode, OpCode};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, MixedEnsembleSoftware};
+use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, MixedEnsembleSoftware, letter};
 use menagerie_integration::harness::raw::{
     EmptyBody, RawConnection, connect_request, create_request, ephemeral_request, request_frame,
 };
@@ -100,7 +100,8 @@ fn check_session_life_cycles(ensemble: &mut ProcessEnsemble, upgrading: bool) ->
             assert_eq!(code, ErrorCode::EphemeralOnLocalSession, "member {id}");
             let multi = MultiRequest { ops: vec![MultiOp::Create(OpCode::Create, ephemeral)] };
             let (_, body) = connection.request(2, OpCode::Multi, &multi)?;
-            let code = if id == leader { ErrorCode::EphemeralOnLocalSession } else { ErrorCode::SessionExpired };
+            let is_false_expiry = id != leader && letter(ensemble.member(leader)) == 't';
+            let code = if is_false_expiry { ErrorCode::SessionExpired } else { ErrorCode::EphemeralOnLocalSession };
             assert_eq!(MultiResponse::from_bytes(&body)?.results, [MultiResult::Error { err: code.code() }]);
         }
         connection.send_bytes(&request_frame(3, OpCode::CloseSession, &EmptyBody))?;
