@@ -10,10 +10,9 @@ use tokio::task::JoinSet;
 
 use super::bench_root::{BenchCallPipeline, BenchRootZnode};
 use super::interrupt::ShutdownSignalCounter;
-use super::load::histogram;
 use super::options::BenchOptions;
 use super::process::{MonitoredProcesses, ResourceUsage};
-use super::report::{BenchMemoryBaseline, BenchReport};
+use super::report::{BenchMemoryBaseline, BenchReport, histogram};
 use super::{BenchError, MEMORY_SETTLE_TIME, connect, server_error, sessions};
 
 /// Number of znodes created under each parent.

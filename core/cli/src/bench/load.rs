@@ -19,14 +19,11 @@ use super::options::{BenchOptions, BenchWorkload};
 use super::pace::{RequestPacer, RequestPacing};
 use super::process::MonitoredProcesses;
 use super::raw::RawBenchSession;
-use super::report::{BenchReport, OpenLoopStats};
+use super::report::{BenchReport, OpenLoopStats, histogram};
 use super::requests::{BenchRequestGenerator, PendingBenchRequest};
 use super::sessions::wait_for_close;
 use super::window::{BenchWindowHandle, BenchWindowStats};
 use super::{BenchError, connect, server_error};
-
-/// Upper bound of the latency histogram, in nanoseconds. Longer latencies are recorded as this value.
-const MAX_LATENCY_NS: u64 = 60_000_000_000;
 
 /// Delay after every `--depth` failed requests, so that a connection does not spin. A lost connection fails all its
 /// requests at once, and a delay after each of them would add to the measured pause.
@@ -126,11 +123,6 @@ async fn prepare(
         });
     }
     Ok(())
-}
-
-/// Creates a histogram for latencies in nanoseconds, with three significant digits.
-pub(super) fn histogram() -> Result<Histogram<u64>, CreationError> {
-    Histogram::new_with_bounds(1, MAX_LATENCY_NS, 3)
 }
 
 /// A connection that generates load, either through `Client` or over a raw socket.

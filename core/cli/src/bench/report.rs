@@ -5,12 +5,20 @@ use std::fmt::Write;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use hdrhistogram::Histogram;
+use hdrhistogram::{CreationError, Histogram};
 use serde_json::{Value, json};
 
 use super::options::{BenchOptions, BenchWorkload};
 use super::process::ResourceUsage;
 use crate::text::count;
+
+/// Upper bound of the latency histogram, in nanoseconds. Longer latencies are recorded as this value.
+const MAX_LATENCY_NS: u64 = 60_000_000_000;
+
+/// Creates a histogram for latencies in nanoseconds, with three significant digits.
+pub(super) fn histogram() -> Result<Histogram<u64>, CreationError> {
+    Histogram::new_with_bounds(1, MAX_LATENCY_NS, 3)
+}
 
 /// The results of one benchmark run.
 pub struct BenchReport {

@@ -9,10 +9,9 @@ use menagerie_core::client::Client;
 use tokio::task::JoinSet;
 
 use super::interrupt::ShutdownSignalCounter;
-use super::load::histogram;
 use super::options::BenchOptions;
 use super::process::{MonitoredProcesses, ResourceUsage};
-use super::report::{BenchMemoryBaseline, BenchReport};
+use super::report::{BenchMemoryBaseline, BenchReport, histogram};
 use super::{BenchError, CLEANUP_STALL_TIMEOUT, MEMORY_SETTLE_TIME, connect};
 
 /// Maximum number of sessions being opened or closed concurrently.

@@ -15,10 +15,10 @@ use tokio::task::JoinSet;
 
 use super::bench_root::BenchRootZnode;
 use super::interrupt::ShutdownSignalCounter;
-use super::load::{DRAIN_TIMEOUT, count_error, histogram};
+use super::load::{DRAIN_TIMEOUT, count_error};
 use super::options::BenchOptions;
 use super::process::MonitoredProcesses;
-use super::report::BenchReport;
+use super::report::{BenchReport, histogram};
 use super::window::{BenchWindowHandle, BenchWindowStats};
 use super::{BenchError, connect, server_error, sessions};
 
