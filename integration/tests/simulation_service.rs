@@ -58,13 +58,12 @@ fn client_whose_writes_all_conflict_is_not_stuck() -> TestResult {
     Ok(())
 }
 
-/// Regression test: the member with the deciding vote joined 16 ms before the end of the run, and the checker reported
-/// that a corrupt tree had survived.
+/// Regression test: the repair of a corrupt tree was still under way at the end of the run, and the checker reported
+/// that the tree had survived. The short recovery phase makes such a late repair less rare.
 #[test]
-fn corrupt_tree_is_replaced_when_the_deciding_member_joins_late() -> TestResult {
-    let options =
-        ServerSimOptions { has_random_settings: true, is_extended: true, ..ServerSimOptions::for_seed(8_110_259) };
-    assert!(service::run(&options.with_unusual_quorums())?.outvoted > 0);
+fn run_is_prolonged_until_a_corrupt_tree_is_replaced() -> TestResult {
+    let report = service::run(&ServerSimOptions { recovery_ms: 2_500, ..ServerSimOptions::for_seed(2_407) })?;
+    assert!(report.has_second_recovery && report.outvoted > 0, "{report:?}");
     Ok(())
 }
 

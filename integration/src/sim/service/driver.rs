@@ -180,6 +180,7 @@ impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
 impl ServerSimWorld {
     /// Extends a run that has reached its end by a second recovery phase of the same length.
     fn repeat_recovery_phase(&mut self) -> Result<(), SimViolation> {
+        self.model.stats.has_second_recovery = true;
         self.options.recovery_ms *= 2;
         self.model.clients.repeat_final_requests();
         // Timers that were due after the original end have not been scheduled.

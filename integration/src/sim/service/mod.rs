@@ -58,7 +58,8 @@ pub fn run(options: &ServerSimOptions) -> Result<ServerSimReport, SimViolation> 
     ServerSimWorld::new(options.clone()).run()
 }
 
-/// Clients send their final reads this many milliseconds before the run ends, and afterwards only pings.
+/// The length of a run's final phase, in milliseconds. At its start, each client sends a write if none has succeeded
+/// since the faults, then a sync and its final reads. Afterwards it sends only pings.
 pub const QUIET_MS: u64 = 1_500;
 
 /// The state of one run of the service simulation.
@@ -85,6 +86,8 @@ pub struct ServerSimReport {
     pub without_quorum: usize,
     /// Number of times that a member discarded its tree because a quorum agreed on a different digest.
     pub outvoted: u64,
+    /// Whether the run needed a second recovery phase to repair a corrupt tree.
+    pub has_second_recovery: bool,
     /// The clients' operations.
     pub clients: check::CheckedHistoryOpCounts,
 }
