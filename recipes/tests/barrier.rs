@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error, cancel_at_each_poll,
-    create_znode, during_partition, eventually, lost_messages, poll_times, soon, spawn, start_with_client,
+    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error, cancel_at_each_poll,
+    create_znode, during_partition, eventually, lost_messages, poll_at_most, soon, spawn, start_with_client,
     start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_children, wait_for_fault,
     wait_for_requests, with_fault,
 };
@@ -41,8 +41,8 @@ async fn waiter_is_released_only_when_the_barrier_is_removed() -> TestResult {
         eventually("the waiter has set its watch", || service.watches(), |count| *count > usize::from(held)).await?;
         // A data change on the barrier znode wakes the waiter but must not release it.
         client.set_data(&path, "still closed", Version::Any).await?;
-        let polled = poll_times(barrier.wait().into_future(), 20, Duration::from_millis(100)).await;
-        assert_matches!(polled, PollTimesOutcome::Idle);
+        let polled = poll_at_most(barrier.wait().into_future(), 20, Duration::from_millis(100)).await;
+        assert_matches!(polled, LimitedPollOutcome::Idle);
         assert!(!waiting.is_finished());
         match guard {
             Some(guard) => {
@@ -322,8 +322,8 @@ async fn last_participant_always_removes_the_ready_znode() -> TestResult {
     for round in 0..10 {
         let (first, second) = enter_both([&client, &other], &others).await?;
         let left = tokio::join!(
-            poll_times(first.leave(), round, Duration::from_secs(3)),
-            poll_times(second.leave(), round / 2, Duration::from_secs(3)),
+            poll_at_most(first.leave(), round, Duration::from_secs(3)),
+            poll_at_most(second.leave(), round / 2, Duration::from_secs(3)),
         );
         drop(left);
         wait_for_children(&service, &others, 0).await?;
@@ -408,7 +408,7 @@ async fn scenario_02_enter_is_cancel_safe_even_with_lost_replies() -> TestResult
     let path = service.path("double");
     let attempt = async |polls, _| {
         let entering = DoubleBarrier::enter(&path, 1).on(&client).into_future();
-        let is_complete = matches!(poll_times(entering, polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(Ok(_)));
+        let is_complete = matches!(poll_at_most(entering, polls, WAIT_TIMEOUT).await, LimitedPollOutcome::Ready(Ok(_)));
         eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
         service.assert_no_watches().await?;
         Ok(is_complete)

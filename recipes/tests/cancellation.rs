@@ -11,8 +11,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, children, create_znode, create_znodes,
-    eventually, expire_and_wait, poll_times, soon, spawn, start_with_client,
+    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, children, create_znode, create_znodes,
+    eventually, expire_and_wait, poll_at_most, soon, spawn, start_with_client,
 };
 use futures_util::poll;
 use menagerie_core::client::Client;
@@ -228,22 +228,22 @@ async fn drop_after(
         proxy.inject(fault);
     }
     let idle = if expected == ExpectedAcquireOutcome::Blocked { IDLE_TIMEOUT } else { WAIT_TIMEOUT };
-    let polled = poll_times(acquire(&client, path), polls, idle).await;
+    let polled = poll_at_most(acquire(&client, path), polls, idle).await;
     if matches!(failure, InjectedConnectionFault::CutAtDrop) {
         proxy.cut();
     }
     let context = format!("after {polls} polls with {failure:?}");
     let is_end = match polled {
-        PollTimesOutcome::Ready(outcome) => {
+        LimitedPollOutcome::Ready(outcome) => {
             let guard = outcome.map_err(|error| format!("{error} {context}"))?;
             let actual =
                 if guard.is_some() { ExpectedAcquireOutcome::Acquired } else { ExpectedAcquireOutcome::Refused };
             assert_eq!(actual, expected, "{context}");
             true
         }
-        PollTimesOutcome::LimitReached => false,
-        PollTimesOutcome::Idle if expected == ExpectedAcquireOutcome::Blocked => true,
-        PollTimesOutcome::Idle => return Err(format!("the acquisition hangs {context}").into()),
+        LimitedPollOutcome::LimitReached => false,
+        LimitedPollOutcome::Idle if expected == ExpectedAcquireOutcome::Blocked => true,
+        LimitedPollOutcome::Idle => return Err(format!("the acquisition hangs {context}").into()),
     };
     let tree = || contender_znodes(holder, path);
     eventually(&format!("the znodes are removed {context}"), tree, |left| *left == nodes).await?;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, create_znode, during_partition,
-    eventually, lost_messages, poll_times, soon, spawn, start_with_client, start_with_proxy,
+    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, create_znode, during_partition,
+    eventually, lost_messages, poll_at_most, soon, spawn, start_with_client, start_with_proxy,
     start_with_proxy_and_other, with_fault,
 };
 use menagerie_core::client::Version;
@@ -187,12 +187,12 @@ async fn cancelled_addition_leaves_no_receipt() -> TestResult {
     let counter = Counter::at(&path).on(&client);
     counter.add(0).await?;
     for polls in 1.. {
-        match poll_times(counter.add(1), polls, WAIT_TIMEOUT).await {
-            PollTimesOutcome::Ready(done) => {
+        match poll_at_most(counter.add(1), polls, WAIT_TIMEOUT).await {
+            LimitedPollOutcome::Ready(done) => {
                 done?;
                 break;
             }
-            polled => assert!(polls < 60 && matches!(polled, PollTimesOutcome::LimitReached), "{polls}"),
+            polled => assert!(polls < 60 && matches!(polled, LimitedPollOutcome::LimitReached), "{polls}"),
         }
     }
     client.create(&format!("{path}/after"), "", CreateMode::Persistent).await?;

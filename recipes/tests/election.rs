@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss, cancel_at_each_poll,
-    client_builder, create_znode, eventually, expire_while_partitioned, lead_until_lost, lock_ignoring_poison,
-    poll_times, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_two_clients,
-    wait_for_children, wait_for_disconnect, with_fault,
+    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss,
+    cancel_at_each_poll, client_builder, create_znode, eventually, expire_while_partitioned, lead_until_lost,
+    lock_ignoring_poison, poll_at_most, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other,
+    start_with_two_clients, wait_for_children, wait_for_disconnect, with_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
@@ -554,13 +554,14 @@ async fn scenario_02_campaign_is_cancel_safe_even_with_lost_replies() -> TestRes
     let path = service.path("leader");
     let election = Election::at(&path).on(&client);
     let attempt = async |polls, fault| {
-        let polled = poll_times(election.campaign("a").into_future(), polls, WAIT_TIMEOUT).await;
-        let is_complete = matches!(polled, PollTimesOutcome::Ready(Ok(_)));
+        let polled = poll_at_most(election.campaign("a").into_future(), polls, WAIT_TIMEOUT).await;
+        let is_complete = matches!(polled, LimitedPollOutcome::Ready(Ok(_)));
         drop(polled);
         eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
         proxy.inject_all(fault);
-        let run = poll_times(election.run("a", lead_until_lost).into_future(), polls, Duration::from_millis(200)).await;
-        assert!(!matches!(run, PollTimesOutcome::Ready(_)));
+        let run =
+            poll_at_most(election.run("a", lead_until_lost).into_future(), polls, Duration::from_millis(200)).await;
+        assert!(!matches!(run, LimitedPollOutcome::Ready(_)));
         eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
         Ok(is_complete)
     };

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, client_builder, create_znode, eventually,
-    poll_times, soon, start_with_proxy, start_with_runtime,
+    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, client_builder, create_znode, eventually,
+    poll_at_most, soon, start_with_proxy, start_with_runtime,
 };
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
@@ -58,7 +58,7 @@ async fn close_finishes_the_cleanup_of_a_dropped_durable_acquisition() -> TestRe
     for polls in 1.. {
         let client = service.client().await?;
         let mut acquire = Box::pin(Lock::acquire(&path).on(&client).durable("host-7").into_future());
-        let is_acquired = matches!(poll_times(&mut acquire, polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(_));
+        let is_acquired = matches!(poll_at_most(&mut acquire, polls, WAIT_TIMEOUT).await, LimitedPollOutcome::Ready(_));
         // Replies arrive in order, so the acquisition's last request has been applied once this returns.
         client.exists("/").await?;
         drop(acquire);

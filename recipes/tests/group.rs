@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::persistent_node::{wait_for_new_session, wait_until_absent, wait_until_present};
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, WAIT_TIMEOUT, cancel_at_each_poll, create_znode, eventually,
-    expire_while_partitioned, poll_once, poll_times, soon, spawn, start_with_client, start_with_proxy,
+    LimitedPollOutcome, ProxyFault, TestResult, WAIT_TIMEOUT, cancel_at_each_poll, create_znode, eventually,
+    expire_while_partitioned, poll_at_most, poll_once, soon, spawn, start_with_client, start_with_proxy,
     start_with_proxy_and_other, start_with_two_clients, wait_for_disconnect, wait_for_fault, wait_for_partition,
     wait_for_requests, with_fault,
 };
@@ -172,7 +172,7 @@ async fn two_members_of_one_session_do_not_share_a_name() -> TestResult {
     let first = group.join("a").payload("first").await?;
     let before = client.get_data(first.path()).await?.1.czxid;
     let mut second = Box::pin(group.join("a").payload("second").into_future());
-    assert!(matches!(poll_times(&mut second, 20, Duration::from_millis(200)).await, PollTimesOutcome::Idle));
+    assert!(matches!(poll_at_most(&mut second, 20, Duration::from_millis(200)).await, LimitedPollOutcome::Idle));
     assert_eq!(client.get_data(first.path()).await?.0, "first");
     first.leave().await?;
     let second = soon("the second member joins", second).await??;
@@ -194,8 +194,8 @@ async fn lost_reply_does_not_make_two_members_of_one_session_share_a_name() -> T
     let mut second = spawn(group.join("a").into_future());
     wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
     assert!(!proxy.is_armed());
-    let polled = poll_times(&mut second, 20, Duration::from_millis(500)).await;
-    assert!(matches!(polled, PollTimesOutcome::Idle), "the second member must wait for the name");
+    let polled = poll_at_most(&mut second, 20, Duration::from_millis(500)).await;
+    assert!(matches!(polled, LimitedPollOutcome::Idle), "the second member must wait for the name");
     first.leave().await?;
     let second = soon("the second member joins", second).await???;
     assert!(client.get_data(second.path()).await?.1.czxid > before, "the second member must create its own znode");
@@ -213,14 +213,14 @@ async fn concurrent_joins_do_not_share_a_znode_after_a_lost_reply() -> TestResul
     proxy.partition().await;
     wait_for_disconnect(&client).await?;
     let mut joins = select_all([group.join("a").into_future(), group.join("a").into_future()]);
-    drop(poll_times(&mut joins, 20, Duration::from_millis(200)).await);
+    drop(poll_at_most(&mut joins, 20, Duration::from_millis(200)).await);
     proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
     proxy.heal();
     let (first, _, mut others) = soon("one member joins", joins).await?;
     let (first, mut second) = (first?, others.pop().ok_or("no second join")?);
     assert!(!proxy.is_armed());
-    let polled = poll_times(&mut second, 20, Duration::from_millis(500)).await;
-    assert!(!matches!(polled, PollTimesOutcome::Ready(_)), "the second member must wait for the name");
+    let polled = poll_at_most(&mut second, 20, Duration::from_millis(500)).await;
+    assert!(!matches!(polled, LimitedPollOutcome::Ready(_)), "the second member must wait for the name");
     first.leave().await?;
     soon("the second member joins", second).await??.leave().await?;
     Ok(())
@@ -362,8 +362,8 @@ async fn scenario_02_join_is_cancel_safe_even_with_lost_replies() -> TestResult 
     let path = service.path("group");
     let group = Group::at(&path).on(&client);
     let attempt = async |polls, _| {
-        let polled = poll_times(group.join("a").into_future(), polls, WAIT_TIMEOUT).await;
-        let is_complete = matches!(polled, PollTimesOutcome::Ready(Ok(_)));
+        let polled = poll_at_most(group.join("a").into_future(), polls, WAIT_TIMEOUT).await;
+        let is_complete = matches!(polled, LimitedPollOutcome::Ready(Ok(_)));
         drop(polled);
         eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
         service.assert_no_watches().await?;

@@ -4,9 +4,9 @@ use std::assert_matches;
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, assert_client_error, create_znode, eventually, poll_times,
-    soon, spawn, start_with_client, start_with_follower, start_with_proxy, start_with_watch_limit, wait_for_requests,
-    waits_for_catch_up, with_fault,
+    LimitedPollOutcome, ProxyFault, TestResult, TestService, assert_client_error, create_znode, eventually,
+    poll_at_most, soon, spawn, start_with_client, start_with_follower, start_with_proxy, start_with_watch_limit,
+    wait_for_requests, waits_for_catch_up, with_fault,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
@@ -68,8 +68,8 @@ async fn scenario_21_waiter_survives_a_reconnect_and_leaves_no_watch() -> TestRe
     soon("the waiter is released", waiting).await???;
 
     let next = Latch::at(service.path("next"), 1).on(&other);
-    let polled = poll_times(next.wait().into_future(), 1000, Duration::from_millis(200)).await;
-    assert_matches!(polled, PollTimesOutcome::Idle);
+    let polled = poll_at_most(next.wait().into_future(), 1000, Duration::from_millis(200)).await;
+    assert_matches!(polled, LimitedPollOutcome::Idle);
     service.assert_no_watches().await
 }
 

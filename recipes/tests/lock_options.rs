@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::lock::start_with_lock;
 use crate::support::{
-    AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    assert_loss, during_partition, eventually, expire_while_partitioned, poll_times, soon, spawn, start_with_client,
+    AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    assert_loss, during_partition, eventually, expire_while_partitioned, poll_at_most, soon, spawn, start_with_client,
     start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_children, with_fault,
 };
 use futures_util::StreamExt;
@@ -323,13 +323,13 @@ async fn cancelled_reclaim_keeps_the_durable_lock() -> TestResult {
         // this can end the loop early but cannot fail it.
         let idle = if is_held { Duration::from_secs(1) } else { WAIT_TIMEOUT };
         for times in 1.. {
-            let reclaimed = poll_times(lock.reclaim("host-7"), times, idle).await;
+            let reclaimed = poll_at_most(lock.reclaim("host-7"), times, idle).await;
             let owners: Vec<_> = lock.contenders().await?.into_iter().filter_map(|one| one.owner).collect();
             assert_eq!(owners, ["host-7"], "after {times} polls");
             match reclaimed {
-                PollTimesOutcome::LimitReached => {}
-                PollTimesOutcome::Idle if is_held => break,
-                PollTimesOutcome::Ready(guard) if !is_held => {
+                LimitedPollOutcome::LimitReached => {}
+                LimitedPollOutcome::Idle if is_held => break,
+                LimitedPollOutcome::Ready(guard) if !is_held => {
                     guard?.ok_or("nothing to reclaim")?.release().await?;
                     break;
                 }

@@ -4,8 +4,8 @@ use std::assert_matches;
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    assert_client_error, client_builder, create_znode, create_znodes, eventually, lost_messages, poll_times, soon,
+    FaultProxy, LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    assert_client_error, client_builder, create_znode, create_znodes, eventually, lost_messages, poll_at_most, soon,
     spawn, start_with_client, start_with_proxy, start_with_proxy_and_other, total_requests, wait_for_children,
     wait_for_fault, world_acl,
 };
@@ -229,7 +229,8 @@ async fn cancelled_migration_leaves_complete_steps_and_no_lock() -> TestResult {
                 .step("1", |step| step.create(&created, "").create(format!("{created}/a"), "0"))
                 .step("2", |step| step.set_data(format!("{created}/a"), "1", 0))
         };
-        let is_end = matches!(poll_times(migration().apply(), polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(_));
+        let is_end =
+            matches!(poll_at_most(migration().apply(), polls, WAIT_TIMEOUT).await, LimitedPollOutcome::Ready(_));
         let locks = service.path(&format!("migrations/set-{polls}-lock"));
         eventually("the lock is released", || service.children(&locks), Vec::is_empty).await?;
         soon("a second `apply` completes", migration().apply()).await??;

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    assert_loss, cancel_at_each_poll, create_znodes, eventually, expire_and_wait, lock_ignoring_poison, poll_times,
+    LONG_SESSION_TIMEOUT, LimitedPollOutcome, PausedClockGuard, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    assert_loss, cancel_at_each_poll, create_znodes, eventually, expire_and_wait, lock_ignoring_poison, poll_at_most,
     skip_time, soon, spawn, start_with_client, start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
@@ -439,7 +439,8 @@ async fn partition_is_cancel_safe_even_with_lost_replies() -> TestResult {
     let lost_replies = ops.map(|op| Some(ProxyFault::BeforeReply(op)));
     let faults = lost_replies.into_iter().chain([None, Some(ProxyFault::BeforeRequest(OpCode::Create2))]);
     let attempt = async |polls, _| {
-        let is_complete = matches!(poll_times(lifecycle(), polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(Ok(())));
+        let is_complete =
+            matches!(poll_at_most(lifecycle(), polls, WAIT_TIMEOUT).await, LimitedPollOutcome::Ready(Ok(())));
         service.assert_no_orphans(&path).await?;
         service.assert_no_watches().await?;
         Ok(is_complete)

@@ -7,10 +7,10 @@ use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
 use crate::support::{
-    FaultProxy, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, client_builder,
-    create_znode, during_partition, eventually, expire_and_wait, lost_messages, poll_times, soon, spawn,
-    start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other, start_with_two_clients,
-    wait_for_children, wait_for_requests, with_fault,
+    FaultProxy, LimitedPollOutcome, PausedClockGuard, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    client_builder, create_znode, during_partition, eventually, expire_and_wait, lost_messages, poll_at_most, soon,
+    spawn, start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other,
+    start_with_two_clients, wait_for_children, wait_for_requests, with_fault,
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt};
@@ -160,7 +160,7 @@ async fn only_consumer_keeps_the_order_after_a_cancelled_take() -> TestResult {
         let queue = queue(&client, &service.path(&format!("queue-{polls}")), QueueLayout::Native);
         put(&queue, &["a", "b", "c"]).await?;
         take(&queue).await?.ack().await?;
-        let is_taken = matches!(poll_times(queue.take(), polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(_));
+        let is_taken = matches!(poll_at_most(queue.take(), polls, WAIT_TIMEOUT).await, LimitedPollOutcome::Ready(_));
         assert_eq!(drain(&queue).await?, ["b", "c"], "dropped after {polls} polls");
         if is_taken {
             break;
@@ -177,7 +177,7 @@ async fn only_consumer_keeps_the_order_after_a_dropped_stream() -> TestResult {
     for round_trips in 0..5 {
         let queue = queue(&client, &service.path(&format!("queue-{round_trips}")), QueueLayout::Native);
         put(&queue, &payloads).await?;
-        // With current lists of the items and the locks, the stream starts its claims at the first poll.
+        // These takes fill the queue's cache of items and locks, so the stream starts its claims at the first poll.
         take(&queue).await?.ack().await?;
         take(&queue).await?.ack().await?;
         let mut stream = queue.clone().prefetch(2).into_stream();
@@ -446,8 +446,8 @@ async fn remove_sees_items_put_through_another_member() -> TestResult {
     slow.sync("/").await?;
     service.lag(follower).await?;
     other_queue.put(&"unwanted".to_owned()).id("x").await?;
-    let removal = poll_times(own_queue.remove("x"), 1000, Duration::from_millis(200)).await;
-    assert!(matches!(removal, PollTimesOutcome::Idle), "a lagging member answered the removal: {removal:?}");
+    let removal = poll_at_most(own_queue.remove("x"), 1000, Duration::from_millis(200)).await;
+    assert!(matches!(removal, LimitedPollOutcome::Idle), "a lagging member answered the removal: {removal:?}");
     service.catch_up();
     assert_eq!(soon("`remove` returns", own_queue.remove("x")).await??, 1);
     assert_eq!(drain(&own_queue).await?, ["kept"]);

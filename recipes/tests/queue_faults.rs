@@ -11,10 +11,10 @@ use tokio::task::JoinHandle;
 
 use crate::queue::{drain, drain_synced, put, queue, start_with_queue, take, wait_for_child_watches};
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss, create_znode,
-    during_partition, eventually, expire_while_partitioned, lost_messages, poll_times, soon, spawn, start_with_client,
-    start_with_follower, start_with_proxy, start_with_proxy_and_other, start_with_two_clients, wait_for_fault,
-    wait_for_requests, waits_for_catch_up, with_fault, world_acl,
+    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss, create_znode,
+    during_partition, eventually, expire_while_partitioned, lost_messages, poll_at_most, soon, spawn,
+    start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other, start_with_two_clients,
+    wait_for_fault, wait_for_requests, waits_for_catch_up, with_fault, world_acl,
 };
 
 /// Spawns a task that waits for the next item.
@@ -219,21 +219,21 @@ async fn cancelled_take_leaves_no_claim_or_watch() -> TestResult {
     put(&queue, &["work"]).await?;
     let mut was_ready = false;
     for polls in 1..60 {
-        match poll_times(queue.take(), polls, WAIT_TIMEOUT).await {
-            PollTimesOutcome::LimitReached => {}
-            PollTimesOutcome::Ready(delivery) => {
+        match poll_at_most(queue.take(), polls, WAIT_TIMEOUT).await {
+            LimitedPollOutcome::LimitReached => {}
+            LimitedPollOutcome::Ready(delivery) => {
                 was_ready = true;
                 drop(delivery?);
                 break;
             }
-            PollTimesOutcome::Idle => return Err("`take` blocked although an item is available".into()),
+            LimitedPollOutcome::Idle => return Err("`take` blocked although an item is available".into()),
         }
         eventually("the claim is removed", || service.children(&locks), Vec::is_empty).await?;
     }
     assert!(was_ready);
     eventually("the claim is removed", || service.children(&locks), Vec::is_empty).await?;
     assert_eq!(drain(&queue).await?, ["work"]);
-    assert!(matches!(poll_times(queue.take(), 1000, Duration::from_millis(300)).await, PollTimesOutcome::Idle));
+    assert!(matches!(poll_at_most(queue.take(), 1000, Duration::from_millis(300)).await, LimitedPollOutcome::Idle));
     service.assert_no_watches().await
 }
 
@@ -363,7 +363,7 @@ async fn item_too_large_to_claim_does_not_block_the_queue() -> TestResult {
     assert_eq!(next.payload(), "next");
     next.ack().await?;
     // A waiting consumer must not retry the oversized item in a loop.
-    assert_matches!(poll_times(queue.take(), 1000, Duration::from_millis(200)).await, PollTimesOutcome::Idle);
+    assert_matches!(poll_at_most(queue.take(), 1000, Duration::from_millis(200)).await, LimitedPollOutcome::Idle);
     assert_eq!(queue.len().await?, 1);
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::assert_matches;
 use std::collections::BTreeSet;
 
 use crate::support::{
-    PollTimesOutcome, TestResult, TestService, WAIT_TIMEOUT, eventually, lost_messages, poll_times, soon, spawn,
+    LimitedPollOutcome, TestResult, TestService, WAIT_TIMEOUT, eventually, lost_messages, poll_at_most, soon, spawn,
     start_with_client, start_with_proxy, with_fault,
 };
 use menagerie_core::client::Version;
@@ -61,16 +61,16 @@ async fn cancelled_next_leaves_no_znode_and_numbers_keep_increasing() -> TestRes
     let sequence = Sequence::at(&path).on(&client);
     let mut last = sequence.next().await?.number;
     for polls in 1.. {
-        let polled = poll_times(sequence.next().into_future(), polls, WAIT_TIMEOUT).await;
+        let polled = poll_at_most(sequence.next().into_future(), polls, WAIT_TIMEOUT).await;
         eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
         let next = sequence.next().await?.number;
         assert!(next > last);
         last = next;
-        if let PollTimesOutcome::Ready(name) = polled {
+        if let LimitedPollOutcome::Ready(name) = polled {
             assert!(name?.number < next);
             break;
         }
-        assert!(polls < 60 && !matches!(polled, PollTimesOutcome::Idle));
+        assert!(polls < 60 && !matches!(polled, LimitedPollOutcome::Idle));
     }
     Ok(())
 }

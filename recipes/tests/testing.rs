@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    create_znode, eventually, four_letter_word, poll_once, poll_times, soon, start_ensemble, start_with_client,
+    LONG_SESSION_TIMEOUT, LimitedPollOutcome, PausedClockGuard, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    create_znode, eventually, four_letter_word, poll_at_most, poll_once, soon, start_ensemble, start_with_client,
     start_with_proxy,
 };
 use menagerie_core::client::{Client, SessionState, Version};
@@ -283,18 +283,18 @@ async fn clock_cannot_be_stopped_on_a_multi_thread_runtime() -> TestResult {
     Ok(())
 }
 
-/// Regression test: `poll_times` counted the wakeup from its own timer as a poll, and reported `LimitReached` for a
+/// Regression test: `poll_at_most` counted the wakeup from its own timer as a poll, and reported `LimitReached` for a
 /// future that was never woken.
 #[tokio::test]
-async fn poll_times_does_not_count_its_own_timer() {
-    let polled = poll_times(std::future::pending::<()>(), 2, Duration::from_millis(10)).await;
-    assert_eq!(polled, PollTimesOutcome::Idle);
+async fn poll_at_most_does_not_count_its_own_timer() {
+    let polled = poll_at_most(std::future::pending::<()>(), 2, Duration::from_millis(10)).await;
+    assert_eq!(polled, LimitedPollOutcome::Idle);
 }
 
-/// Regression test: `poll_times` polled the future once when the limit was zero.
+/// Regression test: `poll_at_most` polled the future once when the limit was zero.
 #[tokio::test]
-async fn poll_times_with_a_limit_of_zero_does_not_poll() {
-    assert_eq!(poll_times(std::future::ready(()), 0, WAIT_TIMEOUT).await, PollTimesOutcome::LimitReached);
+async fn poll_at_most_with_a_limit_of_zero_does_not_poll() {
+    assert_eq!(poll_at_most(std::future::ready(()), 0, WAIT_TIMEOUT).await, LimitedPollOutcome::LimitReached);
 }
 
 /// Regression test: the check waited forever for a server that accepts connections but does not answer, such as a

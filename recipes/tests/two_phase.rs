@@ -4,8 +4,8 @@ use std::assert_matches;
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, client_builder, create_znode,
-    eventually, poll_times, soon, spawn, start_with_client, start_with_follower, start_with_proxy,
+    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, client_builder, create_znode,
+    eventually, poll_at_most, soon, spawn, start_with_client, start_with_follower, start_with_proxy,
     start_with_watch_limit, wait_for_disconnect, wait_for_fault, wait_for_requests, waits_for_catch_up, with_fault,
 };
 use futures_util::future::try_join_all;
@@ -349,12 +349,12 @@ async fn cancelled_begin_is_rolled_back() -> TestResult {
             assert!(polls < MAX_POLLS, "{fault:?}: `begin` never completed");
             proxy.inject_all(fault);
             let begin = TwoPhaseCommit::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
-            let polled = poll_times(begin, polls, WAIT_TIMEOUT).await;
-            let begun = matches!(polled, PollTimesOutcome::Ready(_));
+            let polled = poll_at_most(begin, polls, WAIT_TIMEOUT).await;
+            let begun = matches!(polled, LimitedPollOutcome::Ready(_));
             let path = service.path("tx");
             eventually("the cleanup finishes", || service.children(&path), |left| left.len() == usize::from(begun))
                 .await?;
-            if let PollTimesOutcome::Ready(tx) = polled {
+            if let LimitedPollOutcome::Ready(tx) = polled {
                 assert!(matches!(tx?.abort("").await?, TwoPhaseDecision::Aborted { .. }));
                 break;
             }
@@ -401,15 +401,16 @@ async fn cancelled_operations_can_be_repeated() -> TestResult {
         assert!(polls < MAX_POLLS, "the operations never completed");
         let (tx, participants) = begin(&transactions, &["a", "b"]).await?;
         let mut ends = 0;
-        ends +=
-            usize::from(is_ready(&poll_times(participants[0].vote(TwoPhaseVote::Yes, ""), polls, WAIT_TIMEOUT).await));
-        assert!(!is_ready(&poll_times(participants[0].decision(), polls, Duration::from_millis(20)).await));
+        ends += usize::from(is_ready(
+            &poll_at_most(participants[0].vote(TwoPhaseVote::Yes, ""), polls, WAIT_TIMEOUT).await,
+        ));
+        assert!(!is_ready(&poll_at_most(participants[0].decision(), polls, Duration::from_millis(20)).await));
         vote(&participants, TwoPhaseVote::Yes).await?;
-        ends += usize::from(is_ready(&poll_times(tx.decision(), polls, WAIT_TIMEOUT).await));
+        ends += usize::from(is_ready(&poll_at_most(tx.decision(), polls, WAIT_TIMEOUT).await));
         assert_eq!(tx.decision().await?, Committed);
-        ends += usize::from(is_ready(&poll_times(participants[0].done(), polls, WAIT_TIMEOUT).await));
+        ends += usize::from(is_ready(&poll_at_most(participants[0].done(), polls, WAIT_TIMEOUT).await));
         participants[0].done().await?;
-        ends += usize::from(is_ready(&poll_times(participants[1].done(), polls, WAIT_TIMEOUT).await));
+        ends += usize::from(is_ready(&poll_at_most(participants[1].done(), polls, WAIT_TIMEOUT).await));
         acknowledge(&service, tx, &participants).await?;
         eventually("all watches are removed", || service.watches(), |left| *left == watches).await?;
         if ends == 4 {
@@ -419,8 +420,8 @@ async fn cancelled_operations_can_be_repeated() -> TestResult {
     Ok(())
 }
 
-fn is_ready<T>(polled: &PollTimesOutcome<T>) -> bool {
-    matches!(polled, PollTimesOutcome::Ready(_))
+fn is_ready<T>(polled: &LimitedPollOutcome<T>) -> bool {
+    matches!(polled, LimitedPollOutcome::Ready(_))
 }
 
 #[tokio::test]

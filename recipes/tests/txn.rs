@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error,
-    client_builder, create_znode, create_znodes, during_partition, eventually, lost_messages, poll_times, soon, spawn,
-    start_with_client, start_with_follower, start_with_proxy, waits_for_catch_up, with_fault, world_acl,
+    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_client_error,
+    client_builder, create_znode, create_znodes, during_partition, eventually, lost_messages, poll_at_most, soon,
+    spawn, start_with_client, start_with_follower, start_with_proxy, waits_for_catch_up, with_fault, world_acl,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::path::parent;
@@ -311,11 +311,11 @@ async fn cancelled_transaction_does_not_leak_witnesses() -> TestResult {
     let witnesses = service.path("witnesses");
     for polls in 1.. {
         let run = transactions(&service, &client);
-        let polled = poll_times(Box::pin(add_one(&run, &a)), polls, WAIT_TIMEOUT).await;
-        if matches!(polled, PollTimesOutcome::Ready(_)) {
+        let polled = poll_at_most(Box::pin(add_one(&run, &a)), polls, WAIT_TIMEOUT).await;
+        if matches!(polled, LimitedPollOutcome::Ready(_)) {
             break;
         }
-        assert!(polls < 60 && matches!(polled, PollTimesOutcome::LimitReached), "{polls}");
+        assert!(polls < 60 && matches!(polled, LimitedPollOutcome::LimitReached), "{polls}");
         // An idle witness znode may remain, because the next commit reuses it.
         eventually("at most one witness remains", async || service.children(&witnesses).await, |left| left.len() <= 1)
             .await?;

@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 use menagerie_core::state::session::SessionTracker;
-use menagerie_core::state::tree::{DataTree, TxnOutcome};
+use menagerie_core::state::tree::{DataTree, TxnApplyResult};
 use menagerie_core::state::watch::{OneShotWatchKind, WatchTable};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, Zxid};
@@ -30,7 +30,7 @@ pub(super) fn tree(znodes: usize) -> DataTree {
         let data = Some(Bytes::from_static(&[b'x'; 100]));
         let create = CreateTxn { path, data, acl: Acl::open(), ephemeral: false, parent_cversion: -1 };
         let outcome = tree.apply(&header(tree.last_zxid().next()), &Txn::Create(true, create), &mut Vec::new());
-        assert!(!matches!(outcome, TxnOutcome::Failed(_)), "{outcome:?}");
+        assert!(!matches!(outcome, TxnApplyResult::Failed(_)), "{outcome:?}");
     }
     tree
 }

@@ -183,7 +183,7 @@ impl ExecutorThreadPool {
             && let Err(error) = self.add_thread(state, role)
         {
             state.next_spawn = Instant::now() + SPAWN_BACKOFF;
-            tracing::warn!(%error, "cannot start another I/O thread");
+            tracing::warn!(%error, "cannot start another executor thread; continuing with the existing ones");
         }
     }
 

@@ -19,7 +19,7 @@ use super::{
 use super::{extension_writes, fairness};
 use crate::state::auth::AclVerdictCache;
 use crate::state::session::{RELEASE_MARKER_SESSION, password};
-use crate::state::tree::{DataTree, NodeKind, TreeChange, TxnOutcome};
+use crate::state::tree::{DataTree, NodeKind, TreeChange, TxnApplyResult};
 use crate::state::watch::TriggeredWatchEvent;
 use crate::wire::jute::{Decode, Encode, JuteBufMutExt};
 use crate::wire::proto::{MultiResponse, MultiResult};
@@ -106,7 +106,7 @@ impl Replica {
         }
     }
 
-    fn reply_to_origin(&mut self, record: &TxnRecord, origin: &TxnOrigin, outcome: TxnOutcome) {
+    fn reply_to_origin(&mut self, record: &TxnRecord, origin: &TxnOrigin, outcome: TxnApplyResult) {
         let zxid = record.header.zxid;
         let session = record.header.client_id;
         let closed = matches!(record.txn, Txn::CloseSession { .. });
@@ -133,7 +133,7 @@ impl Replica {
         match *origin {
             TxnOrigin::Internal => {}
             TxnOrigin::Operator { conn } => {
-                self.answer_action(conn, if let TxnOutcome::Failed(code) = outcome { code } else { ErrorCode::Ok });
+                self.answer_action(conn, if let TxnApplyResult::Failed(code) = outcome { code } else { ErrorCode::Ok });
             }
             TxnOrigin::Connect { conn, timeout_ms, read_only } => {
                 let issued = match record.txn {
@@ -157,7 +157,7 @@ impl Replica {
                 let sink = self.shared.sink();
                 let out = self.replies.buffer_for(conn, sink);
                 match (steps, &record.txn, outcome) {
-                    (Some(steps), Txn::Multi(txns), TxnOutcome::Multi(outcomes)) => {
+                    (Some(steps), Txn::Multi(txns), TxnApplyResult::Multi(outcomes)) => {
                         let results = extension_writes::results(steps, txns, outcomes, multi_result);
                         extension_writes::put_results(out, xid, zxid, op, results);
                     }
@@ -187,7 +187,7 @@ fn apply(
     tree: &mut DataTree,
     record: &TxnRecord,
     changes: &mut Vec<TreeChange>,
-) -> TxnOutcome {
+) -> TxnApplyResult {
     let header = &record.header;
     let closing = closing_session(tree, record);
     let outcome = tree.apply(header, &record.txn, changes);
@@ -271,47 +271,48 @@ fn trigger_watches(
     work
 }
 
-fn encode_write_reply(out: &mut BytesMut, xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, outcome: TxnOutcome) {
-    let err = if let TxnOutcome::Failed(err) = outcome { err } else { ErrorCode::Ok };
+fn encode_write_reply(out: &mut BytesMut, xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, outcome: TxnApplyResult) {
+    let err = if let TxnApplyResult::Failed(err) = outcome { err } else { ErrorCode::Ok };
     put_reply(out, xid, zxid, err.code(), |out| match outcome {
-        TxnOutcome::Created { path, .. } if op == OpCode::Create => out.put_str(&path),
-        TxnOutcome::Created { path, stat } => {
+        TxnApplyResult::Created { path, .. } if op == OpCode::Create => out.put_str(&path),
+        TxnApplyResult::Created { path, stat } => {
             out.put_str(&path);
             stat.encode(out);
         }
-        TxnOutcome::DataSet { stat } | TxnOutcome::AclSet { stat } => {
+        TxnApplyResult::DataSet { stat } | TxnApplyResult::AclSet { stat } => {
             if let Txn::Reconfig { data, .. } = txn {
                 out.put_buffer(data.as_deref());
             }
             stat.encode(out);
         }
-        TxnOutcome::Multi(results) => {
+        TxnApplyResult::Multi(results) => {
             let txns = if let Txn::Multi(txns) = txn { txns.as_slice() } else { &[] };
             let results = results.into_iter().zip(txns).map(|(outcome, txn)| multi_result(txn, outcome));
             MultiResponse { results: results.collect() }.encode(out);
         }
-        TxnOutcome::Deleted
-        | TxnOutcome::Checked
-        | TxnOutcome::Failed(_)
-        | TxnOutcome::SessionCreated { .. }
-        | TxnOutcome::SessionClosed => {}
+        TxnApplyResult::Deleted
+        | TxnApplyResult::Checked
+        | TxnApplyResult::Failed(_)
+        | TxnApplyResult::SessionCreated { .. }
+        | TxnApplyResult::SessionClosed => {}
     });
 }
 
 /// Converts the outcome of one operation to its multi result. A plain create returns only the path; other creates also
 /// return the `Stat`, as in ZooKeeper 3.8.2 and later.
-fn multi_result(txn: &Txn, outcome: TxnOutcome) -> MultiResult {
+fn multi_result(txn: &Txn, outcome: TxnApplyResult) -> MultiResult {
     match outcome {
-        TxnOutcome::Created { path, stat } => MultiResult::Created {
+        TxnApplyResult::Created { path, stat } => MultiResult::Created {
             path: path.to_string(),
             stat: (!matches!(txn, Txn::Create(false, _))).then_some(stat),
         },
-        TxnOutcome::DataSet { stat } | TxnOutcome::AclSet { stat } => MultiResult::DataSet { stat },
-        TxnOutcome::Deleted => MultiResult::Deleted,
-        TxnOutcome::Failed(err) => MultiResult::Error { err: err.code() },
-        TxnOutcome::Checked | TxnOutcome::Multi(_) | TxnOutcome::SessionCreated { .. } | TxnOutcome::SessionClosed => {
-            MultiResult::Checked
-        }
+        TxnApplyResult::DataSet { stat } | TxnApplyResult::AclSet { stat } => MultiResult::DataSet { stat },
+        TxnApplyResult::Deleted => MultiResult::Deleted,
+        TxnApplyResult::Failed(err) => MultiResult::Error { err: err.code() },
+        TxnApplyResult::Checked
+        | TxnApplyResult::Multi(_)
+        | TxnApplyResult::SessionCreated { .. }
+        | TxnApplyResult::SessionClosed => MultiResult::Checked,
     }
 }
 

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 
 use super::reply::put_reply;
 use super::validate::WriteValidator;
-use crate::state::tree::{DataTree, TxnOutcome};
+use crate::state::tree::{DataTree, TxnApplyResult};
 use crate::wire::jute::{Encode, JuteBufMutExt};
 use crate::wire::proto::{
     CreateRequest, MultiOp, MultiRequest, MultiResponse, MultiResult, PathVersionRequest, RemoveRecursiveRequest,
@@ -157,23 +157,23 @@ pub(super) fn visited_znodes(tree: &DataTree, steps: &[MultiOpReplyFormat], max:
 pub(super) fn results(
     steps: &[MultiOpReplyFormat],
     txns: &[Txn],
-    outcomes: Vec<TxnOutcome>,
-    standard: fn(&Txn, TxnOutcome) -> MultiResult,
+    outcomes: Vec<TxnApplyResult>,
+    standard: fn(&Txn, TxnApplyResult) -> MultiResult,
 ) -> Vec<MultiResult> {
     let mut applied = txns.iter().zip(outcomes);
     let result = |step: &MultiOpReplyFormat| {
         let (txn, outcome) = applied.find(|(txn, _)| !is_descendant_delete(step, txn))?;
         Some(match (step, txn, outcome) {
-            (MultiOpReplyFormat::Create2, _, TxnOutcome::Created { path, stat }) => {
+            (MultiOpReplyFormat::Create2, _, TxnApplyResult::Created { path, stat }) => {
                 MultiResult::Created { path: path.to_string(), stat: Some(stat) }
             }
-            (MultiOpReplyFormat::CreateIfNotExists, _, TxnOutcome::Created { path, .. }) => {
+            (MultiOpReplyFormat::CreateIfNotExists, _, TxnApplyResult::Created { path, .. }) => {
                 MultiResult::Created { path: path.to_string(), stat: None }
             }
-            (MultiOpReplyFormat::CreateIfNotExists, Txn::Check { path, .. }, TxnOutcome::Checked) => {
+            (MultiOpReplyFormat::CreateIfNotExists, Txn::Check { path, .. }, TxnApplyResult::Checked) => {
                 MultiResult::Created { path: path.clone(), stat: None }
             }
-            (MultiOpReplyFormat::RemoveRecursive(_), _, TxnOutcome::Checked) => MultiResult::Deleted,
+            (MultiOpReplyFormat::RemoveRecursive(_), _, TxnApplyResult::Checked) => MultiResult::Deleted,
             (_, _, outcome) => standard(txn, outcome),
         })
     };

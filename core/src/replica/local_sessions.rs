@@ -220,8 +220,8 @@ impl Replica {
 }
 
 impl Replica {
-    /// Reports a session that this member does not know as expired. If it may be another member's local session, has the
-    /// leader fence it first.
+    /// Reports a session that this member does not know as expired. If it may be another member's local session, has
+    /// the leader fence it first.
     pub(super) fn reject_unknown_session(&mut self, conn: ConnId, request: &ConnectRequest) {
         let ConnectRequest { session_id: session, timeout_ms, read_only, .. } = *request;
         let presented = request.password.as_deref().and_then(|bytes| bytes.try_into().ok()).map(SessionPassword);
@@ -239,8 +239,8 @@ impl Replica {
         }
     }
 
-    /// Makes this leader refuse all later writes that come with `session` and `password`. If they are those of one of
-    /// its own local sessions, ends that session at once.
+    /// Makes this leader refuse all later writes that come with `session` and `password`. If both match one of its
+    /// own local sessions, ends that session at once.
     ///
     /// Returns whether the expiry may be reported. It may not if the session is global, or has a write that is proposed
     /// but not yet applied. The client's connection is then closed, and a later attempt gets a definite answer.
@@ -290,8 +290,8 @@ impl Replica {
         is_refused
     }
 
-    /// Handles a committed `SESSIONMOVED` error of `session`. For a session that is not global, the error means that the
-    /// leader has fenced it. Ends such a session if it was opened on this member.
+    /// Handles a committed `SESSIONMOVED` error of `session`. For a session that is not global, the error means that
+    /// the leader has fenced it. Ends such a session if it was opened on this member.
     pub(super) fn end_if_fenced(&mut self, session: i64) {
         let is_global = self.shared.session_table().contains_key(&session);
         if !is_global && let Some(conn) = self.end_local_session(session) {

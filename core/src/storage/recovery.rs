@@ -19,7 +19,7 @@ use super::report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryRepo
 use super::snapshot::{self, LoadedSnapshotImage, SnapshotDigest};
 use super::watermarks::WatermarkFileContents;
 use super::{Disk, Error, SnapshotFile, StorageRecoveryOptions, install};
-use crate::state::tree::{DataTree, TreeChange, TxnOutcome};
+use crate::state::tree::{DataTree, TreeChange, TxnApplyResult};
 use crate::wire::Zxid;
 use crate::wire::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnRecord};
 
@@ -514,10 +514,10 @@ impl LogReplay {
     fn apply(&mut self, record: &TxnRecord) {
         self.changes.clear();
         match self.tree.apply(&record.header, &record.txn, &mut self.changes) {
-            TxnOutcome::SessionCreated { timeout_ms } => {
+            TxnApplyResult::SessionCreated { timeout_ms } => {
                 self.sessions.insert(record.header.client_id, timeout_ms);
             }
-            TxnOutcome::SessionClosed => {
+            TxnApplyResult::SessionClosed => {
                 self.sessions.remove(&record.header.client_id);
             }
             _ => {}

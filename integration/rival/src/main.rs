@@ -8,9 +8,9 @@ use menagerie_integration::bench::handover::contenders::{self, LockBenchClient, 
 use zookeeper_client::{Acls, Client, CreateMode, LockOptions, LockPrefix, OwnedLockClient};
 
 /// A client of the lock benchmark that uses the `zookeeper-client` crate.
-struct ZooKeeperCrateLockClient(Client);
+struct ThirdPartyLockClient(Client);
 
-impl LockBenchClient for ZooKeeperCrateLockClient {
+impl LockBenchClient for ThirdPartyLockClient {
     type Held = OwnedLockClient;
 
     async fn acquire(&self, path: &str) -> TestResult<OwnedLockClient> {
@@ -38,7 +38,7 @@ async fn main() -> TestResult {
     };
     let mut crowd = Vec::new();
     for _ in 0..contenders.parse::<usize>()? {
-        crowd.push(ZooKeeperCrateLockClient(
+        crowd.push(ThirdPartyLockClient(
             Client::connector().with_session_timeout(SESSION_TIMEOUT).connect(hosts).await?,
         ));
     }

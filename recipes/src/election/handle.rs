@@ -7,7 +7,7 @@ use menagerie_core::client::Client;
 use super::candidate::CandidateOptions;
 use super::{CampaignBuilder, ElectionNamingScheme, ElectionRunBuilder, LeaderWatcher, LeadershipContext};
 use crate::common::error::Error;
-use crate::guard::revocation_request::RevocationWriteMode;
+use crate::guard::revocation_request::RevocationPayloadMode;
 use crate::session::ambient::{self, on_client};
 use crate::wait_queue::contenders::{ContenderInfo, ContenderStream, list, watch_contenders};
 use crate::wait_queue::revocation::request_first;
@@ -218,7 +218,7 @@ impl ElectionHandle {
         naming: ElectionNamingScheme,
         reason: &str,
     ) -> Result<Option<ContenderInfo>, Error> {
-        request_first(&self.client().await?, &self.path, &naming.lock_naming(), RevocationWriteMode::Append, reason)
+        request_first(&self.client().await?, &self.path, &naming.lock_naming(), RevocationPayloadMode::Append, reason)
             .await
     }
 

@@ -30,7 +30,7 @@ pub struct RevocationRequest {
 
 /// How a revocation request is combined with the existing data of the holder's znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RevocationWriteMode {
+pub(crate) enum RevocationPayloadMode {
     /// The request replaces the payload, as in Curator. Curator's locks recognize it only if the request's `reason` is
     /// empty.
     Replace,
@@ -38,13 +38,13 @@ pub(crate) enum RevocationWriteMode {
     Append,
 }
 
-impl RevocationWriteMode {
-    /// Returns the znode data for a request. [`RevocationWriteMode::Replace`] with an empty reason gives exactly
+impl RevocationPayloadMode {
+    /// Returns the znode data for a request. [`RevocationPayloadMode::Replace`] with an empty reason gives exactly
     /// Curator's request, the only form that Curator's locks recognize.
     pub(crate) fn encode(self, payload: &[u8], reason: &str) -> Vec<u8> {
         let mut data = match self {
-            RevocationWriteMode::Replace => Vec::new(),
-            RevocationWriteMode::Append => [payload, b"\n"].concat(),
+            RevocationPayloadMode::Replace => Vec::new(),
+            RevocationPayloadMode::Append => [payload, b"\n"].concat(),
         };
         data.extend_from_slice(REVOKE_MARKER.as_bytes());
         if !reason.is_empty() {
@@ -122,9 +122,9 @@ mod tests {
         for reason in ["", "maintenance"] {
             let request = Some(RevocationRequest { reason: reason.to_owned() });
             for (format, payload, expected_payload) in [
-                (RevocationWriteMode::Replace, "host-1", ""),
-                (RevocationWriteMode::Append, "host-1", "host-1"),
-                (RevocationWriteMode::Append, "", ""),
+                (RevocationPayloadMode::Replace, "host-1", ""),
+                (RevocationPayloadMode::Append, "host-1", "host-1"),
+                (RevocationPayloadMode::Append, "", ""),
             ] {
                 let data = Bytes::from(format.encode(payload.as_bytes(), reason));
                 assert_eq!(split(&data), (Bytes::from(expected_payload), request.clone()), "{data:?}");

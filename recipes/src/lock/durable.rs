@@ -9,7 +9,7 @@ use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::until_answered;
 use crate::common::{number, random};
 use crate::guard::owner::DurableLockOwnerHeader;
-use crate::guard::revocation_request::{RevocationWriteMode, check_payload};
+use crate::guard::revocation_request::{RevocationPayloadMode, check_payload};
 use crate::reliable_write::protected::ContenderNamingScheme;
 use crate::session::ambient;
 use crate::wait_queue::builder::AcquireOptions;
@@ -98,7 +98,7 @@ impl LockBuilder {
             let replacement = ReplacementContender::new(&client, &directory, &name, CreateMode::Persistent);
             let header = DurableLockOwnerHeader { owner: owner.to_owned(), token: Some(old.token) };
             let body = match &old.revocation {
-                Some(request) => RevocationWriteMode::Append.encode(&payload, &request.reason),
+                Some(request) => RevocationPayloadMode::Append.encode(&payload, &request.reason),
                 None => payload.to_vec(),
             };
             let data = DurableLockOwnerHeader::encode(Some(&header), &body);

@@ -4,7 +4,7 @@ use menagerie_core::client::Client;
 
 use super::{LockBuilder, LockGuard, MultiLockBuilder};
 use crate::common::error::Error;
-use crate::guard::revocation_request::RevocationWriteMode;
+use crate::guard::revocation_request::RevocationPayloadMode;
 use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient::{self, on_client};
 use crate::wait_queue::builder::AcquireOptions;
@@ -211,6 +211,6 @@ impl LockHandle {
     /// it. Only this crate recognizes a request with a reason.
     pub async fn request_revoke(&self, reason: &str) -> Result<Option<ContenderInfo>, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        request_first(&client, &self.path, &self.naming, RevocationWriteMode::Replace, reason).await
+        request_first(&client, &self.path, &self.naming, RevocationPayloadMode::Replace, reason).await
     }
 }

@@ -52,8 +52,8 @@ pub(crate) struct NodeReconciler {
     /// The highest zxid that the client had seen before the first unconfirmed create. A znode with a czxid up to this
     /// one does not come from that create.
     seen_before_create: Zxid,
-    /// The version that the last create gives its znode, until a read succeeds. It lets the cleanup delete an ephemeral
-    /// znode that the client's own default ACL makes unreadable.
+    /// The initial version of the znode from the last create. Cleared once a read succeeds. It lets the cleanup delete
+    /// an ephemeral znode that the client's own default ACL makes unreadable.
     unread_version: Option<i32>,
     cleanup: Option<ZnodeCleanupGuard>,
     /// Keeps other reconcilers of this session from creating the same ephemeral znode while the outcome of this one's

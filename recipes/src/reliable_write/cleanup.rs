@@ -242,8 +242,8 @@ pub(crate) fn names_being_deleted(client: &Client) -> Vec<String> {
 /// Makes [`until_deleted`] and [`until_descendants_deleted`] wait for as long as it exists.
 pub(crate) type PendingDeleteToken = Arc<watch::Sender<()>>;
 
-/// Announces that another task may soon submit a cleanup of `path`. Callers that wait for the token also wait for a
-/// cleanup that is submitted before the token is dropped.
+/// Announces that another task may soon submit a cleanup of `path`. All tokens and cleanups of a path share one
+/// channel, so a waiter also waits for any cleanup that is submitted before the token is dropped.
 pub(crate) fn announce_delete(client: &Client, path: &str) -> PendingDeleteToken {
     CleanupWorkerHandle::of(client).register(client.complete_path(path))
 }

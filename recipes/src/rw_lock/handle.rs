@@ -5,7 +5,7 @@ use menagerie_core::client::Client;
 use super::{RwLockBuilder, RwLockContender, RwLockNaming, RwLockReadMarker, RwLockWriteMarker};
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::guard::revocation_request::RevocationWriteMode;
+use crate::guard::revocation_request::RevocationPayloadMode;
 use crate::session::ambient::{self, on_client};
 use crate::wait_queue::revocation;
 
@@ -129,7 +129,7 @@ impl RwLockHandle {
             }
             let mut notified = Vec::with_capacity(holders.len());
             for holder in holders {
-                if revocation::request(&client, &holder.contender, RevocationWriteMode::Replace, reason).await? {
+                if revocation::request(&client, &holder.contender, RevocationPayloadMode::Replace, reason).await? {
                     notified.push(holder);
                 }
             }

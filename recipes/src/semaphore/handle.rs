@@ -8,7 +8,7 @@ use super::permits::{self, SemaphoreLimit};
 use super::{SemaphoreAcquireBuilder, SemaphorePermit};
 use crate::common::error::Error;
 use crate::common::paths::check_path;
-use crate::guard::revocation_request::RevocationWriteMode;
+use crate::guard::revocation_request::RevocationPayloadMode;
 use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient::{self, on_client};
 use crate::wait_queue::contenders::{ContenderInfo, ContenderStream, list, watch_contenders};
@@ -89,7 +89,7 @@ impl Semaphore {
     /// # Ok(()) });
     /// ```
     pub async fn request_revoke(&self, holder: &ContenderInfo, reason: &str) -> Result<bool, Error> {
-        revocation::request(&self.client().await?, holder, RevocationWriteMode::Append, reason).await
+        revocation::request(&self.client().await?, holder, RevocationPayloadMode::Append, reason).await
     }
 
     /// Lists the contenders that are waiting for permits, in queue order.

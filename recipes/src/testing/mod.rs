@@ -32,7 +32,7 @@
 //! - [`TestService::lag`] makes a member of an embedded ensemble fall behind the leader.
 //! - [`TestService::assert_no_watches`] and [`TestService::assert_no_orphans`] report leaked watches and znodes.
 //! - [`soon`] and [`eventually`] wait for an event or a condition, with a timeout.
-//! - [`poll_times`] cancels a future at a chosen await point.
+//! - [`poll_at_most`] cancels a future at a chosen await point.
 //! - [`PausedClockGuard`] stops and advances client-side time.
 //! - [`SeededRngGuard`] makes the recipes' random choices reproducible.
 //! - The `container` module, with the `containers` feature, runs servers and ensembles in Docker.
@@ -60,7 +60,7 @@ pub use menagerie_core::server::ServerId;
 pub use proxy::{FaultProxy, ProxyFault};
 pub use seeded_rng::SeededRngGuard;
 pub use service::{SessionToExpire, TestService};
-pub use wait::{PollTimesOutcome, eventually, poll_times, soon};
+pub use wait::{LimitedPollOutcome, eventually, poll_at_most, soon};
 
 /// The result type of tests and test helpers, which accepts any error.
 ///

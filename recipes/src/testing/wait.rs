@@ -68,16 +68,16 @@ pub async fn eventually<T: Debug, F: Future<Output = Result<T>>>(
     }
 }
 
-/// The state of a future when [`poll_times`] dropped it.
+/// The state of a future when [`poll_at_most`] dropped it.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
 /// # let work = async || for _ in 0..2 { tokio::task::yield_now().await };
 /// use std::time::Duration;
-/// use menagerie_recipes::testing::{PollTimesOutcome, poll_times};
+/// use menagerie_recipes::testing::{LimitedPollOutcome, poll_at_most};
 /// let mut times = 1;
-/// while poll_times(work(), times, Duration::MAX).await == PollTimesOutcome::LimitReached {
+/// while poll_at_most(work(), times, Duration::MAX).await == LimitedPollOutcome::LimitReached {
 ///     times += 1; // the future was cancelled at a new await point: check for leaks here
 /// }
 /// assert_eq!(times, 3);
@@ -85,7 +85,7 @@ pub async fn eventually<T: Debug, F: Future<Output = Result<T>>>(
 /// # }
 /// ```
 #[derive(Debug, PartialEq, Eq)]
-pub enum PollTimesOutcome<T> {
+pub enum LimitedPollOutcome<T> {
     /// The future completed with this output.
     Ready(T),
     /// The future was polled the requested number of times and was still pending.
@@ -102,30 +102,30 @@ pub enum PollTimesOutcome<T> {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() {
-/// use menagerie_recipes::testing::{PollTimesOutcome, poll_times};
+/// use menagerie_recipes::testing::{LimitedPollOutcome, poll_at_most};
 /// use std::time::Duration;
 /// let yield_twice = || async { for _ in 0..2 { tokio::task::yield_now().await } };
-/// assert_eq!(poll_times(yield_twice(), 2, Duration::MAX).await, PollTimesOutcome::LimitReached);
-/// assert_eq!(poll_times(yield_twice(), 3, Duration::MAX).await, PollTimesOutcome::Ready(()));
+/// assert_eq!(poll_at_most(yield_twice(), 2, Duration::MAX).await, LimitedPollOutcome::LimitReached);
+/// assert_eq!(poll_at_most(yield_twice(), 3, Duration::MAX).await, LimitedPollOutcome::Ready(()));
 /// # }
 /// ```
-pub async fn poll_times<F: Future>(future: F, times: usize, idle: Duration) -> PollTimesOutcome<F::Output> {
+pub async fn poll_at_most<F: Future>(future: F, times: usize, idle: Duration) -> LimitedPollOutcome<F::Output> {
     if times == 0 {
-        return PollTimesOutcome::LimitReached;
+        return LimitedPollOutcome::LimitReached;
     }
     let mut future = pin!(future);
     let (started, mut polls) = (Instant::now(), 0);
     let limited = poll_fn(|context| {
         // `timeout` polls this closure once more when its timer fires, although `future` was not woken.
         if polls > 0 && started.elapsed() >= idle {
-            return Poll::Ready(PollTimesOutcome::Idle);
+            return Poll::Ready(LimitedPollOutcome::Idle);
         }
         polls += 1;
         match future.as_mut().poll(context) {
-            Poll::Ready(output) => Poll::Ready(PollTimesOutcome::Ready(output)),
-            Poll::Pending if polls >= times => Poll::Ready(PollTimesOutcome::LimitReached),
+            Poll::Ready(output) => Poll::Ready(LimitedPollOutcome::Ready(output)),
+            Poll::Pending if polls >= times => Poll::Ready(LimitedPollOutcome::LimitReached),
             Poll::Pending => Poll::Pending,
         }
     });
-    timeout(idle, limited).await.unwrap_or(PollTimesOutcome::Idle)
+    timeout(idle, limited).await.unwrap_or(LimitedPollOutcome::Idle)
 }

@@ -7,7 +7,7 @@ use crate::common::error::Error;
 use crate::common::request_size;
 use crate::common::retry::until_answered;
 use crate::guard::owner::DurableLockOwnerHeader;
-use crate::guard::revocation_request::RevocationWriteMode;
+use crate::guard::revocation_request::RevocationPayloadMode;
 use crate::reliable_write::protected::ContenderNamingScheme;
 
 /// Writes a revocation request to the znode of `holder`. Returns `false` if the znode was gone before any attempt could
@@ -15,7 +15,7 @@ use crate::reliable_write::protected::ContenderNamingScheme;
 pub(crate) async fn request(
     client: &Client,
     holder: &ContenderInfo,
-    format: RevocationWriteMode,
+    format: RevocationPayloadMode,
     reason: &str,
 ) -> Result<bool, Error> {
     let header = holder.owner.clone().map(|owner| DurableLockOwnerHeader { owner, token: Some(holder.token) });
@@ -41,7 +41,7 @@ pub(crate) async fn request_first(
     client: &Client,
     directory: &str,
     naming: &dyn ContenderNamingScheme,
-    format: RevocationWriteMode,
+    format: RevocationPayloadMode,
     reason: &str,
 ) -> Result<Option<ContenderInfo>, Error> {
     // Sync first: a lagging server may not have seen the holder acquire through another server.

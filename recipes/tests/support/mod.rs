@@ -33,8 +33,8 @@ pub(crate) use faults::{
     lost_messages, wait_for_disconnect, wait_for_fault, wait_for_partition, waits_for_catch_up, with_fault,
 };
 pub(crate) use menagerie_recipes::testing::{
-    FaultProxy, LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestService, WAIT_TIMEOUT,
-    eventually, poll_times, soon,
+    FaultProxy, LONG_SESSION_TIMEOUT, LimitedPollOutcome, PausedClockGuard, ProxyFault, TestService, WAIT_TIMEOUT,
+    eventually, poll_at_most, soon,
 };
 pub(crate) use preloaded::{PreloadedZnode, start_with_znodes};
 

@@ -28,7 +28,7 @@ struct AuditFileWriteState {
 }
 
 /// Writes to the audit file. Each write must consist of one whole record.
-pub(super) struct AuditRecordWriter<'a, W> {
+pub(super) struct AuditFileWriter<'a, W> {
     file: W,
     log_format: LogFormat,
     state: MutexGuard<'a, AuditFileWriteState>,
@@ -41,15 +41,15 @@ impl<M> ErrorReportingAuditFile<M> {
 }
 
 impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for ErrorReportingAuditFile<M> {
-    type Writer = AuditRecordWriter<'a, M::Writer>;
+    type Writer = AuditFileWriter<'a, M::Writer>;
 
     fn make_writer(&'a self) -> Self::Writer {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        AuditRecordWriter { file: self.file.make_writer(), log_format: self.log_format, state }
+        AuditFileWriter { file: self.file.make_writer(), log_format: self.log_format, state }
     }
 }
 
-impl<W: Write> Write for AuditRecordWriter<'_, W> {
+impl<W: Write> Write for AuditFileWriter<'_, W> {
     fn write(&mut self, record: &[u8]) -> io::Result<usize> {
         let Some((message, count)) = self.state.append(&mut self.file, record) else { return Ok(record.len()) };
         // This runs inside the subscriber, so it must not emit a `tracing` event.

@@ -20,7 +20,7 @@ pub type ShellEventPrintFn = Arc<dyn Fn(String) + Send + Sync>;
 
 /// The kind of change that a watch fires on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ShellWatchScope {
+pub(super) enum ShellWatchEventKind {
     /// Changes to the list of children.
     Children,
     /// Changes to the data, and creation or deletion of the znode.
@@ -83,13 +83,13 @@ impl ShellWatches {
     }
 
     /// Registers a one-shot watch and prints its event when it fires.
-    pub(super) fn add(&self, path: &str, target: ShellWatchScope, watch: OneshotWatch) {
+    pub(super) fn add(&self, path: &str, target: ShellWatchEventKind, watch: OneshotWatch) {
         self.add_stream(path, target, stream::once(watch.changed()).boxed());
     }
 
     /// Registers a persistent watch and prints each of its events.
     pub(super) fn add_persistent(&self, path: &str, watch: PersistentWatch) {
-        self.add_stream(path, ShellWatchScope::Both, watch.boxed());
+        self.add_stream(path, ShellWatchEventKind::Both, watch.boxed());
     }
 
     /// Waits until the events that the client has already received are passed to the [`ShellEventPrintFn`].
@@ -114,7 +114,7 @@ impl ShellWatches {
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, all).await;
     }
 
-    fn add_stream(&self, path: &str, target: ShellWatchScope, events: BoxStream<'static, WatchedEvent>) {
+    fn add_stream(&self, path: &str, target: ShellWatchEventKind, events: BoxStream<'static, WatchedEvent>) {
         self.is_used.store(true, Ordering::Relaxed);
         self.send(ShellWatchTaskMessage::Add(ShellWatch { path: path.to_owned(), target, events }));
     }
@@ -172,7 +172,7 @@ impl ShellWatchTask {
     }
 
     fn push(&mut self, watch: ShellWatch) {
-        self.persistent_count += usize::from(watch.target == ShellWatchScope::Both);
+        self.persistent_count += usize::from(watch.target == ShellWatchEventKind::Both);
         self.watches.push(watch);
     }
 
@@ -196,9 +196,9 @@ impl ShellWatchTask {
         }
         for watch in &removed {
             let kind = match watch.target {
-                ShellWatchScope::Children => "ChildWatchRemoved",
-                ShellWatchScope::Data => "DataWatchRemoved",
-                ShellWatchScope::Both => "PersistentWatchRemoved",
+                ShellWatchEventKind::Children => "ChildWatchRemoved",
+                ShellWatchEventKind::Data => "DataWatchRemoved",
+                ShellWatchEventKind::Both => "PersistentWatchRemoved",
             };
             self.output.print(&PrintableWatchEvent { state, kind, path: watch.path.clone() });
         }
@@ -209,7 +209,7 @@ impl ShellWatchTask {
 /// A one-shot or persistent watch, as a stream of its events. Dropping it removes the watch from the server.
 struct ShellWatch {
     path: String,
-    target: ShellWatchScope,
+    target: ShellWatchEventKind,
     events: BoxStream<'static, WatchedEvent>,
 }
 
@@ -218,8 +218,8 @@ impl ShellWatch {
         self.path == path
             && match kinds {
                 RemoveWatchesFilter::All => true,
-                RemoveWatchesFilter::Children => self.target != ShellWatchScope::Data,
-                RemoveWatchesFilter::Data => self.target != ShellWatchScope::Children,
+                RemoveWatchesFilter::Children => self.target != ShellWatchEventKind::Data,
+                RemoveWatchesFilter::Data => self.target != ShellWatchEventKind::Children,
             }
     }
 }
@@ -271,7 +271,7 @@ mod tests {
         let (print_event, printed) = std::sync::mpsc::channel();
         let watches = ShellWatches::new(Arc::new(move |line| print_event.send(line).unwrap()), false);
         let (state, event) = (SessionState::Connected, data_changed());
-        watches.add_stream("/w", ShellWatchScope::Both, stream::iter([event]).chain(stream::pending()).boxed());
+        watches.add_stream("/w", ShellWatchEventKind::Both, stream::iter([event]).chain(stream::pending()).boxed());
         assert_eq!(watches.remove("/w", RemoveWatchesFilter::All, state).await, 1);
         let lines: Vec<String> = printed.try_iter().collect();
         assert!(
@@ -284,7 +284,7 @@ mod tests {
     async fn fired_one_shot_watch_cannot_be_removed() {
         let watches = ShellWatches::new(Arc::new(|_| {}), false);
         let (state, event) = (SessionState::Connected, data_changed());
-        watches.add_stream("/w", ShellWatchScope::Data, stream::iter([event]).boxed());
+        watches.add_stream("/w", ShellWatchEventKind::Data, stream::iter([event]).boxed());
         assert_eq!(watches.remove("/w", RemoveWatchesFilter::All, state).await, 0);
     }
 
@@ -300,7 +300,7 @@ mod tests {
         for _ in 0..2 {
             // These streams never run out, so the test also checks that the flush ends.
             let events = stream::repeat(data_changed()).boxed();
-            task.push(ShellWatch { path: "/w".to_owned(), target: ShellWatchScope::Both, events });
+            task.push(ShellWatch { path: "/w".to_owned(), target: ShellWatchEventKind::Both, events });
         }
         task.print_pending();
         assert!(printed.try_iter().count() >= 2 * MAX_BUFFERED_EVENTS);

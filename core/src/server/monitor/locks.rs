@@ -136,7 +136,8 @@ fn queue_front(tree: &DataTree, key: u32, budget: &mut usize) -> Option<LockHold
 
 /// Returns whether `lock` may be reported: its path is short enough, and its first ephemeral child is really the
 /// holder. In the internal lock of a semaphore, that child only waits for a lease. The holder of a durable lock is a
-/// persistent znode, which cannot be ruled out in a large lock that has children besides its ephemeral `contenders`.
+/// persistent znode. Only `MAX_EXAMINED_CHILDREN` children are examined for one, so a larger lock is reported only if
+/// all its children are among the ephemeral `contenders`.
 fn has_ephemeral_holder(tree: &DataTree, path: &str, lock: NodeRef<'_>, contenders: usize) -> bool {
     let is_in_semaphore = kazoo_semaphore_path(path).is_some()
         || (path::name(path) == "locks" && tree.node(&path::join(path::parent(path), "leases")).is_some());

@@ -55,10 +55,10 @@ impl TreeChange {
 /// The result of applying a transaction.
 ///
 /// A transaction that no longer matches the tree, as happens during replay over a fuzzy snapshot, yields
-/// [`TxnOutcome::Failed`]. A failed create can still update the parent's stat and the existing znode's ACL, and a
+/// [`TxnApplyResult::Failed`]. A failed create can still update the parent's stat and the existing znode's ACL, and a
 /// failed delete the parent's `pzxid`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TxnOutcome {
+pub enum TxnApplyResult {
     /// A znode was created.
     Created {
         /// The znode's path, including any sequence number.
@@ -81,10 +81,10 @@ pub enum TxnOutcome {
     /// A version check, which already passed during validation. An extension that changes nothing, such as
     /// `checkNotExists`, is also logged as a check.
     Checked,
-    /// A multi. If it failed, every operation's outcome is [`TxnOutcome::Failed`].
+    /// A multi. If it failed, every operation's outcome is [`TxnApplyResult::Failed`].
     Multi(
         /// The outcome of each operation, in order.
-        Vec<TxnOutcome>,
+        Vec<TxnApplyResult>,
     ),
     /// The operation failed.
     Failed(

@@ -25,7 +25,7 @@ mod quota;
 mod wait_queues;
 
 pub use acl_table::placeholder_acl;
-pub use change::{TreeChange, TxnOutcome};
+pub use change::{TreeChange, TxnApplyResult};
 pub use cursor::{SnapshotCursor, SnapshotNode, SnapshotTraversalStatus};
 pub use digest::node_digest;
 pub use lineage::SnapshotAncestryVerdict;

@@ -21,7 +21,7 @@ pub(super) struct BackupTransferLock {
     restore: Arc<Mutex<()>>,
 }
 
-/// State kept from one snapshot or restore to the next.
+/// The state that limits the rate of the `snapshot` command.
 #[derive(Default)]
 pub(super) struct AdminSnapshotRateLimitState {
     /// Monotonic time, in milliseconds, at which the last snapshot finished.

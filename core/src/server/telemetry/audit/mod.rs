@@ -20,7 +20,7 @@ use crate::server::config::AuditConfig;
 pub(crate) use record::{AuditOutcome, AuditRecord};
 pub(crate) use request::AuditedRequest;
 
-/// The name of the thread that runs the [`AuditWriter`].
+/// The name of the thread that runs the [`AuditQueueConsumer`].
 pub(crate) const THREAD_NAME: &str = "menagerie-audit";
 /// Capacity of the queue of unwritten records.
 const QUEUE_CAPACITY: usize = 4096;
@@ -45,14 +45,14 @@ impl Drop for AuditQueue {
 }
 
 /// The consumer of the audit queue, which emits records through `tracing`.
-pub(crate) struct AuditWriter(Arc<LogMessageQueue<AuditRecord>>);
+pub(crate) struct AuditQueueConsumer(Arc<LogMessageQueue<AuditRecord>>);
 
 impl AuditLog {
     /// Creates an audit log and its writer, which must run on a dedicated thread.
-    pub(crate) fn open() -> (Self, AuditWriter) {
+    pub(crate) fn open() -> (Self, AuditQueueConsumer) {
         let records = Arc::new(LogMessageQueue::new(QUEUE_CAPACITY));
         let queue = AuditQueue { records: Arc::clone(&records), user: OnceLock::new() };
-        (AuditLog(Some(Arc::new(queue))), AuditWriter(records))
+        (AuditLog(Some(Arc::new(queue))), AuditQueueConsumer(records))
     }
 
     /// Returns whether auditing is enabled. If not, callers can skip collecting request details.
@@ -88,7 +88,7 @@ impl AuditLog {
     }
 }
 
-impl AuditWriter {
+impl AuditQueueConsumer {
     /// Removes the queued records, and returns the operation and the user of each.
     #[cfg(test)]
     pub(crate) fn take_operations_and_users(&self) -> Vec<String> {

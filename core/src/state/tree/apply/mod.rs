@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::effect::{self, NewZnodeContents, NodeWithPath, TreeOpEffect, TxnApplyTarget};
-use super::{DataTree, NodeRef, TreeChange, TxnOutcome};
+use super::{DataTree, NodeRef, TreeChange, TxnApplyResult};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{Acl, ErrorCode, Stat, StatPersisted, Zxid};
 
@@ -12,19 +12,19 @@ impl DataTree {
     /// Applies one transaction and appends the resulting changes to `changes`.
     ///
     /// A transaction that does not match the tree (the parent is missing, or the znode already exists) yields
-    /// [`TxnOutcome::Failed`]. This is normal during replay and is not a caller error. An error transaction yields the
-    /// same outcome, with its code.
-    pub fn apply(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<TreeChange>) -> TxnOutcome {
+    /// [`TxnApplyResult::Failed`]. This is normal during replay and is not a caller error. An error transaction yields
+    /// the same outcome, with its code.
+    pub fn apply(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<TreeChange>) -> TxnApplyResult {
         let outcome = match txn {
             Txn::Multi(txns) => self.multi(header, txns, changes),
             Txn::CreateSession { timeout_ms, .. } => {
                 self.passwords.apply(header.client_id, txn);
-                TxnOutcome::SessionCreated { timeout_ms: *timeout_ms }
+                TxnApplyResult::SessionCreated { timeout_ms: *timeout_ms }
             }
             Txn::CloseSession { paths } => {
                 self.passwords.apply(header.client_id, txn);
                 self.close_session(header, paths.as_deref().unwrap_or_default(), changes);
-                TxnOutcome::SessionClosed
+                TxnApplyResult::SessionClosed
             }
             _ => self.apply_op(header, txn, changes),
         };
@@ -34,10 +34,10 @@ impl DataTree {
     }
 
     /// Applies a transaction of a type that can also appear inside a multi.
-    fn apply_op(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<TreeChange>) -> TxnOutcome {
+    fn apply_op(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<TreeChange>) -> TxnApplyResult {
         let effect = match effect::execute(self, header, txn) {
             Ok(effect) => effect,
-            Err(code) => return TxnOutcome::Failed(code),
+            Err(code) => return TxnApplyResult::Failed(code),
         };
         match effect {
             TreeOpEffect::Created { at: NodeWithPath { handle, path }, parent } => {
@@ -47,21 +47,21 @@ impl DataTree {
                 // Creating a quota's stats znode immediately overwrites its data. The reply must report the length that
                 // the client sent.
                 let data_length = create_data_len(txn);
-                TxnOutcome::Created { path, stat: Stat { data_length, ..self.stat(handle) } }
+                TxnApplyResult::Created { path, stat: Stat { data_length, ..self.stat(handle) } }
             }
             TreeOpEffect::Deleted(at) => {
                 self.remove_and_record(at.handle, changes);
-                TxnOutcome::Deleted
+                TxnApplyResult::Deleted
             }
             TreeOpEffect::DataSet(NodeWithPath { handle, path }) => {
                 changes.push(TreeChange::DataChanged { path: client_path(path), acl: self.acl(handle) });
-                TxnOutcome::DataSet { stat: self.stat(handle) }
+                TxnApplyResult::DataSet { stat: self.stat(handle) }
             }
             TreeOpEffect::AclSet(NodeWithPath { handle, path }) => {
                 changes.push(TreeChange::AclChanged { path: client_path(path) });
-                TxnOutcome::AclSet { stat: self.stat(handle) }
+                TxnApplyResult::AclSet { stat: self.stat(handle) }
             }
-            TreeOpEffect::Checked => TxnOutcome::Checked,
+            TreeOpEffect::Checked => TxnApplyResult::Checked,
         }
     }
 
@@ -69,15 +69,15 @@ impl DataTree {
     ///
     /// For the operations before the error, a ZooKeeper leader logs the original transaction, while Menagerie logs an
     /// error with code 0. Both yield `OK`. Operations after the error yield `RUNTIMEINCONSISTENCY`.
-    fn multi(&mut self, header: &TxnHeader, txns: &[Txn], changes: &mut Vec<TreeChange>) -> TxnOutcome {
+    fn multi(&mut self, header: &TxnHeader, txns: &[Txn], changes: &mut Vec<TreeChange>) -> TxnApplyResult {
         let failure = txns.iter().position(|txn| matches!(txn, Txn::Error { .. }));
         let outcomes = txns.iter().enumerate().map(|(index, txn)| match (txn, failure) {
-            (Txn::Error { err }, _) => TxnOutcome::Failed(ErrorCode::from_i32(*err)),
-            (_, Some(failure)) if index < failure => TxnOutcome::Failed(ErrorCode::Ok),
-            (_, Some(_)) => TxnOutcome::Failed(ErrorCode::RuntimeInconsistency),
+            (Txn::Error { err }, _) => TxnApplyResult::Failed(ErrorCode::from_i32(*err)),
+            (_, Some(failure)) if index < failure => TxnApplyResult::Failed(ErrorCode::Ok),
+            (_, Some(_)) => TxnApplyResult::Failed(ErrorCode::RuntimeInconsistency),
             (txn, None) => self.apply_op(header, txn, changes),
         });
-        TxnOutcome::Multi(outcomes.collect())
+        TxnApplyResult::Multi(outcomes.collect())
     }
 
     /// Deletes the `listed` paths and then any other znodes that the session owns. Transactions from ZooKeeper before

@@ -18,7 +18,7 @@ impl TestTree {
         TestTree { tree: DataTree::new(), changes: Vec::new() }
     }
 
-    fn apply(&mut self, zxid: i64, txn: &Txn) -> TxnOutcome {
+    fn apply(&mut self, zxid: i64, txn: &Txn) -> TxnApplyResult {
         self.changes.clear();
         let header =
             TxnHeader { client_id: ALICE, cxid: 1, zxid: Zxid(zxid), time_ms: 1000 + zxid, kind: txn.kind().code() };
@@ -58,7 +58,7 @@ fn create_sets_zxids_and_times_and_updates_the_parent() {
     let mut fixture = TestTree::new();
     let outcome = fixture.apply(2, &create("/a", 1));
     let node = fixture.tree.node("/a").unwrap();
-    assert_eq!(outcome, TxnOutcome::Created { path: "/a".into(), stat: node.stat() });
+    assert_eq!(outcome, TxnApplyResult::Created { path: "/a".into(), stat: node.stat() });
     let stat = node.stat();
     assert_eq!((stat.czxid, stat.mzxid, stat.pzxid), (Zxid(2), Zxid(2), Zxid(2)));
     assert_eq!((stat.ctime, stat.mtime, stat.data_length), (1002, 1002, 2));
@@ -90,7 +90,7 @@ fn replayed_create_updates_only_the_acl_and_the_parent() {
     if let Txn::Create(_, create) = &mut txn {
         create.acl.clone_from(&read_only);
     }
-    assert_eq!(fixture.apply(4, &txn), TxnOutcome::Failed(ErrorCode::NodeExists));
+    assert_eq!(fixture.apply(4, &txn), TxnApplyResult::Failed(ErrorCode::NodeExists));
     let node = fixture.tree.node("/a").unwrap();
     assert_eq!(node.data(), Some(&b"later"[..]));
     assert_eq!((node.persisted().czxid, node.persisted().version), (Zxid(2), 1));
@@ -121,7 +121,7 @@ fn a_create_below_a_missing_parent_or_with_an_impossible_path_does_nothing() {
         ("/", ErrorCode::BadArguments),
         ("/zookeeper/", ErrorCode::BadArguments),
     ] {
-        assert_eq!(fixture.apply(2, &create(path, 1)), TxnOutcome::Failed(code), "{path}");
+        assert_eq!(fixture.apply(2, &create(path, 1)), TxnApplyResult::Failed(code), "{path}");
     }
     assert_eq!((fixture.tree.digest(), fixture.tree.len()), (before, 4));
     assert_eq!(fixture.tree.last_zxid(), Zxid(2));
@@ -156,14 +156,14 @@ fn ephemeral_container_and_ttl_znodes_are_indexed() {
 fn a_delete_raises_the_parents_pzxid_even_when_the_node_is_gone() {
     let mut fixture = TestTree::new();
     fixture.apply(2, &create("/a", 1));
-    assert_eq!(fixture.apply(5, &delete("/a")), TxnOutcome::Deleted);
+    assert_eq!(fixture.apply(5, &delete("/a")), TxnApplyResult::Deleted);
     assert_eq!(fixture.changes, [TreeChange::Deleted { path: "/a".into(), acl: open(), parent_acl: open() }]);
     assert_eq!((fixture.persisted("/").pzxid, fixture.persisted("/").cversion), (Zxid(5), 1));
-    assert_eq!(fixture.apply(7, &delete("/a")), TxnOutcome::Failed(ErrorCode::NoNode));
+    assert_eq!(fixture.apply(7, &delete("/a")), TxnApplyResult::Failed(ErrorCode::NoNode));
     assert_eq!(fixture.persisted("/").pzxid, Zxid(7));
     fixture.apply(6, &delete("/a"));
     assert_eq!(fixture.persisted("/").pzxid, Zxid(7), "pzxid must never decrease");
-    assert_eq!(fixture.apply(8, &delete("/")), TxnOutcome::Failed(ErrorCode::BadArguments));
+    assert_eq!(fixture.apply(8, &delete("/")), TxnApplyResult::Failed(ErrorCode::BadArguments));
 }
 
 #[test]
@@ -187,11 +187,11 @@ fn set_data_takes_version_zxid_and_time_and_may_set_null() {
     let outcome = fixture.apply(9, &set("/a", "longer", 4));
     let stat = fixture.tree.node("/a").unwrap().stat();
     assert_eq!((stat.version, stat.mzxid, stat.mtime, stat.czxid), (4, Zxid(9), 1009, Zxid(2)));
-    assert_eq!(outcome, TxnOutcome::DataSet { stat });
+    assert_eq!(outcome, TxnApplyResult::DataSet { stat });
     let null = Txn::SetData { path: "/a".into(), data: None, version: 5 };
     fixture.apply(10, &null);
     assert_eq!(fixture.tree.node("/a").unwrap().data(), None);
-    assert_eq!(fixture.apply(11, &set("/b", "x", 1)), TxnOutcome::Failed(ErrorCode::NoNode));
+    assert_eq!(fixture.apply(11, &set("/b", "x", 1)), TxnApplyResult::Failed(ErrorCode::NoNode));
 }
 
 #[test]
@@ -212,8 +212,10 @@ fn a_failed_multi_changes_nothing() {
     let outcome = fixture.apply(2, &Txn::Multi(vec![create("/a", 1), Txn::Error { err: -103 }, create("/b", 1)]));
     assert_eq!(
         outcome,
-        TxnOutcome::Multi(
-            [ErrorCode::Ok, ErrorCode::BadVersion, ErrorCode::RuntimeInconsistency].map(TxnOutcome::Failed).to_vec()
+        TxnApplyResult::Multi(
+            [ErrorCode::Ok, ErrorCode::BadVersion, ErrorCode::RuntimeInconsistency]
+                .map(TxnApplyResult::Failed)
+                .to_vec()
         )
     );
     assert_eq!((fixture.tree.digest(), fixture.tree.last_zxid()), (before, Zxid(2)));
@@ -224,10 +226,15 @@ fn a_multi_applies_its_parts_in_order_under_one_zxid() {
     let mut fixture = TestTree::new();
     let check = Txn::Check { path: "/a".into(), version: 1 };
     let outcome = fixture.apply(2, &Txn::Multi(vec![create("/a", 1), check, create("/a/b", 1), delete("/a/b")]));
-    let TxnOutcome::Multi(outcomes) = outcome else { panic!("not a multi") };
+    let TxnApplyResult::Multi(outcomes) = outcome else { panic!("not a multi") };
     assert!(matches!(
         outcomes[..],
-        [TxnOutcome::Created { .. }, TxnOutcome::Checked, TxnOutcome::Created { .. }, TxnOutcome::Deleted]
+        [
+            TxnApplyResult::Created { .. },
+            TxnApplyResult::Checked,
+            TxnApplyResult::Created { .. },
+            TxnApplyResult::Deleted
+        ]
     ));
     assert_eq!(fixture.changes.len(), 3);
     assert_eq!(fixture.persisted("/a").pzxid, Zxid(2));
@@ -239,7 +246,7 @@ fn close_session_deletes_listed_and_unlisted_ephemerals() {
     fixture.apply(1, &create_with("/listed", 1, true));
     fixture.apply(2, &create_with("/unlisted", 2, true));
     let close = Txn::CloseSession { paths: Some(vec!["/listed".into(), "/gone".into()]) };
-    assert_eq!(fixture.apply(3, &close), TxnOutcome::SessionClosed);
+    assert_eq!(fixture.apply(3, &close), TxnApplyResult::SessionClosed);
     assert_eq!((fixture.tree.len(), fixture.tree.ephemeral_count()), (4, 0));
     assert_eq!(fixture.persisted("/").pzxid, Zxid(3));
 }

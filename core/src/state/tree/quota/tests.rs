@@ -1,7 +1,7 @@
 //! Tests for how changes to the tree update quota usage.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use crate::state::tree::{DataTree, SnapshotCursor, TreeLoader, TxnOutcome};
+use crate::state::tree::{DataTree, SnapshotCursor, TreeLoader, TxnApplyResult};
 use crate::wire::quota::{Quota, QuotaNodeKind};
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 use crate::wire::{Acl, Stat, Zxid};
@@ -21,7 +21,7 @@ impl QuotaTestTree {
         fixture
     }
 
-    fn apply(&mut self, txn: &Txn) -> TxnOutcome {
+    fn apply(&mut self, txn: &Txn) -> TxnApplyResult {
         self.zxid += 1;
         let header = TxnHeader { client_id: 7, cxid: 1, zxid: Zxid(self.zxid), time_ms: 1, kind: txn.kind().code() };
         self.tree.apply(&header, txn, &mut Vec::new())
@@ -35,7 +35,7 @@ impl QuotaTestTree {
         let acl = Acl::open();
         let create = CreateTxn { path: path.into(), data: Some(data.into()), acl, ephemeral, parent_cversion: -1 };
         match self.apply(&Txn::Create(false, create)) {
-            TxnOutcome::Created { stat, .. } => stat,
+            TxnApplyResult::Created { stat, .. } => stat,
             other => panic!("{path}: {other:?}"),
         }
     }
@@ -45,7 +45,7 @@ impl QuotaTestTree {
     }
 
     fn delete(&mut self, path: &str) {
-        assert_eq!(self.apply(&Txn::Delete { path: path.into() }), TxnOutcome::Deleted);
+        assert_eq!(self.apply(&Txn::Delete { path: path.into() }), TxnApplyResult::Deleted);
     }
 
     fn make_quota(&mut self, subject: &str) {
