@@ -96,10 +96,11 @@ impl Replica {
     /// Touches the session of a forwarded request or revalidation on arrival, so that time spent in the backlog cannot
     /// expire the session.
     pub(super) fn touch_on_arrival(&mut self, output: &zab::ZabOutput) {
-        let (zab::ZabOutput::ForwardedRequest { request: ForwardedRequest { session, .. }, .. }
-        | zab::ZabOutput::RevalidateSession { session, .. }) = output
-        else {
-            return;
+        let session = match output {
+            // A forwarded ping is a request to fence the session, for a client whose password is unchecked.
+            zab::ZabOutput::ForwardedRequest { request, .. } if request.op != OpCode::Ping.code() => &request.session,
+            zab::ZabOutput::RevalidateSession { session, .. } => session,
+            _ => return,
         };
         // If the session has ended, the request is rejected when it is processed.
         let _ = self.clients.sessions.touch(*session, self.now.monotonic_ms);

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 
 use super::extension_writes::reply_steps;
+use super::local_sessions::FENCE_ANSWER_SESSION;
 use super::reply::{DeferredReply, accept_response};
 use super::request::{DecodedWriteRequest, decode_body};
 use super::{
@@ -24,9 +25,6 @@ pub(super) struct PendingRevalidation {
     pub(super) conn: ConnId,
     pub(super) timeout_ms: i32,
     pub(super) read_only: Option<bool>,
-    /// Whether the leader was asked to fence the session instead. The client's password is then unchecked, so the
-    /// connection is never accepted.
-    pub(super) is_fence: bool,
 }
 
 /// Pending revalidations, indexed by session id and by connection.
@@ -232,29 +230,31 @@ impl Replica {
     /// Asks the leader whether a session that a client wants to resume is still valid.
     pub(super) fn revalidate(&mut self, session: i64, revalidation: PendingRevalidation) {
         let timeout_ms = revalidation.timeout_ms;
-        self.await_revalidation(session, revalidation);
-        self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Revalidate { session, timeout_ms });
-    }
-
-    /// Records that a client waits for the leader's next answer about `session`, and disconnects an earlier one.
-    pub(super) fn await_revalidation(&mut self, session: i64, revalidation: PendingRevalidation) {
         if let Some(earlier) = self.learning.revalidating.insert(session, revalidation) {
             self.outputs.push_back(ReplicaOutput::Close { conn: earlier.conn });
         }
+        self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Revalidate { session, timeout_ms });
     }
 
     /// Handles the leader's revalidation result. It is ignored if the connection that asked for it has closed.
     pub(super) fn on_revalidated(&mut self, session: i64, valid: bool) {
-        let Some(pending) = self.learning.revalidating.on_answer(session) else { return };
-        let PendingRevalidation { conn, timeout_ms, read_only, is_fence } = pending;
+        if session == FENCE_ANSWER_SESSION
+            && let Some(conn) = self.learning.fencing.pop_front()
+        {
+            return self.on_fence_answered(conn, valid);
+        }
+        let Some(PendingRevalidation { conn, timeout_ms, read_only }) = self.learning.revalidating.on_answer(session)
+        else {
+            return;
+        };
         if !valid {
             self.reject_resume(conn, session, read_only);
-        } else if !is_fence && self.shared.has_session(session) {
+        } else if self.shared.has_session(session) {
             let password = self.shared.password_to_issue(&self.shared.tree(), session);
             self.accept_resume(conn, accept_response(password, session, timeout_ms, read_only));
         } else {
-            // The leader could not fence the session yet, the session's close has overtaken the answer, or a ZooKeeper
-            // leader has answered before its creation was committed. The client's next attempt gets a definite answer.
+            // The session's close has overtaken the answer, or a ZooKeeper leader has answered before its creation was
+            // committed. The client's next attempt gets a definite answer.
             self.outputs.push_back(ReplicaOutput::Close { conn });
         }
     }

@@ -21,7 +21,6 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::learner::PendingRevalidation;
 use super::reply::{DeferredReply, LocalSessionReply, accept_response, close_reply};
 use super::request::{decode_body, null_as_empty};
 use super::{ConnId, Replica, ReplicaClientRequest, ReplicaOutput, SessionOwner, TxnOrigin};
@@ -40,6 +39,11 @@ const MAX_RECENT_SESSIONS: usize = 100_000;
 const PASSWORD_SCHEME: &str = "session-password";
 /// The scheme of the identity in a request to fence a session. Its id is the password that the client presented.
 const FENCE_SCHEME: &str = "session-fence";
+/// The session id in the REVALIDATE packet that answers a request to fence a session. The answers come in the order of
+/// the requests. No server generates this id.
+pub(super) const FENCE_ANSWER_SESSION: i64 = 0x7a6b_0002;
+/// The number of proposals that count as one work unit when they are searched for a session's writes.
+const PROPOSALS_PER_WORK_UNIT: usize = 64;
 
 /// A bounded set of sessions. When it is full, an insertion evicts the oldest entry.
 #[derive(Debug, Default)]
@@ -223,19 +227,27 @@ impl Replica {
     /// Reports a session that this member does not know as expired. If it may be another member's local session, has
     /// the leader fence it first.
     pub(super) fn reject_unknown_session(&mut self, conn: ConnId, request: &ConnectRequest) {
-        let ConnectRequest { session_id: session, timeout_ms, read_only, .. } = *request;
         let presented = request.password.as_deref().and_then(|bytes| bytes.try_into().ok()).map(SessionPassword);
         let Some(password) = presented.filter(|_| self.config.local_sessions_enabled) else {
-            return self.reject_resume(conn, session, read_only);
+            return self.reject_resume(conn, request.session_id, request.read_only);
         };
-        if !self.is_leader() {
-            self.await_revalidation(session, PendingRevalidation { conn, timeout_ms, read_only, is_fence: true });
-            let ids = vec![password_id(FENCE_SCHEME, password)];
-            self.send_to_leader(session, 0, OpCode::Ping, Bytes::new(), Some(ids));
-        } else if self.fence(session, password) {
-            self.reject_resume(conn, session, read_only);
+        self.learning.catching_up.insert(conn, request.clone());
+        if self.is_leader() {
+            let is_expired = self.fence(request.session_id, password);
+            self.on_fence_answered(conn, is_expired);
         } else {
-            self.outputs.push_back(ReplicaOutput::Close { conn });
+            self.learning.fencing.push_back(conn);
+            let ids = vec![password_id(FENCE_SCHEME, password)];
+            self.send_to_leader(request.session_id, 0, OpCode::Ping, Bytes::new(), Some(ids));
+        }
+    }
+
+    /// Answers the connect request of `conn` with the result of the leader's [`Self::fence`], unless `conn` has closed.
+    pub(super) fn on_fence_answered(&mut self, conn: ConnId, is_expired: bool) {
+        match self.learning.catching_up.remove(&conn) {
+            Some(request) if is_expired => self.reject_resume(conn, request.session_id, request.read_only),
+            Some(_) => self.outputs.push_back(ReplicaOutput::Close { conn }),
+            None => {}
         }
     }
 
@@ -255,6 +267,7 @@ impl Replica {
         if is_own {
             self.end_if_local(session);
         }
+        self.work.add((self.leading.proposals.len() / PROPOSALS_PER_WORK_UNIT) as u64);
         !self.leading.proposals.iter().any(|proposal| proposal.record.header.client_id == session)
     }
 
@@ -273,7 +286,7 @@ impl Replica {
     pub(super) fn handle_fencing(&mut self, link: QuorumLinkId, request: &mut ForwardedRequest) -> bool {
         let ForwardedRequest { session, cxid, op, ids: Some(ref mut ids), .. } = *request else { return false };
         if let Some(presented) = pop_password(ids, FENCE_SCHEME) {
-            let valid = !self.fence(session, presented);
+            let (session, valid) = (FENCE_ANSWER_SESSION, self.fence(session, presented));
             self.peer.handle(self.now.monotonic_ms, ZabInput::SessionRevalidated { link, session, valid });
             return true;
         }

@@ -211,6 +211,9 @@ pub(super) struct ReplicaLearnerState {
     /// Connect requests whose password is checked again once this member has caught up with the leader. A leader
     /// also keeps such requests here, until a quorum has confirmed that it still leads.
     pub(super) catching_up: BTreeMap<ConnId, ConnectRequest>,
+    /// The connection of each unanswered request to fence a session, oldest first. Its connect request waits in
+    /// `catching_up` until the answer arrives or the connection closes.
+    pub(super) fencing: VecDeque<ConnId>,
     pub(super) touch_timer: SessionTouchTimer,
     /// The former owners of the sessions whose connections have closed since activity was last reported to the leader.
     pub(super) disconnected: BTreeMap<i64, SessionOwner>,
@@ -227,6 +230,7 @@ impl ReplicaLearnerState {
             syncs: VecDeque::new(),
             revalidating: PendingRevalidations::default(),
             catching_up: BTreeMap::new(),
+            fencing: VecDeque::new(),
             touch_timer: SessionTouchTimer::new(now, config),
             disconnected: BTreeMap::new(),
             silent: BTreeMap::new(),

@@ -144,7 +144,7 @@ impl Replica {
         if self.clients.local.check(session).is_ok() {
             self.resume_local_session(conn, session, timeout_ms, read_only);
         } else if !self.is_leader() {
-            self.revalidate(session, PendingRevalidation { conn, timeout_ms, read_only, is_fence: false });
+            self.revalidate(session, PendingRevalidation { conn, timeout_ms, read_only });
         } else if self.clients.local.check(session) == Err(SessionTouchError::Closing) {
             // The close waits for the session's earlier writes, so its expiry must not be reported yet.
             self.outputs.push_back(ReplicaOutput::Close { conn });

@@ -203,6 +203,26 @@ fn wrong_password_on_another_member_does_not_end_a_local_session() {
     }
 }
 
+#[test]
+fn wrong_password_does_not_disconnect_a_client_that_waits_for_the_fence() {
+    let (mut ensemble, _, others, request) = protected_local_session(true);
+    let guess = resume_request(request.session_id);
+    ensemble.input(others[0], ReplicaInput::Connect { conn: CONN, request });
+    ensemble.process(others[0], ReplicaInput::Connect { conn: CONN + 1, request: guess });
+    assert!(has_reported_expiry(&ensemble, others[0]) && !ensemble.was_closed(others[0], CONN));
+}
+
+#[test]
+fn wrong_password_does_not_extend_a_session_that_is_being_upgraded() {
+    let (mut ensemble, home, others, ConnectRequest { session_id, .. }) = protected_local_session(true);
+    ensemble.delayed_disk_writes = Some(Vec::new());
+    ensemble.call(home, CONN, session_id, OpCode::Create, &create("/lock", 1));
+    let deadlines = ensemble.member(home).replica.session_buckets();
+    ensemble.advance_in_steps(5, 500);
+    assert!(ensemble.connect(others[0], CONN, session_id).is_none() && ensemble.was_closed(others[0], CONN));
+    assert_eq!(ensemble.member(home).replica.session_buckets(), deadlines);
+}
+
 /// Regression test (simulation seed 1464): a session that became global while the leader returned to ZooKeeper's
 /// passwords lost its own. Other members reported it as expired, although it still had its ephemeral znode.
 #[test]
