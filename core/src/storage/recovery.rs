@@ -17,7 +17,7 @@ use super::log_reader::{LogFileEndState, LogReader};
 use super::read_ahead::{BATCH_BYTES, read_ahead};
 use super::report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport};
 use super::snapshot::{self, LoadedSnapshotImage, SnapshotDigest};
-use super::watermarks::WatermarkFileContents;
+use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, SnapshotFile, StorageRecoveryOptions, install};
 use crate::state::tree::{DataTree, TreeChange, TxnApplyResult};
 use crate::wire::Zxid;
@@ -244,7 +244,7 @@ pub fn recover_from_snapshot(
     let Some(log_dir) = log_dir else {
         return Ok(LogReplay::without_log(image).finish(report));
     };
-    let marks = WatermarkFileContents::read(disk.as_ref(), file.path.parent().unwrap_or(log_dir))?;
+    let marks = DurableZxidWatermarks::read(disk.as_ref(), file.path.parent().unwrap_or(log_dir))?;
     let log = open_log(disk, &image, log_dir, options)?.expecting(marks.ends);
     let (replay, ends) = replay_log(image, log, &mut report)?;
     for (path, end) in &ends {
@@ -274,7 +274,7 @@ pub fn state_at(
     let none = || Error::NoSnapshot { log_dir: log_dir.to_owned(), snap_dir: snap_dir.to_owned() };
     let (image, target_zxid) = (image.ok_or_else(none)?, target_zxid());
     let mut log =
-        open_log(disk, &image, log_dir, options)?.expecting(WatermarkFileContents::read(disk.as_ref(), snap_dir)?.ends);
+        open_log(disk, &image, log_dir, options)?.expecting(DurableZxidWatermarks::read(disk.as_ref(), snap_dir)?.ends);
     let mut replay = LogReplay::new(image);
     while replay.tree.last_zxid() < target_zxid
         && let Some(entry) = log.next_entry()?
@@ -303,8 +303,8 @@ fn open_log(
 }
 
 /// Returns the zxids that the server is known to have had: the watermarks, and the skipped snapshots' zxids.
-fn expected_zxids(disk: &dyn Disk, snap_dir: &Path, report: &RecoveryReport) -> Result<WatermarkFileContents, Error> {
-    let mut expected = WatermarkFileContents::read(disk, snap_dir)?;
+fn expected_zxids(disk: &dyn Disk, snap_dir: &Path, report: &RecoveryReport) -> Result<DurableZxidWatermarks, Error> {
+    let mut expected = DurableZxidWatermarks::read(disk, snap_dir)?;
     for file in report.skipped_snapshots.iter().filter_map(|(path, _)| SnapshotFile::from_path(path)) {
         // An incomplete snapshot is no evidence of a loss: ZooKeeper leaves one if it crashes during a SNAP sync,
         // before it has acknowledged the snapshot.

@@ -9,7 +9,7 @@ use super::aside::move_aside_in_order;
 use super::disk::exists;
 use super::file_names::{log_files, snapshot_files};
 use super::snapshot::{self, SnapshotCompression, SnapshotReader};
-use super::watermarks::WatermarkFileContents;
+use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, LogIterator, SnapshotFile, move_aside};
 use crate::wire::Zxid;
 
@@ -50,7 +50,7 @@ pub struct ScrubDamageReport {
 impl ScrubDirectories {
     /// Returns the last durable zxid of each earlier epoch, followed by `last`, for [`ScrubDirectories::scrub`].
     pub fn durable_zxids(&self, last: Zxid) -> Vec<Zxid> {
-        let marks = WatermarkFileContents::read(self.disk.as_ref(), &self.snap_dir).unwrap_or_default();
+        let marks = DurableZxidWatermarks::read(self.disk.as_ref(), &self.snap_dir).unwrap_or_default();
         marks.ends.into_iter().filter(|end| *end < last).chain([last]).collect()
     }
 

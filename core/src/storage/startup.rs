@@ -12,7 +12,7 @@ use super::backup::{BackupContents, BackupRestoreOptions};
 use super::backup_restore::{RESTORE_DIR, STAGING_DIR};
 use super::epochs::{read_epochs, set_history_lost};
 use super::file_names::{install_name, log_files, snapshot_files};
-use super::watermarks::{WatermarkFileContents, ZxidWatermarkFileWriter};
+use super::watermarks::{DurableZxidWatermarks, ZxidWatermarkFileWriter};
 use super::{
     Disk, EpochFile, Error, LogAndSnapshotStore, LogAndSnapshotStoreOptions, LogReader, RecoveredData, RecoveryReport,
     commit_marker, damage, disk, install, recovery,
@@ -310,7 +310,7 @@ impl StorageStartupContext<'_> {
     }
 
     /// Returns the best available values for the accepted and the current epoch of a damaged member.
-    fn known_epochs(&self, marks: &WatermarkFileContents) -> Result<(u32, u32), Error> {
+    fn known_epochs(&self, marks: &DurableZxidWatermarks) -> Result<(u32, u32), Error> {
         let read = |file: EpochFile| file.read_or_zero(self.disk.as_ref());
         let stored = (read(EpochFile::accepted(self.snap_dir))?, read(EpochFile::current(self.snap_dir))?);
         let (accepted, current) = marks.epochs.unwrap_or(stored);
@@ -368,8 +368,8 @@ impl StorageStartupContext<'_> {
         disk::sync_dir(disk, &dir)
     }
 
-    fn watermarks(&self) -> Result<WatermarkFileContents, Error> {
-        WatermarkFileContents::read(self.disk.as_ref(), self.snap_dir)
+    fn watermarks(&self) -> Result<DurableZxidWatermarks, Error> {
+        DurableZxidWatermarks::read(self.disk.as_ref(), self.snap_dir)
     }
 
     fn store(&self) -> LogAndSnapshotStore {

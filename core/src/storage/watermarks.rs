@@ -30,14 +30,14 @@ const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// The contents of the watermark file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct WatermarkFileContents {
+pub(super) struct DurableZxidWatermarks {
     /// The accepted and the current epoch, or `None` if no ensemble member has used the directory.
     pub(super) epochs: Option<(u32, u32)>,
     /// The last durable zxid of each epoch, in ascending order.
     pub(super) ends: Vec<Zxid>,
 }
 
-impl WatermarkFileContents {
+impl DurableZxidWatermarks {
     /// Reads the file in `snap_dir`. A missing file yields no bounds, as in a directory that ZooKeeper created.
     pub(super) fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Self, Error> {
         let (path, mut bytes) = (snap_dir.join(WATERMARKS_FILE), Vec::new());
@@ -96,7 +96,7 @@ impl WatermarkFileContents {
 /// # Errors
 /// Returns [`Error::Io`] if a file cannot be read.
 pub fn durable_zxids(disk: &dyn Disk, snap_dir: &Path) -> Result<Vec<Zxid>, Error> {
-    let mut marks = WatermarkFileContents::read(disk, snap_dir)?;
+    let mut marks = DurableZxidWatermarks::read(disk, snap_dir)?;
     marks.raise(commit_marker::read(disk, snap_dir)?);
     Ok(marks.ends)
 }
@@ -106,7 +106,7 @@ pub fn durable_zxids(disk: &dyn Disk, snap_dir: &Path) -> Result<Vec<Zxid>, Erro
 pub(super) struct ZxidWatermarkFileWriter {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    marks: WatermarkFileContents,
+    marks: DurableZxidWatermarks,
     /// The open file, or `None` if the next write must replace the whole file.
     file: Option<Box<dyn WritableFile>>,
     /// The index of the first of `marks.ends` that has changed since the last write.
@@ -115,7 +115,7 @@ pub(super) struct ZxidWatermarkFileWriter {
 
 impl ZxidWatermarkFileWriter {
     /// Creates a writer for `marks`. Performs no I/O.
-    pub(super) fn new(disk: Arc<dyn Disk>, snap_dir: &Path, marks: WatermarkFileContents) -> Self {
+    pub(super) fn new(disk: Arc<dyn Disk>, snap_dir: &Path, marks: DurableZxidWatermarks) -> Self {
         ZxidWatermarkFileWriter { disk, path: snap_dir.join(WATERMARKS_FILE), marks, file: None, changed_from: None }
     }
 

@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::file_names::{log_files, snapshot_files};
 use super::log_reader::may_reuse_zxid;
-use super::watermarks::WatermarkFileContents;
+use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, LogIterator, LogReader};
 use crate::wire::Zxid;
 
@@ -76,7 +76,7 @@ struct LogGapBoundaries {
 impl LogGapBoundaries {
     fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Self, Error> {
         let snapshots = snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.zxid).collect();
-        Ok(LogGapBoundaries { snapshots, watermarks: WatermarkFileContents::read(disk, snap_dir)?.ends })
+        Ok(LogGapBoundaries { snapshots, watermarks: DurableZxidWatermarks::read(disk, snap_dir)?.ends })
     }
 
     /// Returns whether no transaction is missing between the adjacent log entries `before` and `next`.

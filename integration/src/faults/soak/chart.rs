@@ -5,7 +5,7 @@ use std::fmt::{self, Formatter};
 use std::time::Duration;
 
 use super::fault::{SoakFault, SoakFaultRecord};
-use super::timeline::{LatencyTimeline, SortedLatencies, format_minutes};
+use super::timeline::{SoakLatencySamples, SortedLatencies, format_minutes};
 
 const ROW_SECONDS: usize = 300;
 /// Layout, in view box units. Vertical positions are relative to the top of their row.
@@ -40,7 +40,7 @@ pub struct SoakChart<'a> {
 
 impl<'a> SoakChart<'a> {
     /// Creates the chart of a run of the given `length`, with one point per second.
-    pub fn new(timeline: &LatencyTimeline, fault_records: &'a [SoakFaultRecord], length: Duration) -> Self {
+    pub fn new(timeline: &SoakLatencySamples, fault_records: &'a [SoakFaultRecord], length: Duration) -> Self {
         let second = |at| timeline.latencies(&(Duration::from_secs(at)..Duration::from_secs(at + 1)));
         let seconds: Vec<_> = (0..length.as_secs()).map(second).collect();
         let top_rate = seconds.iter().map(SortedLatencies::count).fold(1, usize::max).next_multiple_of(20);

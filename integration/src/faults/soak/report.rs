@@ -8,7 +8,7 @@ use std::{fs, io};
 use super::chart::SoakChart;
 use super::fault::{SoakFault, SoakFaultRecord};
 use super::history::SoakVerdict;
-use super::timeline::{LatencyTimeline, format_minutes};
+use super::timeline::{SoakLatencySamples, format_minutes};
 
 /// File name of the report.
 pub const REPORT_FILE: &str = "soak-report.md";
@@ -25,7 +25,7 @@ pub struct SoakReport {
     /// The injected faults.
     pub fault_records: Vec<SoakFaultRecord>,
     /// The timing of the raw clients' requests.
-    pub timeline: LatencyTimeline,
+    pub timeline: SoakLatencySamples,
     /// The checkers' results.
     pub verdict: SoakVerdict,
 }

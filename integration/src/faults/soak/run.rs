@@ -12,7 +12,7 @@ use super::fault::{SoakFault, SoakFaultRecord};
 use super::history::SoakHistory;
 use super::plant::InjectedHistoryViolation;
 use super::report::{CHART_FILE, REPORT_FILE, SoakReport};
-use super::timeline::LatencyTimeline;
+use super::timeline::SoakLatencySamples;
 use super::{progress, recipe_clients};
 use crate::harness::binary::MenagerieBinary;
 use crate::harness::ensemble::workload::RandomWorkload;
@@ -63,7 +63,7 @@ pub fn run(options: &SoakOptions) -> TestResult<SoakReport> {
     cluster.save_output(&options.out)?;
     let (mut history, fault_records) = outcome?;
 
-    let timeline = LatencyTimeline::from_logs(&history.service.clients);
+    let timeline = SoakLatencySamples::from_logs(&history.service.clients);
     let began = Instant::now();
     let mut verdict = history.check();
     let (took, mib) = (began.elapsed().as_secs_f64(), process::peak_kib(std::process::id())? / 1024);

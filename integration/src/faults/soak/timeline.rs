@@ -8,7 +8,7 @@ use crate::check::{ClientHistory, ClientHistoryEvent};
 
 /// The reply times and latencies of all requests in a soak test.
 #[derive(Clone, Debug)]
-pub struct LatencyTimeline {
+pub struct SoakLatencySamples {
     /// The replies, sorted by arrival time.
     replies: Vec<SoakLatencySample>,
     /// Number of requests that got no reply because they timed out or lost their connection.
@@ -26,7 +26,7 @@ struct SoakLatencySample {
 #[derive(Clone, Debug)]
 pub struct SortedLatencies(Vec<Duration>);
 
-impl LatencyTimeline {
+impl SoakLatencySamples {
     /// Collects the arrival time and latency of every reply from client logs whose timestamps are in microseconds.
     pub fn from_logs(clients: &[ClientHistory]) -> Self {
         let (mut replies, mut requests) = (Vec::new(), 0);
@@ -49,7 +49,7 @@ impl LatencyTimeline {
             }
         }
         replies.sort_by_key(|reply| reply.at);
-        LatencyTimeline { unanswered: requests - replies.len(), replies }
+        SoakLatencySamples { unanswered: requests - replies.len(), replies }
     }
 
     /// Returns the latencies of the requests whose replies arrived during `time`.

@@ -13,7 +13,7 @@ use menagerie_integration::faults::soak::fault::{SoakFault, SoakFaultRecord};
 use menagerie_integration::faults::soak::history::{SoakHistory, SoakVerdict};
 use menagerie_integration::faults::soak::plant::InjectedHistoryViolation;
 use menagerie_integration::faults::soak::report::SoakReport;
-use menagerie_integration::faults::soak::timeline::LatencyTimeline;
+use menagerie_integration::faults::soak::timeline::SoakLatencySamples;
 use menagerie_integration::sim::service::{ServerSimOptions, ServerSimWorld};
 use menagerie_integration::{TestResult, scenarios};
 
@@ -89,7 +89,7 @@ fn handover() -> TestResult<scenarios::check::RecipeHistory> {
 }
 
 /// Returns a timeline of four writes, one of which gets no reply.
-fn timeline() -> LatencyTimeline {
+fn timeline() -> SoakLatencySamples {
     let times_ms = [(0, Some(10)), (1_980, Some(2_000)), (3_000, None), (6_000, Some(6_500))];
     let mut log = ClientHistory::default();
     for ((sent, answered), xid) in times_ms.into_iter().zip(1..) {
@@ -98,7 +98,7 @@ fn timeline() -> LatencyTimeline {
         let reply = ClientHistoryEvent::Response { xid, zxid: Zxid::ZERO, response: ModelResponse::Done };
         log.entries.extend(answered.map(|ms| ClientHistoryEntry { at: ms * 1_000, event: reply }));
     }
-    LatencyTimeline::from_logs(&[log])
+    SoakLatencySamples::from_logs(&[log])
 }
 
 fn kill_at(second: u64) -> SoakFaultRecord {

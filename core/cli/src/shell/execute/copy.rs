@@ -37,7 +37,7 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Copies the subtree at `from` to `to`, and deletes the source if `is_move` is set.
 pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) -> ExecutionResult {
-    let job = SubtreeCopyJob { client, from, to, is_move };
+    let job = SubtreeCopyOrMove { client, from, to, is_move };
     // A lagging server would omit recent znodes, and the version checks of `cp` do not detect a new child.
     client.sync(from).await?;
     job.check_paths().await?;
@@ -70,7 +70,7 @@ async fn paths_with_quotas(client: &Client, root: &str) -> Vec<String> {
     paths
 }
 
-struct SubtreeCopyJob<'a> {
+struct SubtreeCopyOrMove<'a> {
     client: &'a Client,
     from: &'a str,
     to: &'a str,
@@ -85,7 +85,7 @@ enum ZnodeCopyOp<'a> {
     Finish(&'a ZnodeContents),
 }
 
-impl SubtreeCopyJob<'_> {
+impl SubtreeCopyOrMove<'_> {
     async fn check_paths(&self) -> ExecutionResult {
         let Self { client, from, to, .. } = *self;
         let refusal = if path::ancestors(to).any(|ancestor| ancestor == from) {
@@ -320,7 +320,7 @@ mod tests {
 
     /// Moves `/a` to `/b`, and runs `change` after the subtree has been read. Returns the error message.
     async fn move_during(client: &Client, change: impl AsyncFnOnce()) -> String {
-        let job = SubtreeCopyJob { client, from: "/a", to: "/b", is_move: true };
+        let job = SubtreeCopyOrMove { client, from: "/a", to: "/b", is_move: true };
         let znodes = job.read().await.unwrap();
         change().await;
         match job.write(&znodes).await {
@@ -366,7 +366,7 @@ mod tests {
     async fn deletes_of_a_large_move_are_too_small_to_be_delayed() {
         let server = Server::start().await.unwrap();
         let client = client_with(&server, &[("/a", 1)]).await;
-        let job = SubtreeCopyJob { client: &client, from: "/a", to: "/b", is_move: true };
+        let job = SubtreeCopyOrMove { client: &client, from: "/a", to: "/b", is_move: true };
         let znode = &job.read().await.unwrap()[0];
         let steps = [[ZnodeCopyOp::Create(znode)].repeat(20_000), [ZnodeCopyOp::Finish(znode)].repeat(20_000)].concat();
         let batches = job.batches(&steps);
@@ -382,7 +382,7 @@ mod tests {
     async fn large_move_does_not_create_and_delete_in_one_transaction() {
         let server = Server::start().await.unwrap();
         let client = client_with(&server, &[("/a", 600_000), ("/a/x", 1)]).await;
-        let job = SubtreeCopyJob { client: &client, from: "/a", to: "/b", is_move: true };
+        let job = SubtreeCopyOrMove { client: &client, from: "/a", to: "/b", is_move: true };
         let znodes = job.read().await.unwrap();
         let steps: Vec<_> =
             znodes.iter().map(ZnodeCopyOp::Create).chain(znodes.iter().map(ZnodeCopyOp::Finish)).collect();

@@ -80,14 +80,14 @@ impl IdentityRateLimitTable {
 
 /// The limits that apply to one connection.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionRateLimits {
+pub(crate) struct ConnectionRequestLimiter {
     generation: u64,
     schedules: Vec<Arc<IdentityRateLimiter>>,
     /// The time of the slot that is reserved for the next request, in nanoseconds.
     reserved_ns: Option<u64>,
 }
 
-impl ConnectionRateLimits {
+impl ConnectionRequestLimiter {
     /// Reloads `table` from the tree if that is due, and selects this connection's limits again if they have changed.
     /// The caller must not hold the tree's lock.
     pub(crate) fn refresh(
@@ -156,7 +156,7 @@ impl ConnectionRateLimits {
     }
 }
 
-impl Drop for ConnectionRateLimits {
+impl Drop for ConnectionRequestLimiter {
     fn drop(&mut self) {
         self.release_slot();
     }
@@ -197,8 +197,8 @@ mod tests {
         table
     }
 
-    fn connection(table: &IdentityRateLimitTable, ids: &[(&str, &str)]) -> ConnectionRateLimits {
-        let mut limits = ConnectionRateLimits::default();
+    fn connection(table: &IdentityRateLimitTable, ids: &[(&str, &str)]) -> ConnectionRequestLimiter {
+        let mut limits = ConnectionRequestLimiter::default();
         limits.select(table, &ids.iter().map(|(scheme, id)| Id::new(*scheme, *id)).collect::<Vec<_>>());
         limits
     }
