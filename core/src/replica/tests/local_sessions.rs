@@ -207,8 +207,11 @@ fn wrong_password_on_another_member_does_not_end_a_local_session() {
 fn wrong_password_does_not_disconnect_a_client_that_waits_for_the_fence() {
     let (mut ensemble, _, others, request) = protected_local_session(true);
     let guess = resume_request(request.session_id);
-    ensemble.input(others[0], ReplicaInput::Connect { conn: CONN, request });
+    // The follower catches up for both connections at once, so both wait for the fence together.
+    ensemble.lagging = Some((others[0], Vec::new()));
+    ensemble.process(others[0], ReplicaInput::Connect { conn: CONN, request });
     ensemble.process(others[0], ReplicaInput::Connect { conn: CONN + 1, request: guess });
+    ensemble.end_lag();
     assert!(has_reported_expiry(&ensemble, others[0]) && !ensemble.was_closed(others[0], CONN));
 }
 
