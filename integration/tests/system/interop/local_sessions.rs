@@ -112,13 +112,13 @@ fn check_session_life_cycles(ensemble: &mut ProcessEnsemble, upgrading: bool) ->
         let mut connection = RawConnection::open(port)?;
         let session = connection.open_session(SESSION_MS)?;
         assert!(resume(other_port, &session)?.is_none(), "a local session moved from member {id} to {other}");
-        if session.password.as_deref() != Some(&password(session.session_id)) {
+        if session.password.as_deref() == Some(&password(session.session_id)) {
+            let mut connection = resume(port, &session)?.ok_or("a refusal elsewhere has ended a local session")?;
+            assert_eq!(call(&mut connection, OpCode::Create, &persistent)?, ErrorCode::NodeExists, "member {id}");
+        } else {
             // The session is fenced, so its own member closes the connection at the next write, if not before.
             assert!(call(&mut connection, OpCode::Create, &create_request("/late", "")).is_err(), "member {id}");
             assert!(resume(port, &session)?.is_none(), "a fenced session resumed on member {id}");
-        } else {
-            let mut connection = resume(port, &session)?.ok_or("a refusal elsewhere has ended a local session")?;
-            assert_eq!(call(&mut connection, OpCode::Create, &persistent)?, ErrorCode::NodeExists, "member {id}");
         }
     }
     Ok(())
