@@ -264,7 +264,7 @@ impl Replica {
         }
         // Skip the session check for the leader's own writes, which have no session.
         let is_internal = request.op == OpCode::DeleteContainer || request.session == 0;
-        let is_local_session = !is_internal && self.check_write_session(request.session)?;
+        let ephemeral_error = if is_internal { None } else { self.check_write_session(request.session)? };
         let write = DecodedWriteRequest::decode(&self.config, request.op, &request.body)?;
         let members = match &write {
             DecodedWriteRequest::Reconfig(reconfig) => self.validate_reconfig(reconfig),
@@ -277,7 +277,7 @@ impl Replica {
             pending: &mut self.leading.pending,
             quota_warnings: &mut self.leading.quota_warnings,
             session: request.session,
-            is_local_session,
+            ephemeral_error,
             ids: &request.ids,
             verdicts: std::cell::RefCell::default(),
             acl_bytes_left: self.config.max_txn_bytes,

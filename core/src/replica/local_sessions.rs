@@ -200,17 +200,22 @@ impl Replica {
         Some(conn)
     }
 
-    /// Checks on the leader that `session` may write. Returns whether it is, or may be, a local session.
+    /// Checks on the leader that `session` may write. Returns `None` for a global session. For a session that is or may
+    /// be local, returns the error that an ephemeral create gets.
     ///
     /// # Errors
     /// `SESSIONEXPIRED` if the session has ended or is closing.
-    pub(super) fn check_write_session(&self, session: i64) -> Result<bool, ErrorCode> {
+    pub(super) fn check_write_session(&self, session: i64) -> Result<Option<ErrorCode>, ErrorCode> {
         match self.clients.sessions.check(session) {
-            Ok(()) => Ok(false),
-            Err(SessionTouchError::Unknown)
-                if self.clients.local.check(session).is_ok() || self.may_be_local_to_a_learner(session) =>
-            {
-                Ok(true)
+            Ok(()) => Ok(None),
+            Err(SessionTouchError::Unknown) if self.clients.local.check(session).is_ok() => {
+                Ok(Some(ErrorCode::EphemeralOnLocalSession))
+            }
+            // ZooKeeper answers `SESSIONEXPIRED` here, although the session can still write. Copy that only in a mixed
+            // ensemble, so that the error does not change with the leader.
+            Err(SessionTouchError::Unknown) if self.may_be_local_to_a_learner(session) => {
+                let is_mixed = !self.peer.has_only_menagerie_members();
+                Ok(Some(if is_mixed { ErrorCode::SessionExpired } else { ErrorCode::EphemeralOnLocalSession }))
             }
             Err(_) => Err(ErrorCode::SessionExpired),
         }

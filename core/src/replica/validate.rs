@@ -27,8 +27,8 @@ pub(super) struct WriteValidator<'a> {
     pub(super) pending: &'a mut PendingTreeOverlay,
     pub(super) quota_warnings: &'a mut QuotaWarningLimiter,
     pub(super) session: i64,
-    /// Whether the session is, or may be, a local session, which cannot own ephemeral znodes.
-    pub(super) is_local_session: bool,
+    /// The error that an ephemeral create gets, or `None` if the session is global and may own ephemeral znodes.
+    pub(super) ephemeral_error: Option<ErrorCode>,
     pub(super) ids: &'a [Id],
     pub(super) verdicts: RefCell<AclVerdictCache>,
     /// Remaining size budget for the ACLs in this transaction, in bytes. A short `auth` entry can expand to many
@@ -49,8 +49,8 @@ impl WriteValidator<'_> {
         request: CreateRequest,
         ttl_ms: Option<i64>,
     ) -> Result<Txn, ErrorCode> {
-        if self.is_local_session && mode.is_ephemeral() {
-            return Err(ErrorCode::EphemeralOnLocalSession);
+        if let Some(code) = self.ephemeral_error.filter(|_| mode.is_ephemeral()) {
+            return Err(code);
         }
         precheck_path(&request.path)?;
         let acl = self.normalise_acl(request.acl)?;

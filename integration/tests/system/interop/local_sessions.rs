@@ -100,7 +100,7 @@ fn check_session_life_cycles(ensemble: &mut ProcessEnsemble, upgrading: bool) ->
             assert_eq!(code, ErrorCode::EphemeralOnLocalSession, "member {id}");
             let multi = MultiRequest { ops: vec![MultiOp::Create(OpCode::Create, ephemeral)] };
             let (_, body) = connection.request(2, OpCode::Multi, &multi)?;
-            let is_false_expiry = id != leader && letter(ensemble.member(leader)) == 't';
+            let is_false_expiry = id != leader && ensemble.running().any(|member| letter(member) == 't');
             let code = if is_false_expiry { ErrorCode::SessionExpired } else { ErrorCode::EphemeralOnLocalSession };
             assert_eq!(MultiResponse::from_bytes(&body)?.results, [MultiResult::Error { err: code.code() }]);
         }
