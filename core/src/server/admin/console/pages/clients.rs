@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::replica::ConnId;
 use crate::server::admin::console::context::ConsoleRequest;
@@ -47,7 +47,7 @@ impl SessionConnectionLookup {
     }
 
     /// Renders the address and member of a session's client, as far as they are known.
-    pub(super) fn origin(&self, session: i64) -> Markup {
+    pub(super) fn origin(&self, session: i64) -> Html {
         html! {
             @if let Some((_, handle)) = self.local.get(&session) {
                 span.id { (handle.remote) }

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::super::children::PAGE_SIZE;
 use super::super::params::{MAX_PATH_BYTES, link};
@@ -43,7 +43,7 @@ pub(super) fn shorten(text: &str, max_chars: usize) -> String {
 }
 
 /// Renders the time elapsed since `at_ms` (Unix time). System znodes have the timestamp 0, shown as a dash.
-pub(super) fn ago(request: &ConsoleRequest, at_ms: i64) -> Markup {
+pub(super) fn ago(request: &ConsoleRequest, at_ms: i64) -> Html {
     html! {
         @if at_ms == 0 { "–" } @else {
             span.time title=(format_date(at_ms)) { (duration(request.now_ms.saturating_sub(at_ms))) " ago" }
@@ -52,19 +52,19 @@ pub(super) fn ago(request: &ConsoleRequest, at_ms: i64) -> Markup {
 }
 
 /// Renders a link to `page` for the znode at `path`. If the path is too long for the console, the link has no target.
-pub(super) fn path_link(page: &str, path: &str, label: &str) -> Markup {
+pub(super) fn path_link(page: &str, path: &str, label: &str) -> Html {
     html! {
         a.path href=[(path.len() <= MAX_PATH_BYTES).then(|| link(page, &[("path", path)]))] { (shorten(label, 200)) }
     }
 }
 
-pub(super) fn session_link(session: i64) -> Markup {
+pub(super) fn session_link(session: i64) -> Html {
     let id = format!("{session:#x}");
     html! { a.id href=(link("session", &[("id", &id)])) { (id) } }
 }
 
 /// Renders a path as the page title, with a link to each ancestor.
-pub(super) fn breadcrumbs(path: &str) -> Markup {
+pub(super) fn breadcrumbs(path: &str) -> Html {
     let ends: Vec<usize> =
         path.match_indices('/').skip(1).map(|(at, _)| at).chain((path != "/").then_some(path.len())).collect();
     let up = |depth: usize| (depth + 1 == ends.len()).then_some("u");
@@ -82,7 +82,7 @@ pub(super) fn breadcrumbs(path: &str) -> Markup {
 }
 
 /// Renders a term and its value, for use in a `dl`.
-pub(super) fn fact(name: &str, value: impl Render) -> Markup {
+pub(super) fn fact(name: &str, value: impl ToHtml) -> Html {
     html! { div { dt { (name) } dd { (value) } } }
 }
 
@@ -91,9 +91,9 @@ pub(super) fn fact(name: &str, value: impl Render) -> Markup {
 pub(super) fn table<const N: usize>(
     label: &str,
     columns: [&str; N],
-    rows: impl IntoIterator<Item = [Markup; N]>,
+    rows: impl IntoIterator<Item = [Html; N]>,
     empty: &str,
-) -> Markup {
+) -> Html {
     let rows: Vec<_> = rows.into_iter().collect();
     html! {
         @if rows.is_empty() { p.empty { (empty) } } @else {
@@ -105,12 +105,12 @@ pub(super) fn table<const N: usize>(
     }
 }
 
-pub(super) fn badge(tone: &str, label: &str) -> Markup {
+pub(super) fn badge(tone: &str, label: &str) -> Html {
     html! { span class={ "badge " (tone) } { (label) } }
 }
 
 /// Renders one of a group of links that select the value of the parameter `name`.
-pub(super) fn choice(request: &ConsoleRequest, name: &str, value: &str, chosen: &str, label: &str) -> Markup {
+pub(super) fn choice(request: &ConsoleRequest, name: &str, value: &str, chosen: &str, label: &str) -> Html {
     html! {
         a href=(request.link(&[(name, value), ("skip", "")])) aria-current=[(value == chosen).then_some("true")]
             { (label) }
@@ -118,7 +118,7 @@ pub(super) fn choice(request: &ConsoleRequest, name: &str, value: &str, chosen: 
 }
 
 /// Renders a search field that filters a list. The parameters named in `kept` are preserved.
-pub(super) fn filter(request: &ConsoleRequest, name: &str, label: &str, kept: &[&str]) -> Markup {
+pub(super) fn filter(request: &ConsoleRequest, name: &str, label: &str, kept: &[&str]) -> Html {
     html! {
         form role="search" {
             @for name in kept { (hidden(name, request.params.text(name))) }
@@ -128,7 +128,7 @@ pub(super) fn filter(request: &ConsoleRequest, name: &str, label: &str, kept: &[
     }
 }
 
-pub(super) fn hidden(name: &str, value: &str) -> Markup {
+pub(super) fn hidden(name: &str, value: &str) -> Html {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
@@ -138,7 +138,7 @@ pub(super) fn csrf_token(request: &ConsoleRequest) -> &str {
 }
 
 /// Returns the requested page of `all`, and the pagination links.
-pub(super) fn paged<'a, T>(request: &ConsoleRequest, all: &'a [T]) -> (&'a [T], Markup) {
+pub(super) fn paged<'a, T>(request: &ConsoleRequest, all: &'a [T]) -> (&'a [T], Html) {
     let last = all.len().saturating_sub(1) / PAGE_SIZE * PAGE_SIZE;
     let skip = request.params.text("skip").parse().unwrap_or(0).min(last);
     let shown = &all[skip..all.len().min(skip + PAGE_SIZE)];
@@ -148,7 +148,7 @@ pub(super) fn paged<'a, T>(request: &ConsoleRequest, all: &'a [T]) -> (&'a [T], 
 }
 
 /// Renders pagination controls. `links` are the URLs of the first, previous, next and last page.
-pub(super) fn pager(skipped: usize, shown: usize, all: usize, links: &[String; 4]) -> Markup {
+pub(super) fn pager(skipped: usize, shown: usize, all: usize, links: &[String; 4]) -> Html {
     let (has_previous, has_next) = (skipped > 0, skipped + shown < all);
     html! {
         @if has_previous || has_next {

@@ -5,7 +5,7 @@ use std::io::Read;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::MultiGzDecoder;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::de::IgnoredAny;
 
 use super::super::params::link;
@@ -19,7 +19,7 @@ const MAX_SHOWN_BYTES: usize = 128 << 10;
 /// Maximum indentation depth for JSON.
 const MAX_INDENT_DEPTH: usize = 16;
 
-pub(super) fn card(request: &ConsoleRequest, path: &str, stored: &[u8]) -> Markup {
+pub(super) fn card(request: &ConsoleRequest, path: &str, stored: &[u8]) -> Html {
     let unpacked = gunzip(stored);
     let whole = unpacked.as_deref().unwrap_or(stored);
     let data = &whole[..whole.len().min(MAX_SHOWN_BYTES)];
@@ -60,7 +60,7 @@ pub(super) fn card(request: &ConsoleRequest, path: &str, stored: &[u8]) -> Marku
 }
 
 /// Renders the start of the data for a table row.
-pub(super) fn preview(data: &[u8]) -> Markup {
+pub(super) fn preview(data: &[u8]) -> Html {
     let start = &data[..data.len().min(512)];
     html! {
         @if !is_text(start) { small { "binary" } }

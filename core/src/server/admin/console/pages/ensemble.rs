@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::components::{ago, fact, number, size, table};
 use super::findings;
@@ -10,7 +10,7 @@ use super::members::{self, ConsoleMemberStatus, role};
 use crate::inspect::text::duration;
 use crate::server::admin::console::context::ConsoleRequest;
 
-pub(super) fn page(request: &ConsoleRequest) -> Markup {
+pub(super) fn page(request: &ConsoleRequest) -> Html {
     let (context, members) = (&request.context, members::all(request));
     let (znodes, bytes, ephemerals, zxid) = {
         let tree = context.shared.tree();
@@ -56,7 +56,7 @@ pub(super) fn page(request: &ConsoleRequest) -> Markup {
     }
 }
 
-fn member_table(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
+fn member_table(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Html {
     let ensemble = request.context.members();
     let rows = members.iter().map(|member| {
         let addresses = ensemble.members.get(&member.id).into_iter().flat_map(|listed| &listed.addresses);
@@ -65,9 +65,9 @@ fn member_table(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Ma
             member.role(),
             html! { @for address in addresses { span.path { (address.host) ":" (address.quorum_port) } " " } },
             html! { @if let Some(zxid) = member.zxid() { span.id { (zxid) } } },
-            member.lag_txns.map_or_default(number).render(),
-            member.connections().map_or_default(number).render(),
-            member.version().render(),
+            member.lag_txns.map_or_default(number).to_html(),
+            member.connections().map_or_default(number).to_html(),
+            member.version().to_html(),
         ]
     });
     html! {
@@ -84,7 +84,7 @@ fn member_table(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Ma
     }
 }
 
-fn election(request: &ConsoleRequest) -> Markup {
+fn election(request: &ConsoleRequest) -> Html {
     let context = &request.context;
     let leader_and_epoch = context.leader_in(*context.roles.borrow());
     let in_role_ms = context.clock.monotonic_ms().saturating_sub(context.metrics.role_since_ms.load(Ordering::Relaxed));

@@ -1,6 +1,6 @@
 //! The list of problems that the diagnosis rules find in the members' reports.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::components::badge;
 use super::members::ConsoleMemberStatus;
@@ -13,7 +13,7 @@ use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::members::MemberStatusQueryResult;
 use crate::server::admin::console::params::link;
 
-pub(super) fn card(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
+pub(super) fn card(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Html {
     // A `MemberReport` does not say whether possible data loss on any member, or a conflicting history, blocks the
     // election. Only this member's view of that is available here.
     let knows_of_damage = request.context.damage_explanation().is_some();
@@ -81,7 +81,7 @@ fn observation(member: &ConsoleMemberStatus, reports_damage: bool) -> Option<Mem
 }
 
 /// Renders a link to the znode of a finding, and the action that remedies it.
-fn buttons(request: &ConsoleRequest, finding: &DiagnosticFinding) -> Markup {
+fn buttons(request: &ConsoleRequest, finding: &DiagnosticFinding) -> Html {
     let (client, is_lock) =
         (finding.client.clone().unwrap_or_default(), finding.kind == DiagnosticFindingKind::StuckLock);
     html! {

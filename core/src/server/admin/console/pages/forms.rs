@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::super::params::link;
 use super::components::{breadcrumbs, csrf_token, hidden, session_link};
@@ -12,7 +12,7 @@ use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::error::ConsoleError;
 use crate::wire::{Acl, ErrorCode, Perms};
 
-pub(super) fn login(request: &ConsoleRequest) -> Markup {
+pub(super) fn login(request: &ConsoleRequest) -> Html {
     let (context, params) = (&request.context, &request.params);
     let schemes = [
         ("x509", "The browser's certificate", !request.certificate_ids.is_empty()),
@@ -38,7 +38,7 @@ pub(super) fn login(request: &ConsoleRequest) -> Markup {
     }
 }
 
-pub(super) fn change(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+pub(super) fn change(request: &ConsoleRequest) -> Result<Html, ConsoleError> {
     request.check_writable()?;
     let path = request.params.path()?;
     let (data, stat, acl) =
@@ -84,7 +84,7 @@ fn submitted<'a>(request: &'a ConsoleRequest, name: &str) -> Option<&'a str> {
     request.check_token().ok().and(request.params.get(name))
 }
 
-fn delete_warning(owner: i64) -> Markup {
+fn delete_warning(owner: i64) -> Html {
     html! {
         p { "Deleting a znode cannot be undone." }
         @if owner != 0 {
@@ -97,7 +97,7 @@ fn delete_warning(owner: i64) -> Markup {
 }
 
 /// Renders the data field. Data that a text area would alter is edited as Base64.
-fn data_field(request: &ConsoleRequest, data: &[u8]) -> Markup {
+fn data_field(request: &ConsoleRequest, data: &[u8]) -> Html {
     let text =
         std::str::from_utf8(data).ok().filter(|text| text.chars().all(|c| !c.is_control() || matches!(c, '\n' | '\t')));
     let is_base64 = submitted(request, "encoding").map_or(text.is_none(), |encoding| encoding == "base64");
@@ -113,7 +113,7 @@ fn data_field(request: &ConsoleRequest, data: &[u8]) -> Markup {
     }
 }
 
-fn acl_field(request: &ConsoleRequest, acl: &[Acl]) -> Markup {
+fn acl_field(request: &ConsoleRequest, acl: &[Acl]) -> Html {
     let lines: Vec<String> = acl.iter().map(Acl::to_string).collect();
     html! {
         label { "ACL" (text_area(request, "acl", 4, &lines.join("\n"))) }
@@ -124,7 +124,7 @@ fn acl_field(request: &ConsoleRequest, acl: &[Acl]) -> Markup {
     }
 }
 
-fn text_area(request: &ConsoleRequest, name: &str, rows: u8, stored: &str) -> Markup {
+fn text_area(request: &ConsoleRequest, name: &str, rows: u8, stored: &str) -> Html {
     // Browsers drop a leading line break in a `textarea`.
     html! { textarea name=(name) rows=(rows) spellcheck="false" { "\n" (submitted(request, name).unwrap_or(stored)) } }
 }

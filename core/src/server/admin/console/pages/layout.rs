@@ -1,6 +1,6 @@
 //! The layout around every page: navigation, the "go to path" field and the login status.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::super::params::link;
 use super::components::{csrf_token, hidden};
@@ -17,7 +17,7 @@ const SECTIONS: [(&str, &[&str]); 6] = [
     ("Usage", &["usage"]),
 ];
 
-pub(super) fn frame(request: &ConsoleRequest, main: &Markup) -> Markup {
+pub(super) fn frame(request: &ConsoleRequest, main: &Html) -> Html {
     // Only pages in a navigation section refresh automatically, and forms are in none. A form must submit the znode
     // version that the user saw, which a refresh would replace.
     let section = SECTIONS.iter().find(|(_, pages)| pages.contains(&&*request.page)).map(|(name, _)| *name);
@@ -59,7 +59,7 @@ pub(super) fn frame(request: &ConsoleRequest, main: &Markup) -> Markup {
     }
 }
 
-fn header(request: &ConsoleRequest, section: Option<&str>) -> Markup {
+fn header(request: &ConsoleRequest, section: Option<&str>) -> Html {
     html! {
         header.top {
             a.brand href="/console/" { img src="/console/icon.svg" alt="" width="24" height="24"; "Menagerie" }

@@ -1,6 +1,6 @@
 //! The status of all members as one user may see it, for the Ensemble and Activity pages.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::components::{badge, shorten};
 use crate::inspect::activity::{LearnerLag, MemberReport};
@@ -80,11 +80,11 @@ impl ConsoleMemberStatus {
         }
     }
 
-    pub(super) fn name(&self) -> Markup {
+    pub(super) fn name(&self) -> Html {
         html! { strong { (self.label()) } @if self.is_this { " " small.time { "this one" } } }
     }
 
-    pub(super) fn role(&self) -> Markup {
+    pub(super) fn role(&self) -> Html {
         match &self.status {
             MemberStatusQueryResult::NoAnswer(reason) => html! { (badge("bad", "no answer")) " " small { (reason) } },
             MemberStatusQueryResult::NotAsked => html! { small { "ZooKeeper; no plaintext client port known" } },
@@ -99,7 +99,7 @@ impl ConsoleMemberStatus {
     }
 }
 
-pub(super) fn role(mode: Option<&str>) -> Markup {
+pub(super) fn role(mode: Option<&str>) -> Html {
     match mode {
         Some(mode @ ("leader" | "standalone")) => badge("good", mode),
         Some(mode @ ("follower" | "observer")) => badge("info", mode),

@@ -19,7 +19,7 @@ mod znode;
 
 use hyper::StatusCode;
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue, LOCATION};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::context::ConsoleRequest;
 use super::error::ConsoleError;
@@ -61,7 +61,7 @@ pub(super) fn redirect(to: &str) -> HttpResponse {
     response
 }
 
-fn content(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+fn content(request: &ConsoleRequest) -> Result<Html, ConsoleError> {
     request.check_access()?;
     match &*request.page {
         "" => Ok(ensemble::page(request)),

@@ -1,6 +1,6 @@
 //! The buttons and confirmation forms for the super user's actions.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::super::params::link;
 use super::components::{csrf_token, hidden, number, session_link, table};
@@ -10,12 +10,12 @@ use crate::server::context::actions::rate_limits;
 use crate::wire::ensemble::MemberVotingRole;
 
 /// Renders a button that opens the confirmation form `page`, if the user may perform actions.
-pub(super) fn button(request: &ConsoleRequest, page: &str, params: &[(&str, &str)], label: &str) -> Markup {
+pub(super) fn button(request: &ConsoleRequest, page: &str, params: &[(&str, &str)], label: &str) -> Html {
     html! { @if request.check_operator().is_ok() { a.button href=(link(page, params)) { (label) } } }
 }
 
 /// Renders the confirmation form of the requested action.
-pub(super) fn form(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+pub(super) fn form(request: &ConsoleRequest) -> Result<Html, ConsoleError> {
     request.check_operator()?;
     let (verb, fields) = match &*request.page {
         "end-session" => ("End this session", end_session(request)?),
@@ -42,7 +42,7 @@ pub(super) fn form(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
 }
 
 /// Renders the outcome of a successful action.
-pub(super) fn done(outcome: &str) -> Markup {
+pub(super) fn done(outcome: &str) -> Html {
     html! {
         div.card.form.confirm {
             p.good role="status" { (outcome) }
@@ -52,7 +52,7 @@ pub(super) fn done(outcome: &str) -> Markup {
 }
 
 /// Renders the rate limits, if there are any and the user is the super user.
-pub(super) fn limits(request: &ConsoleRequest) -> Markup {
+pub(super) fn limits(request: &ConsoleRequest) -> Html {
     let limits = if request.is_super() { rate_limits(&request.context) } else { Vec::new() };
     let rows = limits.iter().map(|limit| {
         [
@@ -71,7 +71,7 @@ pub(super) fn limits(request: &ConsoleRequest) -> Markup {
     }
 }
 
-fn end_session(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+fn end_session(request: &ConsoleRequest) -> Result<Html, ConsoleError> {
     let session = request.params.session()?;
     let ephemerals = request.context.shared.tree().ephemeral_count_of(session);
     Ok(html! {
@@ -86,7 +86,7 @@ fn end_session(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     })
 }
 
-fn move_leader(request: &ConsoleRequest) -> Markup {
+fn move_leader(request: &ConsoleRequest) -> Html {
     let (context, ensemble) = (&request.context, request.context.members());
     let (leader, _) = context.leader_in(*context.roles.borrow());
     let voters = ensemble.members.iter().filter(|(_, member)| member.role == MemberVotingRole::Participant);
@@ -99,7 +99,7 @@ fn move_leader(request: &ConsoleRequest) -> Markup {
     }
 }
 
-fn limit(request: &ConsoleRequest) -> Markup {
+fn limit(request: &ConsoleRequest) -> Html {
     // Prefill the rate only if the request has the CSRF token, so that a link from another site cannot choose it.
     let per_second = request.check_token().ok().and(request.params.get("rate"));
     html! {

@@ -4,7 +4,7 @@ use std::cell::{Cell, OnceCell};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::super::children::AclFilteredTree;
 use super::clients::SessionConnectionLookup;
@@ -52,7 +52,7 @@ const ROLE_ORDER: [RecipeZnodeRole; 17] = {
     ]
 };
 
-pub(super) fn list(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+pub(super) fn list(request: &ConsoleRequest) -> Result<Html, ConsoleError> {
     let (top, kind, sort) = (request.params.path()?, request.params.text("kind"), request.params.text("sort"));
     let scan = request.console.scans.recent(&request.context);
     let mut found: Vec<_> = scan.recipes.iter().filter(|(path, _)| request.is_reachable(top, path)).collect();
@@ -99,7 +99,7 @@ fn row(
     path: &str,
     recipe: RecipeKind,
     znodes: u64,
-) -> [Markup; 6] {
+) -> [Html; 6] {
     let found = inspect_recipe(request, path, ROW_LIMITS);
     let detected = found.as_ref().ok().and_then(Option::as_ref).map(|(detected, _)| detected);
     let holder = detected.and_then(holder);
@@ -111,7 +111,7 @@ fn row(
     };
     [
         path_link("recipe", path, path),
-        detected.map_or(recipe, |detected| detected.recipe).kind().render(),
+        detected.map_or(recipe, |detected| detected.recipe).kind().to_html(),
         holder.map_or_default(entry_label),
         holder.and_then(owner).map_or_default(|session| clients.origin(session)),
         holder.map_or_default(|entry| ago(request, entry.stat.ctime)),
@@ -119,7 +119,7 @@ fn row(
     ]
 }
 
-pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+pub(super) fn detail(request: &ConsoleRequest) -> Result<Html, ConsoleError> {
     let path = request.params.path()?;
     let (detected, is_partial) = inspect_recipe(request, path, PAGE_LIMITS)?
         .ok_or_else(|| ConsoleError::NotFound(format!("recipe in use at {path} now")))?;
@@ -213,11 +213,11 @@ fn owner(entry: &DetectedRecipeZnode) -> Option<i64> {
 }
 
 /// Renders a label for an entry: its data, or its owner's session id if it is ephemeral and has no data.
-fn entry_label(entry: &DetectedRecipeZnode) -> Markup {
+fn entry_label(entry: &DetectedRecipeZnode) -> Html {
     owner(entry).filter(|_| entry.data.is_empty()).map_or_else(|| preview(&entry.data), session_link)
 }
 
-fn counts(detected: &DetectedRecipe, is_partial: bool) -> Markup {
+fn counts(detected: &DetectedRecipe, is_partial: bool) -> Html {
     // Entries beyond the scan limit are counted under the role of the last scanned entry if that is a waiter or a group
     // member, because all later entries then have the same role. Master-worker tasks are the exception: their state is
     // known only once they are read.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::super::params::MAX_PATH_BYTES;
 use super::clients::SessionConnectionLookup;
@@ -32,7 +32,7 @@ const KINDS: [(WatcherKind, &str); 4] = [
 type SessionRow = (i64, i32);
 type SessionColumn<'a> = ConsoleTableColumn<'a, SessionRow>;
 
-pub(super) fn list(request: &ConsoleRequest) -> Markup {
+pub(super) fn list(request: &ConsoleRequest) -> Html {
     let (clients, wanted) = (SessionConnectionLookup::with_rates(request), request.params.text("filter").trim());
     let mut sessions = Vec::from_iter(session_timeouts(request));
     let all = sessions.len();
@@ -83,7 +83,7 @@ fn columns<'a>(request: &'a ConsoleRequest, clients: &'a SessionConnectionLookup
     ]
 }
 
-pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+pub(super) fn detail(request: &ConsoleRequest) -> Result<Html, ConsoleError> {
     let session = request.params.session()?;
     let id = format!("{session:#x}");
     let missing = || ConsoleError::NotFound(format!("session {id}. It may have been closed, or have expired"));
@@ -134,7 +134,7 @@ fn session_timeouts(request: &ConsoleRequest) -> BTreeMap<i64, i32> {
     sessions
 }
 
-fn connection(request: &ConsoleRequest, handle: &ConnectionHandle) -> Markup {
+fn connection(request: &ConsoleRequest, handle: &ConnectionHandle) -> Html {
     let stats = handle.stats().clone();
     html! {
         (fact("Connected", ago(request, handle.established_ms)))
@@ -162,7 +162,7 @@ fn ephemeral_paths(request: &ConsoleRequest, session: i64) -> (usize, Vec<String
     (all, paths)
 }
 
-fn ephemerals(request: &ConsoleRequest, all: usize, paths: &[String]) -> Markup {
+fn ephemerals(request: &ConsoleRequest, all: usize, paths: &[String]) -> Html {
     let rows = paths.iter().filter_map(|path| {
         let (data, ctime) =
             request.read(path, |node| (preview(node.data().unwrap_or_default()), node.stat().ctime)).ok()?;
@@ -172,7 +172,7 @@ fn ephemerals(request: &ConsoleRequest, all: usize, paths: &[String]) -> Markup 
     card("Ephemeral znodes", all, paths.len(), &table)
 }
 
-fn watches(request: &ConsoleRequest, conn: ConnId) -> Markup {
+fn watches(request: &ConsoleRequest, conn: ConnId) -> Html {
     if let Err(error) = request.check_whitelisted("wchc") {
         return html! { section.card { header { h2 { "Watches" } } p.empty { (error) } } };
     }
@@ -186,11 +186,11 @@ fn watches(request: &ConsoleRequest, conn: ConnId) -> Markup {
     };
     watched.retain(|(path, _)| request.is_reachable("/", path));
     watched.sort_unstable();
-    let rows = watched.iter().map(|(path, kinds)| [path_link("tree", path, path), kinds.join(", ").render()]);
+    let rows = watched.iter().map(|(path, kinds)| [path_link("tree", path, path), kinds.join(", ").to_html()]);
     card("Watches", all, watched.len(), &table("Watches", ["Path", "Kind"], rows, "None to show."))
 }
 
-fn card(title: &str, all: usize, shown: usize, table: &Markup) -> Markup {
+fn card(title: &str, all: usize, shown: usize, table: &Html) -> Html {
     html! {
         section.card {
             header { h2 { (title) " " small { (number(all)) } } }
@@ -205,7 +205,7 @@ fn card(title: &str, all: usize, shown: usize, table: &Markup) -> Markup {
     }
 }
 
-fn last_seen(request: &ConsoleRequest, handle: &ConnectionHandle) -> Markup {
+fn last_seen(request: &ConsoleRequest, handle: &ConnectionHandle) -> Html {
     ago(request, request.now_ms - request.context.clock.monotonic_ms().saturating_sub(handle.last_activity_ms()) as i64)
 }
 

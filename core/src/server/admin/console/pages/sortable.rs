@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use crate::server::admin::console::context::ConsoleRequest;
 
@@ -18,17 +18,17 @@ enum ColumnSortKeyFn<'a, T> {
 pub(super) struct ConsoleTableColumn<'a, T> {
     name: &'static str,
     key: Option<ColumnSortKeyFn<'a, T>>,
-    cell: TableCellGetter<'a, T, Markup>,
+    cell: TableCellGetter<'a, T, Html>,
 }
 
 impl<'a, T: 'a> ConsoleTableColumn<'a, T> {
     /// Returns a column that cannot be sorted.
-    pub(super) fn plain(name: &'static str, cell: impl Fn(&T) -> Markup + 'a) -> Self {
+    pub(super) fn plain(name: &'static str, cell: impl Fn(&T) -> Html + 'a) -> Self {
         ConsoleTableColumn { name, key: None, cell: Box::new(cell) }
     }
 
     /// Returns a column that is sorted by the text `key`.
-    pub(super) fn text(name: &'static str, key: impl Fn(&T) -> String + 'a, cell: impl Fn(&T) -> Markup + 'a) -> Self {
+    pub(super) fn text(name: &'static str, key: impl Fn(&T) -> String + 'a, cell: impl Fn(&T) -> Html + 'a) -> Self {
         ConsoleTableColumn { name, key: Some(ColumnSortKeyFn::Text(Box::new(key))), cell: Box::new(cell) }
     }
 
@@ -38,7 +38,7 @@ impl<'a, T: 'a> ConsoleTableColumn<'a, T> {
         value: impl Fn(&T) -> Option<f64> + Copy + 'a,
         format: impl Fn(f64) -> String + 'a,
     ) -> Self {
-        let cell = move |row: &T| value(row).map_or_default(&format).render();
+        let cell = move |row: &T| value(row).map_or_default(&format).to_html();
         ConsoleTableColumn { name, key: Some(ColumnSortKeyFn::Number(Box::new(value))), cell: Box::new(cell) }
     }
 
@@ -70,7 +70,7 @@ impl<T> SortableHtmlTable<'_, T> {
     }
 
     /// Renders `rows`, or the text `empty` if there are none.
-    pub(super) fn render(&self, request: &ConsoleRequest, label: &str, rows: &[T], empty: &str) -> Markup {
+    pub(super) fn render(&self, request: &ConsoleRequest, label: &str, rows: &[T], empty: &str) -> Html {
         html! {
             @if rows.is_empty() { p.empty { (empty) } } @else {
                 div.rows { table.sortable aria-label=(label) {
@@ -85,7 +85,7 @@ impl<T> SortableHtmlTable<'_, T> {
         }
     }
 
-    fn heading(&self, request: &ConsoleRequest, column: &ConsoleTableColumn<'_, T>) -> Markup {
+    fn heading(&self, request: &ConsoleRequest, column: &ConsoleTableColumn<'_, T>) -> Html {
         let (name, is_reversed) = self.order(request);
         let is_chosen = name == column.name;
         let direction = if column.is_number() == is_reversed { "ascending" } else { "descending" };

@@ -1,6 +1,6 @@
 //! The usage page: the largest subtrees, and quotas.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::components::{ago, badge, filter, number, paged, path_link, size, table};
 use crate::server::admin::console::context::ConsoleRequest;
@@ -11,7 +11,7 @@ use crate::wire::quota::{Quota, QuotaNodeKind};
 /// Rows shown per ranking.
 const RANKING_ROWS: usize = 12;
 
-pub(super) fn page(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+pub(super) fn page(request: &ConsoleRequest) -> Result<Html, ConsoleError> {
     let top = request.params.path()?;
     let scan = request.console.scans.recent(&request.context);
     let is_shown = |path: &&String| {
@@ -38,13 +38,7 @@ pub(super) fn page(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     })
 }
 
-fn ranking(
-    request: &ConsoleRequest,
-    top: &str,
-    title: &str,
-    ranking: &ZnodeRanking,
-    unit: fn(u64) -> String,
-) -> Markup {
+fn ranking(request: &ConsoleRequest, top: &str, title: &str, ranking: &ZnodeRanking, unit: fn(u64) -> String) -> Html {
     let rows: Vec<_> =
         ranking.0.iter().rev().filter(|(_, path)| request.is_reachable(top, path)).take(RANKING_ROWS).collect();
     html! {
@@ -65,7 +59,7 @@ fn ranking(
     }
 }
 
-fn quota(request: &ConsoleRequest, path: &str) -> [Markup; 3] {
+fn quota(request: &ConsoleRequest, path: &str) -> [Html; 3] {
     let read = |kind: QuotaNodeKind| request.read(&kind.path(path), |node| Quota::from_data(node.data())).ok()?.ok();
     let name = path_link("tree", path, path);
     let (Some(limits), Some(used)) = (read(QuotaNodeKind::Limits), read(QuotaNodeKind::Stats)) else {
@@ -79,7 +73,7 @@ fn quota(request: &ConsoleRequest, path: &str) -> [Markup; 3] {
 }
 
 /// Renders usage against the soft and hard limits. A negative limit means no limit.
-fn gauge(used: i64, limits: [i64; 2], unit: fn(u64) -> String) -> Markup {
+fn gauge(used: i64, limits: [i64; 2], unit: fn(u64) -> String) -> Html {
     html! {
         (unit(used.max(0) as u64))
         @for (limit, kind) in limits.into_iter().zip(["soft", "hard"]).filter(|(limit, _)| *limit >= 0) {

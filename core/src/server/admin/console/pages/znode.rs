@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::super::children::{self, ConsoleChildrenPageCursor, PAGE_SIZE};
 use super::super::params::link;
@@ -19,7 +19,7 @@ use crate::state::auth::user_name;
 use crate::state::tree::NodeKind;
 use crate::wire::{Acl, Perms, Stat, path};
 
-pub(super) fn page(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+pub(super) fn page(request: &ConsoleRequest) -> Result<Html, ConsoleError> {
     let path = request.params.path()?;
     let (stored, stat, kind, acl) = request.read(path, |node| {
         (node.data().unwrap_or_default().to_vec(), node.stat(), node.kind(), Arc::clone(node.acl()))
@@ -52,7 +52,7 @@ pub(super) fn page(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     })
 }
 
-fn kind_badge(kind: NodeKind) -> Markup {
+fn kind_badge(kind: NodeKind) -> Html {
     match kind {
         NodeKind::Persistent => html! {},
         NodeKind::Ephemeral(_) => badge("info", "ephemeral"),
@@ -61,7 +61,7 @@ fn kind_badge(kind: NodeKind) -> Markup {
     }
 }
 
-fn children(request: &ConsoleRequest, path: &str, stat: &Stat) -> Result<Markup, ConsoleError> {
+fn children(request: &ConsoleRequest, path: &str, stat: &Stat) -> Result<Html, ConsoleError> {
     let anchor = match request.params.get("before") {
         // A name cannot contain a slash, so "/" is free to mean the last page.
         Some("/") => ConsoleChildrenPageCursor::End,
@@ -87,7 +87,7 @@ fn children(request: &ConsoleRequest, path: &str, stat: &Stat) -> Result<Markup,
     })
 }
 
-fn child(request: &ConsoleRequest, path: &str) -> Option<[Markup; 5]> {
+fn child(request: &ConsoleRequest, path: &str) -> Option<[Html; 5]> {
     let name = path_link("tree", path, path::name(path));
     match request.read(path, |node| (node.stat(), node.kind(), data::preview(node.data().unwrap_or_default()))) {
         Ok((stat, kind, preview)) => Some([
@@ -104,7 +104,7 @@ fn child(request: &ConsoleRequest, path: &str) -> Option<[Markup; 5]> {
     }
 }
 
-fn stat_card(request: &ConsoleRequest, stat: &Stat) -> Markup {
+fn stat_card(request: &ConsoleRequest, stat: &Stat) -> Html {
     html! {
         section.card {
             header { h2 { "Stat" } }
@@ -125,7 +125,7 @@ fn stat_card(request: &ConsoleRequest, stat: &Stat) -> Markup {
 }
 
 /// Renders the ACL. Digests are omitted, because they are password hashes.
-fn acl_card(request: &ConsoleRequest, acl: &[Acl]) -> Markup {
+fn acl_card(request: &ConsoleRequest, acl: &[Acl]) -> Html {
     let all = [
         (Perms::CREATE, "create"),
         (Perms::DELETE, "delete"),
@@ -148,11 +148,11 @@ fn acl_card(request: &ConsoleRequest, acl: &[Acl]) -> Markup {
     }
 }
 
-fn watchers(request: &ConsoleRequest, path: &str) -> Markup {
+fn watchers(request: &ConsoleRequest, path: &str) -> Html {
     let watching: Vec<_> = request.context.shared.watches().watching(path).take(PAGE_SIZE + 1).collect();
     let handles = watching.iter().take(PAGE_SIZE).filter_map(|conn| request.context.registry.get(*conn));
     let rows = handles
-        .map(|handle| [session_link(handle.session.load(Ordering::Relaxed)), handle.remote.ip().to_string().render()]);
+        .map(|handle| [session_link(handle.session.load(Ordering::Relaxed)), handle.remote.ip().to_string().to_html()]);
     html! {
         section.card id="watchers" {
             header { h2 { "Watchers " small { "at this member" } } }

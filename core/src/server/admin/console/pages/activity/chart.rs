@@ -5,7 +5,7 @@
 
 use std::fmt::Write;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::server::admin::console::pages::components::decimal;
 
@@ -27,7 +27,7 @@ pub(super) struct ConsoleChartSeries {
 }
 
 /// Renders a card with one line per member.
-pub(super) fn chart(title: &str, unit: &str, series: &[ConsoleChartSeries]) -> Markup {
+pub(super) fn chart(title: &str, unit: &str, series: &[ConsoleChartSeries]) -> Html {
     let points = || series.iter().flat_map(|series| &series.points).filter(|(age_s, _)| *age_s <= MAX_SPAN_S);
     let top = axis_top(points().map(|(_, value)| *value).fold(0.0, f64::max));
     // The span is a multiple of three minutes, so that each of the ticks is at a whole minute.
@@ -67,7 +67,7 @@ pub(super) fn chart(title: &str, unit: &str, series: &[ConsoleChartSeries]) -> M
 }
 
 /// Renders a sample of the colour of the member at `position`.
-pub(super) fn swatch(position: usize) -> Markup {
+pub(super) fn swatch(position: usize) -> Html {
     html! { span class={ "swatch " (colour(position)) } {} }
 }
 

@@ -3,7 +3,7 @@
 mod chart;
 mod rankings;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::components::{decimal, number, size};
 use super::members::{self, ConsoleMemberStatus};
@@ -15,7 +15,7 @@ use chart::{ConsoleChartSeries, chart, swatch};
 
 type MemberColumn<'a> = ConsoleTableColumn<'a, &'a ConsoleMemberStatus>;
 
-pub(super) fn page(request: &ConsoleRequest) -> Markup {
+pub(super) fn page(request: &ConsoleRequest) -> Html {
     let members = members::all(request);
     html! {
         div.title {
@@ -41,7 +41,7 @@ pub(super) fn page(request: &ConsoleRequest) -> Markup {
     }
 }
 
-fn load(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
+fn load(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Html {
     let fsync_ms = |report: &MemberReport| Some(report.load.fsync.p99_ms.max(report.disk.fsync_in_progress_ms as f64));
     let columns = vec![
         MemberColumn::text(
@@ -84,7 +84,7 @@ fn measure<'a>(
     MemberColumn::number(name, move |member| member.report().and_then(value), format)
 }
 
-fn graph(members: &[ConsoleMemberStatus], title: &str, unit: &str, value: fn(&MemberLoadSample) -> f64) -> Markup {
+fn graph(members: &[ConsoleMemberStatus], title: &str, unit: &str, value: fn(&MemberLoadSample) -> f64) -> Html {
     let series = members.iter().filter_map(|member| {
         let report = member.report()?;
         // Ages are relative to the member's own clock, so clock differences do not shift the lines.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::{bytes, milliseconds};
 use crate::inspect::activity::{
@@ -42,7 +42,7 @@ struct ConsoleSlowRequestRow<'a> {
 type TrafficColumn<'a> = ConsoleTableColumn<'a, TrafficRow>;
 type SlowRequestColumn<'a> = ConsoleTableColumn<'a, ConsoleSlowRequestRow<'a>>;
 
-pub(super) fn cards(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
+pub(super) fn cards(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Html {
     let window = request.params.text("window");
     let reports = || members.iter().filter_map(|member| Some((member, member.report()?)));
     let hitters: Vec<(&ConsoleMemberStatus, &TrafficRankings)> = reports()
@@ -72,7 +72,7 @@ pub(super) fn cards(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -
     }
 }
 
-fn clients(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRankings)]) -> Markup {
+fn clients(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRankings)]) -> Html {
     let rows = hitters.iter().flat_map(|(member, hitters)| {
         hitters.clients.iter().map(move |entry| TrafficRow {
             client: entry.client.clone(),
@@ -85,7 +85,7 @@ fn clients(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficR
     });
     let first = vec![
         TrafficColumn::text("Client", |row| row.client.address.clone().unwrap_or_default(), |row| client(&row.client)),
-        TrafficColumn::text("Member", |row| row.member.clone(), |row| row.member.render()),
+        TrafficColumn::text("Member", |row| row.member.clone(), |row| row.member.to_html()),
     ];
     let end = TrafficColumn::plain("", |row| {
         let button = |session| operator::button(request, "end-session", &[("id", session)], "End session");
@@ -94,7 +94,7 @@ fn clients(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficR
     ranking(request, ("clients", "Clients"), first, [mostly(), end], rows.collect())
 }
 
-fn identities(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRankings)]) -> Markup {
+fn identities(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRankings)]) -> Html {
     let merged = IdentityTrafficReport::merge(hitters.iter().flat_map(|(_, hitters)| &hitters.identities));
     let rows = merged.into_iter().map(|entry| TrafficRow {
         client: ActivityReportClientInfo { identity: entry.identity, ..ActivityReportClientInfo::default() },
@@ -117,7 +117,7 @@ fn identities(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &Traff
     ranking(request, ("identities", "Identities"), first, [mostly(), limit], rows.collect())
 }
 
-fn paths(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRankings)]) -> Markup {
+fn paths(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRankings)]) -> Html {
     let rows = hitters.iter().flat_map(|(_, hitters)| &hitters.paths).map(|entry| TrafficRow {
         client: entry.writer.clone().unwrap_or_default(),
         rates: entry.rates,
@@ -131,7 +131,7 @@ fn paths(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRan
         html! { (path(row.path.as_deref())) @if row.is_subtree { " " small.time { "and below" } } }
     })];
     let last = [
-        TrafficColumn::plain("Mostly", |row| row.op.render()),
+        TrafficColumn::plain("Mostly", |row| row.op.to_html()),
         TrafficColumn::plain("Main writer", |row| {
             html! { @if row.client != ActivityReportClientInfo::default() { (client(&row.client)) } }
         }),
@@ -167,7 +167,7 @@ fn ranking<'a>(
     mut first: Vec<TrafficColumn<'a>>,
     last: [TrafficColumn<'a>; 2],
     mut rows: Vec<TrafficRow>,
-) -> Markup {
+) -> Html {
     first.extend([
         TrafficColumn::number("Messages/s", |row| Some(row.rates.messages_per_s()), decimal),
         TrafficColumn::number("Requests/s", |row| Some(row.rates.requests_per_s), decimal),
@@ -188,7 +188,7 @@ fn mostly<'a>() -> TrafficColumn<'a> {
     TrafficColumn::plain("Mostly", |row| html! { (row.op) " " (path(row.path.as_deref())) })
 }
 
-fn slow_requests(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Markup {
+fn slow_requests(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Html {
     let mut rows = Vec::new();
     for (member, report) in members.iter().filter_map(|member| Some((member, member.report()?))) {
         rows.extend(report.slow_requests.iter().map(|request| ConsoleSlowRequestRow {
@@ -204,7 +204,7 @@ fn slow_requests(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> M
     let columns = vec![
         SlowRequestColumn::plain("Request", |row| html! { (row.request.op) " " (path(row.request.path.as_deref())) }),
         SlowRequestColumn::plain("Client", |row| client(&row.request.client)),
-        SlowRequestColumn::text("Member", |row| row.member.clone(), |row| row.member.render()),
+        SlowRequestColumn::text("Member", |row| row.member.clone(), |row| row.member.to_html()),
         SlowRequestColumn::number("Age", |row| Some(row.age_ms as f64), |ms| duration(ms as i64)),
         SlowRequestColumn::number("Total", |row| Some(row.request.total_ms as f64), milliseconds),
         stage("Queue", |split| split.queue_ms),
@@ -233,7 +233,7 @@ fn slow_requests(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> M
 }
 
 /// Renders the visible details of a client, with a link to its session.
-fn client(details: &ActivityReportClientInfo) -> Markup {
+fn client(details: &ActivityReportClientInfo) -> Html {
     let href = details.session.as_deref().map(|session| link("session", &[("id", session)]));
     let login = details.identity.as_deref().filter(|identity| !identity.starts_with("ip:"));
     html! {
@@ -244,6 +244,6 @@ fn client(details: &ActivityReportClientInfo) -> Markup {
     }
 }
 
-fn path(path: Option<&str>) -> Markup {
+fn path(path: Option<&str>) -> Html {
     html! { @if let Some(path) = path { (path_link("tree", path, path)) } }
 }
