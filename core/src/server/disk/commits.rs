@@ -16,6 +16,8 @@ pub(super) const RECORD_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) struct CommittedZxidRecorder {
     snapshot_dir: PathBuf,
     recorded: Zxid,
+    /// The epoch of the last transaction that was recovered at startup.
+    recovered_epoch: u32,
     next_write: Instant,
     /// Whether a snapshot from the leader has replaced the data files since startup.
     is_leaders_copy: bool,
@@ -39,8 +41,15 @@ impl CommittedZxidRecorder {
         if let Some(member) = member {
             member.log.assume_committed(recorded);
         }
-        let (snapshot_dir, next_write) = (snapshot_dir.to_owned(), Instant::now());
-        Ok(CommittedZxidRecorder { snapshot_dir, recorded, next_write, is_leaders_copy: false, has_history })
+        let (snapshot_dir, recovered_epoch, next_write) = (snapshot_dir.to_owned(), last.epoch(), Instant::now());
+        Ok(CommittedZxidRecorder {
+            snapshot_dir,
+            recorded,
+            recovered_epoch,
+            next_write,
+            is_leaders_copy: false,
+            has_history,
+        })
     }
 
     /// Returns whether `RECORD_INTERVAL` has passed since the last attempt to update the file `committedZxid`.
@@ -80,8 +89,30 @@ impl CommittedZxidRecorder {
 
     /// Returns whether this member knows how much of its log is committed, so that data which a sync with the leader
     /// replaces can be purged later. Without a recorded zxid, for example after ZooKeeper wrote the files, any amount
-    /// of the log may be committed without the member knowing.
+    /// of the log may be committed without the member knowing. The same holds if the zxid is from an earlier epoch than
+    /// the end of the log, as after a rollback to ZooKeeper.
     pub(super) fn knows_committed_end(&self) -> bool {
-        self.has_history && (self.recorded > Zxid::ZERO || self.is_leaders_copy)
+        let is_recent = self.recorded > Zxid::ZERO && self.recorded.epoch() >= self.recovered_epoch;
+        self.has_history && (is_recent || self.is_leaders_copy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    /// Regression test: after a rollback to ZooKeeper and a second migration, the outdated file let a purge delete
+    /// moved-aside files that could hold the only copy of committed writes.
+    #[test]
+    fn committed_zxid_of_an_earlier_epoch_does_not_allow_purging() {
+        let dir = tempfile::tempdir().unwrap();
+        commit_marker::write(disk().as_ref(), dir.path(), Zxid::new(2, 5)).unwrap();
+        let recover = |last| CommittedZxidRecorder::recover(dir.path(), last, None).unwrap();
+        assert!(recover(Zxid::new(2, 9)).knows_committed_end());
+        let mut outdated = recover(Zxid::new(3, 9));
+        assert!(!outdated.knows_committed_end());
+        outdated.record(Zxid::new(3, 9));
+        assert!(outdated.knows_committed_end());
     }
 }
