@@ -205,6 +205,13 @@ impl LogAndSnapshotStore {
         marked
     }
 
+    /// Makes the next epoch write or snapshot installation mark the member's history as lost first. Call this if the
+    /// files that recorded the loss were deleted. Performs no I/O.
+    pub fn record_loss_before_next_write(&mut self) {
+        let accepted = self.watermarks.as_ref().map_or(0, ZxidWatermarkFileWriter::accepted_epoch);
+        self.unrecorded_loss.get_or_insert(accepted);
+    }
+
     /// Moves all transactions after `to`, and the snapshots that contain any, into a subdirectory, so that recovery
     /// yields exactly the state at `to`. A crash during the call leaves the state at `to` or at a later zxid.
     ///

@@ -119,6 +119,11 @@ impl ZxidWatermarkFileWriter {
         ZxidWatermarkFileWriter { disk, path: snap_dir.join(WATERMARKS_FILE), marks, file: None, changed_from: None }
     }
 
+    /// Returns the recorded accepted epoch, or 0 if there is none.
+    pub(super) fn accepted_epoch(&self) -> u32 {
+        self.marks.epochs.unwrap_or_default().0
+    }
+
     /// Notes the new end of the log. [`ZxidWatermarkFileWriter::write`] records it once it is durable.
     pub(super) fn note(&mut self, zxid: Zxid) {
         if zxid > self.marks.last() {

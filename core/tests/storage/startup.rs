@@ -192,6 +192,22 @@ fn log_that_ends_before_the_committed_zxid_is_a_loss_even_without_watermarks() {
     assert!(!is_lost(&mem));
 }
 
+#[test]
+fn loss_is_recorded_again_after_its_record_was_deleted() {
+    let (mem, history) = member();
+    remove(&mem, LOGS[2]);
+    let mut store = start(&mem).store;
+    store.set_accepted_epoch(4).unwrap();
+    for name in ["acceptedEpoch", "currentEpoch", "watermarks", "damaged"] {
+        mem.remove(&Path::new(SNAP).join(name)).unwrap();
+    }
+    store.record_loss_before_next_write();
+    let (image, options) = (history.snap_stream(), StorageRecoveryOptions::default());
+    let received = storage::receive_snapshot(&shared(&mem), Path::new(SNAP), 1, LAST, &mut &image[..], &options);
+    store.install(&received.unwrap()).unwrap();
+    assert!(matches!(start(&mem).history, Lost { accepted: 4, .. }), "the sync has not finished");
+}
+
 /// Regression test: a start deleted a log that was cut within its first record, and only then detected the loss.
 #[test]
 fn log_without_transactions_stays_if_the_committed_zxid_shows_a_loss() {

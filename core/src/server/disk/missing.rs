@@ -154,6 +154,29 @@ impl MissingDataFileCheck {
         Ok(recreated.is_ok())
     }
 
+    /// The check for a member that may have lost data. Only recreates a deleted `version-2`, so that the member can
+    /// save the leader's snapshot. It writes no file there, because the operator may still put the old files back.
+    pub(super) fn run_without_history(&mut self, store: &mut LogAndSnapshotStore) {
+        self.next_check = Instant::now() + CHECK_INTERVAL;
+        if self.parents.iter().all(|parent| version_dir(parent).exists()) {
+            return;
+        }
+        store.record_loss_before_next_write();
+        // The leader's snapshot replaces all snapshots, so none of them is too new.
+        match self.recreate_dirs(Zxid(i64::MAX)) {
+            Ok(_) => {
+                tracing::warn!(
+                    "recreated a deleted data directory; this member still needs a snapshot from the leader"
+                );
+                self.recreate_autopurge_marker();
+            }
+            Err(error) => {
+                self.next_check = Instant::now() + RETRY_INTERVAL;
+                tracing::error!(%error, "cannot recreate a deleted data directory; this member cannot sync without it");
+            }
+        }
+    }
+
     /// Rewrites the file `autopurge`, if it existed at startup. Call this only after a directory was lost, because an
     /// operator may delete that file alone to turn the default purging off.
     fn recreate_autopurge_marker(&self) {

@@ -185,10 +185,11 @@ impl DiskWriter {
         Ok(())
     }
 
-    /// Checks for missing files, and returns false if they cannot be recreated. Does nothing while the member may have
-    /// lost data, because its files must then stay as they are.
+    /// Checks for missing files, and returns false if they cannot be recreated. While the member may have lost data,
+    /// its files must stay as they are, so only the directories are recreated.
     fn check_files(&mut self) -> Result<bool, Error> {
         if !self.commits.has_history {
+            self.timed(|writer| writer.missing.run_without_history(&mut writer.store));
             return Ok(true);
         }
         let with_epochs = self.is_ensemble_member();

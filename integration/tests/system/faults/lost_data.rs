@@ -109,6 +109,24 @@ async fn check_heals(damage: impl FnOnce(&MemberDataFiles) -> TestResult) -> Tes
     Ok(())
 }
 
+/// Regression test: if the damaged files were deleted while the member waited for a leader, it could not save the
+/// leader's epoch or snapshot.
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_member_heals_although_its_directories_are_deleted_while_it_waits() -> TestResult {
+    let (mut ensemble, client) = lagging_ensemble(three()?).await?;
+    let files = MemberDataFiles::of(&ensemble, 1)?;
+    fs::remove_file(files.newest_log())?;
+    ensemble.start_members(&[1, 2])?;
+    wait_for_no_vote(&mut ensemble)?;
+    [&files.snap_dir, &files.log_dir].into_iter().try_for_each(|dir| fs::rename(dir, dir.with_extension("deleted")))?;
+    ensemble.rejoin(3)?;
+    ensemble.wait_until_consistent()?;
+    ensemble.kill_members(&[1, 3])?;
+    ensemble.rejoin(1)?;
+    assert_eq!(count(&client).await?, 4 * BATCH);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn ensemble_without_a_safe_quorum_says_why_until_the_loss_is_accepted() -> TestResult {
     let (builder, [admin, ..]) = http::three_members()?;
