@@ -247,6 +247,17 @@ mod tests {
         }
     }
 
+    /// Regression test: an empty entry was accepted if line breaks separated the members.
+    #[test]
+    fn reconfig_rejects_empty_lines_between_members() {
+        for list in ["server.1=a\n\nserver.3=c", "server.1=a\nserver.2=b\n", " \nserver.2=b"] {
+            assert_usage_error(&format!("reconfig -members '{list}'"), "empty entry");
+        }
+        for list in ["server.1=a\nserver.2=b", "server.1=a,\n  server.2=b\n"] {
+            assert!(parse(&format!("reconfig -members '{list}'")).is_ok(), "{list:?}");
+        }
+    }
+
     #[test]
     fn json_flag_is_parsed_where_supported() {
         let json = |line: &str| parse_command(&words::split(line).unwrap(), "/").map(|parsed| parsed.json);

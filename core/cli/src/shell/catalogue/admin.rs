@@ -109,8 +109,13 @@ fn limits(args: &ParsedShellArgs) -> Result<QuotaLimitUpdates, String> {
 fn reconfig(args: &ParsedShellArgs) -> Result<ReconfigArgs, String> {
     // The server skips empty entries, so an unset variable in `-members "$A,$B,$C"` would remove a member.
     for flag in ["members", "add", "remove"] {
-        if args.text(flag).is_some_and(|list| list.split(',').any(|entry| entry.trim().is_empty())) {
-            return Err(format!("-{flag} has an empty entry; check for an unset variable or an extra comma"));
+        let Some(list) = args.text(flag) else { continue };
+        // The server also accepts one member per line.
+        let separator = if flag == "members" && !list.contains(',') { '\n' } else { ',' };
+        if list.split(separator).any(|entry| entry.trim().is_empty()) {
+            return Err(format!(
+                "-{flag} has an empty entry; check for an unset variable, or an extra comma or line break"
+            ));
         }
     }
     let text = |name| args.text(name).map(str::to_ascii_lowercase);
