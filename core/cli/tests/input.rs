@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use crate::cli_fixture::CliFixture;
-use crate::program::{CLOSED_ADDRESS, cli, menagerie, run_ok, run_with_input, stderr, stdout};
+use crate::program::{CLOSED_ADDRESS, cli, menagerie, run_ok, run_with_input, stderr, stdout, write_config};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::os::unix::ffi::OsStrExt;
@@ -207,5 +207,17 @@ fn wait_does_not_read_a_pipe_twice() {
         let args = [name, "--wait", "1", "--server", CLOSED_ADDRESS, option, "/dev/stdin"];
         let output = run_with_input(menagerie().args(args), input.as_bytes());
         assert!(stderr(&output).contains(expected), "{output:?}");
+    }
+}
+
+/// Regression test: for a piped backup, snapshot or log, the only explanation was "Illegal seek".
+#[test]
+fn piped_data_file_is_refused_with_advice() {
+    let home = tempfile::tempdir().unwrap();
+    let config = write_config(home.path(), "clientPort=1\n");
+    let restore = ["restore", "/dev/stdin", config.to_str().unwrap()];
+    for args in [restore, ["snapshot", "dump", "/dev/stdin"], ["log", "dump", "/dev/stdin"]] {
+        let output = run_with_input(menagerie().args(args), b"");
+        assert!(!output.status.success() && stderr(&output).contains("to a regular file"), "{args:?}: {output:?}");
     }
 }

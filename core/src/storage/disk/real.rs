@@ -54,8 +54,12 @@ impl Disk for RealDisk {
 
     fn read_from(&self, path: &Path, offset: u64) -> io::Result<Box<dyn Read + Send>> {
         let mut file = File::open(path)?;
-        file.seek(SeekFrom::Start(offset))?;
-        Ok(Box::new(file))
+        match file.seek(SeekFrom::Start(offset)) {
+            Err(error) if error.kind() == io::ErrorKind::NotSeekable => {
+                Err(io::Error::new(error.kind(), "it is a pipe or a device; save its data to a regular file first"))
+            }
+            position => position.map(|_| Box::new(file) as _),
+        }
     }
 
     fn next_data_offset(&self, path: &Path, offset: u64) -> io::Result<u64> {
