@@ -80,7 +80,8 @@ pub enum PersistentNodeKind {
     Ttl(Duration),
 }
 
-/// A sender that is dropped once the writes to the `touch` child have stopped.
+/// The payload of a request to stop the periodic writes that keep a TTL znode from expiring. The task that makes the
+/// writes drops this sender once it has stopped, which wakes the requester.
 type TtlRefreshStoppedSender = oneshot::Sender<()>;
 
 /// A handle that keeps a znode in place. See [the module](self) for its guarantees.

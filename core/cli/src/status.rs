@@ -134,7 +134,8 @@ pub(crate) async fn health(options: &HealthCheckCliOptions) -> u8 {
     }
 }
 
-/// One line per server, which is an error if the server is not healthy.
+/// The output of `menagerie health`, one line per server: `Ok` for a healthy server, and `Err` with the reason
+/// otherwise.
 type HealthResults = Vec<Result<String, String>>;
 
 async fn check_health(servers: &ClientBuilder, timeout: Duration) -> Result<HealthResults, Box<dyn Error>> {

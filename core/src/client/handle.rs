@@ -423,7 +423,8 @@ impl Client {
     }
 }
 
-/// A request about to be queued.
+/// The argument of `Client::submit`: a request record that has not been serialized yet, with its opcode and the details
+/// that the session needs to handle the reply.
 pub(super) struct UnencodedClientRequest<'a, R> {
     pub(super) op: OpCode,
     pub(super) write: bool,

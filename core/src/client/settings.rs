@@ -6,7 +6,10 @@ use super::net::hosts::HostList;
 use super::session::SessionConfig;
 use crate::wire::{HostPort, Secret, Zxid};
 
-/// The builder's settings, updated by `Client::set_hosts` and `Client::add_auth`.
+/// The settings from which a client builds the [`SessionConfig`] of each new session, such as after an expiry.
+///
+/// They start as the builder's settings. `Client::set_hosts` and `Client::add_auth` update them, so that the changes
+/// also apply to later sessions.
 #[derive(Debug)]
 pub(super) struct SessionConfigTemplate {
     pub(super) hosts: Vec<HostPort>,

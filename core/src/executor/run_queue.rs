@@ -17,7 +17,7 @@ const PRIORITY_QUOTA: Duration = Duration::from_micros(7_500);
 /// The share of its time that a thread may spend in client and batch tasks before another thread is added.
 const TARGET_UTILIZATION: f64 = 0.75;
 
-/// The scheduling class of a task.
+/// The kind of work that an async task does, which determines its priority in the executor's run queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TaskSchedulingClass {
     /// A connection to another member. Runs before client tasks, within `CONSENSUS_QUOTA` and `PRIORITY_QUOTA`.

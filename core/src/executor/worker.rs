@@ -65,6 +65,7 @@ struct ExecutorThreadPoolState {
     is_stopped: bool,
 }
 
+/// The state of the watchdog: the sleeping thread that starts to work if the other threads are stuck in tasks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ExecutorWatchdogState {
     /// No thread has the role. The next one to sleep takes it.

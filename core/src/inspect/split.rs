@@ -8,7 +8,8 @@ pub const CONFLICT_ADVICE: &str =
 
 const STANDALONE: &str = "standalone";
 
-/// The answers of one server.
+/// The id, role and member list that one server has reported. Comparing two of these can prove that the servers do not
+/// belong to the same ensemble.
 #[derive(Debug, Clone)]
 pub struct SplitBrainCheckServerInfo<'a> {
     /// The server's name in messages.

@@ -10,7 +10,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::ConnId;
 
-/// The state of the extensions, shared between the replica and the connection tasks.
+/// Records whether this member announces the protocol extensions and ClickHouse Keeper's feature flags to clients, and
+/// which connections use Keeper's format of `multiRead`.
+///
+/// The replica updates the two announcement flags, and the connection tasks check them when they serve reads.
 #[derive(Debug, Default)]
 pub(super) struct MemberExtensionFlags {
     is_offered: AtomicBool,

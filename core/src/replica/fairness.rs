@@ -66,7 +66,9 @@ pub enum FairnessDelayDecision {
     At(u64),
 }
 
-/// The cost of one connection's writes in flight.
+/// Limits the total cost of one connection's unanswered writes while sessions with a lighter load are writing.
+///
+/// The limit is `WINDOW_COST`, plus a burst allowance from a token bucket.
 #[derive(Debug, Default)]
 pub struct InflightWriteCostBudget {
     in_flight: u64,
@@ -165,6 +167,8 @@ struct SessionFairnessTrackerState {
     next_prune_ms: u64,
 }
 
+/// The recent load of one session that counts as heavy, and the delay of its next huge request. Times are monotonic, in
+/// milliseconds.
 #[derive(Debug, Default)]
 struct HeavySessionThrottleState {
     peak_cost: u64,

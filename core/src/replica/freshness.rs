@@ -12,7 +12,8 @@ use super::{ConnId, Replica, ReplicaOutput};
 use crate::wire::Zxid;
 use crate::zab::{ZabInput, ZabRole};
 
-/// How far a member lags. All times are in monotonic milliseconds.
+/// Measures how far this member lags behind the leader with periodic probes, and holds the deadline after which it is
+/// too stale to serve clients. All times are in monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(super) struct ReplicaStalenessTracker {
     /// Zab's current role. On a learner, the replica adopts this role only once it has caught up. `None` without a

@@ -72,7 +72,8 @@ pub fn serve(
     serve_within(shared, tree, caller, ReadRequest { xid, op, body }, usize::MAX, out) != CostLimitedReadOutcome::Close
 }
 
-/// A read request.
+/// A client request that is served from this member's own state, without the leader: a read, a watch operation or a
+/// ping. The header is decoded, and `body` is still in wire format.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ReadRequest<'a> {
     pub(super) xid: i32,

@@ -22,7 +22,8 @@ const ACCEPT_LOSS_FILE: &str = "acceptLoss";
 /// Maximum number of bytes read from the `damaged` file.
 const MAX_RECORD_BYTES: u64 = 4096;
 
-/// The contents of the `damaged` file.
+/// The contents of the marker file `damaged`, which records across restarts that the logs and snapshots cannot be
+/// trusted, and why.
 struct StorageDamageMarker {
     /// The files count as intact again only if recovery reaches this zxid. Deleting or shortening a damaged file
     /// removes the evidence of the damage, but does not undo it.

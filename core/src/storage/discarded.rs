@@ -22,7 +22,7 @@ pub(super) const REPLACED: &str = "replaced";
 pub(super) const TRUNCATED: &str = "truncated";
 const COPY_CHUNK_BYTES: u64 = 64 << 10;
 
-/// How long the data that a sync removes is kept.
+/// How long a member keeps the data that it discards when it synchronizes with the leader by SNAP or TRUNC.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiscardedHistoryRetention {
     /// Until the operator deletes it, because it may be the only copy.
@@ -32,7 +32,10 @@ pub enum DiscardedHistoryRetention {
     Latest,
 }
 
-/// A subdirectory of both data directories that receives the data removed by one sync.
+/// The directory that keeps the snapshots and log records that a member discards when it synchronizes with the leader
+/// by SNAP or TRUNC.
+///
+/// It is a subdirectory, with the same name, of both the snapshot directory and the log directory.
 pub(super) struct DiscardedHistoryDir<'a> {
     disk: &'a dyn Disk,
     name: String,

@@ -14,7 +14,7 @@ pub fn write_my_id(disk: &dyn Disk, path: &Path, id: i64) -> Result<(), Error> {
     disk::write_text_atomically(disk, path, &format!("{id}\n"))
 }
 
-/// A marker file of an ensemble member.
+/// An empty file in a member's snapshot directory whose existence records one fact across restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DataDirMarkerKind {
     /// The tree comes from a leader's snapshot and has not been compared with other members' trees, so it is no

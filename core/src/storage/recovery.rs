@@ -126,7 +126,7 @@ pub(super) fn remove_empty_logs_beyond_end(
     Ok(())
 }
 
-/// The state that is left in damaged files.
+/// The tree and sessions that can still be recovered from a data directory with damaged snapshots or logs.
 #[derive(Debug)]
 pub struct SalvagedState {
     /// The tree and the sessions.

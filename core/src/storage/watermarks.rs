@@ -28,7 +28,8 @@ const KIND_END: [u8; 4] = *b"zxid";
 /// Maximum number of bytes read, which is enough for a million epochs.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
-/// The contents of the watermark file.
+/// The epochs and zxids that this server is known to have made durable, as recorded in the file `watermarks`. If the
+/// other files contain less, data has been lost.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct DurableZxidWatermarks {
     /// The accepted and the current epoch, or `None` if no ensemble member has used the directory.

@@ -18,6 +18,8 @@ use crate::wire::quorum::{SessionTouch, TreeDigestVerdict, ZabPacket};
 /// `jute.maxbuffer`.
 const MAX_TOUCHES: usize = 50_000;
 
+/// The Zab state that a member keeps across role changes, and that the election, leader and learner code all use:
+/// configuration, epochs, log, pending disk writes and queued outputs.
 #[derive(Debug)]
 pub(super) struct ZabPeerCore {
     pub(super) config: ZabConfig,

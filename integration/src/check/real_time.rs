@@ -18,9 +18,11 @@ enum RealTimeOrderEvent {
     Acknowledged(Zxid),
 }
 
+/// A write or a sync from a recorded history, with the zxid that places it in the server's order of transactions.
 struct ZxidOrderedRequest<'a> {
     client: &'a str,
     request: &'a ModelRequest,
+    /// The zxid of a write's transaction, or the zxid in the reply to a sync.
     at: Zxid,
 }
 

@@ -52,22 +52,22 @@ impl SlowEnsembleFixture {
         let (builder, [console, ..]) = http::three_members()?;
         // The dynamic configuration lists the client ports, so one member's address is enough to find the others.
         let ensemble = builder.dynamic().set("skipACL", "no").set("console.writable", "true").start()?;
-        let scene = SlowEnsembleFixture { runtime: Runtime::new()?, strace: None, ensemble, console };
-        scene.runtime.block_on(async {
-            let admin = scene.connect(1, "deploy").await?;
+        let fixture = SlowEnsembleFixture { runtime: Runtime::new()?, strace: None, ensemble, console };
+        fixture.runtime.block_on(async {
+            let admin = fixture.connect(1, "deploy").await?;
             for path in ["/app", "/app/workers", POLLED_PATH, WATCHED_PATH] {
                 admin.create(path, "{}", CreateMode::Persistent).await?;
             }
             for number in 0..6 {
-                let (client, path) = (scene.connect(number, "worker").await?, format!("/app/workers/{number}"));
+                let (client, path) = (fixture.connect(number, "worker").await?, format!("/app/workers/{number}"));
                 client.create(&path, "", CreateMode::Ephemeral).await?;
                 let (reader, read_path) = (client.clone(), path.clone());
-                scene.repeat(250, 5, move || reader.get_data(&read_path));
-                scene.repeat(250, 1, move || client.set_data(&path, "alive", Version::Any));
+                fixture.repeat(250, 5, move || reader.get_data(&read_path));
+                fixture.repeat(250, 1, move || client.set_data(&path, "alive", Version::Any));
             }
             TestResult::Ok(())
         })?;
-        Ok(scene)
+        Ok(fixture)
     }
 
     /// Starts `incident`, and returns the strings that a correct diagnosis must contain, such as the znode's path and

@@ -12,7 +12,7 @@ use crate::port;
 
 pub use super::jaas::{SUPER_USER, super_user_setting};
 
-/// The HTTP port of an admin server on 127.0.0.1, with methods that send requests to it.
+/// A blocking HTTP client for a test server's admin port. The field is the port number on 127.0.0.1.
 #[derive(Clone, Copy, Debug)]
 pub struct AdminHttpClient(pub u16);
 

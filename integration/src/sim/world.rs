@@ -24,7 +24,10 @@ pub const TICK_MS: u64 = 100;
 /// `syncLimit` of simulated members, in ticks.
 pub const SYNC_LIMIT: u64 = 5;
 
-/// The state that is specific to one kind of simulation.
+/// The system under test in a simulation: the Zab layer alone, or complete servers with their clients.
+///
+/// The implementing type holds the state that [`SimWorld`] does not share between the kinds of simulation. Its
+/// associated types define the events, the per-member state and the invariant checker.
 pub trait SimulatedSystem: Sized {
     /// The bugs that can be planted.
     type Bug: Copy + PartialEq;

@@ -43,7 +43,8 @@ const KILL_PERCENT: u32 = 65;
 /// The alias makes clap parse the whole list from one value. It would treat a `Vec` field as a repeatable option.
 type AclListCliArg = Vec<Acl>;
 
-/// The options that all subcommands share.
+/// The command-line options for connecting and authenticating to the ensemble, and the ACL for new znodes. All
+/// subcommands accept them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConnectCliOptions {
     /// Connect string: host:port, separated by commas, and an optional /chroot
@@ -159,6 +160,10 @@ pub(crate) struct CommandStopDeadline {
     pub(crate) kill_at: Instant,
 }
 
+/// A client whose session is confirmed to be alive by periodic `sync` requests.
+///
+/// The age of the last answered `sync` determines whether a command may start, and when a running command must be
+/// stopped because the session could expire. The module documentation derives the time limits.
 #[derive(Clone)]
 pub(crate) struct SyncConfirmedSession {
     pub(crate) client: Client,

@@ -20,6 +20,7 @@ pub(crate) fn is_shutdown(signal: Signal) -> bool {
     [Signal::INT, Signal::QUIT, Signal::TERM].contains(&signal)
 }
 
+/// Receives the Unix signals in [`FORWARDED`], which this process passes on to the user's command.
 pub(crate) struct ForwardedSignals {
     receivers: Vec<(Signal, unix::Signal)>,
     has_received_sigint: bool,

@@ -121,7 +121,8 @@ async fn run_until_signal(
     Ok(0)
 }
 
-/// The state that the attempts of a worker share.
+/// The task handler of the `worker` subcommand. It runs the user's command as a child process for each task attempt,
+/// with the task's input on standard input, and returns the standard output as the result.
 #[derive(Clone)]
 struct TaskCommandRunner {
     command: ChildCommandLine,

@@ -18,7 +18,8 @@ pub(crate) const MIN_SERVER_LIMIT_BYTES: usize = 4096;
 /// The encoded size of a multi with two checks and one `setData`, without the three paths and the data.
 const PROBE_OVERHEAD_BYTES: usize = 72;
 
-/// Adds the operations that give a probe its size.
+/// A function that pads a size probe with operations. The probe is a multi that tests whether the server accepts a
+/// request of that size.
 type AddSizeProbeOpsFn = Box<dyn Fn(MultiBuilder) -> MultiBuilder + Send>;
 
 /// Serializes the probes of a session. An oversized probe would otherwise make a concurrent smaller one fail too.

@@ -148,7 +148,9 @@ where
     }
 }
 
-/// A marker that each of a session's unfinished background deletes holds a reference to.
+/// Counts a session's unfinished background deletes through the reference count of an `Arc`.
+///
+/// Each session has one token, and each delete holds a clone of its `Arc`. [`has_cleanup_backlog`] reads the count.
 #[derive(Debug)]
 pub(crate) struct PendingCleanupCountToken;
 

@@ -114,6 +114,8 @@ impl fmt::Debug for LeaderWatcher {
     }
 }
 
+/// Reads an election's current leader without joining the election, and holds the watches that signal a change of that
+/// leader.
 struct CurrentLeaderReader {
     client: Client,
     path: String,
@@ -156,8 +158,10 @@ impl WatchedStateSource for CurrentLeaderReader {
     }
 }
 
-/// The leader and the watches that cover it, or `None` if the election changed between two reads and must be read
-/// again.
+/// The result of one attempt to read an election's current leader.
+///
+/// The outer `Option` is `None` if the election changed during the attempt, which must then be repeated. The inner
+/// `Option` is `None` if the election has no leader. One of the watches fires when the result may be out of date.
 type LeaderObservation = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
 
 impl CurrentLeaderReader {

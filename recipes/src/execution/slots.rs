@@ -12,14 +12,14 @@ use tracing::{Span, warn};
 use super::attempt::panic_error;
 use super::error::HandlerError;
 
-/// A fixed number of slots. Each running handler occupies one.
+/// A semaphore that limits how many task handlers a worker runs at once. Each running handler holds one permit.
 #[derive(Debug)]
 pub(crate) struct TaskHandlerLimiter {
     permits: Arc<Semaphore>,
     abandoned: watch::Sender<usize>,
 }
 
-/// An occupied slot. Dropping it frees the slot.
+/// A permit to run one task handler. It occupies one slot of the worker's concurrency limit until it is dropped.
 #[derive(Debug)]
 pub(crate) struct TaskHandlerPermit {
     _permit: Option<OwnedSemaphorePermit>,
@@ -33,7 +33,7 @@ impl TaskHandlerLimiter {
         TaskHandlerLimiter { permits, abandoned: watch::Sender::new(0) }
     }
 
-    /// Returns a future for the next free slot. Slots are granted in the order of the calls, not of the first polls.
+    /// Returns a future for the next free permit. Permits are granted in the order of the calls, not of first polls.
     pub(crate) fn acquire(&self) -> impl Future<Output = TaskHandlerPermit> + Send + use<> {
         let mut waiting = Box::pin(unconstrained(Arc::clone(&self.permits).acquire_owned()));
         // The first poll joins the semaphore's queue.
@@ -49,7 +49,7 @@ impl TaskHandlerLimiter {
         }
     }
 
-    /// Subscribes to the number of slots whose blocking handler timed out or was cancelled, but has not returned.
+    /// Subscribes to the number of permits whose blocking handler timed out or was cancelled, but has not returned.
     pub(crate) fn abandoned(&self) -> watch::Receiver<usize> {
         self.abandoned.subscribe()
     }
@@ -59,7 +59,7 @@ impl TaskHandlerPermit {
     /// Runs `handler` on tokio's blocking pool, in the current span.
     ///
     /// # Cancel safety
-    /// A thread cannot be stopped. If the future is dropped, the slot counts as abandoned until `handler` returns. A
+    /// A thread cannot be stopped. If the future is dropped, the permit counts as abandoned until `handler` returns. A
     /// handler that is still waiting for a thread does not start.
     pub(crate) async fn run_blocking<T: Send + 'static>(
         self,
@@ -72,7 +72,7 @@ impl TaskHandlerPermit {
             slot.abandoned.send_modify(|count| *count += 1);
         });
         let joined = tokio::task::spawn_blocking(move || {
-            // This closure owns `slot`, so the slot stays occupied until `handler` returns.
+            // This closure owns `slot`, so the permit is held until `handler` returns.
             if slot.is_abandoned.load(Ordering::Relaxed) {
                 return Err(HandlerError::from("the attempt ended before a thread was free"));
             }

@@ -233,6 +233,8 @@ impl Drop for GuardLossMonitor {
     }
 }
 
+/// The sender through which a background task reports to a guard's owner that the lock, leadership or other held
+/// resource has been lost, and why.
 #[derive(Debug, Clone)]
 pub(crate) struct GuardLossNotifier {
     reason: Arc<watch::Sender<Option<GuardLossReason>>>,

@@ -48,7 +48,8 @@ pub(super) struct TaskAssignment {
     pub(super) record: TaskRecord,
 }
 
-/// The end of an assignment, ready to be written.
+/// The multi operations that end a task's assignment to a worker and record the reason, such as success, a retry or a
+/// move to the dead letters. They have not been committed yet.
 #[derive(Debug)]
 pub(super) struct PreparedAssignmentEnd {
     assignment: TaskAssignment,

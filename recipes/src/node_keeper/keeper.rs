@@ -28,7 +28,7 @@ type NodeKeeperSetDataRequest = (Bytes, NodeKeeperReplySender);
 
 type NodeKeeperReplySender = oneshot::Sender<Result<(), Error>>;
 
-/// A request that ends the task.
+/// A request that stops the background task of a [`NodeKeeper`].
 #[derive(Debug)]
 enum NodeKeeperStopRequest {
     /// See [`NodeKeeper::remove`].
@@ -37,7 +37,8 @@ enum NodeKeeperStopRequest {
     Abort,
 }
 
-/// The data that the task has reverted to because the newest update was rejected. The next update clears it.
+/// The earlier znode data that a [`NodeKeeper`]'s background task has gone back to because the newest update was
+/// rejected, or `None` if there was no rejection. The next update clears it.
 type NodeKeeperRollbackData = Arc<Mutex<Option<Bytes>>>;
 
 /// Keeps the znode in place after its [`NodeKeeper`] is dropped, until this value is dropped too.

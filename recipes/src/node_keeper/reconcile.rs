@@ -455,7 +455,10 @@ impl Drop for NodeReconciler {
     }
 }
 
-/// The paths for which one session has a [`UnconfirmedCreatePermit`], stored with `Client::extension`.
+/// The paths, including the chroot, for which a session holds an [`UnconfirmedCreatePermit`].
+///
+/// A task that needs the permit for one of these paths waits on the channel until the path is removed. Each session has
+/// one set, stored with `Client::extension`.
 struct PendingCreatePaths(watch::Sender<BTreeSet<String>>);
 
 /// The exclusive right, within one session, to have an unconfirmed create at a path.

@@ -10,11 +10,16 @@ use tokio::sync::watch;
 
 use crate::common::weak_value_map::WeakValueMap;
 
-/// The paths on the server for which a [`StoppingKeeperGuard`] exists. It belongs to the client and not to the session,
-/// because a cleanup continues after an expiry.
+/// A client's registry of the paths that have a [`StoppingKeeperGuard`], keyed by the path including the chroot.
+///
+/// Each value is a channel that closes when the path's last guard is dropped. The registry belongs to the client and
+/// not to the session, because a cleanup continues after the session has expired.
 struct StoppingKeeperPaths(WeakValueMap<String, watch::Sender<()>>);
 
-/// Makes [`until_cleaned_up`] wait until this guard is dropped.
+/// A guard that marks a path as having a stopped `NodeKeeper` whose znode may still have to be deleted.
+///
+/// While the guard exists, a new keeper of that path on the same client waits in [`until_cleaned_up`]. Otherwise it
+/// could adopt the znode just before the old keeper deletes it.
 #[derive(Debug)]
 pub(super) struct StoppingKeeperGuard(Arc<watch::Sender<()>>);
 

@@ -19,7 +19,9 @@ use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_channel::DrainOnDropReceiver;
 use crate::node_keeper::keeper::{NodeKeeper, wait_for_failure};
 
-/// A request to leave the partition. The member's task sends the outcome on this channel.
+/// The message with which `PartitionShareStream::leave` asks the [`PartitionMemberTask`] to leave the partition.
+///
+/// The message consists only of the reply channel, on which the task reports whether leaving succeeded.
 pub(super) type PartitionLeaveRequest = oneshot::Sender<Result<(), Error>>;
 
 /// The future of a `PartitionItemLockTask`. Resolves to the item's name and the task's outcome.

@@ -32,6 +32,8 @@ pub(super) fn watch_members(client: Client, members: String, rebalance_delay: Du
     Box::pin(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))))
 }
 
+/// The state of the stream that watches a partition's members. After a change it waits for `rebalance_delay` before it
+/// reads the member list, so that a burst of changes causes one rebalance.
 struct PartitionMembershipWatcher {
     /// The client as the application passed it. It provides the next session after an expiry.
     client: Client,

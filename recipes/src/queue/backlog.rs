@@ -76,9 +76,11 @@ impl QueueBacklogKeepAlive {
     }
 }
 
-/// The chroot, the items and locks directories, and the layout.
+/// Identifies the queue that a [`QueueBacklogCache`] belongs to: the chroot, the items directory, the locks directory
+/// and the layout.
 type QueueBacklogCacheKey = (String, String, String, usize);
 
+/// A session's cache of one queue's items and their locks, from which concurrent `take` calls pick different items.
 #[derive(Debug, Default)]
 pub(super) struct QueueBacklogCache {
     state: Mutex<QueueItemCacheState>,
@@ -94,6 +96,8 @@ pub(super) struct QueueBacklogCache {
 /// belong to the session, and remain when the item cache is reloaded or dropped.
 type OversizedQueueItems = Mutex<BTreeMap<String, OversizedQueueItem>>;
 
+/// A record of a queue item that was too large to claim. The item is skipped until `retry_at`, unless its version or
+/// its length changes.
 #[derive(Debug)]
 struct OversizedQueueItem {
     version_and_len: (i32, usize),
@@ -124,6 +128,7 @@ struct QueueItemCacheState {
     preferred: Option<String>,
 }
 
+/// An index of a queue's items and locks, with the watches that keep it up to date.
 #[derive(Debug)]
 struct CachedQueueView {
     items: ChildChangeWatch,

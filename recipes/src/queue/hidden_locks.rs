@@ -12,7 +12,11 @@ use tokio::time::Instant;
 const MIN_RECHECK_DELAY: Duration = Duration::from_millis(250);
 const MAX_RECHECK_DELAY: Duration = Duration::from_secs(4);
 
-/// The locks for which no event has arrived, and the time at which to list the locks again.
+/// The lock znodes of queue items for which this consumer gets no watch events, as happens if their ACL denies it read
+/// access.
+///
+/// The consumer can notice the release of such a lock only by listing the locks again, so this type also schedules
+/// the listings, with exponential backoff.
 #[derive(Debug, Default)]
 pub(super) struct UnreadableQueueItemLocks {
     names: BTreeSet<String>,

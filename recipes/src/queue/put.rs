@@ -120,6 +120,7 @@ async fn put_in_order(client: Client, callers: CallCombinerReceiver<PreparedQueu
     }
 }
 
+/// The encoded items of one put into a queue, ready to be written.
 #[derive(Clone)]
 struct PreparedQueuePut {
     config: Arc<QueueConfig>,

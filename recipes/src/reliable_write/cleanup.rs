@@ -239,7 +239,8 @@ pub(crate) fn names_being_deleted(client: &Client) -> Vec<String> {
     CleanupWorkerHandle::of(client).names.keys()
 }
 
-/// Makes [`until_deleted`] and [`until_descendants_deleted`] wait for as long as it exists.
+/// A token that marks the background delete of a path as pending. [`until_deleted`] and [`until_descendants_deleted`]
+/// wait until all tokens of the path are dropped.
 pub(crate) type PendingDeleteToken = Arc<watch::Sender<()>>;
 
 /// Announces that another task may soon submit a cleanup of `path`. All tokens and cleanups of a path share one

@@ -34,8 +34,10 @@ pub(crate) enum CasVersionCheckMode {
     Overwrite,
 }
 
+/// One caller's update of a [`BatchingCasRegister`], queued to be written in one compare-and-set with other updates.
 #[derive(Clone)]
 struct CasUpdateRequest {
+    /// The value to pass to `apply` if the znode does not exist.
     initial: Bytes,
     apply: CasUpdateFn,
 }
@@ -47,6 +49,7 @@ impl CasUpdateRequest {
     }
 }
 
+/// A function that computes a register's new value from its current one, or returns `None` to leave it unchanged.
 type CasUpdateFn = Arc<dyn Fn(&Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The result of applying a batch of updates to one value, in order.

@@ -15,6 +15,8 @@ type SortedChildNames = Arc<Vec<String>>;
 #[derive(Debug, Default)]
 pub(crate) struct CoalescedChildListings(Mutex<BTreeMap<String, Arc<CoalescedChildListing>>>);
 
+/// The listing of one znode's children that concurrent callers share, so that they need only one `sync` and one
+/// `getChildren`.
 #[derive(Debug, Default)]
 struct CoalescedChildListing {
     /// The number of callers so far. Each caller takes the next value as its sequence number.

@@ -290,7 +290,10 @@ impl Schedule {
     }
 }
 
-/// One leadership of a runner. Every write of the status is fenced, so the leader is its only writer.
+/// The state of a schedule runner from its election as leader until it stops leading.
+///
+/// The leader starts the scheduled runs and records them in the schedule's status. Every write of the status is fenced,
+/// so the leader is its only writer.
 struct ScheduleLeaderTerm<'s> {
     schedule: &'s Schedule,
     held: HeldResource,

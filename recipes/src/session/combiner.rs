@@ -20,6 +20,8 @@ pub(crate) type CombinerCallerId = u64;
 /// replies.
 pub(crate) struct CallCombinerReceiver<Q, R>(Arc<CallCombinerQueue<Q, R>>);
 
+/// The calls that wait for one background worker, which serves all concurrent calls on a session and path. `Q` is the
+/// type of their requests and `R` that of the replies.
 struct CallCombinerQueue<Q, R> {
     state: Mutex<CallCombinerQueueState<Q, R>>,
     /// Notified when a caller arrives or leaves.

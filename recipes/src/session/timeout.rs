@@ -17,7 +17,9 @@ pub(crate) struct RecipeWaitContext {
 }
 
 impl RecipeWaitContext {
-    /// Creates the timeout. Pass `None` as `client` to use the ambient client.
+    /// Creates the context for one wait of `recipe` at `path`. The timeout does not start until [`Self::apply`] runs.
+    ///
+    /// If `client` is `None`, diagnostics use the ambient client, provided that it already exists.
     pub(crate) fn new(recipe: &'static str, client: Option<&Client>, path: &str, timeout: Option<Duration>) -> Self {
         let client = client.cloned().or_else(ambient::existing);
         RecipeWaitContext { client, recipe, path: path.to_owned(), timeout }

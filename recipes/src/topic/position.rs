@@ -16,6 +16,8 @@ pub(super) struct SkippedTopicMessages {
     pub(super) is_open_ended: bool,
 }
 
+/// A subscriber's position in a topic's sequence of messages. It determines the next message to deliver, and detects
+/// the messages that were skipped.
 #[derive(Debug, Default)]
 pub(super) struct TopicReaderPosition {
     /// The czxid of the messages directory.

@@ -29,6 +29,10 @@ pub(super) struct CommitWitnessZnodeGuard {
     key: ChrootAndParentPath,
 }
 
+/// An ephemeral znode to which a commit writes a GUID as part of its multi. If the reply is lost, reading the znode
+/// shows whether the commit was applied.
+///
+/// Dropping this value deletes the znode in the background.
 #[derive(Debug)]
 struct CommitWitnessZnode {
     path: String,
@@ -40,11 +44,14 @@ struct CommitWitnessZnode {
 /// applied. It holds the chroot and the witnesses' parent path, because clients with different chroots share a session.
 type ChrootAndParentPath = (String, String);
 
-/// The unused witnesses of one session.
+/// A session's pool of idle [`CommitWitnessZnode`]s. Reusing them saves a create and a delete for each commit.
 #[derive(Debug, Default)]
 struct CommitWitnessZnodePool(Mutex<UnusedWitnessZnodesByDir>);
 
-/// The most recently used directory comes first.
+/// The idle witness znodes of a [`CommitWitnessZnodePool`], grouped by parent directory.
+///
+/// The most recently used directory comes first. Directories beyond [`MAX_POOLED_DIRECTORIES`] are evicted, which
+/// deletes their witnesses.
 type UnusedWitnessZnodesByDir = VecDeque<(ChrootAndParentPath, Vec<CommitWitnessZnode>)>;
 
 impl CommitWitnessZnodeGuard {

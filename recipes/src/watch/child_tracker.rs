@@ -41,14 +41,15 @@ impl ChildChangeWatch {
         ChildChangeWatch { directory, watch: ChildTrackerWatch::Missing, is_stale: true, is_oneshot_only: false }
     }
 
-    /// Creates a tracker that uses only one-shot watches, so every change requires a new listing. Use it if the client
-    /// also watches the directory elsewhere: before ZooKeeper 3.9, a persistent watch replaces the client's other
-    /// watches on the same znode.
+    /// Like [`Self::new`], but sets only one-shot watches on the server, so every change requires a new listing.
+    ///
+    /// Use it if the client also watches the directory elsewhere: before ZooKeeper 3.9, a persistent watch replaces the
+    /// client's other watches on the same znode.
     pub(crate) fn with_oneshot_watches(directory: String) -> Self {
         ChildChangeWatch { is_oneshot_only: true, ..ChildChangeWatch::new(directory) }
     }
 
-    /// Makes the tracker stale, so that its owner lists the children again.
+    /// Marks the last listing as stale, so that the caller lists the children again.
     pub(crate) fn invalidate(&mut self) {
         self.is_stale = true;
     }
@@ -104,7 +105,7 @@ impl ChildChangeWatch {
         Poll::Ready(change)
     }
 
-    /// Waits for a change, for a caller that does not need the names. If the tracker is stale, as on the first call,
+    /// Waits for a change, for a caller that does not need the names. If the listing is stale, as on the first call,
     /// only sets the watch and returns.
     ///
     /// # Errors
@@ -129,7 +130,7 @@ impl ChildChangeWatch {
 
     /// Lists the children and sets the watch if necessary. [`ChildChangeWatch::poll`] reports later changes.
     ///
-    /// If the future is dropped, the tracker stays stale.
+    /// If the future is dropped, the listing stays stale.
     ///
     /// # Errors
     /// Returns `NONODE` if the directory does not exist. The watch then fires when it is created.

@@ -50,7 +50,8 @@ pub(super) struct RestoreToServersArgs {
     timeout: u64,
 }
 
-/// A server's response to the step `status`.
+/// A server's response to `restore?step=status` on its HTTP port: its current epoch, zxid and leader, and the backup
+/// that it has staged, if any.
 #[derive(Debug, Deserialize)]
 struct RestoreStatusResponse {
     server_id: Option<i64>,

@@ -37,7 +37,9 @@ pub enum LogFormat {
     Json,
 }
 
-/// The audit log file could not be opened for writing.
+/// The error of [`set_up`] if it cannot open the audit log file that `audit.file` names.
+///
+/// The log is written to one file per day, and the configured path is a symbolic link to the current one.
 #[derive(Debug, thiserror::Error)]
 pub enum AuditFileError {
     /// The daily file or the link to it could not be created.

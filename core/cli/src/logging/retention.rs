@@ -28,9 +28,9 @@ pub(super) struct RotatingLogAppender {
 
 impl RotatingLogAppender {
     pub(super) fn new(appender: RollingFileAppender, directory: PathBuf, name: String, max_old_files: usize) -> Self {
-        let pruning = RotatingLogAppender { appender, directory, name, max_old_files, pruned_day: AtomicI64::new(-1) };
-        pruning.prune_if_due();
-        pruning
+        let rotating = RotatingLogAppender { appender, directory, name, max_old_files, pruned_day: AtomicI64::new(-1) };
+        rotating.prune_if_due();
+        rotating
     }
 
     fn prune_if_due(&self) {

@@ -53,7 +53,8 @@ pub(crate) fn start_queue(format: LogFormat) -> io::Result<()> {
     Ok(())
 }
 
-/// The lines that are missing from standard error and have not been reported yet.
+/// Counts the log lines that were dropped or could not be written to standard error, and reports their number before
+/// the next line.
 #[derive(Default)]
 struct StderrLogGap {
     lost_lines: u64,

@@ -42,9 +42,10 @@ pub(crate) struct EnsemblePoller {
     confirmed: Vec<String>,
 }
 
-/// A client address, and the session on it.
+/// The poller's connection to one server, with the results of the latest queries to that server.
 struct MemberPollConnection {
     address: String,
+    /// Whether the user named this server. If not, it was discovered from another server's member list.
     is_named: bool,
     /// The id of the member that answered last, or of the member that is configured with this address.
     id: Option<i64>,

@@ -9,7 +9,7 @@ use menagerie_core::server::{DAMAGE_NOTICE_PREFIX, DISK_FULL_NOTICE};
 /// The maximum number of characters of an unexpected answer that are shown.
 const MAX_QUOTED_CHARS: usize = 80;
 
-/// The state of a server that is serving.
+/// The parsed response to the `srvr` four-letter word from a server that is serving clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SrvrSummary {
     pub(crate) mode: String,

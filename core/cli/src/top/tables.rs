@@ -112,7 +112,10 @@ pub(super) fn plain_text(snapshot: &EnsembleOverview<'_>) -> String {
     text
 }
 
-/// The leading cells of a row, its rates, its most frequent operation, and its last cell.
+/// One row of a traffic table in `menagerie top`.
+///
+/// The elements are the cells that identify the client, identity or path, its traffic rates, its most frequent
+/// operation, and the cell of the table's last column.
 type TrafficRankingRow<'a> = (Vec<Option<String>>, TrafficRates, &'a str, Option<String>);
 
 fn ranking(

@@ -1,17 +1,17 @@
-//! Accounting for system sleep.
+//! Accounting for the time during which the machine is suspended (asleep).
 //!
-//! The monotonic clock stops while the machine sleeps, but the servers keep counting down the session timeout. Session
-//! deadlines must therefore be moved earlier by the time spent asleep.
+//! The monotonic clock stops while the machine is suspended, but the servers keep counting down the session timeout.
+//! Session deadlines must therefore be moved earlier by the time spent suspended.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Measures how long the machine has slept since the clock was created. Clones report the same value.
+/// Measures how long the machine has been suspended since the clock was created. Clones report the same value.
 #[derive(Clone)]
 pub(crate) struct SystemSuspendClock(Arc<dyn Fn() -> Duration + Send + Sync>);
 
-/// A monotonic instant that can be corrected for later system sleep.
+/// A monotonic instant that [`SystemSuspendClock::instant`] can correct for any later suspension of the machine.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SleepAwareInstant {
     pub(crate) instant: Instant,
@@ -20,7 +20,7 @@ pub(crate) struct SleepAwareInstant {
 }
 
 impl SystemSuspendClock {
-    /// Returns the system's sleep clock. It always reads zero on platforms that do not report sleep time.
+    /// Returns the operating system's suspend clock. It always reads zero on platforms that do not report suspend time.
     pub(crate) fn system() -> Self {
         SystemSuspendClock(Arc::new(sleep::since_now()))
     }
@@ -29,8 +29,8 @@ impl SystemSuspendClock {
         (self.0)()
     }
 
-    /// Returns the recorded instant, moved earlier by the time slept since it was recorded. Returns `None` if `Instant`
-    /// cannot represent the result.
+    /// Returns the recorded instant, moved earlier by the time spent suspended since it was recorded. Returns `None` if
+    /// `Instant` cannot represent the result.
     pub(crate) fn instant(&self, moment: SleepAwareInstant) -> Option<Instant> {
         moment.instant.checked_sub(self.slept().saturating_sub(moment.slept))
     }
@@ -48,8 +48,8 @@ mod sleep {
 
     use rustix::time::{ClockId, clock_gettime};
 
-    /// Returns a function that measures sleep from now on. The two clocks are read in opposite order here and in the
-    /// closure, so the delay between the reads never counts as sleep.
+    /// Returns a function that measures suspend time from now on. The two clocks are read in opposite order here and in
+    /// the closure, so the delay between the reads never counts as suspend time.
     pub(crate) fn since_now() -> impl Fn() -> Duration {
         let awake = read(ClockId::Monotonic);
         let before = read(ClockId::Boottime).saturating_sub(awake);

@@ -4,7 +4,8 @@ use std::any::{Any, TypeId};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Holds at most one value of each type.
+/// The storage behind `Client::extension` and `Client::client_extension`, in which libraries attach their own state to
+/// a session or a client. It holds at most one value of each type.
 #[derive(Debug, Default)]
 pub(crate) struct ClientExtensionMap(Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>);
 

@@ -25,7 +25,8 @@ pub(crate) type SessionDriverCommandSender = mpsc::UnboundedSender<SessionDriver
 /// The session task's end of a [`SessionDriverCommandSender`].
 pub(crate) type SessionDriverCommandReceiver = mpsc::UnboundedReceiver<SessionDriverCommand>;
 
-/// One session, as client handles see it.
+/// The state of one session that the client handles share with the session task. Handles send commands through it, and
+/// the task publishes the session's status in it.
 #[derive(Debug)]
 pub(crate) struct SharedSessionState {
     /// Each session has its own channel, so a command can never reach another session.

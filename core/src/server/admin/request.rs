@@ -16,7 +16,8 @@ use crate::server::capacity::slots::PortConnectionPermit;
 use crate::server::{EventLoopPauseGuard, ServerContext};
 use crate::wire::Id;
 
-/// The client of an HTTP connection.
+/// The state that all requests on one HTTP connection share: the client's address and identities, and the resources
+/// that are held until the connection closes.
 pub(super) struct HttpConnectionInfo {
     pub(super) address: SocketAddr,
     pub(super) is_tls: bool,

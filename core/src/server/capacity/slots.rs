@@ -27,7 +27,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings about evictions on one port.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The connection slots of one port.
+/// Limits the number of connections on one port. When the port is full, it evicts an unauthenticated connection to
+/// admit a new one.
 #[derive(Debug)]
 pub(crate) struct EvictingConnectionLimiter {
     /// The name of the port, for the log.
@@ -41,6 +42,8 @@ pub(crate) struct EvictingConnectionLimiter {
 /// The evictable connections of one source by id, and thus oldest first, each with its address and eviction signal.
 type EvictableConnections = BTreeMap<u64, (IpAddr, CancellationToken)>;
 
+/// The open connections of an [`EvictingConnectionLimiter`], indexed so that the next one to evict is found without a
+/// scan.
 #[derive(Debug, Default)]
 struct ConnectionEvictionTable {
     next_id: u64,
@@ -54,7 +57,8 @@ struct ConnectionEvictionTable {
     last_warning: Option<Instant>,
 }
 
-/// The slot of one connection, released on drop.
+/// One connection's slot in an [`EvictingConnectionLimiter`], released on drop. It also carries the signal that the
+/// connection has been evicted and must close.
 #[derive(Debug)]
 pub(crate) struct PortConnectionPermit {
     slots: Arc<EvictingConnectionLimiter>,

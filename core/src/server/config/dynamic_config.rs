@@ -18,7 +18,8 @@ const CLIENT_ADDRESS_KEYS: [&str; 2] = ["clientPort", "clientPortAddress"];
 /// `zoo.cfg` keys that are removed only if the dynamic configuration includes this server's secure client address.
 const SECURE_ADDRESS_KEYS: [&str; 2] = ["secureClientPort", "secureClientPortAddress"];
 
-/// The static and dynamic configuration files of one member.
+/// Persists membership changes for one member: writes the `<zoo.cfg>.dynamic.*` files, and rewrites `zoo.cfg` to refer
+/// to the active one.
 #[derive(Debug)]
 pub(crate) struct DynamicConfigFiles {
     config_file: PathBuf,

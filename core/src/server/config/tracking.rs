@@ -1,6 +1,7 @@
 //! Settings for the tracking of heavy clients, hot paths and slow requests.
 
-/// Settings for tracking (`tracking.*`).
+/// The `tracking.*` settings of `zoo.cfg`, which control the server's statistics on its busiest clients and paths, its
+/// per-namespace metrics and its slow-request log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActivityTrackingConfig {
     /// `tracking.enabled`: whether to track heavy clients, hot paths, slow requests and the lag of learners, and to

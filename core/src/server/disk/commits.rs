@@ -12,7 +12,8 @@ use crate::zab::RecoveredZabState;
 /// Minimum interval between two periodic updates of the file `committedZxid`.
 pub(super) const RECORD_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The disk thread's record of how much of the log is committed.
+/// Periodically writes the last committed zxid to the file `committedZxid`, so that a restarted member knows how much
+/// of its log is committed. It runs on the disk thread.
 pub(crate) struct CommittedZxidRecorder {
     snapshot_dir: PathBuf,
     recorded: Zxid,

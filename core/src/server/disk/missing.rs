@@ -23,7 +23,7 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval after a check that could not recreate the files.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The results of the checks, shared between threads.
+/// The results of the [`MissingDataFileCheck`], which the disk thread shares with the threads that repair the damage.
 #[derive(Default)]
 pub(crate) struct MissingDataFileCheckState {
     /// The number of checks that found something missing.
@@ -61,7 +61,8 @@ impl MissingDataFileCheckState {
 /// The device and the inode of a directory.
 type DirDeviceAndInode = (u64, u64);
 
-/// The disk thread's check for missing files.
+/// The disk thread's periodic check for data files and directories that were deleted, moved or replaced while the
+/// server runs.
 pub(crate) struct MissingDataFileCheck {
     status: Arc<MissingDataFileCheckState>,
     /// `dataDir` and `dataLogDir`.

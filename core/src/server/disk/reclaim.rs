@@ -57,6 +57,7 @@ pub(crate) struct DiskSpaceReclaimer {
     is_tree_replaced: bool,
 }
 
+/// The state for freeing disk space by taking a snapshot and purging older files. It persists between attempts.
 struct DiskSpaceReclaimJob {
     probe: FreeDiskSpaceProbe,
     shared: Arc<SharedReplicaState>,

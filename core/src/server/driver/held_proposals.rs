@@ -7,7 +7,10 @@ use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
 use crate::zab::ZabOutput;
 
-/// The number of held proposals, and their packets. The event loop keeps their log entries.
+/// Holds back the PROPOSAL packets of the transactions that the leader delays so that they share one fsync (a group
+/// commit).
+///
+/// It also counts these proposals. Their log entries are buffered separately, by the event loop.
 #[derive(Default)]
 pub(crate) struct GroupCommitProposalBuffer {
     /// The zxid of the oldest held proposal.

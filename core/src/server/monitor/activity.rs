@@ -48,6 +48,8 @@ pub(crate) async fn run(context: Arc<ServerContext>, failed: CancellationToken) 
     context.metrics.unrecoverable_errors.add(u64::from(!restarts));
 }
 
+/// The state of the task that builds this member's activity report once per second: the recent metric readings, the
+/// heaviest clients and paths, the slow requests and the contended locks.
 #[derive(Default)]
 struct ServerActivityAggregator {
     updates: usize,

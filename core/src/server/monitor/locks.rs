@@ -25,6 +25,7 @@ const MAX_PATH_BYTES: usize = 1024;
 /// How long the address of a holder is cached, in milliseconds. The holder may reconnect meanwhile.
 const ADDRESS_CACHE_MS: u64 = 10_000;
 
+/// Samples the holders of the locks that have waiters, to find the locks that one holder has blocked for too long.
 #[derive(Default)]
 pub(super) struct ContendedLockSampler {
     /// The holder of each contended lock: the creation zxid of its znode, and the monotonic time in milliseconds at
@@ -38,7 +39,7 @@ pub(super) struct ContendedLockSampler {
     clients_expire_ms: u64,
 }
 
-/// The front of a lock's queue.
+/// The current holder of a lock: the creation zxid and the session of the first znode in the lock's wait queue.
 struct LockHolderSummary {
     czxid: Zxid,
     session: i64,

@@ -29,7 +29,8 @@ impl From<ZabInput> for PeerInputBatch {
 /// It must not block. An unbounded channel is sufficient, because the permits bound the queued bytes.
 pub(crate) type PeerInputSink = Arc<dyn Fn(PeerInputBatch) + Send + Sync>;
 
-/// The path from one connection to the event loop, with a limit on queued bytes.
+/// Sends the inputs from one peer connection to the event loop. It waits while too many bytes from that connection are
+/// still queued, which applies backpressure to the peer.
 pub(super) struct BoundedPeerInputSender {
     inputs: PeerInputSink,
     budget: Arc<Semaphore>,

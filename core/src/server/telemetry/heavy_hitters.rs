@@ -76,7 +76,10 @@ pub(crate) fn push_bounded<T>(items: &mut VecDeque<T>, item: T, limit: usize) {
     items.push_back(item);
 }
 
-/// The traffic of one interval.
+/// A summary of the traffic in one time interval: the totals, and the counts per client session, identity and path.
+///
+/// Pruning keeps only the entries with the most traffic (the heavy hitters), which bounds the memory. The sketches of
+/// consecutive intervals can be merged into one for a longer interval.
 #[derive(Debug, Default)]
 struct HeavyHitterSketch {
     duration_ms: u64,

@@ -9,12 +9,14 @@ use slab::Slab;
 use crate::wire::jute::JuteBufMutExt;
 use crate::wire::{Acl, Perms};
 
-/// The index of an ACL in the table, as stored in a node. A key can be reused once no node refers to it.
+/// The index of an ACL in the [`AclTable`]. A znode stores this index instead of its own copy of the ACL.
+///
+/// An index can be reused for another ACL once no znode refers to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct AclTableIndex(u32);
 
 impl AclTableIndex {
-    /// The key of the open ACL, `world:anyone:cdrwa`, which is always available and is not stored in the table.
+    /// The index of the open ACL, `world:anyone:cdrwa`, which is always available and is not stored in the table.
     pub(super) const OPEN: AclTableIndex = AclTableIndex(u32::MAX);
 }
 
@@ -46,7 +48,7 @@ pub(super) struct AclTable {
     open: Arc<[Acl]>,
     deny_all: Arc<[Acl]>,
     lists: Slab<InternedAcl>,
-    /// Keys indexed by the ACL's jute encoding. Two ACLs are equal exactly when their encodings are.
+    /// The index of each ACL, keyed by its jute encoding. Two ACLs are equal exactly when their encodings are.
     by_encoding: BTreeMap<Box<[u8]>, AclTableIndex>,
     /// The total length of the keys of `by_encoding`.
     encoded_bytes: u64,
@@ -74,7 +76,7 @@ impl AclTable {
         }
     }
 
-    /// Returns the ACL for a node's key. A missing key would be a bug, and yields an ACL that denies everything.
+    /// Returns the ACL at a znode's index. An unused index would be a bug, and yields an ACL that denies everything.
     pub(super) fn get(&self, key: AclTableIndex) -> &Arc<[Acl]> {
         if key == AclTableIndex::OPEN {
             return &self.open;
@@ -82,12 +84,12 @@ impl AclTable {
         self.lists.get(key.0 as usize).map_or(&self.deny_all, |entry| &entry.acl)
     }
 
-    /// Returns the serial number of the ACL with this key.
+    /// Returns the serial number of the ACL at this index.
     pub(super) fn number(&self, key: AclTableIndex) -> AclSerialNumber {
         self.lists.get(key.0 as usize).map_or(AclSerialNumber::OPEN, |entry| entry.number)
     }
 
-    /// Interns `acl`, increments its reference count and returns its key.
+    /// Interns `acl`, increments its reference count and returns its index.
     pub(super) fn acquire(&mut self, acl: &[Acl]) -> AclTableIndex {
         // The snapshot loader passes this table's own copy of the open ACL, which saves comparing its strings.
         if std::ptr::eq(acl, self.open.as_ref()) || acl == self.open.as_ref() {

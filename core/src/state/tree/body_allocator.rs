@@ -20,7 +20,9 @@ pub(super) struct ZnodeBodyCellId {
     pub(super) cell: u8,
 }
 
-/// The allocator that holds all bodies of a tree.
+/// A slab allocator for the bodies of one tree's znodes. A body is a znode's name and data, stored together.
+///
+/// A body of up to [`MAX_SHARED_BYTES`] gets a cell in a page of its size class. A larger one gets its own page.
 #[derive(Debug, Default)]
 pub(super) struct ZnodeBodyAllocator {
     pages: Vec<ZnodeBodySlabPage>,

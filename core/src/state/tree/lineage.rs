@@ -48,6 +48,8 @@ impl DataTree {
     }
 }
 
+/// A walk that compares this member's tree with a snapshot from the leader, looking for a committed change that the
+/// snapshot contradicts. Such a change shows that the snapshot does not continue this member's history.
 struct LeaderSnapshotLineageCheck<'a> {
     own: &'a DataTree,
     snapshot: &'a DataTree,

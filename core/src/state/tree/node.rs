@@ -36,7 +36,7 @@ struct NodeStatAndChildren {
     children: Option<Box<ChildSlotList>>,
 }
 
-/// The children of a node.
+/// The children of a znode, as their slots (indexes) in the tree's node arena.
 #[derive(Debug, Default)]
 struct ChildSlotList {
     slots: Vec<u32>,

@@ -8,6 +8,8 @@ use super::node::{NodeKind, NodeRef, StoredNode};
 /// The number of digits in a sequence number.
 const SEQUENCE_DIGITS: usize = 10;
 
+/// An index of the ephemeral sequential znodes by parent, in queue order. A parent with two or more of them may be a
+/// lock with waiters.
 #[derive(Debug, Default)]
 pub(super) struct EphemeralSequentialIndex {
     /// The parent's slot, the [`queue_position`], the creation zxid and the slot of each ephemeral sequential znode.

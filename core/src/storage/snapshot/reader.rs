@@ -178,6 +178,8 @@ fn read_trailer<S: ChecksumRead>(
     }
 }
 
+/// Decodes the optional trailer after a snapshot's first checksum, which holds the tree's digest, the last zxid or
+/// both, and verifies the checksum after each part.
 struct SnapshotTrailerReader<'a> {
     reader: JuteReader<'a>,
     bytes: &'a Bytes,

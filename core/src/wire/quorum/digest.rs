@@ -59,7 +59,8 @@ pub struct MemberTreeDigest {
     pub is_copy: bool,
 }
 
-/// The result of a comparison for one member.
+/// The leader's conclusion about one member's data tree, after it has compared the tree digests that the members
+/// reported for the same zxid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TreeDigestVerdict {
     /// A quorum has the same tree as this member.

@@ -167,6 +167,7 @@ enum LeaderPhase {
 /// The reason for disconnecting a learner. Other learners are unaffected.
 type LearnerDisconnectReason = &'static str;
 
+/// The Zab state of a member from winning an election until it stops leading, like ZooKeeper's `Leader`.
 #[derive(Debug)]
 pub(super) struct Leader {
     phase: LeaderPhase,

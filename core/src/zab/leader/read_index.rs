@@ -15,7 +15,9 @@ use crate::wire::quorum::{PROBE_SESSION, ZabPacket};
 use crate::zab::core::ZabPeerCore;
 use crate::zab::{QuorumLinkId, ServerId, ZabOutput};
 
-/// A request that needs confirmation. The link is `None` for a request of the leader itself.
+/// A request that the leader may answer only after a quorum has confirmed that it is still the leader.
+///
+/// Each variant holds the link of the learner that sent the request, or `None` if it originated on the leader.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::zab) enum ReadIndexRequest {
     /// A `sync`. It is answered once all proposals made before it arrived are committed.
@@ -32,7 +34,10 @@ struct PendingReadIndexRequest {
     request: ReadIndexRequest,
 }
 
-/// The leader's unanswered requests, numbered from 1 in order of arrival.
+/// The `sync` requests and lag probes that the leader has not answered yet.
+///
+/// Each waits until a quorum confirms that this member was still the leader after the request arrived. Requests are
+/// numbered from 1 in order of arrival, so one number per follower records which of them it has confirmed.
 #[derive(Debug, Default)]
 pub(super) struct ReadIndexQueue {
     last_number: u64,

@@ -21,7 +21,7 @@ pub enum LeadershipTransferError {
     NoSuccessor,
 }
 
-/// A transfer in progress. Each stage ends by `until_ms`.
+/// The stage of a transfer of leadership to a follower. `until_ms` is the stage's deadline, in monotonic milliseconds.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum LeadershipTransfer {
     /// Waiting for a quorum and for `to` (any follower, if `None`) to acknowledge `mark`.

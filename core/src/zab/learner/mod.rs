@@ -71,6 +71,8 @@ struct PendingAck {
     seq: DiskWriteSeq,
 }
 
+/// The Zab state of a follower or an observer while it connects to, syncs with and follows one leader, like ZooKeeper's
+/// `Learner`.
 #[derive(Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Learner {

@@ -1,16 +1,17 @@
-//! Parses the arguments of `harness compare` after `--` into a list of loads.
+//! Parses the arguments of `harness compare` after `--` into a list of workloads.
 
 use clap::{Parser, ValueEnum};
 use menagerie::bench::{BenchError, BenchOptions, BenchWorkload};
 
-/// A load's options, named by the arguments they were parsed from.
+/// One workload that `harness compare` runs against each server, such as `set --depth 1`.
 pub(super) struct NamedBenchWorkload {
+    /// The workload's own command-line arguments, which label it in the results.
     pub(super) name: String,
     pub(super) options: BenchOptions,
     pub(super) kill_leader: bool,
 }
 
-/// Parser for a single load, which has the syntax of `menagerie bench`.
+/// Parser for a single workload, which has the syntax of `menagerie bench`.
 #[derive(Parser)]
 #[command(name = "menagerie bench", no_binary_name = true, args_override_self = true)]
 struct BenchWorkloadArgs {
@@ -22,7 +23,7 @@ struct BenchWorkloadArgs {
     kill_leader: bool,
 }
 
-/// Parses the loads. Arguments are split at whitespace, so shell quoting makes no difference.
+/// Parses the workloads. Arguments are split at whitespace, so shell quoting makes no difference.
 pub(super) fn parse(arguments: &[String]) -> Result<Vec<NamedBenchWorkload>, BenchError> {
     let mut common: Vec<Vec<&str>> = Vec::new();
     let mut loads: Vec<Vec<&str>> = Vec::new();
@@ -39,7 +40,7 @@ pub(super) fn parse(arguments: &[String]) -> Result<Vec<NamedBenchWorkload>, Ben
         return Err(BenchError::Usage("expected a load after `--`, such as `get` or `set --depth 1`".to_owned()));
     }
     for option in &common {
-        // A common option that no load accepts is an error. Report it against the first load.
+        // A common option that no workload accepts is an error. Report it against the first workload.
         if !loads.iter().any(|load| accepts_option(load, option)) {
             parse_load(&loads[0], option)?;
         }
@@ -61,7 +62,7 @@ fn option(word: &str) -> &str {
     word.split_once('=').map_or(word, |(name, _)| name)
 }
 
-/// Rejects the options that `compare` itself sets for each load.
+/// Rejects the options that `compare` itself sets for each workload.
 fn reject_reserved_option(word: &str) -> Result<(), BenchError> {
     match option(word) {
         "--connect" | "--server-pid" | "--json" => {
@@ -71,8 +72,8 @@ fn reject_reserved_option(word: &str) -> Result<(), BenchError> {
     }
 }
 
-/// Returns whether `load` accepts `option`, which was given before the first load. Also true if the load is invalid by
-/// itself, so that its own error is reported.
+/// Returns whether `load` accepts `option`, which was given before the first workload. Also true if the workload is
+/// invalid by itself, so that its own error is reported.
 fn accepts_option(load: &[&str], option: &[&str]) -> bool {
     parse_load(load, option).is_ok() || parse_load(load, &[]).is_err()
 }

@@ -1,4 +1,4 @@
-//! `harness compare`: runs the same loads against two or three servers alternately, for several rounds.
+//! `harness compare`: runs the same workloads against two or three servers alternately, for several rounds.
 //!
 //! Alternating makes background noise on the machine affect all servers. Each round yields one ratio b/a per metric,
 //! and the spread of the ratios shows how reliable the result is.
@@ -133,7 +133,7 @@ async fn compare(
     Ok(table)
 }
 
-/// Runs one load against one server.
+/// Runs one workload against one server.
 async fn run_load(
     target: &BenchComparisonServer,
     members: u16,
@@ -177,7 +177,7 @@ async fn run_load(
     Ok(measurement)
 }
 
-/// Runs the load and kills the leader halfway through the measurement.
+/// Runs the workload and kills the leader halfway through the measurement.
 async fn measure_failover(
     server: &mut BenchServerProcesses,
     options: &BenchOptions,

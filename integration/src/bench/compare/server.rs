@@ -28,7 +28,7 @@ use crate::harness::software::remove_empty_logs;
 /// Time limit from starting a server until it accepts its first session.
 const START_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Time limit from the end of a load that killed the leader until the ensemble accepts a session.
+/// Time limit from the end of a workload that killed the leader until the ensemble accepts a session.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Interval between checks of whether the server is listening.
@@ -43,7 +43,8 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of log lines shown when a server fails.
 const LOG_TAIL_LINES: usize = 5;
 
-/// A standalone server or an ensemble, started for one load. Dropping it kills all members and removes their data.
+/// A standalone server or an ensemble, started for one workload. Dropping it kills all members and removes their
+/// data.
 pub(super) struct BenchServerProcesses {
     members: Vec<BenchMemberProcess>,
     /// Declared after `members`, so that the directory is removed only after they have been killed.

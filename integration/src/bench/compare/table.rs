@@ -11,7 +11,7 @@ use crate::bench::stats::median;
 /// Labels of the compared servers. The third server is optional.
 pub(super) const SIDES: [&str; 3] = ["a", "b", "c"];
 
-/// The result of one load on one server.
+/// The result of one workload on one server.
 pub(super) struct BenchWorkloadResult {
     /// Operations per second.
     pub(super) rate: f64,
@@ -26,7 +26,7 @@ impl From<BenchReport> for BenchWorkloadResult {
     }
 }
 
-/// The results of a comparison, by load and metric.
+/// The results of a comparison, by workload and metric.
 pub(super) struct BenchComparisonTable {
     targets: Vec<String>,
     loads: Vec<BenchComparisonTableSection>,
@@ -39,7 +39,7 @@ struct BenchComparisonTableSection {
     rows: Vec<BenchMetricComparisonRow>,
 }
 
-/// One metric of one load, with the values of servers a and b for each round.
+/// One metric of one workload, with the values of servers a and b for each round.
 struct BenchMetricComparisonRow {
     name: &'static str,
     pairs: Vec<[f64; 2]>,
@@ -48,15 +48,15 @@ struct BenchMetricComparisonRow {
 }
 
 impl BenchComparisonTable {
-    /// Creates a table for the given servers and loads, without any results.
+    /// Creates a table for the given servers and workloads, without any results.
     pub(super) fn new(targets: &[&String], loads: &[NamedBenchWorkload]) -> Self {
         let section = |load: &NamedBenchWorkload| BenchComparisonTableSection { load: load.name.clone(), rows: vec![] };
         let loads = loads.iter().map(section).collect();
         Self { targets: targets.iter().copied().cloned().collect(), loads, errors: vec![0; targets.len()] }
     }
 
-    /// Adds one round of results for the load at index `load`. `measurements` has one entry per server. Skips a metric
-    /// unless both servers a and b reported it.
+    /// Adds one round of results for the workload at index `load`. `measurements` has one entry per server. Skips a
+    /// metric unless both servers a and b reported it.
     pub(super) fn add(&mut self, load: usize, measurements: &[BenchWorkloadResult]) {
         for (errors, measurement) in self.errors.iter_mut().zip(measurements) {
             *errors += measurement.errors;

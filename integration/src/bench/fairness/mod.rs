@@ -72,10 +72,11 @@ pub struct FairnessBenchOptions {
     children: usize,
 }
 
-/// One figure of one round, and the highest value that meets its target.
+/// The value of one metric in one round of the fairness benchmark.
 struct FairnessMeasurement {
     name: String,
     value: f64,
+    /// The highest acceptable median over all rounds, or `None` if the metric is only reported.
     target: Option<f64>,
 }
 

@@ -47,7 +47,7 @@ pub struct TaskRateBenchOptions {
     baseline: Option<PathBuf>,
 }
 
-/// One system, and its measurements in the order of the rounds.
+/// A task queue implementation under test, such as Menagerie or Celery, with its benchmark results so far.
 struct TaskQueueAndBenchResults {
     name: &'static str,
     system: TaskQueueUnderTest,

@@ -17,7 +17,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
 /// Maximum number of connections that a peer keeps open with a partial frame.
 const MAX_STALLED_CONNECTIONS: usize = 20;
 
-/// A hostile peer and the connections that it has left open.
+/// A test client that attacks a server's plaintext client port with corrupt requests, partial frames and requests whose
+/// replies it never reads.
 pub(super) struct HostilePlaintextClient {
     port: u16,
     rng: Rng,

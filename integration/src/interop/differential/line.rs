@@ -16,7 +16,7 @@ pub struct DifferentialTranscriptLine {
     pub fields: Vec<(String, TranscriptFieldValue)>,
 }
 
-/// The value of a field.
+/// The value of one `name=value` field of a [`DifferentialTranscriptLine`], as text.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TranscriptFieldValue {
     /// A single value.

@@ -117,7 +117,10 @@ pub enum DifferentialRequestArg {
     Raw(Vec<u8>),
 }
 
-/// A zxid in a request.
+/// A zxid argument in a differential test script, written as `+3`, `seen` or a number.
+///
+/// The servers under comparison have different zxids, so the value is resolved for each server when the request is
+/// encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DifferentialScriptZxid {
     /// This many transactions after the current base zxid. The base is the start of the script, until a step on which

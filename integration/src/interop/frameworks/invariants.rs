@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::journal::{InteropJournalEvent, InteropJournalLine, side};
 
-/// A resource that a process holds, according to the journal.
+/// A process that holds the resource under test, such as a lock, at some point of an interop test's journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InteropResourceHolder {
     /// The name of the holding process.

@@ -17,10 +17,11 @@ const CONN_ID_BASE: ConnId = 1 << 40;
 /// The operator sends no pings, so its session timeout must exceed the longest pause between two of its requests.
 const SESSION_TIMEOUT_MS: i32 = 3_000;
 
-/// The state of the simulated operator: its connection (member, incarnation and id), and its session once that is open.
+/// A simulated client that acts as the operator: it sends random `reconfig` requests to change the membership.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SimReconfigClient {
     connections: u64,
+    /// The member that the client is connected to, that member's incarnation, and the connection id.
     connection: Option<(SimMemberIndex, u64, ConnId)>,
     session: Option<i64>,
     xid: i32,

@@ -45,6 +45,8 @@ pub(super) struct MasterSchedulingState {
     touched: BTreeSet<TaskName>,
 }
 
+/// The master's record of one task: the attributes that decide when, in which order and on which workers it can run,
+/// and how long its result is kept.
 #[derive(Debug)]
 pub(super) struct MasterTaskSchedulingState {
     kind: TaskKindName,
@@ -58,6 +60,8 @@ pub(super) struct MasterTaskSchedulingState {
     timer: Option<Instant>,
 }
 
+/// The master's record of one worker: its registration, the tasks assigned to it, and the state that decides whether it
+/// gets the next task.
 #[derive(Debug, Default)]
 pub(super) struct MasterWorkerSchedulingState {
     pub(super) registration: Option<(WorkerRegistrationData, Stat)>,

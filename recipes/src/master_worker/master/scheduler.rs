@@ -47,6 +47,8 @@ const CHECK_TASK_OP: usize = 1;
 /// A marker for a failed fencing check, which means that this process is no longer the master.
 pub(super) struct MasterDeposed;
 
+/// The main loop of the elected master. It keeps a copy of the cluster's state up to date, assigns ready tasks to
+/// workers, and cleans up obsolete assignments and expired tasks.
 pub(super) struct MasterTaskScheduler<'a> {
     term: &'a MasterTerm,
     listener: &'a MasterWorkerEventCallback<MasterEvent>,
@@ -76,7 +78,8 @@ pub(super) struct MasterTaskScheduler<'a> {
     turn: u64,
 }
 
-/// One item of the master's multi.
+/// One change that the master includes in its next multi: a task's cleanup write (`Repair`), a new assignment, or the
+/// removal of a worker's inbox.
 enum PlannedMasterWrite {
     Repair(TaskName),
     Assign { worker: WorkerName, task: TaskName, ops: [MasterWorkerMultiOp; 3] },

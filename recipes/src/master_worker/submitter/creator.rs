@@ -56,6 +56,8 @@ pub(super) struct TaskCreateRequest {
     pub(super) reply: oneshot::Sender<Result<String, Error>>,
 }
 
+/// Creates the znodes of submitted tasks in batches, with one multi for all submits that arrived during the previous
+/// multi.
 pub(super) struct TaskZnodeCreator<'a> {
     client: &'a Client,
     paths: &'a MasterWorkerPaths,
@@ -71,7 +73,8 @@ pub(super) struct TaskZnodeCreator<'a> {
     own_numbers: Range<SequenceNumber>,
 }
 
-/// A lower bound for the sequence numbers of the next multi.
+/// A reading of the server's sequence counter for task znodes, and the time of that reading. Tasks that are created
+/// later get at least this number.
 #[derive(Clone, Copy)]
 struct TaskSequenceLowerBound {
     number: u32,

@@ -226,6 +226,7 @@ pub(super) fn watch(
     stream::unfold(Some(watcher), step).fuse().boxed()
 }
 
+/// The state of a stream that yields one task's status whenever it changes.
 struct TaskStatusWatcher {
     driver: Arc<TaskBatcherHandle>,
     task: String,

@@ -18,7 +18,9 @@ use crate::master_worker::span::run_span;
 
 pub(super) type TaskHandlerResult = Result<Bytes, HandlerError>;
 
-/// A handler together with its codecs. It keeps the slot for as long as it runs.
+/// A type-erased task handler, which decodes the payload, calls the application's handler and encodes the output.
+///
+/// It holds the [`TaskHandlerPermit`] until the application's handler has ended.
 pub(super) type ErasedTaskHandler =
     Arc<dyn Fn(Bytes, TaskContext, TaskHandlerPermit) -> BoxFuture<'static, TaskHandlerResult> + Send + Sync>;
 

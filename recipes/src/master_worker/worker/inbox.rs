@@ -87,12 +87,12 @@ struct AssignmentInboxEntry {
 }
 
 enum WorkerAssignmentPhase {
-    /// The handler is running or waiting for a slot.
+    /// The handler is running or waiting for a permit.
     Active(ActiveTaskAttempt),
     Ending(Box<PreparedAssignmentEnd>),
 }
 
-/// An attempt whose handler is running or waiting for a slot. Dropping it cancels the handler.
+/// An attempt whose handler is running or waiting for a permit. Dropping it cancels the handler.
 struct ActiveTaskAttempt {
     attempt: Arc<TaskAttempt>,
     handler: AbortHandle,

@@ -62,7 +62,8 @@ pub struct CacheSnapshot<T> {
     readable: usize,
 }
 
-/// A persistent map: a change copies only the tree nodes above the changed entry.
+/// The cached znodes by path. The map shares its structure between clones, so a snapshot is cheap, and a change copies
+/// only the map nodes above the changed entry.
 pub(super) type CacheEntries<T> = RedBlackTreeMapSync<Arc<str>, CacheEntry<T>>;
 
 /// The cached state of one znode. An unchanged znode keeps the same [`Arc`] across snapshots.

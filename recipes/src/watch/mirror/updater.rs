@@ -27,6 +27,8 @@ const MAX_CONCURRENT_READS: usize = 128;
 /// The maximum number of changed paths per update, so that a burst of changes is published in parts.
 const MAX_BATCH_PATHS: usize = 1024;
 
+/// The background task of a cache. It rereads the znodes in `scope` when they change, and publishes each new state on
+/// `view`.
 pub(super) struct ZnodeMirrorUpdater<T> {
     pub(super) scope: CacheMirrorScope,
     pub(super) decode: CacheDataDecodeFn<T>,

@@ -70,6 +70,7 @@ async fn paths_with_quotas(client: &Client, root: &str) -> Vec<String> {
     paths
 }
 
+/// One run of the shell's `cp` or `mv` command, which copies or moves the subtree at `from` to the new path `to`.
 struct SubtreeCopyOrMove<'a> {
     client: &'a Client,
     from: &'a str,
@@ -77,9 +78,10 @@ struct SubtreeCopyOrMove<'a> {
     is_move: bool,
 }
 
-/// One operation of a transaction.
+/// One operation of a multi that `cp` or `mv` sends. Each source znode needs one `Create` and one `Finish`.
 #[derive(Clone, Copy)]
 enum ZnodeCopyOp<'a> {
+    /// Creates the copy of this source znode under the destination path.
     Create(&'a ZnodeContents),
     /// Checks the source znode's version (`cp`), or deletes the source znode at that version (`mv`).
     Finish(&'a ZnodeContents),

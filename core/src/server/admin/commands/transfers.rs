@@ -13,6 +13,8 @@ use crate::server::admin::request::HttpRequest;
 use crate::server::config::directories::disk;
 use crate::server::disk::space::backup_fits;
 
+/// The locks that keep the admin server's `snapshot` and `restore` commands from using the same memory and directories
+/// at once. A command that finds a lock taken fails instead of waiting.
 #[derive(Default)]
 pub(super) struct BackupTransferLock {
     /// Held while a snapshot or an upload uses the temporary directory or the memory for a second tree.
@@ -28,9 +30,11 @@ pub(super) struct AdminSnapshotRateLimitState {
     pub(super) last_snapshot_ms: Option<u64>,
 }
 
+/// The exclusive right to transfer a snapshot or a backup over HTTP. It also guards the `snapshot` rate limit.
 pub(super) type BackupTransferGuard = OwnedMutexGuard<AdminSnapshotRateLimitState>;
 
-/// The locks of one step of a restore.
+/// A guard that excludes other restore requests while one step of a restore runs. If the step uploads a backup, it also
+/// excludes the `snapshot` command.
 pub(super) struct RestoreStepLockGuard {
     _restore: OwnedMutexGuard<()>,
     _transfer: Option<BackupTransferGuard>,

@@ -24,7 +24,10 @@ const NANOS_PER_MS: u64 = 1_000_000;
 const GENERATION_BITS: u32 = 20;
 const MAX_GENERATION: u64 = (1 << GENERATION_BITS) - 1;
 
-/// This member's copy of the limits, with their schedules.
+/// The request rate limiters of this member, one for each identity that has a limit. All connections share them.
+///
+/// The limits are stored in the data tree. This table caches them, and reloads them every [`RELOAD_INTERVAL_MS`] while
+/// connections are active.
 #[derive(Debug, Default)]
 pub(crate) struct IdentityRateLimitTable {
     /// The monotonic time of the next reload in milliseconds (high bits), and the generation of the limits (low bits).
@@ -33,6 +36,7 @@ pub(crate) struct IdentityRateLimitTable {
     schedules: Mutex<IdentityRateLimiters>,
 }
 
+/// The contents of an [`IdentityRateLimitTable`]: the limits as last read from the tree, and a limiter for each.
 #[derive(Debug, Default)]
 struct IdentityRateLimiters {
     /// Changes whenever the limits do. It is 0 until there has been a limit.
@@ -41,6 +45,7 @@ struct IdentityRateLimiters {
     by_identity: BTreeMap<String, Arc<IdentityRateLimiter>>,
 }
 
+/// The rate limiter of one identity on this member. It hands out time slots `interval_ns` apart, one per request.
 #[derive(Debug)]
 struct IdentityRateLimiter {
     interval_ns: u64,
@@ -78,7 +83,10 @@ impl IdentityRateLimitTable {
     }
 }
 
-/// The limits that apply to one connection.
+/// Applies the per-identity request rate limits to one connection.
+///
+/// It caches the limiters of the connection's identities from the [`IdentityRateLimitTable`]. A request is admitted
+/// only when all of them allow it.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionRequestLimiter {
     generation: u64,

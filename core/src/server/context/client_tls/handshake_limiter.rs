@@ -18,6 +18,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// Interval for checking for waiters after the grace period.
 const WAITER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Limits the number of concurrent TLS handshakes with clients, in total and for each IP address.
 pub(super) struct TlsHandshakeLimiter {
     max_total: usize,
     all: Arc<Semaphore>,

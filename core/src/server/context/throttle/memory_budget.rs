@@ -4,7 +4,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A shared byte counter with a soft limit.
+/// Counts the bytes that the server buffers for all clients in one category, such as received requests or queued
+/// replies.
+///
+/// The limit is soft: adding bytes never fails. Callers check [`Self::is_exceeded`] and apply backpressure.
 #[derive(Debug)]
 pub(crate) struct ClientBufferBudget {
     limit: usize,

@@ -23,7 +23,10 @@ const MAX_UNSENT_BYTES: usize = 256 << 20;
 /// The interval at which the oldest waiting large read checks whether unsent replies are within their limit again.
 const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The server-wide gate for expensive reads.
+/// A server-wide semaphore that limits the total cost of the expensive reads that run at once, so that they cannot
+/// delay cheap requests for long.
+///
+/// Large reads also wait while too many reply bytes of earlier expensive reads are unsent.
 #[derive(Debug)]
 pub(crate) struct ExpensiveReadGate {
     /// One permit per unit of read cost.

@@ -83,6 +83,7 @@ pub(crate) struct AdaptiveGroupCommitState {
     deadline: Option<Instant>,
 }
 
+/// The stage of the leader's experiment on whether delaying proposals for a group commit raises the write rate.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum GroupCommitTuningPhase {
     /// Proposals are not delayed. The last measurement window gives the number of writers, and the baseline write rate

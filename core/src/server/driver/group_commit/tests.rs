@@ -8,7 +8,8 @@ use GroupCommitSimEvent::{Arrival, Commit, Deadline, FsyncEnd};
 
 const WRITES: usize = 100_000;
 
-/// The clients and the hardware. Times are in microseconds.
+/// The input of one group commit simulation: when the clients write, and the latencies of the disk and the network.
+/// Times are in microseconds.
 #[derive(Clone)]
 #[allow(clippy::struct_field_names, reason = "the suffix gives the unit")]
 struct GroupCommitWorkload {

@@ -24,7 +24,8 @@ const STALL_MS: u64 = 100;
 
 type ExpensiveReadPermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>> + Send + Sync>>;
 
-/// The connection whose request is scheduled, at the monotonic time `now_ms`.
+/// The inputs that a [`ConnectionFairnessThrottle`] needs to decide whether to delay a request: the server, the
+/// connection, its session id, and the current monotonic time in milliseconds.
 pub(super) struct ConnectionThrottleArgs<'a> {
     pub(super) context: &'a ServerContext,
     pub(super) handle: &'a ConnectionHandle,
@@ -32,7 +33,9 @@ pub(super) struct ConnectionThrottleArgs<'a> {
     pub(super) now_ms: u64,
 }
 
-/// The scheduling state of one connection.
+/// Delays the costly requests of one connection, so that they do not slow down other clients.
+///
+/// It tracks the cost of the connection's writes in flight, and the event that its next request is waiting for.
 #[derive(Default)]
 pub(super) struct ConnectionFairnessThrottle {
     pub(super) window: InflightWriteCostBudget,

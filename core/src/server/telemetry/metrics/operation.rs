@@ -123,7 +123,10 @@ impl OpCodeMetricGroup {
     }
 }
 
-/// A valid path of bounded length.
+/// A znode path as recorded in the traffic statistics, with a bounded size even for a malformed request.
+///
+/// A path that exceeds [`MAX_PATH_BYTES`] or [`MAX_PATH_DEPTH`] is replaced with an ancestor that fits. If the
+/// remaining path is invalid, it is replaced with `/`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ShortenedTelemetryPath {
     pub(crate) path: Box<str>,

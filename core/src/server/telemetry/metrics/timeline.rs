@@ -20,6 +20,8 @@ use crate::zab::{LearnerProgress, ServerId, ZabPeer, ZabRole};
 /// full list covers at least eight seconds.
 const MAX_MARKS: usize = 8192;
 
+/// Records when recent transactions were proposed, became durable and were committed, so that the latency of a slow
+/// write can be split into these stages. On the leader, it also tracks the learners' lag.
 #[derive(Debug, Default)]
 pub(crate) struct WriteLatencyTracker {
     state: Mutex<WriteLatencyTrackerState>,
@@ -40,6 +42,7 @@ struct WriteLatencyTrackerState {
     learners: Vec<LearnerLagTracker>,
 }
 
+/// The leader's metrics for one learner: its replication progress, and a histogram of its ACK latency.
 #[derive(Debug)]
 struct LearnerLagTracker {
     progress: LearnerProgress,
@@ -49,7 +52,9 @@ struct LearnerLagTracker {
     is_connected: bool,
 }
 
-/// The monotonic times, in milliseconds, at which one stage reached each zxid.
+/// The times at which recent transactions reached one stage of a write: proposed, durable or committed.
+///
+/// Each mark is a zxid and a monotonic time in milliseconds, and covers all transactions since the previous mark.
 #[derive(Debug, Default)]
 struct WriteStageTimesByZxid {
     marks: VecDeque<(Zxid, u64)>,

@@ -11,7 +11,10 @@ use crate::state::tree::{DataTree, QuotaLimitsAndUsage};
 use crate::wire::Zxid;
 use crate::wire::quota::{self, ParseQuotaError, Quota, QuotaNodeKind};
 
-/// The quotas that pending proposals change. A *subject* is the path that a quota applies to.
+/// The limits and usage that quotas will have once the pending proposals are applied. The leader checks new writes
+/// against these values.
+///
+/// It holds only the quotas that a pending proposal changes. A *subject* is the path that a quota applies to.
 #[derive(Debug, Default)]
 pub(super) struct PendingQuotaZnodeStates {
     /// Each subject's state after each pending change, oldest first. No queue is empty.
