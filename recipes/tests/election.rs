@@ -2,18 +2,19 @@
 
 use std::assert_matches;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
     FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss,
     cancel_at_each_poll, client_builder, create_znode, eventually, expire_while_partitioned, lead_until_lost,
-    lock_ignoring_poison, poll_at_most, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other,
-    start_with_two_clients, wait_for_children, wait_for_disconnect, with_fault,
+    poll_at_most, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_two_clients,
+    wait_for_children, wait_for_disconnect, with_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::election::{
     CandidateRole, ElectionHandle, ElectionNamingScheme, LeaderInfo, LeaderWatcher, LeadershipContext,
@@ -578,13 +579,13 @@ async fn leader_work_can_borrow_local_variables() -> TestResult {
     let (service, client) = start_with_client().await?;
     let (name, epochs) = ("host-1".to_owned(), Mutex::new(Vec::new()));
     let run = Election::run(service.path("leader"), &name, async |lead| {
-        let mut epochs = lock_ignoring_poison(&epochs);
+        let mut epochs = epochs.lock();
         epochs.push(lead.epoch());
         if epochs.len() < 3 { ControlFlow::Continue(()) } else { ControlFlow::Break(lead.id() == name) }
     })
     .on(&client);
     assert!(soon("three terms complete", run.into_future()).await??);
-    let epochs = lock_ignoring_poison(&epochs);
+    let epochs = epochs.lock();
     assert!(epochs.is_sorted() && epochs.len() == 3, "{epochs:?}");
     Ok(())
 }

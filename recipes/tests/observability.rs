@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use crate::subscriber::set_subscriber;
 use crate::support::task_cluster::{MasterWorkerFixture, completed};
 use crate::support::{
-    ProxyFault, TestResult, TestService, create_znode, eventually, lock_ignoring_poison, soon, start_with_client,
-    start_with_proxy, wait_for_fault,
+    ProxyFault, TestResult, TestService, create_znode, eventually, soon, start_with_client, start_with_proxy,
+    wait_for_fault,
 };
 use menagerie_core::client::Version;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::semaphore::SemaphoreLimit;
@@ -54,25 +55,21 @@ impl RecordingSubscriber {
         (recorder.clone(), set_subscriber(recorder))
     }
 
-    fn recorded(&self) -> MutexGuard<'_, RecordedTelemetry> {
-        lock_ignoring_poison(&self.0)
-    }
-
     /// Returns the recorded values of a metric, in emission order.
     fn values(&self, metric: &str) -> Vec<String> {
-        let metrics = &self.recorded().metrics;
+        let metrics = &self.0.lock().metrics;
         metrics.iter().filter(|sample| sample.name == metric).map(|sample| sample.value.clone()).collect()
     }
 
     /// Returns the `recipe` label of each recorded value of a metric, in emission order.
     fn recipes(&self, metric: &str) -> Vec<String> {
-        let metrics = &self.recorded().metrics;
+        let metrics = &self.0.lock().metrics;
         metrics.iter().filter(|sample| sample.name == metric).filter_map(|sample| sample.recipe.clone()).collect()
     }
 
     /// Returns the fields of the first span called `name`.
     fn span(&self, name: &str) -> TestResult<BTreeMap<String, String>> {
-        let recorded = self.recorded();
+        let recorded = self.0.lock();
         let found = recorded.spans.iter().find(|span| span.metadata.name() == name).map(|span| span.fields.clone());
         found.ok_or_else(|| format!("no span {name}").into())
     }
@@ -98,19 +95,19 @@ impl Subscriber for RecordingSubscriber {
     fn new_span(&self, attributes: &Attributes<'_>) -> Id {
         let mut span = RecordedSpan { metadata: attributes.metadata(), fields: BTreeMap::new() };
         attributes.record(&mut FieldVisitor(&mut span.fields));
-        let mut recorded = self.recorded();
+        let mut recorded = self.0.lock();
         recorded.spans.push(span);
         Id::from_u64(recorded.spans.len() as u64)
     }
 
     fn record(&self, span: &Id, values: &Record<'_>) {
-        if let Some(span) = self.recorded().spans.get_mut(span.into_u64() as usize - 1) {
+        if let Some(span) = self.0.lock().spans.get_mut(span.into_u64() as usize - 1) {
             values.record(&mut FieldVisitor(&mut span.fields));
         }
     }
 
     fn record_follows_from(&self, span: &Id, follows: &Id) {
-        let mut recorded = self.recorded();
+        let mut recorded = self.0.lock();
         let name = recorded.spans[follows.into_u64() as usize - 1].metadata.name();
         recorded.spans[span.into_u64() as usize - 1].fields.insert("follows".to_owned(), name.to_owned());
     }
@@ -129,20 +126,20 @@ impl Subscriber for RecordingSubscriber {
                 recipe: recipe.clone(),
             };
             let metrics = fields.into_iter().map(metric);
-            self.recorded().metrics.extend(metrics);
+            self.0.lock().metrics.extend(metrics);
         }
     }
 
     fn enter(&self, span: &Id) {
-        self.recorded().entered.push(span.clone());
+        self.0.lock().entered.push(span.clone());
     }
 
     fn exit(&self, _span: &Id) {
-        self.recorded().entered.pop();
+        self.0.lock().entered.pop();
     }
 
     fn current_span(&self) -> Current {
-        let recorded = self.recorded();
+        let recorded = self.0.lock();
         let span = recorded.entered.last().and_then(|id| Some((id, recorded.spans.get(id.into_u64() as usize - 1)?)));
         span.map_or_else(Current::none, |(id, span)| Current::new(id.clone(), span.metadata))
     }

@@ -2,16 +2,17 @@
 
 use std::assert_matches;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::support::{
     LONG_SESSION_TIMEOUT, LimitedPollOutcome, PausedClockGuard, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    assert_loss, cancel_at_each_poll, create_znodes, eventually, expire_and_wait, lock_ignoring_poison, poll_at_most,
-    skip_time, soon, spawn, start_with_client, start_with_proxy, wait_for_children,
+    assert_loss, cancel_at_each_poll, create_znodes, eventually, expire_and_wait, poll_at_most, skip_time, soon, spawn,
+    start_with_client, start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::partition::{
     MemberPartitionAssignment, PartitionJoinBuilder, PartitionShareGuard, PartitionShareStream,
@@ -47,7 +48,7 @@ struct HeldPartitionItemGuard(Arc<Mutex<PartitionItemFencingTokens>>, String);
 
 impl Drop for HeldPartitionItemGuard {
     fn drop(&mut self) {
-        lock_ignoring_poison(&self.0).remove(&self.1);
+        self.0.lock().remove(&self.1);
     }
 }
 
@@ -60,8 +61,8 @@ impl PartitionerTestMember {
             let work = |share: PartitionShareGuard| {
                 let (item, token) = (share.item().to_owned(), share.token());
                 // Record the history first, because tests read it as soon as they see the item in `holding`.
-                lock_ignoring_poison(&ever).push((item.clone(), token));
-                let previous = lock_ignoring_poison(&now).insert(item.clone(), token);
+                ever.lock().push((item.clone(), token));
+                let previous = now.lock().insert(item.clone(), token);
                 assert!(previous.is_none(), "{item} is held twice by one member");
                 let held_guard = HeldPartitionItemGuard(Arc::clone(&now), item);
                 async move {
@@ -79,7 +80,7 @@ impl PartitionerTestMember {
     }
 
     fn holding(&self) -> PartitionItemFencingTokens {
-        lock_ignoring_poison(&self.holding).clone()
+        self.holding.lock().clone()
     }
 
     async fn leave(self) -> TestResult {
@@ -265,7 +266,7 @@ async fn reconnected_member_keeps_its_tokens() -> TestResult {
         proxy.heal();
         assert_eq!(wait_for_distribution(&[&a], &[3]).await?.remove(0), before);
     }
-    assert_eq!(lock_ignoring_poison(&a.history).len(), 12);
+    assert_eq!(a.history.lock().len(), 12);
     assert_eq!(a.assignment.borrow().round, 1, "a disconnect must not cause a rebalance");
     Ok(())
 }

@@ -2,15 +2,16 @@
 //! of fenced writes that the server accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, TestResult, TestService, create_znode, eventually, expire_while_partitioned, lock_ignoring_poison,
-    soon, spawn, start_with_client,
+    FaultProxy, TestResult, TestService, create_znode, eventually, expire_while_partitioned, soon, spawn,
+    start_with_client,
 };
 use menagerie_core::client::{Client, SessionState, Version};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::{CreateMode, path};
 use menagerie_recipes::Partitioner;
 use menagerie_recipes::partition::{MemberPartitionAssignment, PartitionShareGuard};
@@ -47,10 +48,10 @@ impl PartitionOwnershipOracle {
             return;
         }
         self.writes.fetch_add(1, Ordering::SeqCst);
-        lock_ignoring_poison(&self.writers).entry(own).or_default().insert(member);
+        self.writers.lock().entry(own).or_default().insert(member);
         let before = String::from_utf8_lossy(&before).into_owned();
         if !before.parse::<i64>().is_ok_and(|before| before <= own) {
-            lock_ignoring_poison(&self.stale).push(format!("{member} wrote {own} over {before} in {record}"));
+            self.stale.lock().push(format!("{member} wrote {own} over {before} in {record}"));
         }
     }
 }
@@ -59,7 +60,7 @@ struct ActiveOwnerCountGuard(Arc<PartitionOwnershipOracle>, String);
 
 impl ActiveOwnerCountGuard {
     fn enter(oracle: &Arc<PartitionOwnershipOracle>, item: &str) -> Self {
-        let mut active = lock_ignoring_poison(&oracle.active);
+        let mut active = oracle.active.lock();
         let count = active.entry(item.to_owned()).or_default();
         *count += 1;
         oracle.max_active.fetch_max(*count, Ordering::SeqCst);
@@ -69,7 +70,7 @@ impl ActiveOwnerCountGuard {
 
 impl Drop for ActiveOwnerCountGuard {
     fn drop(&mut self) {
-        *lock_ignoring_poison(&self.0.active).entry(self.1.clone()).or_default() -= 1;
+        *self.0.active.lock().entry(self.1.clone()).or_default() -= 1;
     }
 }
 
@@ -197,7 +198,7 @@ impl PartitionerChurnHarness {
             let assignment = self.members.iter().flat_map(|member| member.assignment.borrow().items.clone());
             let mut assignment: Vec<_> = assignment.collect();
             assignment.sort_unstable();
-            Ok((assignment, lock_ignoring_poison(&self.oracle.active).values().copied().collect::<Vec<_>>()))
+            Ok((assignment, self.oracle.active.lock().values().copied().collect::<Vec<_>>()))
         };
         eventually("the assignment is stable", now, |(assignment, active)| {
             *assignment == wanted && *active == [1; ITEMS.len()]
@@ -231,9 +232,9 @@ async fn churn(faults: &[PartitionerMemberFault]) -> TestResult<Arc<PartitionOwn
         churn.leave(0).await?;
     }
     let PartitionerChurnHarness { service, oracle, .. } = &churn;
-    let stale = lock_ignoring_poison(&oracle.stale).clone();
+    let stale = oracle.stale.lock().clone();
     assert!(stale.is_empty(), "{stale:?}");
-    let writers = lock_ignoring_poison(&oracle.writers).clone();
+    let writers = oracle.writers.lock().clone();
     assert!(writers.values().all(|members| members.len() == 1), "each token must have one writer: {writers:?}");
     assert!(writers.len() > ITEMS.len(), "no item changed its holder");
     service.assert_no_orphans(&service.path("shards")).await?;

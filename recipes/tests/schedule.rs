@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::future::{pending, ready};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use menagerie_core::client::Client;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::{ErrorCode, OpCode};
 use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::schedule::ScheduleTickOutcome::{Failed, Interrupted, Missed, Replaced, Running, Succeeded};
@@ -17,9 +18,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, assert_client_error, assert_loss, eventually,
-    lock_ignoring_poison, skip_time, soon, start_with_client, start_with_proxy, start_with_watch_limit,
-    wait_for_children, wait_for_fault,
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, assert_client_error, assert_loss, eventually, skip_time,
+    soon, start_with_client, start_with_proxy, start_with_watch_limit, wait_for_children, wait_for_fault,
 };
 
 /// The rules of Europe/Berlin, which need no time zone database. In 2027 they change on 28 March and 31 October.
@@ -489,7 +489,7 @@ impl ScheduleTestProcesses {
             let schedule = self.schedule.clone().on(&client).id(index.to_string());
             let (schedule, calls) = (schedule.manual_clock(self.clocks[index].subscribe()), Arc::clone(&self.calls));
             let handler = move |tick: ScheduleTick| {
-                lock_ignoring_poison(&calls).push((tick.scheduled(), tick.token().number()));
+                calls.lock().push((tick.scheduled(), tick.token().number()));
                 let hangs = is_hanging(tick.scheduled());
                 async move { if hangs { pending().await } else { Ok::<(), HandlerError>(()) } }
             };
@@ -555,7 +555,7 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
         fleet.restart(day as usize).await?;
         let status = wait_for_status(&schedule, |status| status.handled_until == tick_of(day)).await?;
         if is_hanging(tick_of(day)) {
-            let is_called = || ready(Ok(lock_ignoring_poison(&fleet.calls).iter().any(|call| call.0 == tick_of(day))));
+            let is_called = || ready(Ok(fleet.calls.lock().iter().any(|call| call.0 == tick_of(day))));
             eventually("the handler is called", is_called, |is_called| *is_called).await?;
             // Set the clocks back to before the scheduled time. Only the stored status then prevents the runner that
             // takes over from running the job again.
@@ -570,7 +570,7 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
 
     let status = wait_for_status(&schedule, |_| true).await?;
     assert_eq!((status.started, status.missed), (365 - 21, 21));
-    let calls = lock_ignoring_poison(&fleet.calls).clone();
+    let calls = fleet.calls.lock().clone();
     assert!(calls.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1), "ticks and tokens only increase");
     let mut day = 0;
     for record in records.values() {

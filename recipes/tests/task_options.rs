@@ -2,8 +2,8 @@
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::assert_matches;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::support::task_cluster::{
@@ -11,12 +11,13 @@ use crate::support::task_cluster::{
 };
 use crate::support::{
     LONG_SESSION_TIMEOUT, PausedClockGuard, ProxyFault, TestResult, TestService, block_past_session_timeout,
-    client_builder, eventually, lock_ignoring_poison, skip_time, soon, spawn, wait_for_fault,
+    client_builder, eventually, skip_time, soon, spawn, wait_for_fault,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
 use menagerie_core::client::{SessionState, Version};
 use menagerie_core::embedded::Server;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::master_worker::{Master, TaskContext, TaskKind, TaskStatus, Worker, WorkerEvent};
 use menagerie_recipes::{Error, HandlerError};
@@ -382,7 +383,7 @@ async fn outcome_is_stored_ahead_of_progress_reports() -> TestResult {
     let configure = move |worker: Worker| {
         // The runtime has one thread, so the worker finds these reports and this outcome at the same time.
         worker.name("w1").concurrency(TASKS_PER_MULTI + 1).handle_raw("report", async move |input, _| {
-            for context in &*lock_ignoring_poison(&contexts) {
+            for context in &*contexts.lock() {
                 context.progress(0.5);
             }
             Ok(input)
@@ -391,7 +392,7 @@ async fn outcome_is_stored_ahead_of_progress_reports() -> TestResult {
     let mut worker = cluster.worker_with(configure).await?;
     for _ in 0..TASKS_PER_MULTI {
         let context = worker.started().await?;
-        lock_ignoring_poison(&running).push(context);
+        running.lock().push(context);
     }
     let newer = tasks.submit_raw("report", "").await?;
     assert_eq!(worker.committed().await?, newer.name());
@@ -642,7 +643,7 @@ fn blocking_handler() -> (impl FnOnce(Worker) -> Worker, std::sync::mpsc::Sender
     let (released, (started, starting)) = (Mutex::new(released), mpsc::unbounded_channel());
     let block = move |input, _| {
         started.send(()).map_err(HandlerError::from)?;
-        lock_ignoring_poison(&released).recv().map(|()| input).map_err(HandlerError::from)
+        released.lock().recv().map(|()| input).map_err(HandlerError::from)
     };
     (move |worker: Worker| worker.handle_raw_blocking("block", block), release, starting)
 }

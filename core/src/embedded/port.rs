@@ -5,9 +5,10 @@ use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
 
 use socket2::{Domain, Socket, Type};
+
+use crate::nonpoison::Mutex;
 
 /// Lowest port to use. Other software commonly uses the ports below it.
 const MIN_PORT: u32 = 5_000;
@@ -36,7 +37,7 @@ const BLOCK_SIZE: u32 = 50;
 #[expect(clippy::disallowed_methods, reason = "reads a kernel setting, not server storage")]
 pub fn free() -> io::Result<u16> {
     static ALLOCATOR: Mutex<Option<PortAllocator>> = Mutex::new(None);
-    let mut reserved = ALLOCATOR.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut reserved = ALLOCATOR.lock();
     let ports = reserved.get_or_insert_with(|| {
         let ephemeral_range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
         // Start at a block derived from the process ID, to avoid probing the blocks of other processes.

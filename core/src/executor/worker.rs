@@ -9,7 +9,7 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -18,6 +18,7 @@ use async_task::Runnable;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::run_queue::{ExecutorRunQueue, TaskSchedulingClass};
+use crate::nonpoison::Mutex;
 
 /// The time after which a thread that is still in one task counts as blocked.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_millis(2);
@@ -307,6 +308,6 @@ impl ExecutorThreadPool {
     }
 
     fn lock(&self) -> ThreadPoolStateGuard<'_> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }

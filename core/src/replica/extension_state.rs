@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::ConnId;
+use crate::nonpoison::Mutex;
 
 /// Records whether this member announces the protocol extensions and ClickHouse Keeper's feature flags to clients, and
 /// which connections use Keeper's format of `multiRead`.
@@ -40,18 +40,14 @@ impl MemberExtensionFlags {
 
     pub(super) fn add_keeper_client(&self, conn: ConnId) {
         self.had_keeper_client.store(true, Ordering::Relaxed);
-        self.keeper_clients().insert(conn);
+        self.keeper_clients.lock().insert(conn);
     }
 
     pub(super) fn is_keeper_client(&self, conn: ConnId) -> bool {
-        self.had_keeper_client.load(Ordering::Relaxed) && self.keeper_clients().contains(&conn)
+        self.had_keeper_client.load(Ordering::Relaxed) && self.keeper_clients.lock().contains(&conn)
     }
 
     pub(super) fn remove_connection(&self, conn: ConnId) {
-        self.keeper_clients().remove(&conn);
-    }
-
-    fn keeper_clients(&self) -> MutexGuard<'_, BTreeSet<ConnId>> {
-        self.keeper_clients.lock().unwrap_or_else(PoisonError::into_inner)
+        self.keeper_clients.lock().remove(&conn);
     }
 }

@@ -13,12 +13,13 @@
 //!   interrupted, so the only way to keep it out of other clients' 99th percentile is to make it rare.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use bytes::Bytes;
 
 use super::request::decode_body;
 use super::work;
+use crate::nonpoison::Mutex;
 use crate::wire::OpCode;
 use crate::wire::proto::{MultiOp, MultiRequest};
 use crate::wire::txn::{Txn, TxnRecord};
@@ -209,7 +210,7 @@ impl SessionFairnessTracker {
     }
 
     fn lock(&self) -> MutexGuard<'_, SessionFairnessTrackerState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 
 use super::ConnId;
 use super::extension_state::MemberExtensionFlags;
 use super::fairness::SessionFairnessTracker;
+use crate::nonpoison::{Mutex, RwLock};
 use crate::state::auth::AclVerdictCache;
 use crate::state::session::SessionPasswordTable;
 use crate::state::tree::{DataTree, SnapshotAncestryVerdict, TreeChange};
@@ -192,7 +193,7 @@ impl SharedReplicaState {
 
     /// Locks the tree for reading.
     pub fn tree(&self) -> RwLockReadGuard<'_, DataTree> {
-        self.tree.read().unwrap_or_else(PoisonError::into_inner)
+        self.tree.read()
     }
 
     /// Returns a zxid up to which the tree's transactions are known to be committed. It is the tree's last zxid while
@@ -214,7 +215,7 @@ impl SharedReplicaState {
 
     /// Locks the watch table. If the tree is also needed, lock the tree first.
     pub fn watches(&self) -> MutexGuard<'_, WatchTable> {
-        self.watches.lock().unwrap_or_else(PoisonError::into_inner)
+        self.watches.lock()
     }
 
     /// Returns a copy of the session ids and their timeouts in milliseconds, as stored in snapshots.
@@ -278,11 +279,11 @@ impl SharedReplicaState {
 
     /// Returns whether the tree is known to be the result of the applied transactions.
     pub fn tree_status(&self) -> TreeIntegrityStatus {
-        *self.tree_status.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.tree_status.lock()
     }
 
     pub(super) fn set_tree_status(&self, status: TreeIntegrityStatus) {
-        *self.tree_status.lock().unwrap_or_else(PoisonError::into_inner) = status;
+        *self.tree_status.lock() = status;
     }
 
     /// Returns whether the tree is recent enough to serve clients at the monotonic time `now_ms`. Connections check
@@ -306,19 +307,19 @@ impl SharedReplicaState {
     }
 
     pub(super) fn session_table(&self) -> MutexGuard<'_, BTreeMap<i64, i32>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sessions.lock()
     }
 
     pub(super) fn local_identities(&self) -> MutexGuard<'_, BTreeMap<i64, Option<Bytes>>> {
-        self.local_identities.lock().unwrap_or_else(PoisonError::into_inner)
+        self.local_identities.lock()
     }
 
     pub(super) fn local_passwords(&self) -> MutexGuard<'_, SessionPasswordTable> {
-        self.local_passwords.lock().unwrap_or_else(PoisonError::into_inner)
+        self.local_passwords.lock()
     }
 
     pub(super) fn tree_mut(&self) -> RwLockWriteGuard<'_, DataTree> {
-        self.tree.write().unwrap_or_else(PoisonError::into_inner)
+        self.tree.write()
     }
 
     pub(super) fn extensions(&self) -> &MemberExtensionFlags {
@@ -326,7 +327,7 @@ impl SharedReplicaState {
     }
 
     pub(super) fn blocked_connections(&self) -> MutexGuard<'_, BTreeSet<ConnId>> {
-        self.blocked_connections.lock().unwrap_or_else(PoisonError::into_inner)
+        self.blocked_connections.lock()
     }
 
     pub(super) fn sink(&self) -> &dyn ReplyAndWatchEventSink {

@@ -29,24 +29,6 @@ mod quorum;
 mod start;
 mod telemetry;
 
-/// A mutex that ignores poisoning, so that a panic in one task does not spread to the others.
-mod nonpoison {
-    use std::sync::{MutexGuard, PoisonError};
-
-    #[derive(Debug, Default)]
-    pub(crate) struct Mutex<T>(std::sync::Mutex<T>);
-
-    impl<T> Mutex<T> {
-        pub(crate) const fn new(value: T) -> Self {
-            Mutex(std::sync::Mutex::new(value))
-        }
-
-        pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
-            self.0.lock().unwrap_or_else(PoisonError::into_inner)
-        }
-    }
-}
-
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;

@@ -2,8 +2,9 @@
 //! acknowledgement of a write that was *sent* after it. Writes that were in flight at the time of the fault do not
 //! count.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use menagerie_core::nonpoison::Mutex;
 
 /// Tracks when writes are acknowledged. Several writers can share one meter.
 #[derive(Debug, Default)]
@@ -24,7 +25,7 @@ impl WriteDowntimeMeter {
     /// Records the acknowledgement of a write that was sent at `sent_at`.
     pub fn record_ack(&self, sent_at: Instant) {
         let now = Instant::now();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.acknowledged += 1;
         let pause = state.last_ack.map_or(Duration::ZERO, |last| now.saturating_duration_since(last));
         state.longest = state.longest.max(pause);
@@ -36,41 +37,37 @@ impl WriteDowntimeMeter {
 
     /// Records that a fault is injected now.
     pub fn mark_fault(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.fault_at = Some(Instant::now());
         state.recovered_at = None;
     }
 
     /// Returns the downtime after the last fault, or `None` if writes have not resumed yet.
     pub fn recovered_after(&self) -> Option<Duration> {
-        let state = self.lock();
+        let state = self.state.lock();
         Some(state.recovered_at?.saturating_duration_since(state.fault_at?))
     }
 
     /// Returns the number of acknowledged writes.
     pub fn count(&self) -> u64 {
-        self.lock().acknowledged
+        self.state.lock().acknowledged
     }
 
     /// Forgets the longest pause so far, while the writers keep running.
     pub fn reset_longest(&self) {
-        self.lock().longest = Duration::ZERO;
+        self.state.lock().longest = Duration::ZERO;
     }
 
     /// Returns the longest interval between two acknowledgements.
     pub fn longest_pause(&self) -> Duration {
-        self.lock().longest
+        self.state.lock().longest
     }
 
     /// Resets the longest pause and the time of the last acknowledgement. Call it when writers resume after being idle.
     pub fn reset_pause(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.last_ack = None;
         state.longest = Duration::ZERO;
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, WriteDowntimeMeterState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

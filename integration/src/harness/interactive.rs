@@ -3,9 +3,11 @@
 
 use std::io::{self, Read, Write};
 use std::process::{ChildStdin, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use menagerie_core::nonpoison::Mutex;
 
 use super::process::KillOnDrop;
 
@@ -121,7 +123,7 @@ impl InteractiveProcess {
 
 impl SharedProcessOutput {
     fn lock(&self) -> MutexGuard<'_, CapturedOutput> {
-        self.output.lock().unwrap_or_else(PoisonError::into_inner)
+        self.output.lock()
     }
 }
 

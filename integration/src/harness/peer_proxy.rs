@@ -3,9 +3,11 @@
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use menagerie_core::nonpoison::Mutex;
 
 use super::ensemble::{ProcessEnsemble, TestMemberSpec};
 
@@ -64,7 +66,7 @@ impl QuorumPortProxy {
     /// stays in the leader, as on a real link. Call this after the learner has connected.
     pub fn set_bandwidth(&self, bytes_per_second: u64) -> io::Result<()> {
         self.state.bandwidth.store(bytes_per_second, Ordering::SeqCst);
-        let connections = self.state.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let connections = self.state.connections.lock();
         let mut leader_ends = connections.iter().filter_map(|(_, leader)| leader.as_ref());
         leader_ends.try_for_each(|leader| socket2::SockRef::from(leader).set_recv_buffer_size(RECEIVE_BUFFER_BYTES))
     }
@@ -78,7 +80,7 @@ impl QuorumPortProxy {
     /// accepted and ignored.
     pub fn cut(&self) {
         self.state.is_cut.store(true, Ordering::SeqCst);
-        for (learner, _) in self.state.connections.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for (learner, _) in self.state.connections.lock().iter() {
             // The connection may be closed already.
             let _ = learner.shutdown(Shutdown::Both);
         }
@@ -96,7 +98,7 @@ impl Drop for QuorumPortProxy {
 
 impl QuorumProxyState {
     fn forward(self: &Arc<Self>, learner: TcpStream, target: SocketAddr) -> io::Result<()> {
-        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.connections.lock();
         let leader = if self.is_cut.load(Ordering::SeqCst) { None } else { Some(TcpStream::connect(target)?) };
         if let Some(leader) = &leader {
             self.copy(learner.try_clone()?, leader.try_clone()?, false)?;

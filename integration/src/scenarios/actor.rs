@@ -2,15 +2,15 @@
 
 use std::any::Any;
 use std::ops::Deref;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use menagerie_core::client::{Client, MultiOpOutcome, Version};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::CreateMode;
 use menagerie_recipes::{Error, FencedMulti, HeldResource};
 
 use super::failure::{ScenarioStepError, ScenarioStepResult, tolerate};
-use super::history::{RecipeHistoryEvent, RecipeHistoryRecorder, lock};
+use super::history::{RecipeHistoryEvent, RecipeHistoryRecorder};
 use super::hold::record_hold;
 
 /// The history subject under which the simulation announces that the fault phase is over.
@@ -80,7 +80,7 @@ impl RecipeScenarioActor {
 
     /// Returns a random number below `bound`.
     pub fn random_below(&self, bound: usize) -> usize {
-        lock(&self.rng).usize(..bound)
+        self.rng.lock().usize(..bound)
     }
 
     /// Returns true with a probability of `1 / count`.
@@ -116,7 +116,7 @@ impl RecipeScenarioActor {
 
     /// Returns a random duration of up to `max_ms` milliseconds.
     pub fn random_duration(&self, max_ms: u64) -> Duration {
-        Duration::from_millis(lock(&self.rng).u64(..=max_ms))
+        Duration::from_millis(self.rng.lock().u64(..=max_ms))
     }
 
     /// Sleeps for up to `max_ms` milliseconds.
@@ -132,12 +132,12 @@ impl RecipeScenarioActor {
 
     /// Stores a value for a later step, for example a handle that should live through session expiries.
     pub fn stash<T: Any + Send>(&self, value: T) {
-        lock(&self.stash).push(Box::new(value));
+        self.stash.lock().push(Box::new(value));
     }
 
     /// Removes and returns the stashed value of type `T`.
     pub fn unstash<T: Any>(&self) -> Option<T> {
-        let mut stash = lock(&self.stash);
+        let mut stash = self.stash.lock();
         let index = stash.iter().position(|value| value.is::<T>())?;
         stash.remove(index).downcast().ok().map(|value| *value)
     }

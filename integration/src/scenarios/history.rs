@@ -7,9 +7,10 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use menagerie_core::nonpoison::Mutex;
 use tokio::time::Instant;
 
 use super::clock;
@@ -164,11 +165,6 @@ enum RecipeHistoryBackend {
     Memory { start: Instant, last_time: AtomicI64, lines: Mutex<Vec<RecipeHistoryLine>> },
 }
 
-/// Locks a mutex, ignoring poison: the runners report panics separately.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Ends the process, because checking an incomplete history would give wrong verdicts.
 fn abort(error: &io::Error) -> ! {
     eprintln!("cannot access the history file: {error}");
@@ -230,7 +226,7 @@ impl RecipeHistoryRecorder {
             }
             RecipeHistoryBackend::Memory { lines, .. } => {
                 self.index(&line);
-                lock(lines).push(line);
+                lines.lock().push(line);
             }
         }
     }
@@ -244,12 +240,12 @@ impl RecipeHistoryRecorder {
     pub fn facts(&self, subject: &str) -> Vec<String> {
         if let RecipeHistoryBackend::File { reader, .. } = &self.store.backend {
             // The lock is held while indexing, so that no other thread answers from an incomplete index.
-            let mut reader = lock(reader);
+            let mut reader = reader.lock();
             for line in reader.next_lines_with(" fact ").unwrap_or_else(|error| abort(&error)) {
                 self.index(&line);
             }
         }
-        lock(&self.store.facts).get(subject).cloned().unwrap_or_default()
+        self.store.facts.lock().get(subject).cloned().unwrap_or_default()
     }
 
     /// Returns whether any client has recorded `fact` on `subject`.
@@ -261,12 +257,12 @@ impl RecipeHistoryRecorder {
     /// which a [`RecipeHistoryFileReader`] can read.
     pub fn simulated_lines(&self, from: usize) -> Vec<RecipeHistoryLine> {
         let RecipeHistoryBackend::Memory { lines, .. } = &self.store.backend else { return Vec::new() };
-        lock(lines).iter().skip(from).cloned().collect()
+        lines.lock().iter().skip(from).cloned().collect()
     }
 
     fn index(&self, line: &RecipeHistoryLine) {
         if let RecipeHistoryEvent::Fact(fact) = &line.event {
-            lock(&self.store.facts).entry(line.subject.clone()).or_default().push(fact.clone());
+            self.store.facts.lock().entry(line.subject.clone()).or_default().push(fact.clone());
         }
     }
 }

@@ -5,9 +5,11 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Condvar, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{mem, thread};
+
+use menagerie_core::nonpoison::Mutex;
 
 /// The number of queued lines above which the oldest are dropped.
 const MAX_QUEUED_LINES: usize = 1024;
@@ -88,5 +90,5 @@ fn write_queued_lines() {
 
 fn lock() -> MutexGuard<'static, StderrLineQueue> {
     // No code panics while holding this lock.
-    QUEUE.lock().unwrap_or_else(PoisonError::into_inner)
+    QUEUE.lock()
 }

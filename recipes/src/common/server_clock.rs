@@ -1,10 +1,11 @@
 //! An estimate of the server's clock, which gives all clients a common time base. The estimate is the `mtime` of a
 //! recent write plus the local time elapsed since its reply.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use menagerie_core::client::Client;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::Stat;
 use tokio::time::Instant;
 
@@ -31,7 +32,7 @@ impl ServerTimeEstimator {
     /// suspend also ends the session, so a sample from another session is not used. Neither is a sample from an earlier
     /// connection: an election disconnects every client, and the new leader's clock may differ.
     pub(crate) fn now_ms(&self, client: &Client) -> Option<u64> {
-        let sample = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let sample = (*self.0.lock())?;
         let age = sample.at.elapsed();
         (age < MAX_SAMPLE_AGE && sample.connection == connection_id(client))
             .then(|| sample.unix_ms + age.as_millis() as u64)
@@ -42,7 +43,7 @@ impl ServerTimeEstimator {
     pub(crate) fn record_sample(&self, client: &Client, written: &Stat) -> u64 {
         let unix_ms = written.mtime.unsigned_abs();
         let sample = ServerTimeSample { unix_ms, at: Instant::now(), connection: connection_id(client) };
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(sample);
+        *self.0.lock() = Some(sample);
         unix_ms
     }
 }

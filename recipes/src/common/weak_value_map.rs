@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
+
+use menagerie_core::nonpoison::Mutex;
 
 /// Shared values by key. The map does not keep its values alive.
 #[derive(Debug)]
@@ -53,8 +55,7 @@ impl<K: Ord, V> WeakValueMap<K, V> {
     }
 
     fn lock(&self) -> MutexGuard<'_, WeakValueMapEntries<K, V>> {
-        // Poisoning is ignored: the state is consistent after every statement.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

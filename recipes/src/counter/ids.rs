@@ -1,8 +1,9 @@
 //! Unique IDs allocated in chunks from a counter.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use menagerie_core::nonpoison::Mutex;
 use tokio::sync::{oneshot, watch};
 use tracing::{Instrument, debug};
 
@@ -107,7 +108,7 @@ impl IdAllocatorSharedState {
 
     fn unused(&self) -> MutexGuard<'_, Range<i64>> {
         // No code panics while holding this lock.
-        self.unused.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unused.lock()
     }
 
     /// Returns an unused ID, or the first ID of a new chunk. The caller must hold `reserving`.

@@ -1,9 +1,10 @@
 //! Tracking of failing instances, which are temporarily excluded from selection.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use menagerie_core::nonpoison::Mutex;
 use tokio::time::Instant;
 
 /// The error threshold at which a resolver considers an instance down.
@@ -90,8 +91,7 @@ impl DownInstanceTracker {
 
     /// Locks the windows, and closes the ones that have ended.
     fn open_windows(&self, now: Instant) -> MutexGuard<'_, RecentInstanceErrors> {
-        // Poisoning is ignored: no code panics while holding this lock.
-        let mut windows = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = self.errors.lock();
         while let Some((_, path)) =
             windows.starts.pop_front_if(|(start, _)| now.duration_since(*start) >= self.policy.period)
         {

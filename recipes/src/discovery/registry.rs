@@ -1,9 +1,10 @@
 //! Registration of service instances.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::{CreateMode, path};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -182,7 +183,7 @@ impl<T: Serialize + DeserializeOwned + Clone> ServiceRegistrationGuard<T> {
     /// The update starts when the future is first polled. Dropping the future after that does not cancel it.
     pub async fn update(&self, change: impl FnOnce(&mut ServiceInstance<T>)) -> Result<(), Error> {
         let registered = {
-            let _updating = self.update_lock.lock().unwrap_or_else(PoisonError::into_inner);
+            let _updating = self.update_lock.lock();
             let mut new = self.instance();
             change(&mut new);
             let mut instance = self.lock_instance();
@@ -226,7 +227,7 @@ impl<T: Serialize + DeserializeOwned + Clone> ServiceRegistrationGuard<T> {
 
     /// Locks the instance record, and first undoes any update that the server has rejected.
     fn lock_instance(&self) -> MutexGuard<'_, ServiceInstance<T>> {
-        let mut instance = self.instance.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut instance = self.instance.lock();
         if let Some(data) = self.node.take_reverted()
             && let Ok(previous) = Codec::<ServiceInstance<T>>::decode(&JsonCodec, &data)
         {

@@ -1,8 +1,10 @@
 //! Load-balancing strategies for picking an instance.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+
+use menagerie_core::nonpoison::Mutex;
 
 use super::ServiceInstance;
 use crate::common::random;
@@ -136,8 +138,7 @@ impl<T, W: Fn(&ServiceInstance<T>) -> u32 + Send + Sync> InstancePicker<T> for W
 
 impl<T, S: InstancePicker<T>> InstancePicker<T> for StickyPicker<S> {
     fn pick(&self, candidates: &[Arc<ServiceInstance<T>>]) -> Option<usize> {
-        // Poisoning is ignored: only the inner strategy can panic under this lock, and that leaves the ID valid.
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         let same = last.as_ref().and_then(|(index, id)| {
             let has_id = |candidate: &Arc<ServiceInstance<T>>| candidate.id == *id;
             if candidates.get(*index).is_some_and(has_id) { Some(*index) } else { candidates.iter().position(has_id) }

@@ -4,10 +4,11 @@
 //! entered again in the meantime would have two znodes, and count twice towards the size of the barrier.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use futures_util::future::BoxFuture;
 use menagerie_core::client::{Client, Version};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::path;
 
 use crate::common::error::Error;
@@ -73,7 +74,6 @@ impl AbandonedDoubleBarrierZnodes {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<(String, String)>> {
-        // Poisoning is ignored: no code panics while holding this lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

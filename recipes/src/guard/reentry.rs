@@ -1,10 +1,11 @@
 //! Warns when a task waits for a lock that it already holds, which would deadlock.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, ThreadId};
 
 use menagerie_core::client::Client;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::path;
 use tokio::task;
 use tracing::warn;
@@ -45,14 +46,14 @@ impl HeldLockRegistration {
         }
         let held_locks = client.extension(HeldLocks::default);
         let key = (client.complete_path(path::parent(node)), TaskOrThreadId::current());
-        held_locks.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone());
+        held_locks.0.lock().insert(key.clone());
         Some(HeldLockRegistration { held_locks, key })
     }
 }
 
 impl Drop for HeldLockRegistration {
     fn drop(&mut self) {
-        self.held_locks.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.key);
+        self.held_locks.0.lock().remove(&self.key);
     }
 }
 
@@ -63,7 +64,7 @@ pub(crate) fn warn_if_already_held(client: &Client, recipe: &str, directory: &st
     }
     let key = (client.complete_path(directory), TaskOrThreadId::current());
     let held = client.extension(HeldLocks::default);
-    if held.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&key) {
+    if held.0.lock().contains(&key) {
         let path = key.0;
         warn!(
             path,

@@ -1,8 +1,9 @@
 //! The `tracing` spans of a task, and the link from the worker's span to the submitter's.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use menagerie_core::nonpoison::Mutex;
 use tracing::{Span, field, info_span};
 
 use super::record::TaskRecord;
@@ -54,5 +55,5 @@ pub(super) fn run_span(task: &str, record: &TaskRecord, attempt: u32) -> Span {
 
 fn submit_spans() -> MutexGuard<'static, BTreeMap<u64, Span>> {
     // No code panics while holding this lock.
-    SUBMIT_SPANS.lock().unwrap_or_else(PoisonError::into_inner)
+    SUBMIT_SPANS.lock()
 }

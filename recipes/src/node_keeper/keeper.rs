@@ -3,10 +3,11 @@
 
 use std::future::pending;
 use std::mem::DropGuard;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, ClientCloseDelayGuard, CreateOptions, WeakClient};
+use menagerie_core::nonpoison::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tracing::{debug, warn};
 
@@ -167,7 +168,7 @@ impl NodeKeeper {
             client.validate_create(&self.path, data.clone(), self.create_options.clone())?;
         }
         let (reply, reply_rx) = oneshot::channel();
-        let mut reverted = self.reverted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reverted = self.reverted.lock();
         *reverted = None;
         // If the task has ended, `reply` is dropped, and the future below returns the task's error.
         if let Some(queue) = self.updates.upgrade() {
@@ -185,7 +186,7 @@ impl NodeKeeper {
     /// `Some` at most once per rejection.
     #[cfg(feature = "json")]
     pub(crate) fn take_reverted(&self) -> Option<Bytes> {
-        self.reverted.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.reverted.lock().take()
     }
 
     /// Deletes the znode and waits until it is gone. Dropping the future after the first poll does not cancel the
@@ -220,7 +221,7 @@ struct NodeKeeperSetDataQueue {
 
 impl NodeKeeperSetDataQueue {
     fn lock(&self) -> MutexGuard<'_, Vec<NodeKeeperSetDataRequest>> {
-        self.updates.lock().unwrap_or_else(PoisonError::into_inner)
+        self.updates.lock()
     }
 
     fn is_empty(&self) -> bool {
@@ -299,7 +300,7 @@ impl DesiredZnodeDataState {
         self.is_reverting = true;
         let previous = self.latest();
         // `NodeKeeper::set` sends under this lock, so an empty queue means that no newer update exists.
-        let mut reverted = self.reverted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reverted = self.reverted.lock();
         *reverted = self.updates.is_empty().then_some(previous);
         drop(reply.send(Err(error)));
         Ok(())

@@ -1,8 +1,9 @@
 //! A member's exclusive hold on one item.
 
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use menagerie_core::nonpoison::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::common::error::{Error, GuardLossReason};
@@ -155,7 +156,6 @@ impl PendingPartitionShare {
 
     /// Takes the share out, either to deliver or to withdraw it. Only the first call returns `Some`.
     pub(super) fn take(&self) -> Option<PartitionShareGuard> {
-        // Poisoning is ignored: a panic cannot leave the `Option` inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }

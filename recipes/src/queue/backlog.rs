@@ -3,11 +3,12 @@
 //! The cache is loaded once and then updated by watches, so the cost of a take does not depend on the queue's length.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use menagerie_core::client::{self, Client};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::path;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -54,7 +55,7 @@ pub(super) struct QueueBacklogKeepAlive(Arc<Mutex<Option<Arc<QueueBacklogCache>>
 impl QueueBacklogKeepAlive {
     /// Returns the backlog for a new take, reusing the session's current one for the same paths.
     pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<QueueBacklogCache> {
-        let _retained = self.slot().take();
+        let _retained = self.0.lock().take();
         let key = (client.complete_path("/"), config.items(), config.locks(), config.layout as usize);
         let oversized = client.extension(OversizedQueueItems::default);
         let create = || QueueBacklogCache {
@@ -67,12 +68,7 @@ impl QueueBacklogKeepAlive {
 
     /// Keeps `backlog` and its watches alive for the next take.
     pub(super) fn retain(&self, backlog: &Arc<QueueBacklogCache>) {
-        *self.slot() = Some(Arc::clone(backlog));
-    }
-
-    fn slot(&self) -> MutexGuard<'_, Option<Arc<QueueBacklogCache>>> {
-        // Poisoning is ignored: the state is consistent after every statement.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock() = Some(Arc::clone(backlog));
     }
 }
 
@@ -255,7 +251,7 @@ impl QueueBacklogCache {
 
     /// Returns the session's oversized items, after removing the expired records.
     fn oversized(&self) -> MutexGuard<'_, BTreeMap<String, OversizedQueueItem>> {
-        let mut items = self.oversized.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut items = self.oversized.lock();
         items.retain(|_, item| item.retry_at > Instant::now());
         items
     }
@@ -341,8 +337,7 @@ impl QueueBacklogCache {
     }
 
     fn state(&self) -> MutexGuard<'_, QueueItemCacheState> {
-        // Poisoning is ignored: the state is consistent after every statement.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

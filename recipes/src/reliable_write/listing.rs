@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use menagerie_core::client::{Client, Error, SessionState, WeakClient};
+use menagerie_core::nonpoison::Mutex;
 
 use super::protected::call_weak;
 
@@ -51,7 +52,7 @@ impl CoalescedChildListings {
 
     fn directories(&self) -> MutexGuard<'_, BTreeMap<String, Arc<CoalescedChildListing>>> {
         // No code panics while holding this lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,11 +1,10 @@
 //! The *ambient client*, which recipes use unless `.on(&client)` selects another one. It is the client set by
 //! `with_client` or `init`, or else one that connects on first use.
 
-use std::sync::{Mutex, PoisonError};
-
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, WeakShared};
 use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS};
+use menagerie_core::nonpoison::Mutex;
 use tokio::runtime::{self, Handle};
 
 use crate::common::error::Error;
@@ -77,7 +76,7 @@ pub async fn client() -> Result<Client, Error> {
 /// longer polled does not block the others.
 fn shared_attempt() -> Shared<AmbientConnectFuture> {
     let current = Handle::try_current().ok().map(|handle| handle.id());
-    let mut attempts = ATTEMPTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut attempts = ATTEMPTS.lock();
     attempts.retain(|(_, attempt)| attempt.upgrade().is_some_and(|attempt| attempt.peek().is_none()));
     let running = attempts.iter().find(|(id, _)| *id == current).and_then(|(_, attempt)| attempt.upgrade());
     running.unwrap_or_else(|| {
@@ -142,8 +141,7 @@ impl ProcessWideClient {
 }
 
 fn default_client() -> std::sync::MutexGuard<'static, Option<ProcessWideClient>> {
-    // Ignore poisoning: a panic cannot leave the `Option` in an inconsistent state.
-    DEFAULT.lock().unwrap_or_else(PoisonError::into_inner)
+    DEFAULT.lock()
 }
 
 /// Defines the `on` method for a type that stores an `Option<Client>` in the given field. `None` selects the ambient

@@ -6,9 +6,10 @@
 //! queue at once, so the queue is never longer than the number of pending calls.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use menagerie_core::client::Client;
+use menagerie_core::nonpoison::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use crate::common::error::{Error, GuardLossReason};
@@ -99,7 +100,7 @@ where
     let key = (client.complete_path("/"), path.to_owned(), options);
     let mut stopped = None;
     let queue = {
-        let mut workers = lock(&registry.0);
+        let mut workers = registry.0.lock();
         let worker = workers.entry(key.clone()).or_insert_with(|| {
             let (stop, stop_rx) = oneshot::channel();
             stopped = Some(stop_rx);
@@ -143,17 +144,17 @@ impl<Q, R> CallCombinerReceiver<Q, R> {
     where
         Q: Clone,
     {
-        lock(&self.0.state).waiting.iter().map(|(id, (request, _))| (*id, request.clone())).collect()
+        self.0.state.lock().waiting.iter().map(|(id, (request, _))| (*id, request.clone())).collect()
     }
 
     /// Returns the ids of up to `count` waiting callers, oldest first.
     pub(crate) fn oldest_ids(&self, count: usize) -> Vec<CombinerCallerId> {
-        lock(&self.0.state).waiting.keys().take(count).copied().collect()
+        self.0.state.lock().waiting.keys().take(count).copied().collect()
     }
 
     /// Returns the id that the next caller will get.
     pub(crate) fn next_id(&self) -> CombinerCallerId {
-        lock(&self.0.state).next_id
+        self.0.state.lock().next_id
     }
 
     /// Waits until the call `id` has been cancelled or answered.
@@ -163,7 +164,7 @@ impl<Q, R> CallCombinerReceiver<Q, R> {
 
     /// Completes the call `id`, unless its caller has left.
     pub(crate) fn reply(&self, id: CombinerCallerId, reply: Result<R, Error>) {
-        let caller = lock(&self.0.state).waiting.remove(&id);
+        let caller = self.0.state.lock().waiting.remove(&id);
         if let Some((_, sender)) = caller {
             drop(sender.send(reply));
         }
@@ -171,7 +172,7 @@ impl<Q, R> CallCombinerReceiver<Q, R> {
 
     async fn wait_for<T>(&self, find: impl Fn(&CallCombinerQueueState<Q, R>) -> Option<T>) -> T {
         loop {
-            let found = find(&lock(&self.0.state));
+            let found = find(&self.0.state.lock());
             match found {
                 Some(found) => return found,
                 None => self.0.changed.notified().await,
@@ -182,7 +183,7 @@ impl<Q, R> CallCombinerReceiver<Q, R> {
 
 impl<Q, R> Drop for CallCombinerReceiver<Q, R> {
     fn drop(&mut self) {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         state.is_stopped = true;
         state.waiting.clear();
     }
@@ -196,7 +197,7 @@ impl<Q, R> CallCombinerQueue<Q, R> {
 
     fn push(&self, request: Q) -> (CombinerCallerId, oneshot::Receiver<Result<R, Error>>) {
         let (sender, receiver) = oneshot::channel();
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let id = state.next_id;
         state.next_id += 1;
         if !state.is_stopped {
@@ -209,9 +210,9 @@ impl<Q, R> CallCombinerQueue<Q, R> {
 
 impl<Q, R> Drop for QueuedCallGuard<Q, R> {
     fn drop(&mut self) {
-        let _request = lock(&self.queue.state).waiting.remove(&self.id);
+        let _request = self.queue.state.lock().waiting.remove(&self.id);
         self.queue.changed.notify_one();
-        let mut workers = lock(&self.registry.0);
+        let mut workers = self.registry.0.lock();
         if let Some(worker) = workers.get_mut(&self.key) {
             worker.calls -= 1;
             if worker.calls == 0 {
@@ -219,9 +220,4 @@ impl<Q, R> Drop for QueuedCallGuard<Q, R> {
             }
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Poisoning is ignored: the state is consistent after every statement.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

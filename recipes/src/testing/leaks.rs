@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 
 use menagerie_core::client::Client;
 use menagerie_core::four_letter;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::{EphemeralOwnerCodec, path};
 use tokio::net::TcpStream;
 
@@ -77,12 +77,12 @@ impl TestService {
         let scan = async || {
             let found = orphans(&client, path).await?;
             let listed: Vec<String> = found.iter().map(LeakedNode::to_string).collect();
-            *last.lock().unwrap_or_else(PoisonError::into_inner) = listed.join("\n  ");
+            *last.lock() = listed.join("\n  ");
             Ok(found)
         };
         let outcome = eventually(&description, scan, Vec::is_empty).await;
         client.close().await?;
-        let last = last.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let last = last.into_inner();
         match outcome {
             Err(_) if !last.is_empty() => Err(format!("{description}:\n  {last}").into()),
             outcome => outcome.map(drop),

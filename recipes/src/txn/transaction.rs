@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::path;
 
 use crate::common::codec::Codec;
@@ -78,7 +79,7 @@ impl OptimisticTxnContext {
     }
 
     pub(super) fn end(&self) -> ReadWriteSet {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.has_ended = true;
         std::mem::take(&mut state.rw_set)
     }
@@ -172,13 +173,8 @@ impl OptimisticTxnContext {
     }
 
     fn active_state(&self) -> Result<MutexGuard<'_, OptimisticTxnAttemptState>, Error> {
-        let state = self.state();
+        let state = self.state.lock();
         if state.has_ended { Err(Error::Invalid("the transaction has already ended".to_owned())) } else { Ok(state) }
-    }
-
-    fn state(&self) -> MutexGuard<'_, OptimisticTxnAttemptState> {
-        // Poisoning is ignored: no code panics while holding this lock.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -217,7 +213,7 @@ impl ReadSetEntry {
 
 impl fmt::Debug for OptimisticTxnContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let state = self.state();
+        let state = self.state.lock();
         let (reads, writes) = (state.rw_set.reads.keys(), state.rw_set.writes.keys());
         f.debug_struct("OptimisticTxnContext").field("read", &reads).field("written", &writes).finish_non_exhaustive()
     }

@@ -4,9 +4,10 @@
 //! if and only if the multi was applied, and a delayed duplicate of the multi fails its version check.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use menagerie_core::client::{self, Client};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::{CreateMode, path};
 
 use crate::common::error::Error;
@@ -126,7 +127,6 @@ async fn create(client: &Client, directory: &str) -> Result<CommitWitnessZnode, 
 
 impl CommitWitnessZnodePool {
     fn lock(&self) -> MutexGuard<'_, UnusedWitnessZnodesByDir> {
-        // Poisoning is ignored: no code panics while holding this lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -10,7 +10,6 @@ mod preloaded;
 pub(crate) mod task_cluster;
 
 use std::ops::ControlFlow;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -254,11 +253,6 @@ pub(crate) fn block_past_session_timeout(client: &Client) -> TestResult {
         drop(sender.send(skipped));
     });
     outcome.recv_timeout(LONG_SESSION_TIMEOUT).map_err(|_| "the session's thread makes no progress")?
-}
-
-/// Locks a mutex and ignores poisoning, so that a test fails with the original panic rather than here.
-pub(crate) fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Leader work for `Election::run` that waits until leadership is lost and then campaigns again.

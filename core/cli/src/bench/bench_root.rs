@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use menagerie_core::client::{Call, Client, CreateOptions, Error};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::CreateMode;
 
 /// Number of requests in flight during setup and cleanup.
@@ -72,7 +72,7 @@ impl BenchRootZnode {
 
     /// Records for cleanup that `directory` has up to `children` children, named `n0`, `n1`, … Some may not exist.
     pub(super) fn record_directory(&self, directory: String, children: u64) {
-        self.directories().insert(directory, children);
+        self.directories.lock().insert(directory, children);
     }
 
     /// Returns the number of deletes issued so far for znodes below the root.
@@ -80,16 +80,12 @@ impl BenchRootZnode {
         self.removed.load(Ordering::Relaxed)
     }
 
-    fn directories(&self) -> MutexGuard<'_, BTreeMap<String, u64>> {
-        self.directories.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Deletes the benchmark's znodes, including its root. Does nothing if creating the root definitely failed.
     pub(super) async fn remove(&self, client: &Client) -> Result<(), Error> {
         if self.is_rejected.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let directories = std::mem::take(&mut *self.directories());
+        let directories = std::mem::take(&mut *self.directories.lock());
         let in_directories = directories.into_iter().flat_map(|(directory, children)| {
             let parent = directory.clone();
             (0..children).map(move |number| format!("{parent}/n{number}")).chain([directory])

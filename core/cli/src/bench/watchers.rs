@@ -2,13 +2,14 @@
 //! as every connection has received the previous event.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hdrhistogram::Histogram;
 use menagerie_core::client::{AddWatchMode, Client, Error, PersistentWatch, WatchedEventKind};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::ErrorCode;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
@@ -177,13 +178,9 @@ impl BenchWatchCountdown {
         Self { state: Mutex::new(state), all_notified: Notify::new() }
     }
 
-    fn state(&self) -> MutexGuard<'_, WatchDeliveryProgress> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Starts tracking a new change. Must be called before the `setData` is sent.
     fn start_change(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         *state = WatchDeliveryProgress {
             change: state.change + 1,
             changed_at: Instant::now(),
@@ -195,7 +192,7 @@ impl BenchWatchCountdown {
     /// Records that a watcher received an event, and returns the start time of the current change. `last` is the number
     /// of the last change that this watcher saw; it ensures that each watcher counts only once.
     fn record_event(&self, last: &mut u64) -> Instant {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if std::mem::replace(last, state.change) != state.change {
             state.missing = state.missing.saturating_sub(1);
             if state.missing == 0 {
@@ -208,7 +205,7 @@ impl BenchWatchCountdown {
     /// Removes a watcher whose watch has ended, so that later changes do not wait for it.
     fn remove_watcher(&self, mut last: u64) {
         self.record_event(&mut last);
-        self.state().watchers -= 1;
+        self.state.lock().watchers -= 1;
     }
 }
 

@@ -5,10 +5,10 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use menagerie_core::nonpoison::Mutex;
 use tracing::callsite::Identifier;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
@@ -37,7 +37,7 @@ impl<F> RateLimitedFormatter<F> {
     #[allow(clippy::disallowed_methods, reason = "the log is I/O code")]
     fn count(&self, statement: Identifier) -> u64 {
         let now = Instant::now();
-        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.counts.lock();
         let (since, count) = counts.entry(statement).or_insert((now, 0));
         if now.saturating_duration_since(*since) >= PERIOD {
             (*since, *count) = (now, 0);

@@ -1,8 +1,9 @@
 //! Reports the audit records that could not be written to the audit file. `tracing-subscriber` ignores write errors.
 
 use std::io::{self, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use menagerie_core::nonpoison::Mutex;
 use tracing::Level;
 use tracing_subscriber::fmt::MakeWriter;
 
@@ -44,7 +45,7 @@ impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for ErrorReportingAuditFile<M> {
     type Writer = AuditFileWriter<'a, M::Writer>;
 
     fn make_writer(&'a self) -> Self::Writer {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         AuditFileWriter { file: self.file.make_writer(), log_format: self.log_format, state }
     }
 }

@@ -5,8 +5,10 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use menagerie_core::nonpoison::Mutex;
 
 /// Maximum size of the text that waits for the terminal. Beyond it, events are dropped and counted until the
 /// terminal has caught up.
@@ -101,7 +103,7 @@ impl PrintQueue {
     }
 
     fn lock(&self) -> MutexGuard<'_, PrintQueueState> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 }
 

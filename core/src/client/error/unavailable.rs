@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
 
 use crate::client::HostConnectFailure;
+use crate::nonpoison::Mutex;
 
 /// The reason a client cannot make progress. See
 /// [`Client::unavailable_reason`](crate::client::Client::unavailable_reason).
@@ -72,7 +73,7 @@ const MAX_LISTED_LABELS: usize = 5;
 
 impl ClientWaitLabels {
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Formats the labels as `lock /a, queue /b and 2 more`.

@@ -68,7 +68,7 @@ pub(crate) struct ServerConnector {
     /// For each `host:port`, the addresses whose TLS handshakes have failed or not finished since the last success,
     /// oldest failure first. They are tried last, and `previous` then gets no special treatment.
     #[cfg(feature = "tls")]
-    pub(crate) unfinished_handshakes: Arc<std::sync::Mutex<std::collections::BTreeMap<String, Vec<SocketAddr>>>>,
+    pub(crate) unfinished_handshakes: Arc<crate::nonpoison::Mutex<std::collections::BTreeMap<String, Vec<SocketAddr>>>>,
     pub(crate) resolver: Arc<HostResolver>,
     /// Whether to use a host's last known addresses while DNS is down. Must be false when a session is created,
     /// because another ensemble may have these addresses by now.
@@ -154,7 +154,7 @@ impl ServerConnector {
     pub(crate) async fn open(&self, host: HostPort, name: &str) -> io::Result<ClientTransportStream> {
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
-            let unfinished = || self.unfinished_handshakes.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let unfinished = || self.unfinished_handshakes.lock();
             let key = host.to_string();
             let mut failed = unfinished().get(&key).cloned().unwrap_or_default();
             let stream = self.open_transport(host, &failed).await?;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 
 use super::login::{SaslBeginFuture, SaslExchange, SaslMechanism};
+use crate::nonpoison::Mutex;
 use crate::security::kerberos::{GssInitiator, KerberosError};
 use crate::security::sasl::{KerberosConfig, SaslServiceKind};
 use crate::wire::Secret;
@@ -26,7 +26,7 @@ impl SaslMechanism for KerberosMechanism {
     fn begin<'a>(&'a self, host: &'a str) -> SaslBeginFuture<'a> {
         Box::pin(async move {
             let begun = GssInitiator::begin(&self.settings, SaslServiceKind::Clients, host).await;
-            let mut last_errors = self.last_errors.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last_errors = self.last_errors.lock();
             let previous = last_errors.remove(host);
             if let Err(error) = &begun {
                 if previous.as_ref() != Some(error) {

@@ -6,11 +6,13 @@
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use tokio::runtime::{self, Handle};
+
+use crate::nonpoison::Mutex;
 
 /// The longest time for which the sockets of one runtime, taken together, delay its shutdown.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -65,7 +67,7 @@ pub(crate) struct LingeringSocketSet {
 impl LingeringSocketSet {
     /// Returns the set of `runtime`.
     pub(crate) fn of(runtime: &Handle) -> Arc<Self> {
-        let mut sets = SETS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sets = SETS.lock();
         sets.retain(|(_, set)| set.strong_count() > 0);
         // Do not upgrade the sets of other runtimes: dropping the last reference to a set can block.
         if let Some(set) = sets.iter().filter(|(id, _)| *id == runtime.id()).find_map(|(_, set)| set.upgrade()) {
@@ -79,14 +81,14 @@ impl LingeringSocketSet {
     /// Sends as many of the socket's bytes as possible without blocking, and adds the socket to the set.
     pub(crate) fn push(&self, mut socket: LingeringSocket) {
         if socket.advance().is_some() {
-            self.sockets.lock().unwrap_or_else(PoisonError::into_inner).push(socket);
+            self.sockets.lock().push(socket);
         }
     }
 }
 
 impl Drop for LingeringSocketSet {
     fn drop(&mut self) {
-        let sockets = std::mem::take(self.sockets.get_mut().unwrap_or_else(PoisonError::into_inner));
+        let sockets = std::mem::take(self.sockets.get_mut());
         if sockets.is_empty() {
             return;
         }

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::pin::pin;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{io, mem, thread};
 
@@ -14,6 +13,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::nonpoison::Mutex;
 use crate::wire::HostPort;
 
 /// Maximum number of lookups of one name in progress. More than one, because a lost packet stalls a lookup for seconds.
@@ -80,7 +80,7 @@ impl HostResolver {
     /// Starts a lookup of each of `hosts` that has no known address, and forgets all names that are not in `hosts`.
     pub(crate) fn prefetch(&self, hosts: &[HostPort]) {
         let is_listed = |name: &str| hosts.iter().any(|listed| listed.host == name);
-        self.names.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_listed(name));
+        self.names.lock().retain(|name, _| is_listed(name));
         for HostPort { host, .. } in hosts.iter().filter(|listed| listed.host.parse::<IpAddr>().is_err()) {
             let channel = self.channel(host);
             let is_unknown = channel.borrow().addresses.is_empty();
@@ -92,7 +92,7 @@ impl HostResolver {
 
     /// Returns whether a known name other than `name` resolves within [`LOOKUP_TIMEOUT`].
     async fn resolves_another_name(&self, name: &str) -> bool {
-        let others: Vec<String> = (self.names.lock().unwrap_or_else(PoisonError::into_inner).iter())
+        let others: Vec<String> = (self.names.lock().iter())
             .filter(|(other, channel)| *other != name && !channel.borrow().addresses.is_empty())
             .map(|(other, _)| other.clone())
             .collect();
@@ -110,7 +110,7 @@ impl HostResolver {
     }
 
     fn channel(&self, name: &str) -> watch::Sender<HostLookupState> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner).entry(name.to_owned()).or_default().clone()
+        self.names.lock().entry(name.to_owned()).or_default().clone()
     }
 }
 

@@ -1,7 +1,5 @@
 //! Sends `cons` to the session's server on behalf of the shell.
 
-use std::sync::PoisonError;
-
 use crate::client::Client;
 use crate::four_letter;
 use crate::wire::HostPort;
@@ -17,7 +15,7 @@ impl Client {
     pub async fn query_cons(&self) -> Option<String> {
         // Connect by IP address, because the host name may also resolve to other members.
         let address = self.status().server?;
-        let name = self.shared().host.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let name = self.shared().host.lock().clone();
         let connector = &self.inner.connector;
         let stream =
             connector.open(HostPort { host: address.ip().to_string(), port: address.port() }, &name).await.ok()?;

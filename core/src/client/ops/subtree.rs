@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use super::writes::decode_empty;
 use crate::client::call::missing_is_none;
 use crate::client::error::ClientErrorCause;
 use crate::client::{Call, Client, Error, Version};
+use crate::nonpoison::Mutex;
 use crate::wire::proto::{
     ChildrenPageRequest, ChildrenPageResponse, EXTENSIONS_PATH, RemoveRecursiveRequest, WatchableReadRequest,
 };
@@ -127,7 +127,7 @@ impl Client {
     /// ZooKeeper, that costs one more reconnect. It does not repeat, because the session never resends the request.
     pub(super) async fn is_announced(&self, path: &'static str) -> Result<bool, Error> {
         let (support, status) = (self.extension(ExtensionSupportCache::default), self.status());
-        let known = support.0.lock().unwrap_or_else(PoisonError::into_inner).get(path).copied();
+        let known = support.0.lock().get(path).copied();
         // Use the cached answer only while the connection that gave it is up. `status.connections` does not change
         // until the reconnect, but a request made during an outage goes to the next server.
         if let Some((probed, is_offered)) = known
@@ -141,7 +141,7 @@ impl Client {
             missing_is_none(result).map(|record| record.is_some()).map_err(|cause| meta.error(cause))
         });
         let is_offered = probe.await?;
-        support.0.lock().unwrap_or_else(PoisonError::into_inner).insert(path, (status.connections, is_offered));
+        support.0.lock().insert(path, (status.connections, is_offered));
         Ok(is_offered)
     }
 }

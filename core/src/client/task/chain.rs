@@ -3,7 +3,7 @@
 //! The session task installs the successor of an expired session *before* it publishes the expiry. While the chain's
 //! lock is held, the current session can therefore be over only if the whole client has ended.
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
@@ -18,6 +18,7 @@ use crate::client::session::SessionConfig;
 use crate::client::session::request::SessionCommand;
 use crate::client::settings::SessionConfigTemplate;
 use crate::client::state::SessionStateSender;
+use crate::nonpoison::RwLock;
 use crate::wire::{HostPort, Secret, Zxid};
 
 /// A session, other than the first, that expires sooner than this after its start makes the client back off.
@@ -68,17 +69,17 @@ impl CrossSessionClientState {
 
     /// Returns the newest session, even if it has ended.
     pub(crate) fn current(&self) -> Arc<SharedSessionState> {
-        Arc::clone(&self.read().session)
+        Arc::clone(&self.head.read().session)
     }
 
     /// Returns the state of the newest session.
     pub(crate) fn current_state(&self) -> SessionState {
-        self.read().session.state.get()
+        self.head.read().session.state.get()
     }
 
     /// Returns the newest session, or the reason why the client has ended.
     pub(crate) fn usable(&self) -> Result<Arc<SharedSessionState>, ClientErrorCause> {
-        let head = self.read();
+        let head = self.head.read();
         if head.is_closed || head.session.state.get().is_session_over() {
             return Err(head.session.end_cause());
         }
@@ -95,12 +96,12 @@ impl CrossSessionClientState {
     }
 
     pub(crate) fn hosts(&self) -> Vec<HostPort> {
-        self.read().settings.hosts.clone()
+        self.head.read().settings.hosts.clone()
     }
 
     /// Replaces the hosts of the current session and of all later ones.
     pub(crate) fn set_hosts(&self, hosts: Vec<HostPort>) -> Result<(), ClientErrorCause> {
-        let mut head = self.write();
+        let mut head = self.head.write();
         head.settings.hosts.clone_from(&hosts);
         head.session.commands.send(SessionCommand::SetHosts(hosts)).map_err(|_| head.session.end_cause())
     }
@@ -113,7 +114,7 @@ impl CrossSessionClientState {
         bound: Option<&Arc<SharedSessionState>>,
         auth: (String, Secret),
     ) -> Arc<SharedSessionState> {
-        let mut head = self.write();
+        let mut head = self.head.write();
         let session = Arc::clone(bound.unwrap_or(&head.session));
         if Arc::ptr_eq(&session, &head.session) && !head.settings.auths.contains(&auth) {
             head.settings.auths.push(auth);
@@ -123,7 +124,7 @@ impl CrossSessionClientState {
 
     /// Closes the current session, and any successor that an expiry is about to install.
     pub(crate) fn close(&self, completion: Option<CallResultSender>) {
-        let mut head = self.write();
+        let mut head = self.head.write();
         head.is_closed = true;
         // Sending fails only if the client has already ended.
         let _ended = head.session.commands.send(SessionCommand::Close(completion));
@@ -133,7 +134,7 @@ impl CrossSessionClientState {
     ///
     /// The successor inherits `last_zxid`, so that reads through one client never go back in time.
     pub(crate) fn renew(&self, last_zxid: Zxid, lifetime: Duration) -> UnstartedSession {
-        let mut head = self.write();
+        let mut head = self.head.write();
         let delay = if lifetime < MIN_STABLE_LIFETIME { head.backoff } else { Duration::ZERO };
         head.backoff = (delay * 2).clamp(MIN_RENEWAL_DELAY, MAX_RENEWAL_DELAY);
         let successor = UnstartedSession::new(SessionConfig { last_zxid, delay, ..head.settings.next_config() });
@@ -143,13 +144,5 @@ impl CrossSessionClientState {
         }
         head.session = Arc::clone(&successor.shared);
         successor
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, CurrentSessionSlot> {
-        self.head.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, CurrentSessionSlot> {
-        self.head.write().unwrap_or_else(PoisonError::into_inner)
     }
 }

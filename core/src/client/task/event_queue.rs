@@ -1,11 +1,11 @@
 //! Per-watch buffer of events that the application has not consumed yet.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use crate::client::event::{WatchedEvent, WatchedEventKind};
 use crate::client::session::request::ApplicationWatchSink;
+use crate::nonpoison::Mutex;
 
 /// Default maximum number of buffered events per persistent watch. On overflow, the buffer is replaced by one
 /// [`WatchedEventKind::Resynced`], so a slow consumer uses bounded memory and learns that it missed events.
@@ -38,7 +38,7 @@ impl WatchEventQueue {
 
     /// Polls for the next event. Returns `None` once the queue has ended and is empty.
     pub(crate) fn poll_next(&self, context: &mut Context<'_>) -> Poll<Option<WatchedEvent>> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if let Some(event) = inner.events.pop_front() {
             return Poll::Ready(Some(event));
         }
@@ -51,30 +51,25 @@ impl WatchEventQueue {
 
     /// Sets the maximum number of buffered events to `events`, but not below [`MAX_QUEUED_EVENTS`].
     pub(crate) fn set_limit(&self, events: usize) {
-        self.lock().requested_limit = events;
+        self.inner.lock().requested_limit = events;
     }
 
     /// Marks the watch as dropped. Returns whether it was still active.
     pub(crate) fn abandon(&self) -> bool {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.abandoned = true;
         inner.events.clear();
         !inner.ended
-    }
-
-    fn lock(&self) -> MutexGuard<'_, WatchEventQueueState> {
-        // Ignoring poison is safe: nothing panics under the lock, and every statement leaves the queue consistent.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl ApplicationWatchSink for std::sync::Arc<WatchEventQueue> {
     fn is_abandoned(&self) -> bool {
-        self.lock().abandoned
+        self.inner.lock().abandoned
     }
 
     fn notify(&self, event: WatchedEvent) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.abandoned || inner.ended {
             return;
         }

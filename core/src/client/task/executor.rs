@@ -5,7 +5,7 @@
 //! use. Both stop when the last client has been dropped and its tasks have finished, or when that runtime shuts down.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak, mpsc};
+use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use super::close_delay::{ClientCloseDelayGuard, CloseDelayGuardCounter, MAX_CLOSE_DELAY};
 use crate::client::Error;
 use crate::client::net::linger::LingeringSocketSet;
+use crate::nonpoison::Mutex;
 
 /// Time allowed beyond [`MAX_CLOSE_DELAY`] for each client thread (session and background) to exit when the
 /// application's runtime shuts down. It can be short: the session thread only has to write close requests, and other
@@ -144,7 +145,7 @@ impl ClientTaskSpawner {
 impl PerRuntimeClientThreads {
     /// Returns the threads of `parent`, and spawns the session thread if it is not running.
     fn of(parent: Handle) -> io::Result<Arc<Self>> {
-        let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = RUNNING.lock();
         running.retain(|threads| threads.strong_count() > 0);
         // Skip stopped threads, because tokio may reuse the ID of a runtime that has shut down.
         let is_usable = |threads: &Arc<Self>| threads.parent.id() == parent.id() && !threads.session.has_stopped();

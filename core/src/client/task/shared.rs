@@ -1,6 +1,6 @@
 //! State and channels shared by client handles and the session task.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -14,6 +14,7 @@ use crate::client::error::ClientErrorCause;
 use crate::client::session::request::SessionCommand;
 use crate::client::session::{ClientSessionDetails, SessionConfig};
 use crate::client::state::SessionStateSender;
+use crate::nonpoison::Mutex;
 
 /// The concrete command type that the session task receives.
 pub(crate) type SessionDriverCommand = SessionCommand<CallResultSender, Arc<WatchEventQueue>>;
@@ -70,7 +71,7 @@ impl UnstartedSession {
 
 impl SharedSessionState {
     pub(crate) fn published(&self) -> SessionDriverStatus {
-        *self.published.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.published.lock()
     }
 
     /// Returns the cause that calls fail with once this session has ended.

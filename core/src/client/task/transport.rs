@@ -4,7 +4,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -347,7 +347,7 @@ impl SessionDriver {
             let disconnected_since = snapshot.disconnected_since.map(|time| (self.start + time).into_std());
             let published =
                 SessionDriverStatus { session: snapshot, server: self.server, valid_until, disconnected_since };
-            *self.shared.published.lock().unwrap_or_else(PoisonError::into_inner) = published;
+            *self.shared.published.lock() = published;
         }
     }
 
@@ -380,7 +380,7 @@ impl SessionDriver {
         let now = self.now();
         match event {
             SessionIoEvent::Connected(host, (stream, sasl_exchange)) => {
-                self.shared.host.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&host.host);
+                self.shared.host.lock().clone_from(&host.host);
                 self.server = stream.peer();
                 self.connector.previous = self.server;
                 let previous = std::mem::replace(&mut self.stream_state, ClientTransportState::Open(stream));

@@ -2,13 +2,14 @@
 //! number of blocking threads.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 
 use tokio::sync::Semaphore;
 
 use super::environment::KerberosEnvVars;
 use super::error::KerberosError;
 use super::{GssContext, GssTargetName};
+use crate::nonpoison::Mutex;
 use crate::security::sasl::{KerberosConfig, SaslServiceKind};
 use crate::wire::Secret;
 
@@ -134,7 +135,7 @@ fn require(condition: bool, reason: &str) -> Result<(), KerberosError> {
 /// Returns the semaphore that allows one KDC request at a time for `target`. Later initiators find the ticket in the
 /// cache. A hung KDC blocks one thread per target, and does not delay logins to servers whose tickets are cached.
 fn initiator_permits(target: &GssTargetName) -> Arc<Semaphore> {
-    let mut in_use = INITIATOR_PERMITS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut in_use = INITIATOR_PERMITS.lock();
     in_use.retain(|_, permits| permits.strong_count() > 0);
     let permits = in_use.get(target).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Semaphore::new(1)));
     in_use.insert(target.clone(), Arc::downgrade(&permits));

@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
 
 use tokio::sync::oneshot;
@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use super::build;
 use super::error::TlsConfigError;
 use super::settings::TlsConfig;
+use crate::nonpoison::Mutex;
 
 /// Minimum interval between checks for changed files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -119,7 +120,7 @@ impl<T: Send + Sync + 'static> ReloadingTlsConfig<T> {
     }
 
     fn state(&self) -> MutexGuard<'_, TlsReloadState<T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 use crate::server::telemetry::failed_logins::network;
 
 /// Maximum number of evictable connections per port, which bounds their memory if descriptors are plentiful.

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
 
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 
 /// A single-consumer queue in which pushing and waking the consumer are separate steps.
 #[derive(Debug)]

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::nonpoison::Mutex;
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
-use crate::server::nonpoison::Mutex;
 use crate::storage::{self, DataDirMarkerKind, DirLock, Error, LogAndSnapshotStore};
 use crate::wire::Zxid;
 

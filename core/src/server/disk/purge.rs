@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::nonpoison::Mutex;
 use crate::server::config::directories::disk;
 use crate::server::config::{PurgeInterval, ServerConfig};
-use crate::server::nonpoison::Mutex;
 use crate::storage::snapshot::{SnapshotReader, appears_complete};
 use crate::storage::{self, SnapshotFile};
 

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::fsync_time::FsyncTimeMovingAverage;
+use crate::nonpoison::Mutex;
 use crate::server::mailbox::{EventLoopStoppedError, LogRollRequest};
-use crate::server::nonpoison::Mutex;
 use crate::state::tree::SnapshotAncestryVerdict;
 use crate::storage::ReceivedSnapshot;
 use crate::wire::Zxid;

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use super::missing::MissingDataFileCheckState;
 use super::purge::{CompressedSnapshotChecker, PurgeSchedule};
+use crate::nonpoison::Mutex;
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
-use crate::server::nonpoison::Mutex;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::tree::{DataTree, SnapshotCursor};
 use crate::storage;

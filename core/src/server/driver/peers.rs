@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch;
 
+use crate::nonpoison::Mutex;
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::config::directories::disk;
 use crate::server::config::dynamic_config::DynamicConfigFiles;
@@ -17,7 +18,6 @@ use crate::server::disk::history::{LearnerLogReaders, LogRangeRequest};
 use crate::server::disk::missing::MissingDataFileCheckState;
 use crate::server::disk::queue::NonAppendDiskOperation;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, EventLoopStoppedError};
-use crate::server::nonpoison::Mutex;
 use crate::server::quorum::{LearnerSnapshotSource, QuorumTransport, ReceivedSnapshotStore};
 use crate::state::tree::{DataTree, SnapshotAncestryVerdict, SnapshotCursor};
 use crate::storage::{self, ReceivedSnapshot, StorageRecoveryOptions, snapshot};

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 
 /// Maximum number of recently opened, unclosed sessions per client address. A session counts for one to two times
 /// `maxSessionTimeout`. Each session costs every member a few hundred bytes.

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use crate::nonpoison::Mutex;
 use crate::security::tls::{
     CertificateExpiry, CertificateExpiryTracker, ClientAuth, OwnCertificateChecker, ReloadingTlsAcceptor,
     ReloadingTlsConnector, TlsConfig, read_files_detached,
 };
-use crate::server::nonpoison::Mutex;
 use crate::server::quorum::QuorumTransport;
 use crate::server::{ServerConfig, ServerContext, ServerError};
 

@@ -1,9 +1,9 @@
 //! The members' addresses, from the latest ensemble configuration. Host names are not resolved here.
 
 use std::collections::BTreeMap;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use super::settings::QuorumTransportSettings;
+use crate::nonpoison::RwLock;
 use crate::wire::HostPort;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberVotingRole, PeerAddress};
 use crate::zab::ServerId;
@@ -28,7 +28,7 @@ impl SharedQuorumMemberList {
     /// must advertise an address to learn the current leader.
     pub(super) fn set(&self, ensemble: &EnsembleConfig) -> bool {
         let mut next = ensemble.clone();
-        let mut current = self.members.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.members.write();
         if let Some(previous) = current.members.get(&self.own_id) {
             next.members
                 .entry(self.own_id)
@@ -41,30 +41,30 @@ impl SharedQuorumMemberList {
 
     /// Returns this server's entry.
     pub(super) fn own_member(&self) -> Option<ConfiguredMember> {
-        self.read().members.get(&self.own_id).cloned()
+        self.members.read().members.get(&self.own_id).cloned()
     }
 
     /// Returns true if `id` is a member.
     pub(super) fn is_member(&self, id: ServerId) -> bool {
-        self.read().members.contains_key(&id)
+        self.members.read().members.contains_key(&id)
     }
 
     /// Returns true if `id` is a voting member.
     pub(super) fn is_voter(&self, id: ServerId) -> bool {
-        let current = self.read();
+        let current = self.members.read();
         current.members.get(&id).is_some_and(|member| member.role == MemberVotingRole::Participant)
     }
 
     /// Returns the hosts of all members and allowed observers, as written in the configuration.
     pub(super) fn hosts(&self) -> Vec<String> {
-        let current = self.read();
+        let current = self.members.read();
         let addresses = current.members.values().flat_map(|member| &member.addresses);
         addresses.map(|address| &address.host).chain(self.allowed_observers.values()).cloned().collect()
     }
 
     /// Returns the hosts of the member or allowed observer `id`; empty for any other server.
     pub(super) fn hosts_of(&self, id: ServerId) -> Vec<String> {
-        match self.read().members.get(&id) {
+        match self.members.read().members.get(&id) {
             Some(member) => member.addresses.iter().map(|address| address.host.clone()).collect(),
             None => self.allowed_observers.get(&id).cloned().into_iter().collect(),
         }
@@ -81,12 +81,8 @@ impl SharedQuorumMemberList {
     }
 
     fn addresses(&self, id: ServerId, port: impl Fn(&PeerAddress) -> u16) -> Vec<HostPort> {
-        let current = self.read();
+        let current = self.members.read();
         let addresses = current.members.get(&id).map_or_default(|member| member.addresses.as_slice());
         addresses.iter().map(|address| HostPort { host: address.host.clone(), port: port(address) }).collect()
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, EnsembleConfig> {
-        self.members.read().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use super::QuorumTransportState;
 use super::security::{PeerStream, QuorumTlsMode, minimize_send_delay};
 use crate::dns::{self, DnsLookupPool};
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 use crate::wire::HostPort;
 
 /// How long to wait for a lookup before using the previous result. Shorter than a learner's time to join a leader.

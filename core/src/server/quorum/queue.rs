@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use tokio::sync::Notify;
 
 use super::snapshots::LearnerSnapshotSource;
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 use crate::wire::jute::Encode;
 use crate::wire::quorum::{PROBE_SESSION, ZabPacket};
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 
 /// Number of recent failures that cause no delay.
 const FREE_FAILURES: u32 = 5;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, PoisonError};
 use std::time::Duration;
 
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 
 /// A queue of log entries whose producers never wait for the output.
 ///

@@ -2,10 +2,11 @@
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use super::mem_state::MemDiskState;
 use super::{DirLock, Disk, WritableFile};
+use crate::nonpoison::Mutex;
 
 /// An in-memory disk with crash simulation and fault injection. Clones share their state; [`MemDisk::fork`] makes an
 /// independent copy.
@@ -91,8 +92,7 @@ impl MemDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, MemDiskState> {
-        // Ignore poisoning: each change is made in one step, so a panic cannot leave the state inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,18 +1,18 @@
 //! Lock clients for the rolling migration test. Several contend for one lock and check mutual exclusion; one more holds
 //! a second lock for the whole test.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use menagerie_core::client::Client;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_recipes::{GuardLossPolicy, Lock};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::TestResult;
 use crate::harness::ensemble::ProcessEnsemble;
-use crate::scenarios::history::lock;
 
 const CONTENDERS: usize = 3;
 
@@ -76,7 +76,7 @@ impl RollingMigrationLockClients {
 
     /// Returns the violations found so far.
     pub fn violations(&self) -> Vec<String> {
-        lock(&self.state.violations).clone()
+        self.state.violations.lock().clone()
     }
 
     /// Stops the clients and waits for their tasks.
@@ -91,7 +91,7 @@ impl RollingMigrationLockClients {
 
 impl RollingMigrationLockState {
     fn report_violation(&self, message: String) {
-        lock(&self.violations).push(message);
+        self.violations.lock().push(message);
     }
 }
 

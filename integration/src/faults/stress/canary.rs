@@ -1,14 +1,14 @@
 //! A canary client, which writes sequentially during a stress scenario and records its slowest write.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, Version};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::CreateMode;
 use tokio::task::JoinHandle;
 
-use crate::scenarios::history::lock;
 use crate::{LONG_SESSION, TestResult};
 
 /// Delay between writes, so that the canary adds little load.
@@ -59,7 +59,7 @@ impl CanaryClient {
             Ok(ended) => ended??,
             Err(_) => self.task.abort(),
         }
-        let mut stats = *lock(&self.shared.stats);
+        let mut stats = *self.shared.stats.lock();
         let waited = stats.pending_since.map_or(Duration::ZERO, |pending_since| pending_since.elapsed());
         stats.slowest = stats.slowest.max(waited);
         Ok(stats)
@@ -69,7 +69,7 @@ impl CanaryClient {
 async fn write(client: Client, path: String, shared: Arc<CanaryClientState>) -> TestResult {
     while !shared.stop.load(Ordering::Relaxed) {
         let pending_since = Instant::now();
-        lock(&shared.stats).pending_since = Some(pending_since);
+        shared.stats.lock().pending_since = Some(pending_since);
         while let Err(error) = client.set_data(&path, "", Version::Any).await {
             if error.is_session_expired() {
                 // Leave `pending_since` set, so that `stop` counts this write as still pending.
@@ -81,7 +81,7 @@ async fn write(client: Client, path: String, shared: Arc<CanaryClientState>) -> 
             tokio::time::sleep(WRITE_INTERVAL).await;
         }
         {
-            let mut stats = lock(&shared.stats);
+            let mut stats = shared.stats.lock();
             stats.writes += 1;
             stats.slowest = stats.slowest.max(pending_since.elapsed());
             stats.pending_since = None;

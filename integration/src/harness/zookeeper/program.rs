@@ -6,7 +6,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+
+use menagerie_core::nonpoison::Mutex;
 
 use super::{JAR_DIR, ZooKeeperInstall};
 use crate::harness::process;
@@ -58,7 +59,7 @@ impl ZooKeeperInstall {
         // The compiler's canonical path contains its version.
         (source, jars, fs::canonicalize(&self.javac)?).hash(&mut hasher);
         let folder = cache_dir.join(format!("{main}-{:016x}", hasher.finish()));
-        let _guard = COMPILE_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = COMPILE_LOCK.lock();
         if folder.exists() {
             return Ok(folder);
         }

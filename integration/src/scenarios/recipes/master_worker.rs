@@ -1,18 +1,18 @@
 //! Master and workers: every submitted task gets exactly one outcome, while masters and workers come and go.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::txn::Txn;
 use menagerie_recipes::HandlerError;
 use menagerie_recipes::master_worker::{CompletedTask, Master, TaskClient, TaskContext, TaskHandle, Worker};
 
 use super::prelude::*;
-use crate::scenarios::history::lock;
 
 const NAME: &str = "master-worker";
 const ROOT: &str = "/master-worker";
@@ -227,8 +227,8 @@ fn worker(actor: &RecipeScenarioActor) -> Worker {
 
 /// Makes a fenced write for this attempt, and then for the worker's previous attempt at the task, which must fail.
 async fn write_fenced(contexts: &Mutex<Vec<TaskContext>>, current: &TaskContext) {
-    lock(contexts).insert(0, current.clone());
-    let attempts: Vec<_> = lock(contexts).iter().filter(|it| it.task() == current.task()).take(2).cloned().collect();
+    contexts.lock().insert(0, current.clone());
+    let attempts: Vec<_> = contexts.lock().iter().filter(|it| it.task() == current.task()).take(2).cloned().collect();
     for context in attempts {
         let data = format!("{} {}", task_number(context.task()), context.token());
         drop(context.fenced().set_data(ROOT, data, Version::Any).commit().await);

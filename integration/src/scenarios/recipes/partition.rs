@@ -1,18 +1,17 @@
 //! Partitions: each item has one holder at a time, with increasing tokens, and the items end up evenly assigned.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_recipes::partition::{PartitionJoinBuilder, PartitionShareGuard, PartitionShareStream};
 use menagerie_recipes::{GuardLossPolicy, NodeConflictPolicy, Partitioner};
 use tokio::time::Instant;
 
 use super::prelude::*;
-use crate::scenarios::history::lock;
 
 const NAME: &str = "partition";
 
@@ -108,16 +107,16 @@ async fn run_with_changing_items(actor: &RecipeScenarioActor, shares: PartitionS
     let change_items = async {
         while !actor.faults_are_over() && !actor.one_in(6) {
             let subset = items(actor.actors).into_iter().filter(|_| !actor.one_in(3)).collect::<Vec<_>>();
-            lock(outcomes).push(require(member.set_items(subset)));
+            outcomes.lock().push(require(member.set_items(subset)));
             actor.idle(300).await;
         }
     };
     let work = move |share: PartitionShareGuard| async move {
         let outcome = tolerate(hold(actor, share).await);
-        lock(outcomes).push(outcome.map(drop));
+        outcomes.lock().push(outcome.map(drop));
     };
     let left = actor.maybe_cancel(2_000, shares.run_until(change_items, work)).await;
-    lock(outcomes).drain(..).collect::<ScenarioStepResult>()?;
+    outcomes.lock().drain(..).collect::<ScenarioStepResult>()?;
     left
 }
 

@@ -2,10 +2,11 @@
 //! acknowledged once, removed, or becomes a dead letter.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_recipes::queue::QueueLayout::{CuratorDelay, CuratorId, CuratorPriority, Kazoo, KazooPlain, Native};
 use menagerie_recipes::queue::{QueueDelivery, QueueLayout};
 use menagerie_recipes::{GuardLossPolicy, Queue};
@@ -15,7 +16,6 @@ use super::prelude::*;
 use crate::scenarios::check::queue_log::{
     CommittedQueueItemStates, QueuePathsAndCapacity, QueueScenarioClientResults, QueueScenarioItemId,
 };
-use crate::scenarios::history::lock;
 
 const PATH: &str = "/queue";
 /// The history subject of puts. The recorded argument is the number of items.
@@ -118,7 +118,7 @@ impl RecipeScenario for QueueScenario {
     }
 
     fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedState<'_>) -> ScenarioStepResult {
-        let Some(observations) = self.observations.as_deref().map(lock) else { return Ok(()) };
+        let Some(observations) = self.observations.as_deref().map(Mutex::lock) else { return Ok(()) };
         // Other items may remain, because a cancelled put can take effect after the queue was drained.
         let left = observations.items.values().find(|path| commits.tree.node(path).is_some());
         ensure!(left.is_none(), "the delivered item {left:?} remains");
@@ -188,7 +188,7 @@ impl QueueScenario {
     }
 
     fn observe<T>(&self, update: impl FnOnce(&mut QueueScenarioClientResults) -> T) -> Option<T> {
-        self.observations.as_ref().map(|observations| update(&mut lock(observations)))
+        self.observations.as_ref().map(|observations| update(&mut observations.lock()))
     }
 
     /// Puts a batch, with a priority, a delay and an id where the layout supports them.
@@ -260,7 +260,7 @@ impl QueueScenario {
             if journal.id() % 3 == 0 {
                 return Err("busy".into());
             }
-            lock(&seen).maybe_acknowledged.insert(item);
+            seen.lock().maybe_acknowledged.insert(item);
             Ok(())
         });
         let consumer = consumer.timeout(actor.random_duration(400)).grace_period(actor.random_duration(100));

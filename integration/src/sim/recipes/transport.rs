@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use bytes::BytesMut;
 use menagerie_core::client::{Connect, Duplex, OpenStreamFuture};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::replica::ConnId;
 use menagerie_core::wire::HostPort;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -70,7 +71,7 @@ impl SimClientStreamState {
 impl SimClientNetwork {
     /// Locks and returns the table of streams.
     pub fn pipes(&self) -> MutexGuard<'_, SimClientStreamTable> {
-        self.pipes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pipes.lock()
     }
 
     /// Waits until a client connects, writes or drops a stream.

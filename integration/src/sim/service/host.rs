@@ -1,9 +1,10 @@
 //! Runs the production [`RequestPipeline`] for the client connections of a simulated member, in place of a socket task.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::replica::pipeline::{
     InjectedPipelineBug, LazyTreeReadGuard, PipelineSubmitOutcome, ReplicaToConnectionMessage, RequestPipeline,
     RequestPipelineHost,
@@ -24,11 +25,11 @@ pub struct SimReplicaOutbox(Arc<Mutex<Vec<(ConnId, ReplicaToConnectionMessage)>>
 impl SimReplicaOutbox {
     /// Takes all collected messages, oldest first.
     pub fn take(&self) -> Vec<(ConnId, ReplicaToConnectionMessage)> {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 
     fn push(&self, conn: ConnId, message: ReplicaToConnectionMessage) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push((conn, message));
+        self.0.lock().push((conn, message));
     }
 }
 

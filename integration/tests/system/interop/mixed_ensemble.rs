@@ -3,10 +3,11 @@
 //! ensemble of ZooKeeper only, and all members must end with the same tree.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::client;
 use menagerie_integration::harness::ensemble::ProcessEnsemble;
@@ -103,7 +104,7 @@ fn compare_with_zookeeper_only(layout: &MixedEnsembleLayout, local_sessions: boo
         (MixedEnsembleLayout { voters: "ttt", observers: "t", leader: 't' }, &RECORDED[first_entry + 1])
     };
     let recorded = block_in_place(|| -> TestResult<_> {
-        let mut recorded = cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recorded = cache.lock();
         if recorded.is_none() {
             *recorded = Some(Arc::new(record_zookeeper_baseline(&pair, &zookeeper_only, &settings, &scripts)?));
         }

@@ -2,8 +2,8 @@
 //! client may connect to a different member.
 
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 
+use menagerie_core::nonpoison::Mutex;
 use menagerie_integration::harness::cargo::{self, BuiltExecutable};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -103,7 +103,7 @@ fn skip_args() -> impl Iterator<Item = &'static str> {
 /// Panics if one fails.
 fn run(environment: (&str, &str), filters: &[&str]) -> TestResult<usize> {
     let program = program()?;
-    let _guard = RUN_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = RUN_LOCK.lock();
     let mut command = Command::new(program.path);
     command.env(environment.0, environment.1).current_dir(workspace::root().join("recipes")).stdin(Stdio::null());
     let output = command.args(filters).output()?;

@@ -1,11 +1,12 @@
 //! The master's stream of watch events, with a buffer that absorbs bursts.
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use futures_util::StreamExt;
 use menagerie_core::client::{AddWatchMode, Client, Error, PersistentWatch, WatchedEvent, WatchedEventKind};
+use menagerie_core::nonpoison::Mutex;
 use tokio::sync::Notify;
 
 use crate::common::retry::until_answered;
@@ -80,7 +81,7 @@ impl Drop for MasterWatchFeed {
 impl MasterWatchEventBuffer {
     fn lock(&self) -> MutexGuard<'_, MasterWatchFeedState> {
         // No code panics while holding this lock.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -10,10 +10,11 @@ mod results;
 mod status;
 mod submit;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::Acl;
 
 pub use self::dead_letter::DeadLetter;
@@ -258,7 +259,7 @@ impl TaskClient {
     async fn driver(&self) -> Result<Arc<TaskBatcherHandle>, Error> {
         let driver = TaskBatcherHandle::get(&ambient::select(self.client.clone(), &self.root).await?, &self.root);
         // No code panics while holding this lock.
-        *self.driver.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&driver));
+        *self.driver.lock() = Some(Arc::clone(&driver));
         Ok(driver)
     }
 }

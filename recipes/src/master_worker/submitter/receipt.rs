@@ -5,10 +5,11 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, Error};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::{CreateMode, Stat, Zxid};
 
 use crate::common::number::children_created;
@@ -81,7 +82,7 @@ impl ObsoleteTaskSubmitReceipts {
 
     fn paths(&self) -> MutexGuard<'_, Vec<String>> {
         // No code panics while holding this lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

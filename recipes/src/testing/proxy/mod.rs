@@ -5,10 +5,11 @@ mod relay;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use menagerie_core::client::{self, Client};
 use menagerie_core::embedded::port;
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::OpCode;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -199,11 +200,11 @@ impl Drop for FaultProxy {
 
 impl FaultProxyState {
     fn faults(&self) -> MutexGuard<'_, VecDeque<ProxyFault>> {
-        self.faults.lock().unwrap_or_else(PoisonError::into_inner)
+        self.faults.lock()
     }
 
     fn request_counts(&self) -> MutexGuard<'_, BTreeMap<i32, usize>> {
-        self.request_counts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.request_counts.lock()
     }
 
     /// Consumes the next fault if it is for the opcode `op`, and starts the partition if one was requested.

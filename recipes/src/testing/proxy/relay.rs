@@ -1,9 +1,10 @@
 //! Forwards the frames of proxied connections and applies the injected faults.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use menagerie_core::nonpoison::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -116,7 +117,7 @@ fn inspect_request(frame: &[u8], state: &FaultProxyState, dropped_xid: &Mutex<Op
         Some(ProxyFault::BeforeRequest(_)) => false,
         Some(ProxyFault::BeforeReply(_)) => {
             // The connection closes at the first dropped reply, which drops the later replies too.
-            let mut dropped_xid = dropped_xid.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut dropped_xid = dropped_xid.lock();
             *dropped_xid = dropped_xid.or(xid);
             true
         }
@@ -127,7 +128,7 @@ fn inspect_request(frame: &[u8], state: &FaultProxyState, dropped_xid: &Mutex<Op
 /// Counts a reply's bytes, and returns whether to forward it.
 fn inspect_reply(frame: &[u8], state: &FaultProxyState, dropped_xid: &Mutex<Option<i32>>) -> bool {
     state.reply_bytes.fetch_add(frame.len(), Ordering::Relaxed);
-    let xid = *dropped_xid.lock().unwrap_or_else(PoisonError::into_inner);
+    let xid = *dropped_xid.lock();
     xid.is_none() || xid != int_at(frame, 4)
 }
 

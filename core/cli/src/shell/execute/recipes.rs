@@ -1,7 +1,6 @@
 //! The `recipes` command, which identifies the recipe at a znode and lists its holders and waiters.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +9,7 @@ use menagerie_core::inspect::connections::addresses;
 use menagerie_core::inspect::recipes::{
     DetectedRecipe, DetectedRecipeZnode, RecipeKind, RecipeScanZnodeSource, RecipeScanner,
 };
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::{Stat, path};
 use serde::Serialize;
 use serde_json::json;
@@ -54,7 +54,7 @@ impl ShellCommandRunner<'_> {
             Some(finding) => vec![finding],
             None => services(&scanner, root).await?,
         };
-        let denied = znodes.denied.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let denied = znodes.denied.into_inner();
         if findings.is_empty() && denied.is_empty() {
             return Err(ShellExecutionError::Refused(format!(
                 "no recipe recognised at {root}; `tree {root}` shows its contents"
@@ -154,7 +154,7 @@ impl RecipeZnodeReader<'_> {
         match read {
             Err(error) if error.is_no_node() => Ok(None),
             Err(error) if is_denied(&error) => {
-                self.denied.lock().unwrap_or_else(PoisonError::into_inner).insert(path.to_owned());
+                self.denied.lock().insert(path.to_owned());
                 Ok(None)
             }
             read => read.map(Some),

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
 use super::error::ConsoleError;
+use crate::nonpoison::Mutex;
 use crate::server::config::sasl::nonce;
-use crate::server::nonpoison::Mutex;
 use crate::wire::Id;
 
 const LIFETIME_MS: u64 = 8 * 3_600_000;

@@ -9,8 +9,8 @@ use crate::inspect::recipes::{
     DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, RecipeDetectionChildZnode, RecipeKind, detect_by_contents,
     detect_by_names, is_curator_lease, is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
 };
+use crate::nonpoison::Mutex;
 use crate::server::ServerContext;
-use crate::server::nonpoison::Mutex;
 use crate::state::tree::{DataTree, NodeKind, NodeRef, SnapshotCursor, SnapshotTraversalStatus};
 use crate::wire::path;
 use crate::wire::quota::{self, QuotaNodeKind};

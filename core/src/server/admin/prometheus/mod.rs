@@ -10,7 +10,7 @@ use hyper::StatusCode;
 
 use super::replica_query;
 use super::response::{HttpResponse, response};
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 use crate::server::telemetry::metrics::{Histogram, OpCodeMetricGroup, ServerMetrics};
 use crate::server::{ServerContext, ZabRole, monitor};
 use text::PrometheusEncoder;

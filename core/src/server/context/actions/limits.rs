@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::nonpoison::Mutex;
 use crate::replica::{SharedReplicaState, rate_limits};
-use crate::server::nonpoison::Mutex;
 use crate::server::telemetry::metrics::MAX_NAME_CHARS;
 use crate::state::auth;
 use crate::wire::Id;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 
 /// One address may hold at most the total number of permits divided by this.
 const PER_ADDRESS_DIVISOR: usize = 4;

@@ -2,7 +2,7 @@
 //! (ZooKeeper's `BlueThrottle`). The caller supplies the time and the random numbers.
 
 use super::ConnectRequestThrottleConfig;
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 
 /// The kind of connect request, which determines its token cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

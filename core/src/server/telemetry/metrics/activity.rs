@@ -14,7 +14,7 @@ use super::operation::{OpCodeMetricGroup, ShortenedTelemetryPath, TrafficSamplin
 use super::timeline::WriteLatencyTracker;
 use super::values::CounterMetric;
 use crate::inspect::activity::{ActivityReportClientInfo, MemberReport};
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 use crate::state::auth;
 use crate::wire::{Id, Zxid};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::operation::TrafficSamplingCategory;
 use super::values::{CounterMetric, Histogram};
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 
 /// The name under which all namespaces without their own entry are counted.
 pub(crate) const OTHER_NAMESPACES: &str = "_other";

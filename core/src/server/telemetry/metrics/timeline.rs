@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::ensemble::txns_between;
 use super::values::Histogram;
 use crate::inspect::activity::{LatencyBreakdown, LearnerLag};
-use crate::server::nonpoison::Mutex;
+use crate::nonpoison::Mutex;
 use crate::server::telemetry::clock::UptimeClock;
 use crate::wire::Zxid;
 use crate::wire::jute::{Decode, JuteReader};
