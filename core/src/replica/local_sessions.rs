@@ -260,9 +260,13 @@ impl Replica {
     /// own local sessions, ends that session at once.
     ///
     /// Returns whether the expiry may be reported. It may not if the session is global, or has a write that is proposed
-    /// but not yet applied. The client's connection is then closed, and a later attempt gets a definite answer.
+    /// but not yet applied. The client then tries again, possibly on the session's own member, so the session is not
+    /// fenced.
     fn fence(&mut self, session: i64, password: SessionPassword) -> bool {
-        if self.clients.sessions.check(session) != Err(SessionTouchError::Unknown) {
+        self.work.add((self.leading.proposals.len() / PROPOSALS_PER_WORK_UNIT) as u64);
+        if self.clients.sessions.check(session) != Err(SessionTouchError::Unknown)
+            || self.leading.proposals.iter().any(|proposal| proposal.record.header.client_id == session)
+        {
             return false;
         }
         self.leading.fenced_sessions.insert((session, password.0));
@@ -272,8 +276,7 @@ impl Replica {
         if is_own {
             self.end_if_local(session);
         }
-        self.work.add((self.leading.proposals.len() / PROPOSALS_PER_WORK_UNIT) as u64);
-        !self.leading.proposals.iter().any(|proposal| proposal.record.header.client_id == session)
+        true
     }
 
     /// Appends the unguessable password of its session to a request that this learner forwards, if the session is local
@@ -298,7 +301,7 @@ impl Replica {
         let Some(password) = pop_password(ids, PASSWORD_SCHEME) else { return false };
         // The `createSession` transaction would omit the password, so no other member would let the client resume.
         if op == OpCode::CreateSession.code() && !self.logs_session_passwords() {
-            self.fence(session, password);
+            self.leading.fenced_sessions.insert((session, password.0));
         }
         let is_refused =
             op != OpCode::Sync.code() && self.leading.fenced_sessions.keys.contains(&(session, password.0));

@@ -147,6 +147,24 @@ fn expiry_of_a_local_session_is_reported_only_after_its_proposed_write() {
     }
 }
 
+/// Regression test: the leader fenced a session even if it told the client to try again. The client could then resume
+/// the session on its own member, but lost it at the next write.
+#[test]
+fn local_session_is_not_fenced_unless_its_expiry_is_reported() {
+    for (on_leader, other) in [(false, 0), (false, 1), (true, 0)] {
+        let (mut ensemble, home, others, request) = protected_local_session(on_leader);
+        let (session, other) = (request.session_id, others[other]);
+        ensemble.delayed_disk_writes = Some(Vec::new());
+        ensemble.call(home, CONN, session, OpCode::Create, &create("/stalled", 0));
+        ensemble.process(other, ReplicaInput::Connect { conn: CONN, request: request.clone() });
+        assert!(!has_reported_expiry(&ensemble, other) && ensemble.was_closed(other, CONN));
+        ensemble.process(home, ReplicaInput::Connect { conn: CONN + 1, request });
+        ensemble.finish_disk_writes();
+        ensemble.call(home, CONN + 1, session, OpCode::Create, &create("/next", 0));
+        assert_eq!(ensemble.reply_codes(home), [0], "from member {home} to {other}");
+    }
+}
+
 /// A client that only reads must be able to get a new session while the log is paused.
 #[test]
 fn expiry_of_a_local_session_does_not_wait_for_writes_of_other_sessions() {
