@@ -410,6 +410,24 @@ fn resume_with_a_shorter_timeout_keeps_the_current_deadline() {
     }
 }
 
+/// Regression test: a ping that was reported only after a resume on the leader extended the session by the resume's
+/// shorter timeout. A client that never got the connect response relied on the previous one.
+#[test]
+fn ping_before_a_resume_counts_with_the_previous_timeout() {
+    let mut ensemble = ReplicaTestEnsemble::new();
+    let (leader, follower) = (ensemble.leader(), ensemble.follower());
+    let request = ConnectRequest { timeout_ms: 20_000, ..ConnectRequest::default() };
+    ensemble.process(follower, ReplicaInput::Connect { conn: CONN, request });
+    let (session, _) = ensemble.member(leader).shared.sessions().into_iter().next().unwrap();
+    ensemble.advance_in_steps(66, 100);
+    ensemble.touch(follower, session);
+    assert_eq!(ensemble.connect(leader, CONN + 1, session).unwrap().timeout_ms, 4_000);
+    ensemble.advance_in_steps(199, 100);
+    assert!(ensemble.member(leader).shared.has_session(session));
+    ensemble.advance_in_steps(50, 100);
+    assert!(!ensemble.member(leader).shared.has_session(session));
+}
+
 /// Regression test: a learner that was far behind on the leader's packets, including its PINGs, reported no activity.
 /// The leader expired sessions whose pings that learner was still answering.
 #[test]

@@ -65,15 +65,15 @@ impl SessionTracker {
         Ok(())
     }
 
-    /// Sets the session's timeout to a newly negotiated one, and then calls [`SessionTracker::touch`].
+    /// Sets the session's timeout to a newly negotiated one, and records activity with the longer of the two timeouts.
     ///
-    /// Unlike ZooKeeper's `ExpiryQueue.update`, this never moves the deadline earlier. The client may still rely on
-    /// the current deadline, if the connect response is lost or the timeout belongs to a previous connection.
+    /// Unlike ZooKeeper's `ExpiryQueue.update`, this never moves the deadline earlier. If the connect response is lost,
+    /// the client still relies on the previous timeout, counted from a ping that may not have been reported yet.
     ///
     /// # Errors
     /// [`SessionTouchError`] if the session is unknown or closing.
     pub fn touch_with_timeout(&mut self, id: i64, timeout_ms: u64, at_ms: u64) -> Result<(), SessionTouchError> {
-        self.check(id)?;
+        self.touch(id, at_ms)?;
         if let Some(session) = self.sessions.get_mut(id) {
             session.timeout_ms = timeout_ms;
         }
