@@ -74,9 +74,9 @@ pub(super) struct ConnectionPipelineHost {
     /// The number of bytes that `ids` adds to each request sent to the leader. Zero until the first login, although
     /// `ids` already holds the client's address and any certificate identity.
     pub(super) ids_bytes: usize,
-    /// Whether a write to the client has failed. The client's remaining requests still run, but this task no longer
-    /// counts them as heartbeats. A request that reaches a leader's replica still extends the session.
-    pub(super) is_disconnected: bool,
+    /// The monotonic time, in milliseconds, at which a write to the client failed. The client's remaining requests
+    /// still run for up to a session timeout, but this task no longer counts them as heartbeats.
+    pub(super) disconnected_ms: Option<u64>,
     /// Received bytes that have not been submitted to the pipeline.
     pub(super) input: BytesMut,
     /// Peak capacity of the allocation behind `input`, in bytes.
@@ -110,7 +110,7 @@ impl ConnectionPipelineHost {
         ConnectionPipelineHost {
             ids: handle.ids(),
             ids_bytes: 0,
-            is_disconnected: false,
+            disconnected_ms: None,
             input_capacity: input.capacity(),
             large_request: None,
             permits: context.write_throttle.waiter(),
@@ -141,6 +141,15 @@ impl ConnectionPipelineHost {
         self.release_input_if_empty();
         self.metrics.flush(&self.context.metrics);
         self.activity.flush(&self.context.metrics.activity);
+    }
+
+    /// Returns whether the client has been disconnected for longer than its session timeout. Its remaining requests
+    /// must then be dropped, because each write extends the session when it reaches the leader.
+    pub(super) fn is_backlog_expired(&self) -> bool {
+        self.disconnected_ms.is_some_and(|since_ms| {
+            let timeout_ms = self.handle.timeout_ms.load(Ordering::Relaxed);
+            timeout_ms > 0 && self.context.clock.monotonic_ms() > since_ms + timeout_ms
+        })
     }
 
     /// Returns an empty input buffer to the pool, so that an idle connection holds no buffer.
@@ -335,7 +344,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         self.context.shared.load().record_read(self.session, cost, self.now_ms);
         // Count the read as a session heartbeat. Pipelined expensive reads can be served back to back without reading
         // the socket, so the client's pings may stay unread.
-        if !self.is_disconnected {
+        if self.disconnected_ms.is_none() {
             self.context.registry.record_activity(&self.handle, self.now_ms);
         }
     }

@@ -106,7 +106,8 @@ impl ClientConnection {
     /// Serves the connection until the client or the server closes it.
     ///
     /// If a write to the client fails, this calls `on_disconnect` and still executes the client's remaining requests in
-    /// order. A program that exits typically sends `closeSession` and does not wait for the reply.
+    /// order, for up to a session timeout. A program that exits typically sends `closeSession` and does not wait for
+    /// the reply.
     pub(super) async fn run(
         mut self: Box<Self>,
         stream: &mut AcceptedClientSocket,
@@ -152,6 +153,9 @@ impl ClientConnection {
         let mut backlog_budget = MAX_READ_AHEAD_BYTES;
         let (mut message, mut has_waited, mut has_more_input) = (None, false, false);
         loop {
+            if self.host.is_backlog_expired() {
+                return Some(ConnectionCloseInitiator::Client);
+            }
             self.iterate(message.take());
             if self.login.is_waiting() {
                 Box::pin(self.finish_login_step()).await;
@@ -160,17 +164,17 @@ impl ClientConnection {
             self.set_dead_host_detection(stream, self.has_delayed_backlog());
             let must_yield = std::mem::take(&mut has_more_input) || self.pipeline.must_yield();
             let input_bytes = self.host.input.len();
-            if !self.host.is_disconnected
+            if self.host.disconnected_ms.is_none()
                 && let Err(closed_by) = self.write_output(stream).await
             {
                 if closed_by == ConnectionCloseInitiator::Server {
                     return Some(closed_by);
                 }
-                self.host.is_disconnected = true;
+                self.host.disconnected_ms = Some(self.host.context.clock.monotonic_ms());
                 self.host.context.registry.set_read_paused(&handle, false);
                 on_disconnect();
             }
-            let is_disconnected = self.host.is_disconnected;
+            let is_disconnected = self.host.disconnected_ms.is_some();
             if is_disconnected {
                 self.pipeline.output().clear();
                 handle.writing.store(false, Ordering::Relaxed);
@@ -226,7 +230,7 @@ impl ClientConnection {
         let before = self.host.input.len();
         self.is_eof = !is_ready || !self.read_input(stream);
         let read = self.host.input.len() - before;
-        if self.host.is_disconnected {
+        if self.host.disconnected_ms.is_some() {
             *backlog_budget = backlog_budget.saturating_sub(read);
             self.is_eof |= *backlog_budget == 0;
         }

@@ -55,7 +55,7 @@ impl ClientConnection {
     }
 
     pub(super) fn record_heartbeat(&self) {
-        if !self.host.is_disconnected {
+        if self.host.disconnected_ms.is_none() {
             self.host.context.registry.record_activity(&self.host.handle, self.host.context.clock.monotonic_ms());
         }
     }

@@ -859,6 +859,29 @@ async fn backlog_of_a_disconnected_client_is_truncated() {
     assert!(done > 0 && done_bytes <= 3 * MAX_READ_AHEAD_BYTES, "{done} requests of {sent} bytes");
 }
 
+/// Regression test: each write extends its session on the leader, so a slowly draining backlog kept a dead client's
+/// locks for minutes.
+#[tokio::test]
+async fn writes_of_a_disconnected_client_stop_after_its_session_timeout() {
+    let (context, events) = default_context();
+    let (mut client, handle, serving) = spawn_paused_connection(context).await;
+    assert_eq!(forwarded(&events), [1]);
+    client.write_all(&write_request(2).repeat(100)).await.unwrap();
+    wait_until(|| handle.input_bytes.load(Ordering::Relaxed) == 100 * write_request(2).len()).await;
+    block_output(&handle).await;
+    drop(client);
+    wait_until(|| !handle.writing.load(Ordering::Relaxed)).await;
+    handle.timeout_ms.store(1, Ordering::Relaxed);
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    deliver(&handle, reply(1));
+    wait_until(|| {
+        assert!(forwarded(&events).is_empty(), "the backlog is still being executed");
+        serving.is_finished()
+    })
+    .await;
+    assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Client);
+}
+
 /// Regression test: a small write kept its whole 1 MiB receive buffer alive, so a thousand of them used 1 GiB.
 #[test]
 fn pending_request_does_not_retain_the_input_buffer() {
