@@ -300,7 +300,10 @@ impl Replica {
         }
         let Some(password) = pop_password(ids, PASSWORD_SCHEME) else { return false };
         // The `createSession` transaction would omit the password, so no other member would let the client resume.
-        if op == OpCode::CreateSession.code() && !self.logs_session_passwords() {
+        if op == OpCode::CreateSession.code()
+            && !self.logs_session_passwords()
+            && self.clients.sessions.check(session) == Err(SessionTouchError::Unknown)
+        {
             self.leading.fenced_sessions.insert((session, password.0));
         }
         let is_refused =
