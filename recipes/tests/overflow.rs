@@ -387,3 +387,24 @@ async fn put_fails_if_the_counter_is_behind_the_items() -> TestResult {
     assert_matches!(put, Err(Error::Malformed { .. }));
     Ok(())
 }
+
+/// Regression test: a write that only serves to advance a znode's version turned null data into empty data.
+#[tokio::test]
+async fn advancing_a_version_keeps_null_data() -> TestResult {
+    let paths @ [bounded, overflowed, read] = ["/bounded", "/overflowed", "/read"];
+    let znodes = [
+        PreloadedZnode::directory(bounded, 0),
+        PreloadedZnode::directory(overflowed, i32::MAX),
+        PreloadedZnode::znode(read, "", -1),
+    ];
+    let (_preloaded, client) = start_with_znodes(znodes.map(PreloadedZnode::with_null_data)).await?;
+    Queue::<u32>::at(bounded).on(&client).bounded(1, true).put(&1).await?;
+    Queue::<u32>::at(overflowed).on(&client).put(&1).await?;
+    let transactions = OptimisticTxnRunner::new().on(&client);
+    transactions.run(async |t| t.write("/copy", t.read(read).await?.unwrap_or("missing".into()))).await?;
+    assert_eq!(client.get_data("/copy").await?.0, "");
+    let reads = try_join_all(paths.map(|path| client.get_nullable_data(path))).await?;
+    let found: Vec<_> = reads.into_iter().map(|(data, stat)| (data, stat.version)).collect();
+    assert_eq!(found, [(None, 1), (None, 1), (None, 0)]);
+    Ok(())
+}

@@ -350,10 +350,10 @@ async fn rename_dead_letter(client: &Client, path: &str) -> Result<(), RecipeErr
     // the multi is least likely to delete a newer dead letter and keep the data of an older one.
     let options = AclForZnodeCopy::read(client, path).await?.options(CreateMode::Persistent);
     let Some((znodes, _)) = dead_letter_znodes(client, path).await? else { return Ok(()) };
-    let Some((data, stat)) = if_exists(|| client.get_data(path)).await? else { return Ok(()) };
+    let Some((data, stat)) = if_exists(|| client.get_nullable_data(path)).await? else { return Ok(()) };
     let delete = znodes.iter().fold(client.multi(), |multi, znode| multi.delete(znode, Version::Any));
     let renamed = format!("{path}-{:x}", stat.czxid.0);
-    optional(delete.create(&renamed, data, options).commit().await)?;
+    optional(delete.create_nullable(&renamed, data, options).commit().await)?;
     Ok(())
 }
 

@@ -60,7 +60,7 @@ pub(super) struct QueueItemClaimAttempt<'a> {
     pub(super) client: &'a Client,
     pub(super) config: &'a QueueConfig,
     pub(super) name: &'a str,
-    pub(super) data: Bytes,
+    pub(super) data: Option<Bytes>,
     pub(super) stat: Stat,
     /// Whether to leave the delivery count unchanged.
     pub(super) is_prefetch: bool,
@@ -110,7 +110,7 @@ impl QueueItemClaimAttempt<'_> {
             let multi = if self.is_prefetch {
                 multi.set_data(lock, owner.clone(), LOCK_VERSION).check(item, Version::Is(self.stat.version))
             } else {
-                multi.set_data(item, self.data.clone(), Version::Is(self.stat.version))
+                multi.set_nullable_data(item, self.data.clone(), Version::Is(self.stat.version))
             };
             let outcome = match multi.commit().await {
                 // Take the czxid from the `set_data` result, because the create returns no `Stat`.

@@ -53,7 +53,8 @@ pub struct QueueDelivery<T> {
     held: HeldResource,
     config: Arc<QueueConfig>,
     item: String,
-    data: Bytes,
+    /// The item's raw data, or `None` if it is null.
+    data: Option<Bytes>,
     version: i32,
     /// The version that this consumer has given the lock.
     lock_version: i32,
@@ -68,7 +69,12 @@ pub struct QueueDelivery<T> {
 
 impl<T> QueueDelivery<T> {
     /// Creates a delivery. `data` is the item's raw data, from which `payloads` were decoded.
-    pub(super) fn new(claimed: ClaimedQueueItem, config: Arc<QueueConfig>, data: Bytes, payloads: Vec<T>) -> Self {
+    pub(super) fn new(
+        claimed: ClaimedQueueItem,
+        config: Arc<QueueConfig>,
+        data: Option<Bytes>,
+        payloads: Vec<T>,
+    ) -> Self {
         let ClaimedQueueItem { held, item, version, prefetched_by } = claimed;
         QueueDelivery {
             held,
@@ -107,9 +113,8 @@ impl<T> QueueDelivery<T> {
         let (mut backoff, mut may_have_applied) = (Backoff::new(), false);
         loop {
             let multi = client.multi().set_data(self.held.path(), owner.clone(), PREFETCHED_LOCK_VERSION);
-            let Err(error) = multi.set_data(&self.item, self.data.clone(), Version::Is(previous)).commit().await else {
-                break;
-            };
+            let multi = multi.set_nullable_data(&self.item, self.data.clone(), Version::Is(previous));
+            let Err(error) = multi.commit().await else { break };
             let error = request_size::probe(&client, &error).await.err().unwrap_or(error);
             match error.multi_failure() {
                 // An earlier attempt was applied and changed the lock znode's version. `regain` checks that this
@@ -121,7 +126,8 @@ impl<T> QueueDelivery<T> {
                     return Ok(false);
                 }
                 _ if error.code() == Some(ErrorCode::BadArguments) => {
-                    backlog.mark_oversized(&self.config, path::name(&self.item), (previous, self.data.len()), &error);
+                    let version_and_len = (previous, self.data.as_ref().map_or(0, Bytes::len));
+                    backlog.mark_oversized(&self.config, path::name(&self.item), version_and_len, &error);
                     return Ok(false);
                 }
                 _ if error.is_retryable() => may_have_applied |= error.may_have_applied(),
@@ -305,8 +311,10 @@ impl<T> QueueDelivery<T> {
     fn recreate(&self, multi: MultiBuilder, item: &str, acl: &AclForZnodeCopy, deliveries: u32) -> MultiBuilder {
         // The znode's version is the delivery count, so write the new znode once per past delivery.
         let count = deliveries.min(MAX_PRESERVED_ATTEMPTS);
-        let multi = multi.create(item, self.data_for_write(count == 0), acl.options(CreateMode::Persistent));
-        (1..=count).fold(multi, |multi, write| multi.set_data(item, self.data_for_write(write == count), Version::Any))
+        let multi = multi.create_nullable(item, self.data_for_write(count == 0), acl.options(CreateMode::Persistent));
+        (1..=count).fold(multi, |multi, write| {
+            multi.set_nullable_data(item, self.data_for_write(write == count), Version::Any)
+        })
     }
 
     /// Moves the item to the [dead letters](super::Queue::dead_letters), so that it is not delivered again.
@@ -324,8 +332,8 @@ impl<T> QueueDelivery<T> {
         let client = self.held.client().clone();
         let reason = DeadLetterReason::Rejected(truncate_reason(reason.into()));
         let acl = self.read_acl(&client).await?;
-        let mut pending =
-            PendingDeadLetter::new(&self.config, path::name(&self.item), &reason, self.attempt(), &self.data);
+        let data = self.data.clone().unwrap_or_default();
+        let mut pending = PendingDeadLetter::new(&self.config, path::name(&self.item), &reason, self.attempt(), &data);
         loop {
             let moved = |multi: MultiBuilder| {
                 multi.create(&pending.dead_path, pending.data.clone(), acl.options(CreateMode::Persistent))
@@ -365,8 +373,8 @@ impl<T> QueueDelivery<T> {
 
     /// Returns the item's data for the last write of a multi, and empty data for earlier writes, to keep the request
     /// small.
-    fn data_for_write(&self, is_last: bool) -> Bytes {
-        if is_last { self.data.clone() } else { Bytes::new() }
+    fn data_for_write(&self, is_last: bool) -> Option<Bytes> {
+        if is_last { self.data.clone() } else { Some(Bytes::new()) }
     }
 
     /// Deletes the lock and the item in one multi, together with the operations that `and_then` adds. Fails if this

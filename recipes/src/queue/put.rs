@@ -163,7 +163,7 @@ impl PreparedQueuePut {
                 if let (Some((data, version)), None) = (&seen, &tail) {
                     // Serialize bounded puts on the directory's version, so that they cannot jointly exceed the limit.
                     // Write the data back unchanged, because it may belong to the application.
-                    multi = multi.set_data(&directory, data.clone(), Version::Is(*version));
+                    multi = multi.set_nullable_data(&directory, data.clone(), Version::Is(*version));
                 }
                 series.append(multi, &name, items, tail.as_ref())
             });
@@ -195,7 +195,7 @@ async fn wait_for_space(
     client: &Client,
     additional: usize,
     limit: usize,
-) -> Result<(Bytes, i32), Error> {
+) -> Result<(Option<Bytes>, i32), Error> {
     let directory = config.items();
     let mut names = ChildChangeWatch::new(directory.clone());
     loop {
@@ -203,7 +203,7 @@ async fn wait_for_space(
             // Sync before failing: the connected server may not have applied recent removals yet.
             until_answered(|| client.sync(&directory)).await?;
         }
-        match until_answered(|| client.get_data(&directory)).await {
+        match until_answered(|| client.get_nullable_data(&directory)).await {
             Ok((data, stat)) if stat.num_children as usize + additional <= limit => return Ok((data, stat.version)),
             Ok(_) if config.fail_when_full => return Err(Error::Full { path: config.root.clone(), limit }),
             Ok(_) => match tokio::time::timeout(RECHECK_INTERVAL, names.changed(client)).await {

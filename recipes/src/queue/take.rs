@@ -145,7 +145,7 @@ impl<T> QueueItemTaker<T> {
         is_prefetch: bool,
     ) -> Result<QueueTakeOutcome<T>, Error> {
         let path = path::join(&self.config.items(), &reserved.name);
-        let (data, stat) = match until_answered(|| client.get_data(&path)).await {
+        let (data, stat) = match until_answered(|| client.get_nullable_data(&path)).await {
             Err(error) if error.is_no_node() => {
                 reserved.record_miss();
                 return Ok(QueueTakeOutcome::Missed);
@@ -156,7 +156,7 @@ impl<T> QueueItemTaker<T> {
             }
             read => read?,
         };
-        let version_and_len = (stat.version, data.len());
+        let version_and_len = (stat.version, data.as_ref().map_or(0, Bytes::len));
         if reserved.skip_if_oversized(version_and_len) {
             return Ok(QueueTakeOutcome::Missed);
         }
@@ -189,15 +189,16 @@ impl<T> QueueItemTaker<T> {
         &self,
         client: &Client,
         reserved: &QueueItemReservation,
-        data: Bytes,
+        data: Option<Bytes>,
         stat: Stat,
         is_prefetch: bool,
     ) -> Result<QueueTakeOutcome<T>, Error> {
         let (config, name) = (&self.config, reserved.name.as_str());
-        let payloads = match self.decode_item(&data, stat.version) {
+        let bytes = data.clone().unwrap_or_default();
+        let payloads = match self.decode_item(&bytes, stat.version) {
             Ok(payloads) => payloads,
             Err(reason) => {
-                move_to_dead_letters(client, config, name, &reason, &data, stat.version).await?;
+                move_to_dead_letters(client, config, name, &reason, &bytes, stat.version).await?;
                 return Ok(QueueTakeOutcome::Missed);
             }
         };

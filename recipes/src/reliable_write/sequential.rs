@@ -36,7 +36,7 @@ pub(crate) struct SequentialZnodeSeries<'a, F> {
 /// Appends are then serialized by a version check on the parent znode, so numbers still increase in commit order.
 pub(crate) struct OverflowedSequenceParent {
     pub(crate) version: i32,
-    data: Bytes,
+    data: Option<Bytes>,
     /// The parent's `mzxid`, from which the next numbers are derived. Each append of synthetic numbers advances it.
     last_zxid: Zxid,
 }
@@ -67,7 +67,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
     /// Reads the parent znode's version, data and `mzxid`, which an append needs to assign its own sequence numbers
     /// after the server's counter has overflowed. Returns `None` if the parent does not exist.
     pub(crate) async fn tail(&self) -> Result<Option<OverflowedSequenceParent>, client::Error> {
-        let read = if_exists(|| self.client.get_data(self.directory)).await?;
+        let read = if_exists(|| self.client.get_nullable_data(self.directory)).await?;
         Ok(read.map(|(data, stat)| OverflowedSequenceParent { version: stat.version, data, last_zxid: stat.mzxid }))
     }
 
@@ -91,7 +91,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
     }
 
     fn claim_tail(&self, multi: MultiBuilder, tail: &OverflowedSequenceParent) -> MultiBuilder {
-        multi.set_data(self.directory, tail.data.clone(), Version::Is(tail.version))
+        multi.set_nullable_data(self.directory, tail.data.clone(), Version::Is(tail.version))
     }
 
     /// Renumbers the znodes in `created` that got an overflowed number. If `created` is `None` because the reply was
@@ -169,7 +169,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
             // Read the tail first. If another client renumbers this znode and a new one reuses the name, the parent's
             // version check then fails.
             let Some(tail) = self.tail().await? else { return Ok(()) };
-            let Some((data, stat)) = if_exists(|| self.client.get_data(&old)).await? else { return Ok(()) };
+            let Some((data, stat)) = if_exists(|| self.client.get_nullable_data(&old)).await? else { return Ok(()) };
             // Stop if a newer znode has taken the name. A multi cannot check a czxid, so compare it here, with no other
             // request between this read and the multi.
             if stat.czxid != original.czxid {
@@ -178,7 +178,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
             let name = format!("{stem}{}", synthetic_number(tail.last_zxid, 0));
             let multi = self.claim_tail(self.client.multi().delete(&old, Version::Is(0)), &tail);
             let options = self.options(CreateMode::Persistent, &acl);
-            match multi.create(&path::join(self.directory, &name), data, options).commit().await {
+            match multi.create_nullable(&path::join(self.directory, &name), data, options).commit().await {
                 Ok(_) => return Ok(()),
                 Err(error) if error.multi_failure() == Some((1, ErrorCode::BadVersion)) => {
                     debug!(path = old, "another client took the next number; retrying");

@@ -14,7 +14,8 @@ use super::transaction::{OptimisticTxnBufferedWrite, ReadSetEntry, ReadWriteSet}
 pub(super) enum OptimisticCommitOp {
     /// Checks that the znode still has the version that was read.
     Check(i32),
-    Set(Bytes, Version),
+    /// Writes the data, which is null if it is `None`.
+    Set(Option<Bytes>, Version),
     Delete(Version),
     Create(Bytes),
     /// Checks that the znode is still absent by creating it. Always followed by [`OptimisticCommitOp::ProbeDelete`].
@@ -46,7 +47,9 @@ pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> O
             None => present.get(path).copied().unwrap_or(false).then_some(Version::Any),
         };
         let (list, op) = match (rw_set.writes.get(path), version) {
-            (Some(OptimisticTxnBufferedWrite::Put(data)), Some(version)) => (&mut sets, Set(data.clone(), version)),
+            (Some(OptimisticTxnBufferedWrite::Put(data)), Some(version)) => {
+                (&mut sets, Set(Some(data.clone()), version))
+            }
             (Some(OptimisticTxnBufferedWrite::Put(data)), None) => (&mut creates, Create(data.clone())),
             (Some(OptimisticTxnBufferedWrite::Delete), Some(version)) => (&mut deletes, Delete(version)),
             // A check treats version -1 as "any version". Rewrite the data instead, which advances the version and
@@ -73,7 +76,7 @@ pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> O
 pub(super) fn append_to(plan: &OptimisticCommitOps, multi: MultiBuilder) -> MultiBuilder {
     plan.iter().fold(multi, |multi, (path, op)| match op {
         OptimisticCommitOp::Check(version) => multi.check(path, Version::Is(*version)),
-        OptimisticCommitOp::Set(data, version) => multi.set_data(path, data.clone(), *version),
+        OptimisticCommitOp::Set(data, version) => multi.set_nullable_data(path, data.clone(), *version),
         OptimisticCommitOp::Delete(version) => multi.delete(path, *version),
         OptimisticCommitOp::Create(data) => multi.create(path, data.clone(), CreateMode::Persistent),
         OptimisticCommitOp::ProbeCreate => multi.create(path, "", CreateMode::Persistent),
@@ -101,7 +104,7 @@ mod tests {
     const DELETE: OptimisticTxnBufferedWrite = OptimisticTxnBufferedWrite::Delete;
 
     fn present(version: i32) -> ReadSetEntry {
-        ReadSetEntry::Present { data: Bytes::new(), version }
+        ReadSetEntry::Present { data: None, version }
     }
 
     fn absent(highest: &str) -> ReadSetEntry {
@@ -137,7 +140,7 @@ mod tests {
         );
         let expected = [
             op("/read", Check(3)),
-            op("/set", Set("s".into(), Version::Is(4))),
+            op("/set", Set(Some("s".into()), Version::Is(4))),
             op("/gone", Delete(Version::Is(5))),
             op("/new", Create("n".into())),
         ];
@@ -150,14 +153,15 @@ mod tests {
         let paths = |existing: &[&str]| planned(&made, existing).into_iter().map(|(path, _)| path).collect::<Vec<_>>();
         assert_eq!(paths(&["/x", "/x/y"]), ["/x/y", "/x", "/a", "/a/b"]);
         // A blind write to an existing znode is a set. A missing znode gets no delete; the committer adds a probe.
-        assert_eq!(planned(&made, &["/a"])[0], op("/a", Set(Bytes::new(), Version::Any)));
+        assert_eq!(planned(&made, &["/a"])[0], op("/a", Set(Some(Bytes::new()), Version::Any)));
         assert_eq!(paths(&["/a"]), ["/a", "/a/b"]);
     }
 
     #[test]
     fn absence_is_probed_at_highest_missing_ancestor_unless_created() {
         let read = rw_set(&[("/a/b/c", absent("/a/b")), ("/a/b/d", absent("/a/b"))], &[("/x", put(""))]);
-        let expected = [op("/a/b", ProbeCreate), op("/a/b", ProbeDelete), op("/x", Set(Bytes::new(), Version::Any))];
+        let expected =
+            [op("/a/b", ProbeCreate), op("/a/b", ProbeDelete), op("/x", Set(Some(Bytes::new()), Version::Any))];
         let mut steps = planned(&read, &["/x"]);
         steps.sort_by_key(|(path, _)| path.clone());
         assert_eq!(steps, expected);

@@ -58,13 +58,12 @@ pub(super) struct ReadWriteSet {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ReadSetEntry {
     Present {
-        data: Bytes,
+        /// The data, or `None` if it is null.
+        data: Option<Bytes>,
         version: i32,
     },
     /// The znode does not exist. `highest` is its topmost missing ancestor, or the path itself if its parent exists.
-    Absent {
-        highest: String,
-    },
+    Absent { highest: String },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -166,7 +165,7 @@ impl OptimisticTxnContext {
     }
 
     async fn fetch(&self, path: &str) -> Result<ReadSetEntry, Error> {
-        match if_exists(|| self.client.get_data(path)).await? {
+        match if_exists(|| self.client.get_nullable_data(path)).await? {
             Some((data, stat)) => Ok(ReadSetEntry::Present { data, version: stat.version }),
             None => ReadSetEntry::absent(&self.client, path).await,
         }
@@ -205,7 +204,7 @@ impl ReadSetEntry {
 
     fn data(&self) -> Option<Bytes> {
         match self {
-            ReadSetEntry::Present { data, .. } => Some(data.clone()),
+            ReadSetEntry::Present { data, .. } => Some(data.clone().unwrap_or_default()),
             ReadSetEntry::Absent { .. } => None,
         }
     }

@@ -22,7 +22,7 @@ use super::{LONG_SESSION_TIMEOUT, TestResult};
 /// A znode to include in the server's initial snapshot.
 pub(crate) struct PreloadedZnode {
     path: &'static str,
-    data: Bytes,
+    data: Option<Bytes>,
     version: i32,
     /// The number of children that have been created under this znode.
     creates: i32,
@@ -38,12 +38,17 @@ pub(crate) struct PreloadedTestServer {
 impl PreloadedZnode {
     /// Describes a znode with the given data and data version.
     pub(crate) fn znode(path: &'static str, data: impl Into<Bytes>, version: i32) -> Self {
-        PreloadedZnode { path, data: data.into(), version, creates: 0 }
+        PreloadedZnode { path, data: Some(data.into()), version, creates: 0 }
+    }
+
+    /// Replaces the znode's data with null.
+    pub(crate) fn with_null_data(self) -> Self {
+        PreloadedZnode { data: None, ..self }
     }
 
     /// Describes an empty znode under which `creates` children have been created.
     pub(crate) fn directory(path: &'static str, creates: i32) -> Self {
-        PreloadedZnode { path, data: Bytes::new(), version: 0, creates }
+        PreloadedZnode { path, data: Some(Bytes::new()), version: 0, creates }
     }
 
     /// Describes the topic `/news`, to which `published` messages have been published.
@@ -67,18 +72,15 @@ impl PreloadedZnode {
     fn into_txns(self) -> Vec<Txn> {
         let PreloadedZnode { path, data, version, creates } = self;
         let create = |path: String, data, parent_cversion| {
-            Txn::Create(
-                false,
-                CreateTxn { path, data: Some(data), acl: Acl::open(), ephemeral: false, parent_cversion },
-            )
+            Txn::Create(false, CreateTxn { path, data, acl: Acl::open(), ephemeral: false, parent_cversion })
         };
         let mut txns = vec![create(path.to_owned(), data.clone(), -1)];
         if version != 0 {
-            txns.push(Txn::SetData { path: path.to_owned(), data: Some(data), version });
+            txns.push(Txn::SetData { path: path.to_owned(), data, version });
         }
         if creates != 0 {
             let last = format!("{path}/last");
-            txns.extend([create(last.clone(), Bytes::new(), creates), Txn::Delete { path: last }]);
+            txns.extend([create(last.clone(), None, creates), Txn::Delete { path: last }]);
         }
         txns
     }

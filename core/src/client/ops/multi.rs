@@ -145,7 +145,12 @@ impl MultiBuilder {
 
     /// Sets a znode's data; see [`Client::set_data`].
     pub fn set_data(self, path: &str, data: impl Into<Bytes>, version: impl Into<Version>) -> Self {
-        let (data, version) = (Some(data.into()), version.into());
+        self.set_nullable_data(path, Some(data.into()), version.into())
+    }
+
+    /// Like [`MultiBuilder::set_data`], but stores null data if `data` is `None`.
+    #[doc(hidden)]
+    pub fn set_nullable_data(self, path: &str, data: Option<Bytes>, version: Version) -> Self {
         self.with(path, |path| set(path, data, version))
     }
 
