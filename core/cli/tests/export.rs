@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, CreateOptions};
+use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode, Perms};
 use tokio::io::AsyncWriteExt;
@@ -25,18 +25,19 @@ async fn dash_is_not_a_file_name() {
 }
 
 /// Regression test: `cp`, `mv`, `export` and `import` turned null data into empty data, and `diff` did not report it.
+/// Unlike in `zkCli.sh`, `create` without data stored empty data.
 #[tokio::test(flavor = "multi_thread")]
 async fn null_data_stays_distinct_from_empty_data() {
     let shell = CliFixture::start().await;
     let client = shell.client().await;
-    let (original, swapped) = ([None, Some(Bytes::new())], [Some(Bytes::new()), None]);
-    for (path, data) in ["/a", "/a/x", "/b", "/b/x"].into_iter().zip([original.clone(), swapped].concat()) {
-        client.create_nullable(path, data, CreateOptions::default()).await.unwrap();
-    }
+    let original = [None, Some(Bytes::new())];
+    // A trailing space adds an empty argument.
+    shell.run_all(&["create /a", "create /a/x ", "create /b ", "create /b/x"]);
     let data_below = async |root: &str| {
         let reads = [root, &format!("{root}/x")].map(|path| client.get_nullable_data(path));
         futures_util::future::join_all(reads).await.into_iter().map(|read| read.unwrap().0).collect::<Vec<_>>()
     };
+    assert_eq!(data_below("/a").await, original);
     shell.run_all(&["cp /a /copied", "mv /copied /moved", "export /a a.jsonl", "import a.jsonl /imported"]);
     assert_eq!([data_below("/moved").await, data_below("/imported").await], [original.clone(), original.clone()]);
     shell.run_all(&["diff /a /moved", "import a.jsonl /imported"]);
@@ -625,10 +626,7 @@ async fn import_warns_if_it_cannot_restore_a_sequence_counter() {
     shell.run_all(&["setAcl /q world:anyone:ra", "export /q q.jsonl"]);
     let client = shell.client().await;
     let child = client.get_children("/q").await.unwrap().remove(0);
-    let (data, _) = client.get_data(&format!("/q/{child}")).await.unwrap();
-    client.create("/r", "", CreateMode::Persistent).await.unwrap();
-    client.create(&format!("/r/{child}"), data, CreateMode::Persistent).await.unwrap();
-    shell.run("setAcl /r world:anyone:ra", 0);
+    shell.run_all(&["create /r", &format!("cp /q/{child} /r/{child}"), "setAcl /r world:anyone:ra"]);
     let warns = |args| stderr(&shell.run(args, 0)).contains("sequential creates in /");
     assert!(warns("import q.jsonl /r"));
     assert!(!warns("import q.jsonl /new"), "the counter is restored before the final ACL is set");

@@ -15,7 +15,7 @@ pub(super) enum ShellCommand {
     Ls { path: String, stat: bool, watch: bool, recursive: bool },
     Get { path: String, stat: bool, watch: bool, data_format: ZnodeDataFormat },
     Set { path: String, data: Vec<u8>, stat: bool, version: Version },
-    Create { path: String, data: Vec<u8>, mode: CreateMode, ttl: Option<Duration>, acl: Option<Vec<Acl>> },
+    Create { path: String, data: Option<Vec<u8>>, mode: CreateMode, ttl: Option<Duration>, acl: Option<Vec<Acl>> },
     Delete { path: String, version: Version },
     DeleteAll { path: String, batch: usize },
     Copy { from: String, to: String },

@@ -96,7 +96,7 @@ mod tests {
         let set =
             |data: &str, stat, version| ShellCommand::Set { path: "/a".to_owned(), data: data.into(), stat, version };
         let path = || "/a".to_owned();
-        let create = |mode, ttl| ShellCommand::Create { path: path(), data: b"x".to_vec(), mode, ttl, acl: None };
+        let create = |mode, ttl| ShellCommand::Create { path: path(), data: Some(b"x".to_vec()), mode, ttl, acl: None };
         let ttl = Some(Duration::from_millis(5));
         let table = [
             ("ls /a", ShellCommand::Ls { path: path(), stat: false, watch: false, recursive: false }),

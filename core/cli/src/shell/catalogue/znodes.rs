@@ -196,7 +196,7 @@ fn create(args: &mut ParsedShellArgs) -> Result<ShellCommand, String> {
         (_, _, true, _) => return Err("-c cannot be combined with -s, -e or -t".to_owned()),
     };
     let path = args.path(sequential)?;
-    let data = args.next().map(|text| data(&text, args.has("b"))).transpose()?.unwrap_or_default();
+    let data = args.next().map(|text| data(&text, args.has("b"))).transpose()?;
     let acl = args.next().map(|text| acl::parse(&text)).transpose()?;
     Ok(ShellCommand::Create { path, data, mode, ttl: ttl.map(Duration::from_millis), acl })
 }

@@ -99,7 +99,7 @@ impl ShellCommandRunner<'_> {
                 if let Some(acl) = acl {
                     options = options.acl(acl.clone());
                 }
-                self.create(path, data, options, out).await
+                self.create(path, data.as_deref(), options, out).await
             }
             ShellCommand::Delete { path, version } => Ok(self.client.delete(path, *version).await?),
             ShellCommand::DeleteAll { path, batch } => self.delete_all(command, path, *batch).await,

@@ -174,11 +174,11 @@ impl ShellCommandRunner<'_> {
     pub(super) async fn create(
         &self,
         path: &str,
-        data: &[u8],
+        data: Option<&[u8]>,
         options: CreateOptions,
         out: ShellOutputWriter<'_>,
     ) -> ExecutionResult {
-        let created = self.client.create(path, data.to_vec(), options).await?;
+        let created = self.client.create_nullable(path, data.map(Bytes::copy_from_slice), options).await?;
         if self.format.json {
             return print_json(ZnodeJson { path: &created.path, ..ZnodeJson::default() }, true, &created.stat, out);
         }
