@@ -3,7 +3,8 @@
 use std::assert_matches;
 use std::time::Duration;
 
-use menagerie_core::client::Version;
+use futures_util::StreamExt;
+use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::queue::{Queue, QueueDelivery, QueueLayout};
 use menagerie_recipes::{Error, GuardLossPolicy, GuardLossReason, MissingParentPolicy, with_client};
@@ -12,9 +13,9 @@ use tokio::task::JoinHandle;
 use crate::queue::{drain, drain_synced, put, queue, start_with_queue, take, wait_for_child_watches};
 use crate::support::{
     FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss, create_znode,
-    during_partition, eventually, expire_while_partitioned, lost_messages, poll_at_most, soon, spawn,
+    during_partition, eventually, expire_while_partitioned, lost_messages, poll_at_most, skip_time, soon, spawn,
     start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other, start_with_two_clients,
-    wait_for_fault, wait_for_requests, waits_for_catch_up, with_fault, world_acl,
+    wait_for_children, wait_for_fault, wait_for_requests, waits_for_catch_up, with_fault, world_acl,
 };
 
 /// Spawns a task that waits for the next item.
@@ -465,5 +466,88 @@ async fn reject_on_a_lagging_server_keeps_the_current_acl() -> TestResult {
     waits_for_catch_up(&service, delivery.reject("invalid")).await??;
     let letter = jobs.dead_letters().await?.pop().ok_or("no dead letter")?;
     assert_eq!(slow.get_acl(&letter.path).await?.0, acl);
+    Ok(())
+}
+
+/// Regression test: counting a delivery, or delaying the item, turned its null data into empty data.
+#[tokio::test]
+async fn item_keeps_null_data() -> TestResult {
+    let (_service, client, path, jobs) = start_with_queue(QueueLayout::Native).await?;
+    put(&jobs, &["claimed", "prefetched"]).await?;
+    let directory = format!("{path}/items");
+    let items = async || {
+        let names = client.get_children(&directory).await?;
+        TestResult::Ok(names.iter().map(|name| format!("{directory}/{name}")).collect::<Vec<_>>())
+    };
+    for item in items().await? {
+        client.set_nullable_data(&item, None, Version::Any).await?;
+    }
+    let mut deliveries = jobs.prefetch(1).into_stream();
+    for _ in 0..2 {
+        let delivery = soon("an item is delivered", deliveries.next()).await?.ok_or("the stream ended")??;
+        delivery.nack_after(Duration::from_hours(1)).await?;
+    }
+    for item in items().await? {
+        assert_eq!(client.get_nullable_data(&item).await?.0, None);
+    }
+    Ok(())
+}
+
+/// Deletes and recreates the queue at `path` in one transaction. The new queue has `items`, in the `ZooKeeper` layout.
+async fn recreate_queue(client: &Client, path: &str, items: &[&'static str]) -> TestResult {
+    let names = client.get_children(path).await?;
+    let emptied =
+        names.iter().fold(client.multi(), |multi, name| multi.delete(&format!("{path}/{name}"), Version::Any));
+    let mut multi = emptied.delete(path, Version::Any).create(path, "", CreateMode::Persistent);
+    for item in items {
+        multi = multi.create(&format!("{path}/qn-"), *item, CreateMode::PersistentSequential);
+    }
+    Ok(multi.commit().await.map(drop)?)
+}
+
+/// Regression test: a lagging server still showed a deleted queue, so a take overwrote the new item of the same name.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recreated_queue_keeps_its_item_if_a_consumer_lags() -> TestResult {
+    let (service, follower, fast, slow) = start_with_follower().await?;
+    let (path, _locks) = (service.path("queue"), create_znode(&service, "queue-locks").await?);
+    let [jobs, lagging] = [&fast, &slow].map(|client| queue(client, &path, QueueLayout::ZooKeeper));
+    put(&jobs, &["old"]).await?;
+    slow.sync(&path).await?;
+    service.lag(follower).await?;
+    recreate_queue(&fast, &path, &["new"]).await?;
+    assert_eq!(waits_for_catch_up(&service, take(&lagging)).await??.payload(), "new");
+    Ok(())
+}
+
+/// Regression test: after a reconnect, a take overwrote the new item of the same name, or replaced it with a dead
+/// letter of the old one.
+#[tokio::test]
+async fn recreated_queue_keeps_its_item_if_a_take_is_interrupted() -> TestResult {
+    for old in ["1", "not a number"] {
+        let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+        let path = service.path("queue");
+        put(&queue(&other, &path, QueueLayout::ZooKeeper), &[old]).await?;
+        client.sync(&path).await?;
+        let numbers = Queue::<u32>::at(&path).on(&client).layout(QueueLayout::ZooKeeper);
+        proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+        let recreate = async || recreate_queue(&other, &path, &["2"]).await;
+        assert_eq!(*during_partition(&proxy, &client, numbers.take(), recreate).await?.0?.payload(), 2);
+    }
+    Ok(())
+}
+
+/// Regression test: the delivery of an item that had been prefetched from a deleted queue overwrote the new item of the
+/// same name.
+#[tokio::test]
+async fn recreated_queue_keeps_its_item_if_the_old_one_was_prefetched() -> TestResult {
+    let (service, client, path, jobs) = start_with_queue(QueueLayout::ZooKeeper).await?;
+    put(&jobs, &["old 0", "old 1"]).await?;
+    let mut deliveries = jobs.prefetch(1).into_stream();
+    let _first = soon("an item is delivered", deliveries.next()).await?.ok_or("the stream ended")??;
+    wait_for_children(&service, &format!("{path}-locks"), 2).await?;
+    recreate_queue(&client, &path, &["new 0", "new 1"]).await?;
+    skip_time(Duration::from_secs(2)).await?;
+    let second = soon("an item is delivered", deliveries.next()).await?.ok_or("the stream ended")??;
+    assert_eq!(second.payload(), "new 1");
     Ok(())
 }

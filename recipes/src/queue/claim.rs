@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use menagerie_core::client::{self, Client, MultiOpOutcome, Version};
-use menagerie_core::wire::{CreateMode, ErrorCode, Stat, Zxid, path};
+use menagerie_core::wire::{CreateMode, ErrorCode, Zxid, path};
 use tracing::debug;
 
 use super::config::QueueConfig;
+use super::item_read::QueueItemRead;
 use crate::common::error::Error;
 use crate::common::request_size;
 use crate::common::retry::{Backoff, if_exists, until_answered, until_writable};
@@ -55,13 +56,12 @@ enum ItemClaimOutcome {
     Unknown,
 }
 
-/// An attempt to claim an item that appears to be free, with the data and `Stat` that were last read.
+/// An attempt to claim an item that appears to be free.
 pub(super) struct QueueItemClaimAttempt<'a> {
     pub(super) client: &'a Client,
     pub(super) config: &'a QueueConfig,
     pub(super) name: &'a str,
-    pub(super) data: Option<Bytes>,
-    pub(super) stat: Stat,
+    pub(super) read: &'a QueueItemRead,
     /// Whether to leave the delivery count unchanged.
     pub(super) is_prefetch: bool,
 }
@@ -90,7 +90,7 @@ impl QueueItemClaimAttempt<'_> {
             GuardLifetimeOptions { loss_policy: self.config.loss_policy, ..GuardLifetimeOptions::new("queue") };
         let held = HeldResource::from_marked(self.client, node, cleanup, hold_options);
         let prefetched_by = self.is_prefetch.then_some(owner);
-        Ok(Ok(ClaimedQueueItem { held, item, version: self.stat.version.wrapping_add(1), prefetched_by }))
+        Ok(Ok(ClaimedQueueItem { held, item, version: self.read.version.wrapping_add(1), prefetched_by }))
     }
 
     /// Retries the claim until its outcome is known. Returns the lock's czxid if the claim succeeded.
@@ -105,12 +105,15 @@ impl QueueItemClaimAttempt<'_> {
     ) -> Result<Result<Zxid, ItemClaimFailure>, Error> {
         let mut backoff = Backoff::new();
         loop {
+            if self.read.is_obsolete(self.client, item, !backoff.is_initial()).await? {
+                return Ok(Err(ItemClaimFailure::Deleted));
+            }
             let multi = self.client.multi();
             let multi = multi.create(lock, owner.clone(), CreateMode::Ephemeral).set_data(lock, owner.clone(), 0);
             let multi = if self.is_prefetch {
-                multi.set_data(lock, owner.clone(), LOCK_VERSION).check(item, Version::Is(self.stat.version))
+                multi.set_data(lock, owner.clone(), LOCK_VERSION).check(item, Version::Is(self.read.version))
             } else {
-                multi.set_nullable_data(item, self.data.clone(), Version::Is(self.stat.version))
+                multi.set_nullable_data(item, self.read.data.clone(), Version::Is(self.read.version))
             };
             let outcome = match multi.commit().await {
                 // Take the czxid from the `set_data` result, because the create returns no `Stat`.

@@ -6,6 +6,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, Zxid, path};
 use tracing::warn;
 
 use super::config::QueueConfig;
+use super::item_read::QueueItemRead;
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::pipeline::PipelinedReads;
@@ -170,14 +171,18 @@ pub(super) async fn move_to_dead_letters(
     config: &QueueConfig,
     name: &str,
     reason: &DeadLetterReason,
-    data: &Bytes,
-    version: i32,
+    read: &QueueItemRead,
 ) -> Result<(), Error> {
     let (lock, item) = (path::join(&config.locks(), name), path::join(&config.items(), name));
     let acl = AclForZnodeCopy::read(client, &item).await?;
-    let mut pending = PendingDeadLetter::new(config, name, reason, version.unsigned_abs(), data);
+    let (data, version) = (read.data.clone().unwrap_or_default(), read.version);
+    let mut pending = PendingDeadLetter::new(config, name, reason, version.unsigned_abs(), &data);
     let mut backoff = Backoff::new();
     loop {
+        // Reading the ACL may have waited for a reconnect or a lagging server, so check before the first attempt too.
+        if read.is_obsolete(client, &item, true).await? {
+            return Ok(());
+        }
         let locked = client.multi().create(&lock, "", CreateMode::Ephemeral);
         // Delete first, so that a quota needs no room for a second copy of the item.
         let deleted = locked.delete(&item, Version::Is(version)).delete(&lock, Version::Any);

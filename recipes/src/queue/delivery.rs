@@ -13,6 +13,7 @@ use super::backlog::QueueBacklogCache;
 use super::claim::{ClaimedQueueItem, LOCK_VERSION, PREFETCHED_LOCK_VERSION};
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, PendingDeadLetter, invalid_acl_error, truncate_reason};
+use super::item_read::QueueItemRead;
 use crate::common::error::{Error, GuardLossReason, is_session_over};
 use crate::common::request_size;
 use crate::common::retry::{Backoff, until_answered};
@@ -53,8 +54,7 @@ pub struct QueueDelivery<T> {
     held: HeldResource,
     config: Arc<QueueConfig>,
     item: String,
-    /// The item's raw data, or `None` if it is null.
-    data: Option<Bytes>,
+    read: QueueItemRead,
     version: i32,
     /// The version that this consumer has given the lock.
     lock_version: i32,
@@ -68,11 +68,11 @@ pub struct QueueDelivery<T> {
 }
 
 impl<T> QueueDelivery<T> {
-    /// Creates a delivery. `data` is the item's raw data, from which `payloads` were decoded.
+    /// Creates a delivery. `payloads` were decoded from the data in `read`.
     pub(super) fn new(
         claimed: ClaimedQueueItem,
         config: Arc<QueueConfig>,
-        data: Option<Bytes>,
+        read: QueueItemRead,
         payloads: Vec<T>,
     ) -> Self {
         let ClaimedQueueItem { held, item, version, prefetched_by } = claimed;
@@ -80,7 +80,7 @@ impl<T> QueueDelivery<T> {
             held,
             config,
             item,
-            data,
+            read,
             version,
             lock_version: LOCK_VERSION,
             prefetched_by,
@@ -90,7 +90,7 @@ impl<T> QueueDelivery<T> {
     }
 
     /// Increments a prefetched item's delivery count on the server. Returns `false` if this consumer has lost the
-    /// item's lock, or if the size or the ACL of the item prevents rewriting it.
+    /// item's lock, if the item is gone, or if its size or its ACL prevents rewriting it.
     ///
     /// An item that was not prefetched had its count incremented when it was claimed, so this only checks its lock. If
     /// the connection has dropped, the check waits for a reconnect: releasing the item would waste a delivery attempt.
@@ -108,12 +108,15 @@ impl<T> QueueDelivery<T> {
                 _ => return Ok(false),
             }
         }
-        let (client, previous) = (self.held.client().clone(), self.version.wrapping_sub(1));
+        let client = self.held.client().clone();
         self.lock_version = PREFETCHED_LOCK_VERSION + 1;
         let (mut backoff, mut may_have_applied) = (Backoff::new(), false);
         loop {
+            if self.read.is_obsolete(&client, &self.item, !backoff.is_initial()).await? {
+                return Ok(false);
+            }
             let multi = client.multi().set_data(self.held.path(), owner.clone(), PREFETCHED_LOCK_VERSION);
-            let multi = multi.set_nullable_data(&self.item, self.data.clone(), Version::Is(previous));
+            let multi = multi.set_nullable_data(&self.item, self.read.data.clone(), Version::Is(self.read.version));
             let Err(error) = multi.commit().await else { break };
             let error = request_size::probe(&client, &error).await.err().unwrap_or(error);
             match error.multi_failure() {
@@ -126,8 +129,7 @@ impl<T> QueueDelivery<T> {
                     return Ok(false);
                 }
                 _ if error.code() == Some(ErrorCode::BadArguments) => {
-                    let version_and_len = (previous, self.data.as_ref().map_or(0, Bytes::len));
-                    backlog.mark_oversized(&self.config, path::name(&self.item), version_and_len, &error);
+                    backlog.mark_oversized(&self.config, path::name(&self.item), self.read.version_and_len(), &error);
                     return Ok(false);
                 }
                 _ if error.is_retryable() => may_have_applied |= error.may_have_applied(),
@@ -332,7 +334,7 @@ impl<T> QueueDelivery<T> {
         let client = self.held.client().clone();
         let reason = DeadLetterReason::Rejected(truncate_reason(reason.into()));
         let acl = self.read_acl(&client).await?;
-        let data = self.data.clone().unwrap_or_default();
+        let data = self.read.data.clone().unwrap_or_default();
         let mut pending = PendingDeadLetter::new(&self.config, path::name(&self.item), &reason, self.attempt(), &data);
         loop {
             let moved = |multi: MultiBuilder| {
@@ -374,7 +376,7 @@ impl<T> QueueDelivery<T> {
     /// Returns the item's data for the last write of a multi, and empty data for earlier writes, to keep the request
     /// small.
     fn data_for_write(&self, is_last: bool) -> Option<Bytes> {
-        if is_last { self.data.clone() } else { Some(Bytes::new()) }
+        if is_last { self.read.data.clone() } else { Some(Bytes::new()) }
     }
 
     /// Deletes the lock and the item in one multi, together with the operations that `and_then` adds. Fails if this

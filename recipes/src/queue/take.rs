@@ -5,9 +5,8 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use menagerie_core::client::Client;
-use menagerie_core::wire::{ErrorCode, Stat, path};
+use menagerie_core::wire::{ErrorCode, path};
 use tokio::sync::futures::Notified;
 use tokio::time::Instant;
 use tracing::{Instrument, debug_span, warn};
@@ -17,9 +16,10 @@ use super::claim::{ItemClaimFailure, QueueItemClaimAttempt, is_item_denied};
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
 use super::delivery::QueueDelivery;
+use super::item_read::QueueItemRead;
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
-use crate::common::retry::{is_watch_limit, until_answered};
+use crate::common::retry::is_watch_limit;
 use crate::session::binding::across_sessions;
 use crate::session::timeout::wait_label;
 
@@ -145,7 +145,7 @@ impl<T> QueueItemTaker<T> {
         is_prefetch: bool,
     ) -> Result<QueueTakeOutcome<T>, Error> {
         let path = path::join(&self.config.items(), &reserved.name);
-        let (data, stat) = match until_answered(|| client.get_nullable_data(&path)).await {
+        let read = match QueueItemRead::new(client, &path).await {
             Err(error) if error.is_no_node() => {
                 reserved.record_miss();
                 return Ok(QueueTakeOutcome::Missed);
@@ -156,11 +156,11 @@ impl<T> QueueItemTaker<T> {
             }
             read => read?,
         };
-        let version_and_len = (stat.version, data.as_ref().map_or(0, Bytes::len));
+        let version_and_len = read.version_and_len();
         if reserved.skip_if_oversized(version_and_len) {
             return Ok(QueueTakeOutcome::Missed);
         }
-        match self.try_claim(client, &reserved, data, stat, is_prefetch).await {
+        match self.try_claim(client, &reserved, read, is_prefetch).await {
             // The claim exceeds the request size limit, though the smaller put did not. Skip the item so that it does
             // not block the queue.
             Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
@@ -189,20 +189,18 @@ impl<T> QueueItemTaker<T> {
         &self,
         client: &Client,
         reserved: &QueueItemReservation,
-        data: Option<Bytes>,
-        stat: Stat,
+        read: QueueItemRead,
         is_prefetch: bool,
     ) -> Result<QueueTakeOutcome<T>, Error> {
         let (config, name) = (&self.config, reserved.name.as_str());
-        let bytes = data.clone().unwrap_or_default();
-        let payloads = match self.decode_item(&bytes, stat.version) {
+        let payloads = match self.decode_item(&read) {
             Ok(payloads) => payloads,
             Err(reason) => {
-                move_to_dead_letters(client, config, name, &reason, &bytes, stat.version).await?;
+                move_to_dead_letters(client, config, name, &reason, &read).await?;
                 return Ok(QueueTakeOutcome::Missed);
             }
         };
-        let attempt = QueueItemClaimAttempt { client, config, name, data: data.clone(), stat, is_prefetch };
+        let attempt = QueueItemClaimAttempt { client, config, name, read: &read, is_prefetch };
         let claimed = match attempt.acquire().await {
             Ok(Ok(claimed)) => claimed,
             Ok(Err(ItemClaimFailure::Contended)) => {
@@ -216,15 +214,19 @@ impl<T> QueueItemTaker<T> {
             }
             Err(error) => return Err(error),
         };
-        Ok(QueueTakeOutcome::Taken(Box::new(QueueDelivery::new(claimed, Arc::clone(config), data, payloads))))
+        Ok(QueueTakeOutcome::Taken(Box::new(QueueDelivery::new(claimed, Arc::clone(config), read, payloads))))
     }
 
     /// Decodes an item's payloads, or returns the reason to move the item to the dead letters.
-    fn decode_item(&self, data: &Bytes, version: i32) -> Result<Vec<T>, DeadLetterReason> {
-        if self.config.max_deliveries.is_some_and(|max| version.unsigned_abs() >= max) {
+    fn decode_item(&self, read: &QueueItemRead) -> Result<Vec<T>, DeadLetterReason> {
+        if self.config.max_deliveries.is_some_and(|max| read.version.unsigned_abs() >= max) {
             return Err(DeadLetterReason::TooManyDeliveries);
         }
-        self.config.layout.read(&self.codec, data).map_err(|error| DeadLetterReason::Unreadable(truncate_reason(error)))
+        let data = read.data.clone().unwrap_or_default();
+        self.config
+            .layout
+            .read(&self.codec, &data)
+            .map_err(|error| DeadLetterReason::Unreadable(truncate_reason(error)))
     }
 }
 
