@@ -17,6 +17,7 @@ use menagerie_recipes::{
     ContenderInfo, Election, Error, GuardLossPolicy, GuardLossReason, Lock, LockNaming, MissingParentPolicy,
     with_client,
 };
+use tokio::time::Instant;
 
 #[tokio::test]
 async fn holder_receives_a_revocation_request() -> TestResult {
@@ -396,6 +397,26 @@ async fn reclaim_keeps_a_revocation_request_that_arrives_during_the_call() -> Te
     let guard = during_partition(&proxy, &client, reclaim, revoke).await?.0?.ok_or("nothing to reclaim")?;
     let holder = Lock::at(&path).on(&client).contenders().await?.swap_remove(0);
     assert!(holder.path == guard.path() && holder.revocation.is_some(), "{holder:?}");
+    Ok(())
+}
+
+/// Regression test: against a client that wrote the owner's znode constantly, `reclaim` retried without a delay.
+#[tokio::test]
+async fn reclaim_backs_off_against_a_constant_writer() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let acquire = || Lock::acquire(service.path("lock")).on(&client).durable("host-7");
+    let old = acquire().await?;
+    let (data, _) = client.get_data(old.path()).await?;
+    let (mut reclaim, start) = (Box::pin(acquire().reclaim()), Instant::now());
+    // A session's requests are ordered, so there is a write between each read of `reclaim` and its multi.
+    for _ in 0..60 {
+        assert!(futures_util::poll!(&mut reclaim).is_pending());
+        client.set_data(old.path(), data.clone(), Version::Any).await?;
+    }
+    // The seventh delay and all later ones last a second.
+    let attempts = proxy.request_count(OpCode::Multi) as u64;
+    assert!(attempts <= 7 + start.elapsed().as_secs(), "{attempts} attempts");
+    soon("the lock is reclaimed", reclaim).await??.ok_or("nothing to reclaim")?.release().await?;
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use tracing::debug;
 
 use super::{LockBuilder, LockGuard};
 use crate::common::error::{Error, GuardLossReason};
-use crate::common::retry::until_answered;
+use crate::common::retry::{Backoff, until_answered};
 use crate::common::{number, random};
 use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::revocation_request::{RevocationPayloadMode, check_payload};
@@ -86,6 +86,7 @@ impl LockBuilder {
         let client = ambient::resolve(client, &directory).await?;
         // Sync first: the new session's server may not have seen the old session's writes yet.
         until_answered(|| client.sync(&directory)).await?;
+        let mut backoff = Backoff::new();
         loop {
             let is_own = |contender: &ContenderInfo| contender.owner.as_deref() == Some(owner);
             let queue = list_until(&client, &directory, &self.naming, &|contender, _| is_own(contender)).await?;
@@ -107,7 +108,10 @@ impl LockBuilder {
                 // Another process with the same owner reclaimed or released the lock first.
                 Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. }) => continue,
                 // A revocation request was written after the listing, and must be copied to the replacement.
-                Err(Error::Client(error)) if error.is_bad_version() => continue,
+                Err(Error::Client(error)) if error.is_bad_version() => {
+                    backoff.pause().await;
+                    continue;
+                }
                 outcome => outcome?,
             }
             debug!(path = replacement.path(), owner, "reclaimed");
