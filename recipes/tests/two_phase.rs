@@ -575,6 +575,22 @@ async fn invalid_arguments_and_malformed_znodes_are_rejected() -> TestResult {
     Ok(())
 }
 
+/// Regression test: while one transaction was malformed or unreadable, no other one could be found for recovery.
+#[tokio::test]
+async fn bad_transaction_does_not_hide_the_others() -> TestResult {
+    let (service, client, transactions) = setup().await?;
+    let begin = || transactions.coordinate(["a"]).begin();
+    let (malformed, denied, good) = (begin().await?, begin().await?, begin().await?);
+    client.set_data(malformed.path(), "nonsense", Version::Any).await?;
+    service.set_permissions(denied.path(), "cdwa").await?;
+    let found = transactions.unfinished_with_errors().await?;
+    let [Ok(txn), Err(one), Err(other)] = &found[..] else { return Err(format!("{found:?}").into()) };
+    assert_eq!(txn.id, good.id());
+    let errors = format!("{one}\n{other}");
+    assert!(errors.contains(malformed.path()) && errors.contains(denied.path()), "{errors}");
+    Ok(())
+}
+
 #[tokio::test]
 async fn all_operations_work_with_the_ambient_client() -> TestResult {
     let (service, client, _) = setup().await?;

@@ -1,8 +1,9 @@
 //! [`TwoPhaseCommit`] and its path-bound handle, which begin, resume, join and list transactions.
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use menagerie_core::client::Client;
-use menagerie_core::wire::{Zxid, path};
+use menagerie_core::wire::{ErrorCode, Zxid, path};
 use uuid::Uuid;
 
 use super::record::TwoPhaseRecord;
@@ -159,17 +160,38 @@ impl TwoPhaseCommitClient {
     /// - [`Error::Malformed`] if a transaction's znode contains invalid data.
     /// - [`Error::Client`] if the server rejects a read.
     ///
+    /// Such a transaction is not skipped, because it may have committed. To recover the other transactions in the
+    /// meantime, use [`TwoPhaseCommitClient::unfinished_with_errors`].
+    ///
     /// # Cancel safety
     /// This method is read-only and cancel safe.
     pub async fn unfinished(&self) -> Result<Vec<UnfinishedTwoPhaseTxn>, Error> {
+        self.unfinished_with_errors().await?.into_iter().collect()
+    }
+
+    /// Like [`TwoPhaseCommitClient::unfinished`], but returns a separate error for each transaction that is malformed
+    /// or whose ACL denies the read. These errors name the znode, and come after the other transactions.
+    ///
+    /// # Errors
+    /// [`Error::Client`] if the server rejects the listing.
+    ///
+    /// # Cancel safety
+    /// This method is read-only and cancel safe.
+    pub async fn unfinished_with_errors(&self) -> Result<Vec<Result<UnfinishedTwoPhaseTxn, Error>>, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         until_answered(|| client.sync(&self.path)).await?;
         let names = children_or_empty(&client, &self.path).await?;
         let ids = names.into_iter().filter(|name| Uuid::try_parse(name).is_ok());
-        let reads = ids.map(|id| self.read_unfinished(&client, id)).collect();
-        let mut found: Vec<_> = pipelined(reads).await?.into_iter().flatten().collect();
-        found.sort_by_key(|(created, _)| *created);
-        Ok(found.into_iter().map(|(_, unfinished)| unfinished).collect())
+        let read = |id| {
+            self.read_unfinished(&client, id).map(|read| match read {
+                Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth) => Ok(Some(Err(error.into()))),
+                Err(error @ Error::Malformed { .. }) => Ok(Some(Err(error))),
+                read => read.map(|found| found.map(Ok)),
+            })
+        };
+        let mut found: Vec<_> = pipelined(ids.map(read).collect()).await?.into_iter().flatten().collect();
+        found.sort_by_key(|read| read.as_ref().map(|(created, _)| *created).map_err(drop));
+        Ok(found.into_iter().map(|read| read.map(|(_, unfinished)| unfinished)).collect())
     }
 
     /// Opens the transaction `id` as the participant `name`, to vote or to recover after a crash.
