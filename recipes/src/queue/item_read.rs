@@ -3,11 +3,11 @@
 //! A recreated queue reuses its item names and versions, and a multi cannot check a czxid. So a write that is based on
 //! a read of the old queue destroys the new item. This module bounds the age of such reads, without a `sync` per take.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, Error};
+use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::{ErrorCode, Zxid};
 use tokio::time::Instant;
 
@@ -61,11 +61,9 @@ impl QueueItemRead {
 
 async fn sync_unless_recent(client: &Client, path: &str) -> Result<(), Error> {
     let (last_sync, now) = (client.extension(LastQueueSync::default), Instant::now());
-    // Poisoning is ignored: no code panics while holding this lock.
-    let sent_at = || last_sync.0.lock().unwrap_or_else(PoisonError::into_inner);
-    if sent_at().is_none_or(|sent_at| sent_at + MAX_AGE <= now) {
+    if last_sync.0.lock().is_none_or(|sent_at| sent_at + MAX_AGE <= now) {
         until_answered(|| client.sync(path)).await?;
-        *sent_at() = Some(now);
+        *last_sync.0.lock() = Some(now);
     }
     Ok(())
 }
