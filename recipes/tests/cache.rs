@@ -427,15 +427,15 @@ async fn payloads_are_json_by_default() -> TestResult {
         soon("an event arrives", events.next()).await?.ok_or("no more events")?.map_err(Into::into)
     };
     let event: TestResult<_> = next(&mut events).await;
-    assert!(matches!(event?, CacheEvent::Added(node) if node.value == [1, 2]));
-    assert!(matches!(next(&mut events).await?, CacheEvent::Resynced));
+    assert_matches!(event?, CacheEvent::Added(node) if node.value == [1, 2]);
+    assert_matches!(next(&mut events).await?, CacheEvent::Resynced);
     // With `without_root`, deleting and recreating the root produces no event for the root.
     client.delete(&format!("{root}/x"), Version::Any).await?;
-    assert!(matches!(next(&mut events).await?, CacheEvent::Removed(_)));
+    assert_matches!(next(&mut events).await?, CacheEvent::Removed(_));
     client.delete(&root, Version::Any).await?;
     create(&client, &root, "no list").await?;
     create(&client, &format!("{root}/y"), "[3]").await?;
-    assert!(matches!(next(&mut events).await?, CacheEvent::Added(node) if node.value == [3]));
+    assert_matches!(next(&mut events).await?, CacheEvent::Added(node) if node.value == [3]);
     assert_matches!(Cache::<u8>::at("no-slash").on(&client).await, Err(Error::Path { .. }));
     Ok(())
 }
@@ -465,7 +465,7 @@ async fn panicking_filter_is_reported() -> TestResult {
     create(&client, &format!("{root}/a"), "").await?;
     let cache = text_cache(&client, &root).filter(|path| panic!("cannot filter {path}")).await?;
     assert_matches!(soon("the load ends", cache.ready()).await?, Err(Error::Invalid(_)));
-    assert!(matches!(cache.events().next().await, Some(Err(Error::Invalid(_)))));
+    assert_matches!(cache.events().next().await, Some(Err(Error::Invalid(_))));
     Ok(())
 }
 

@@ -315,11 +315,11 @@ async fn permanent_instances_outlive_their_session() -> TestResult {
     let other = service.client().await?;
     for (name, id) in [("web", "a/b"), ("", "1"), ("a/b", "1"), ("web", "..")] {
         let refused = ServiceRegistry::<u32>::at(&base).on(&other).register(ServiceInstance::new(name).id(id)).await;
-        assert!(matches!(refused, Err(Error::Invalid(_))), "{name}/{id}");
+        assert_matches!(refused, Err(Error::Invalid(_)), "{name}/{id}");
     }
     for unusable in [ServiceType::Static, ServiceType::DynamicSequential] {
         let refused = ServiceRegistry::at(&base).on(&other).register(web("2").service_type(unusable)).await;
-        assert!(matches!(refused, Err(Error::Invalid(_))), "{unusable:?}");
+        assert_matches!(refused, Err(Error::Invalid(_)), "{unusable:?}");
     }
     Ok(())
 }

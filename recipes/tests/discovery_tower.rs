@@ -1,5 +1,7 @@
 //! Tests for service discovery as a `tower::discover::Discover`. `examples/ecosystem` tests it with a real balancer.
 
+use std::assert_matches;
+
 use futures_util::StreamExt;
 use menagerie_recipes::discovery::{ServiceDiscover, ServiceInstance, ServiceRegistry, ServiceResolver};
 use menagerie_recipes::{Client, CreateMode};
@@ -84,7 +86,7 @@ async fn closing_the_client_ends_the_stream_with_an_error() -> TestResult {
     let (service, client) = start_with_client().await?;
     let mut discover = open(&client, &service.path("services")).await?;
     client.close().await?;
-    assert!(matches!(soon("the error arrives", discover.next()).await?, Some(Err(_))));
+    assert_matches!(soon("the error arrives", discover.next()).await?, Some(Err(_)));
     assert!(soon("the stream ends", discover.next()).await?.is_none());
     Ok(())
 }

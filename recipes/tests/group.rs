@@ -172,7 +172,7 @@ async fn two_members_of_one_session_do_not_share_a_name() -> TestResult {
     let first = group.join("a").payload("first").await?;
     let before = client.get_data(first.path()).await?.1.czxid;
     let mut second = Box::pin(group.join("a").payload("second").into_future());
-    assert!(matches!(poll_at_most(&mut second, 20, Duration::from_millis(200)).await, LimitedPollOutcome::Idle));
+    assert_matches!(poll_at_most(&mut second, 20, Duration::from_millis(200)).await, LimitedPollOutcome::Idle);
     assert_eq!(client.get_data(first.path()).await?.0, "first");
     first.leave().await?;
     let second = soon("the second member joins", second).await??;
@@ -195,7 +195,7 @@ async fn lost_reply_does_not_make_two_members_of_one_session_share_a_name() -> T
     wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
     assert!(!proxy.is_armed());
     let polled = poll_at_most(&mut second, 20, Duration::from_millis(500)).await;
-    assert!(matches!(polled, LimitedPollOutcome::Idle), "the second member must wait for the name");
+    assert_matches!(polled, LimitedPollOutcome::Idle, "the second member must wait for the name");
     first.leave().await?;
     let second = soon("the second member joins", second).await???;
     assert!(client.get_data(second.path()).await?.1.czxid > before, "the second member must create its own znode");
@@ -395,7 +395,7 @@ async fn invalid_join_fails_immediately() -> TestResult {
     let (_service, client) = start_with_client().await?;
     for name in ["", "a/b", ".", ".."] {
         let joined = Group::join("/g", name).on(&client).await;
-        assert!(matches!(joined, Err(Error::Invalid(_))), "{name:?}: {joined:?}");
+        assert_matches!(joined, Err(Error::Invalid(_)), "{name:?}: {joined:?}");
     }
     assert_matches!(Group::join("no path", "a").on(&client).await, Err(Error::Path { .. }));
     client.close().await?;

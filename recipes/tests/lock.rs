@@ -375,7 +375,7 @@ async fn fenced_writes_apply_only_while_held() -> TestResult {
     let guard = Lock::acquire(service.path("lock")).on(&client).await?;
     let state = service.path("state");
     let done = guard.fenced().create(&state, "1", CreateMode::Persistent).commit().await?;
-    assert!(matches!(&done[..], [MultiOpOutcome::Created { path, stat: None }] if *path == state), "{done:?}");
+    assert_matches!(&done[..], [MultiOpOutcome::Created { path, stat: None }] if *path == state, "{done:?}");
     // A failure of the caller's own operation is not a loss, and its index does not count the fencing check.
     let missing = guard.fenced().check(&state, 0).delete(&service.path("none"), Version::Any).commit().await;
     assert_matches!(missing, Err(Error::Client(error)) if error.multi_failure() == Some((1, ErrorCode::NoNode)));

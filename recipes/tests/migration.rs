@@ -249,7 +249,7 @@ async fn invalid_migration_is_rejected_before_any_request() -> TestResult {
     let on = |set: &str| Migration::at(service.path("migrations"), set).on(&client);
     let twice = on("shop").step("1", |step| step).step("1", |step| step);
     for wrong in [twice, on("a/b"), on("shop-lock"), on("shop").step("", |step| step)] {
-        assert!(matches!(wrong.apply().await, Err(Error::Invalid(_))), "{wrong:?}");
+        assert_matches!(wrong.apply().await, Err(Error::Invalid(_)), "{wrong:?}");
     }
     let nowhere = on("shop").step("1", |step| step.create("nowhere", ""));
     assert_matches!(nowhere.apply().await, Err(Error::Path { .. }));

@@ -372,7 +372,7 @@ async fn assignment_follows_weights_and_item_changes() -> TestResult {
     };
     expect([2, 6, 0]).await?;
     for shares in [&small, &big, &none] {
-        assert!(matches!(shares.set_items(["a/b"]), Err(Error::Invalid(_))));
+        assert_matches!(shares.set_items(["a/b"]), Err(Error::Invalid(_)));
         shares.set_items(items(12))?;
     }
     expect([3, 9, 0]).await?;
@@ -454,7 +454,7 @@ async fn invalid_join_is_rejected_and_client_close_ends_the_stream() -> TestResu
     let (service, client) = start_with_client().await?;
     for (id, item) in [("", "x"), ("a/b", "x"), ("a", ""), ("a", "x/y")] {
         let joined = Partitioner::join("/p", id, [item]).on(&client).await;
-        assert!(matches!(joined, Err(Error::Invalid(_))), "{id:?} {item:?}: {joined:?}");
+        assert_matches!(joined, Err(Error::Invalid(_)), "{id:?} {item:?}: {joined:?}");
     }
     assert_matches!(Partitioner::join("no path", "a", ["x"]).on(&client).await, Err(Error::Path { .. }));
     let mut shares = join_immediately(&client, &service.path("shards"), "a", 1).await?;
@@ -482,7 +482,7 @@ async fn foreign_contender_on_an_item_stops_the_member_with_an_error() -> TestRe
             Err(error) => break error,
         }
     };
-    assert!(matches!(error, Error::ForeignNames { .. }), "{error}");
+    assert_matches!(error, Error::ForeignNames { .. }, "{error}");
     kazoo.release().await?;
     service.assert_no_orphans(&path).await?;
     assert_matches!(shares.leave().await, Err(Error::ForeignNames { .. }));

@@ -211,10 +211,10 @@ async fn layout_mismatch_is_rejected() -> TestResult {
                 continue;
             }
             let refused = soon("`take` fails", queue(&client, &path, wrong).take()).await?;
-            assert!(matches!(&refused, Err(Error::ForeignNames { .. })), "{wrong:?} at {actual:?}: {refused:?}");
+            assert_matches!(&refused, Err(Error::ForeignNames { .. }), "{wrong:?} at {actual:?}: {refused:?}");
             if [QueueLayout::Kazoo, QueueLayout::Native].contains(&wrong) {
                 let refused = queue(&client, &path, wrong).put(&"astray".to_owned()).await;
-                assert!(matches!(&refused, Err(Error::ForeignNames { .. })), "{wrong:?} at {actual:?}: {refused:?}");
+                assert_matches!(&refused, Err(Error::ForeignNames { .. }), "{wrong:?} at {actual:?}: {refused:?}");
             }
         }
         assert_eq!(drain(&queue(&client, &path, actual)).await?, ["work"]);
@@ -238,7 +238,7 @@ async fn items_are_delivered_after_a_foreign_item_is_removed() -> TestResult {
     // The first take finds the foreign item in a watch event, and the later ones in a listing.
     for attempt in 0..3 {
         let refused = second.try_take().await;
-        assert!(matches!(&refused, Err(Error::ForeignNames { .. })), "attempt {attempt}: {refused:?}");
+        assert_matches!(&refused, Err(Error::ForeignNames { .. }), "attempt {attempt}: {refused:?}");
     }
     client.delete(&format!("{path}/{foreign}"), Version::Any).await?;
     assert_eq!(drain(&second).await?, ["work"]);
@@ -299,7 +299,7 @@ async fn zookeeper_layout_interoperates_with_lockless_consumers() -> TestResult 
     let taken = take(&queue).await?;
     other.delete(&first, Version::Any).await?;
     let refused = taken.ack().await;
-    assert!(matches!(refused, Err(Error::Lost { .. })), "the other consumer took the item: {refused:?}");
+    assert_matches!(refused, Err(Error::Lost { .. }), "the other consumer took the item: {refused:?}");
     other.create(&format!("{path}/qn-"), "theirs", CreateMode::PersistentSequential).await?;
     let taken = take(&queue).await?;
     assert_eq!((taken.payload().as_str(), taken.item()), ("theirs", &*format!("{path}/qn-0000000001")));
@@ -447,7 +447,7 @@ async fn remove_sees_items_put_through_another_member() -> TestResult {
     service.lag(follower).await?;
     other_queue.put(&"unwanted".to_owned()).id("x").await?;
     let removal = poll_at_most(own_queue.remove("x"), 1000, Duration::from_millis(200)).await;
-    assert!(matches!(removal, LimitedPollOutcome::Idle), "a lagging member answered the removal: {removal:?}");
+    assert_matches!(removal, LimitedPollOutcome::Idle, "a lagging member answered the removal: {removal:?}");
     service.catch_up();
     assert_eq!(soon("`remove` returns", own_queue.remove("x")).await??, 1);
     assert_eq!(drain(&own_queue).await?, ["kept"]);
@@ -527,7 +527,7 @@ async fn exhausted_and_undecodable_items_are_dead_lettered() -> TestResult {
         assert_eq!((exhausted.payload(), exhausted.attempts), (Some(&1), 2));
         assert_eq!(exhausted.reason, DeadLetterReason::TooManyDeliveries);
         assert_eq!((unreadable.payload(), unreadable.attempts), (None, 0));
-        assert!(matches!(unreadable.reason, DeadLetterReason::Unreadable(_)), "{dead:?}");
+        assert_matches!(unreadable.reason, DeadLetterReason::Unreadable(_), "{dead:?}");
         assert!(String::from_utf8_lossy(&unreadable.data).contains("not a number"), "{dead:?}");
 
         // Put both dead letters back. Each keeps its original payload.

@@ -234,7 +234,7 @@ async fn cancelled_take_leaves_no_claim_or_watch() -> TestResult {
     assert!(was_ready);
     eventually("the claim is removed", || service.children(&locks), Vec::is_empty).await?;
     assert_eq!(drain(&queue).await?, ["work"]);
-    assert!(matches!(poll_at_most(queue.take(), 1000, Duration::from_millis(300)).await, LimitedPollOutcome::Idle));
+    assert_matches!(poll_at_most(queue.take(), 1000, Duration::from_millis(300)).await, LimitedPollOutcome::Idle);
     service.assert_no_watches().await
 }
 

@@ -102,7 +102,7 @@ async fn invalid_limit_is_rejected() -> TestResult {
     for (count, per) in [(0, HOUR), (1, Duration::ZERO), (2, Duration::from_micros(1)), (1, Duration::MAX)] {
         let limit = RateLimit::at(service.path("limit"), count, per).on(&client);
         let refused = limit.try_acquire().await;
-        assert!(matches!(refused, Err(Error::Invalid(_))), "{count} per {per:?}: {refused:?}");
+        assert_matches!(refused, Err(Error::Invalid(_)), "{count} per {per:?}: {refused:?}");
     }
     Ok(())
 }

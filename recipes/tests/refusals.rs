@@ -687,7 +687,7 @@ async fn masked_acl_is_not_replaced_by_an_open_one() -> TestResult {
     client.add_auth("digest", "ann:secret").await?;
     let acl = vec![Acl::digest(Perms::parse("cdrw").ok_or("no permissions")?, "ann:secret")];
     let assert_refused = |outcome: Result<(), Error>, path: &str| {
-        assert!(matches!(&outcome, Err(Error::Invalid(message)) if message.contains(path)), "{path}: {outcome:?}");
+        assert_matches!(&outcome, Err(Error::Invalid(message)) if message.contains(path), "{path}: {outcome:?}");
     };
 
     let (tasks, dead_task) = (TaskClient::new().on(&client), "/dead/task-old");

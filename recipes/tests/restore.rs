@@ -1,5 +1,6 @@
 //! Tests for recipes that keep running while the ensemble's data is replaced, so that zxids or versions repeat.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::support::{TestResult, TestService, eventually, soon};
@@ -42,7 +43,7 @@ async fn new_data_with_repeated_zxids_is_reported() -> TestResult {
     let cached = || std::future::ready(Ok(cache.get(PATH).map(|node| node.value)));
     eventually("the cache has the new value", cached, |value: &Option<i32>| *value == Some(2)).await?;
     let change = soon("the new value arrives", changes.try_next()).await??;
-    assert!(matches!(change, Some(ValueChange::Set(set)) if set.value == 2));
+    assert_matches!(change, Some(ValueChange::Set(set)) if set.value == 2);
     Ok(())
 }
 

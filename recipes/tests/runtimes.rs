@@ -61,7 +61,7 @@ fn promise_02_holder_is_notified_when_the_clients_runtime_shuts_down() -> TestRe
             assert_eq!(soon(kind, held.lost()).await?, GuardLossReason::SessionClosed, "{kind}");
             assert!(!held.is_valid(), "{kind}");
             let work = soon(kind, held.run(std::future::pending::<TestResult>())).await?;
-            assert!(matches!(work, Err(GuardedWorkError::Lost { loss: GuardLossReason::SessionClosed, .. })), "{kind}");
+            assert_matches!(work, Err(GuardedWorkError::Lost { loss: GuardLossReason::SessionClosed, .. }), "{kind}");
         }
         Ok(())
     })
@@ -126,7 +126,7 @@ fn cache_is_not_current_after_the_clients_runtime_shuts_down() -> TestResult {
     drop(short_lived);
     assert!(!cache.is_current());
     let events: Vec<_> = runtime.block_on(futures_util::StreamExt::collect(cache.events()));
-    assert!(matches!(events.last(), Some(Err(error)) if error.is_session_over()), "{events:?}");
+    assert_matches!(events.last(), Some(Err(error)) if error.is_session_over(), "{events:?}");
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! Tests `Schedule`: daylight saving, policies, failures, and a year of ticks in virtual time.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::future::{pending, ready};
 use std::sync::Arc;
@@ -143,7 +144,7 @@ fn ticks_at_daylight_saving_changes_follow_the_documented_rules() -> TestResult 
 #[test]
 fn invalid_expressions_are_rejected_at_once() {
     for expression in ["", "* * *", "61 * * * *", "0 0 30 2 *", "@reboot"] {
-        assert!(matches!(Schedule::at("/s", expression), Err(Error::Invalid(_))), "{expression}");
+        assert_matches!(Schedule::at("/s", expression), Err(Error::Invalid(_)), "{expression}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests that `Schema` rejects a write that violates a rule without sending it.
 
+use std::assert_matches;
+
 use crate::support::{TestResult, create_znode, start_with_client, start_with_proxy};
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -75,8 +77,8 @@ async fn conforming_writes_are_applied() -> TestResult {
     assert_eq!(service.children(&root).await?, ["lock-0000000000", "text"]);
     // Server errors are passed through unchanged.
     let refused = checked.delete(&at("more"), Version::Any).await;
-    assert!(matches!(refused, Err(Error::Client(error)) if error.is_no_node()));
-    assert!(matches!(Schema::new().rule("no/pattern", |rule| rule), Err(Error::Invalid(_))));
+    assert_matches!(refused, Err(Error::Client(error)) if error.is_no_node());
+    assert_matches!(Schema::new().rule("no/pattern", |rule| rule), Err(Error::Invalid(_)));
     Ok(())
 }
 

@@ -455,6 +455,6 @@ async fn try_acquire_does_not_watch_a_shared_limit() -> TestResult {
 async fn many_permits_with_a_large_payload_are_rejected() -> TestResult {
     let (_service, _client, _, pool) = start_with_pool(SemaphoreLimit::Fixed(1_000)).await?;
     let refused = pool.acquire_many(1_000).payload(vec![b'x'; 500_000]).enqueue().await;
-    assert!(matches!(refused, Err(Error::Invalid(_))), "the request must be rejected before it is encoded");
+    assert_matches!(refused, Err(Error::Invalid(_)), "the request must be rejected before it is encoded");
     Ok(())
 }

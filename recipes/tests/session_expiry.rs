@@ -329,7 +329,7 @@ async fn shared_value(f: &SessionExpiryFixture) -> TestResult {
     changes.next().await.ok_or("ended")??;
     f.expire().await?;
     value.set(&2).await?;
-    assert!(matches!(changes.next().await, Some(Ok(ValueChange::Set(new))) if new.value == 2));
+    assert_matches!(changes.next().await, Some(Ok(ValueChange::Set(new))) if new.value == 2);
     latest.wait_for(|latest| latest.value == 2).await?;
     f.close().await
 }
@@ -406,7 +406,7 @@ async fn task_client(f: &SessionExpiryFixture) -> TestResult {
     let tasks = on!(f, TaskClient::new());
     let task = tasks.submit_raw("echo", "").await?;
     let (mut results, mut statuses) = (tasks.submit_all_raw("echo", [""]).await?, task.status());
-    assert!(matches!(statuses.next().await, Some(Ok(TaskStatus::Waiting { .. }))));
+    assert_matches!(statuses.next().await, Some(Ok(TaskStatus::Waiting { .. })));
     let finish = async || {
         for path in ["/tasks/task-0000000000/status", "/tasks/task-0000000001/status"] {
             f.other.create(path, "done w1 ok", CreateMode::Persistent).await?;
@@ -414,7 +414,7 @@ async fn task_client(f: &SessionExpiryFixture) -> TestResult {
         Ok::<_, Error>(())
     };
     assert_eq!(f.expire_during(task.result(), ("/tasks", 2), finish).await?, "ok");
-    assert!(matches!(statuses.next().await, Some(Ok(TaskStatus::Done { .. }))));
+    assert_matches!(statuses.next().await, Some(Ok(TaskStatus::Done { .. })));
     assert_eq!(results.next().await.ok_or("ended")?.1?, "ok");
     let later = tasks.submit_raw("echo", "").await?;
     let (ended, closed) = tokio::join!(later.result(), f.close());

@@ -90,7 +90,7 @@ async fn submit_is_not_repeated_after_its_receipt_has_expired() -> TestResult {
     let submit = cluster.tasks_on(&client).submit_raw("echo", "").into_future();
     let (outcome, outage) = tokio::join!(soon("`submit` returns", submit), outage);
     outage?;
-    assert!(matches!(outcome?, Err(Error::Indeterminate { .. })));
+    assert_matches!(outcome?, Err(Error::Indeterminate { .. }));
     Ok(())
 }
 
@@ -236,7 +236,7 @@ async fn handles_and_streams_continue_after_session_expiry() -> TestResult {
     let ((result, results, statuses), _processes) = (waits?, processes?);
     assert_eq!(result?, "1");
     assert_eq!(results.iter().filter(|(_, output)| output.is_ok()).count(), 2);
-    assert!(matches!(statuses?.last(), Some(TaskStatus::Done { .. })));
+    assert_matches!(statuses?.last(), Some(TaskStatus::Done { .. }));
     assert_matches!(bound.submit_raw("echo", "").await, Err(Error::SessionExpired));
     let pending = tasks.submit_raw("idle", "").await?;
     let (result, closed) = tokio::join!(soon("the wait ends", pending.result()), client.close());
@@ -493,7 +493,7 @@ async fn check_second_task_is_recognized(first_delay: Duration, second_delay: Du
     let submit = |delay| tasks.submit_raw("idle", "7").delay(delay).into_future();
     let (first, second, remaining) = tokio::join!(submit(first_delay), submit(second_delay), delete_first);
     assert_eq!(second?.name(), remaining?);
-    assert!(matches!(first, Err(Error::Lost { .. })));
+    assert_matches!(first, Err(Error::Lost { .. }));
     Ok(())
 }
 

@@ -241,7 +241,7 @@ async fn tasks_start_by_priority_and_not_before_their_delay() -> TestResult {
     completed(&delayed).await?;
     // The server's timestamps are rounded to milliseconds.
     assert!(start.elapsed() + 2 * SHORT >= delay, "{:?}", start.elapsed());
-    assert!(matches!(never.status().try_next().await?, Some(TaskStatus::Waiting { .. })));
+    assert_matches!(never.status().try_next().await?, Some(TaskStatus::Waiting { .. }));
     Ok(())
 }
 

@@ -123,7 +123,7 @@ async fn single_no_vote_aborts_with_its_reason() -> TestResult {
     assert_eq!(participants[1].vote(TwoPhaseVote::No, "no money").await?, Counted);
     // A vote cannot be changed, but repeating it is idempotent.
     let changed = participants[1].vote(TwoPhaseVote::Yes, "").await;
-    assert!(matches!(changed, Err(Error::Invalid(message)) if message.contains("voted no")));
+    assert_matches!(changed, Err(Error::Invalid(message)) if message.contains("voted no"));
     assert_eq!(participants[1].vote(TwoPhaseVote::No, "still none").await?, Counted);
     assert_eq!(soon("the coordinator decides", tx.decision()).await??, aborted("b: no money"));
     assert_eq!(soon("the participant sees the decision", participants[0].decision()).await??, aborted("b: no money"));
@@ -355,7 +355,7 @@ async fn cancelled_begin_is_rolled_back() -> TestResult {
             eventually("the cleanup finishes", || service.children(&path), |left| left.len() == usize::from(begun))
                 .await?;
             if let LimitedPollOutcome::Ready(tx) = polled {
-                assert!(matches!(tx?.abort("").await?, TwoPhaseDecision::Aborted { .. }));
+                assert_matches!(tx?.abort("").await?, TwoPhaseDecision::Aborted { .. });
                 break;
             }
         }
@@ -562,7 +562,7 @@ async fn invalid_arguments_and_malformed_znodes_are_rejected() -> TestResult {
     let no_names: [&str; 0] = [];
     for names in [&no_names[..], &["a/b"], &[""]] {
         let refused = transactions.coordinate(names.iter().copied()).begin().await;
-        assert!(matches!(refused, Err(Error::Invalid(_))), "{names:?}");
+        assert_matches!(refused, Err(Error::Invalid(_)), "{names:?}");
     }
     let tx = transactions.coordinate(["a"]).begin().await?;
     assert_matches!(transactions.participant(tx.id(), "b").await, Err(Error::Invalid(_)));

@@ -236,7 +236,7 @@ async fn transaction_reads_its_own_writes_and_is_unusable_after_commit() -> Test
     assert!(client.exists(a).await?.is_none());
     assert_eq!(client.get_data(child).await?.0, "new");
     assert_matches!(kept.read(b).await, Err(Error::Invalid(_)));
-    assert!(matches!(kept.write(b, ""), Err(Error::Invalid(_))));
+    assert_matches!(kept.write(b, ""), Err(Error::Invalid(_)));
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 //! znodes.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use std::assert_matches;
 use std::net::TcpListener;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
@@ -322,7 +323,7 @@ async fn second_interrupt_stops_waiting_for_a_stopped_server() {
     let output = running.wait_for_exit(BenchProcess::interrupt).await;
     let code = output.status.code();
     // Exit code 0 means that the interrupt ended the measurement before any operation failed.
-    assert!(matches!(code, Some(0 | 1 | 3 | 130)), "{output:?}");
+    assert_matches!(code, Some(0 | 1 | 3 | 130), "{output:?}");
     assert!(stderr(&output).contains("could not be cleaned up: interrupted"), "{output:?}");
     if code == Some(1) {
         let report = json_report(&output);
@@ -410,7 +411,7 @@ async fn interrupt_while_opening_sessions_closes_them() {
         assert_waits_for_closes(preparing, sessions).await;
         let output = running.wait_for_exit(|_| {}).await;
         // `--sessions` may finish its measurement before it handles the signal.
-        assert!(matches!(output.status.code(), Some(0 | 130)), "{args}: {output:?}");
+        assert_matches!(output.status.code(), Some(0 | 130), "{args}: {output:?}");
     }
 }
 

@@ -65,6 +65,8 @@ impl Chroot {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -87,7 +89,7 @@ mod tests {
     #[test]
     fn empty_chroot_leaves_paths_unchanged() {
         let root = Chroot::root();
-        assert!(matches!(root.to_server_path("/a"), Cow::Borrowed("/a")));
+        assert_matches!(root.to_server_path("/a"), Cow::Borrowed("/a"));
         assert_eq!(root.to_client_path("/a".into()), "/a");
         assert!(root.nested("relative").is_err());
     }

@@ -86,6 +86,7 @@ pub fn read_epochs(disk: &dyn Disk, snap_dir: &Path, last_logged: Zxid) -> Resul
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::assert_matches;
     use std::io::ErrorKind;
 
     use super::*;
@@ -175,6 +176,6 @@ mod tests {
         let disk = disk(&[("currentEpoch", "4")]);
         disk.fail_after(0, ErrorKind::StorageFull);
         let refused = read_epochs(&disk, Path::new(DIR), Zxid::new(3, 9)).unwrap_err();
-        assert!(matches!(refused, Error::EpochMismatch { .. }), "{refused}");
+        assert_matches!(refused, Error::EpochMismatch { .. }, "{refused}");
     }
 }

@@ -296,6 +296,7 @@ impl From<io::Error> for JuteStreamDecodeError {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
+    use std::assert_matches;
     use std::io::BufReader;
 
     use super::*;
@@ -341,7 +342,7 @@ mod tests {
             let mut input = JuteStreamDecoder::new(source, 100);
             assert_eq!(read(&mut input), expected, "with {capacity} bytes at once");
             let end = input.int();
-            assert!(matches!(end, Err(JuteStreamDecodeError::Format { reason, .. }) if reason == "it ends too early"));
+            assert_matches!(end, Err(JuteStreamDecodeError::Format { reason, .. }) if reason == "it ends too early");
         }
     }
 }

@@ -4,6 +4,7 @@
 #![cfg(feature = "client")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::assert_matches;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -190,7 +191,7 @@ async fn servers_behind_the_client_are_reported() {
         servers.set_state(FakeEnsembleState { zxid: 0x60, session: 8, ..HEALTHY });
         client.states().ended().await;
         let reason = client.unavailable_reason().unwrap();
-        assert!(matches!(reason, ClientUnavailableReason::Expired { is_early: false, .. }), "timeout had elapsed");
+        assert_matches!(reason, ClientUnavailableReason::Expired { is_early: false, .. }, "timeout had elapsed");
         assert!(warnings(&lines).iter().any(|line| line.contains("the session has expired")));
     }
 }
@@ -205,7 +206,7 @@ async fn early_session_expiry_is_reported_as_possible_data_loss() {
     assert_eq!(client.states().ended().await, SessionState::Expired);
     assert_one_warning(&lines, &["before its timeout", "lost their data"]);
     let reason = client.unavailable_reason().unwrap();
-    assert!(matches!(reason, ClientUnavailableReason::Expired { is_early: true, .. }), "{reason:?}");
+    assert_matches!(reason, ClientUnavailableReason::Expired { is_early: true, .. });
 }
 
 /// Regression test: with a missing chroot, every request failed with `NONODE` and nothing pointed to the connect

@@ -1,5 +1,6 @@
 //! Tests the activity page and the operator actions in a browser, on an ensemble of three.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use menagerie_core::client::Version;
@@ -69,7 +70,7 @@ async fn activity_page_ranks_the_traffic_of_other_members_and_offers_actions() {
     browser.fill("to", "1");
     browser.click("Move the leader");
     browser.wait_for_text(&["The leader moved from member 2 to member 1"]);
-    assert!(matches!(first.server.role(), ZabRole::Leading { .. }));
+    assert_matches!(first.server.role(), ZabRole::Leading { .. });
     traffic.abort();
     for member in [third, second, first] {
         member.server.stop().await;

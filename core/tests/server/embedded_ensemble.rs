@@ -2,6 +2,7 @@
 #![cfg(all(feature = "server", feature = "client"))]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::assert_matches;
 use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
@@ -133,7 +134,7 @@ async fn paused_leader_is_replaced_and_rejoins_after_resuming() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_observer_serves_and_does_not_vote() {
     let mut ensemble = Ensemble::builder(3).observers(1).start().await.unwrap();
-    assert!(matches!(ensemble.role(4), Some(ZabRole::Observing { .. })));
+    assert_matches!(ensemble.role(4), Some(ZabRole::Observing { .. }));
     let client = client_of(&ensemble, &[4]).await;
     write(&client, "/through-an-observer").await;
     let leader = ensemble.leader().await;

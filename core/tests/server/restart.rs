@@ -2,6 +2,7 @@
 #![cfg(all(feature = "server", feature = "client"))]
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests panic on failure and create files")]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{MetadataExt, symlink};
@@ -148,7 +149,7 @@ async fn invalid_config_built_in_code_is_rejected() {
         ServerConfig { client_address: None, ..good },
     ];
     for config in bad {
-        assert!(matches!(Server::start(config).await, Err(ServerError::Config(_))));
+        assert_matches!(Server::start(config).await, Err(ServerError::Config(_)));
     }
 }
 

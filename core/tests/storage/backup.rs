@@ -3,6 +3,7 @@
 #![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -43,7 +44,7 @@ fn fuzzy_snapshot_is_accepted_only_on_request() {
     let options =
         SnapshotWriteOptions { compression: Some(SnapshotCompression::Gzip), ..SnapshotWriteOptions::default() };
     let file = history.finish_snapshot(&disk, SNAP, cursor, &options);
-    assert!(matches!(read(&disk, &file), Err(BackupError::Fuzzy)));
+    assert_matches!(read(&disk, &file), Err(BackupError::Fuzzy));
     assert!(BackupContents::read(&disk, &file, 1 << 20, 0, true).is_ok());
 }
 

@@ -4,6 +4,7 @@
 #![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -327,7 +328,7 @@ fn snapshot_ahead_of_the_log_waits_for_the_log_or_aborts() {
         (written.map(|written| written.path), calls)
     };
     let (refused, calls) = write(false);
-    assert!(matches!(refused, Err(storage::Error::TreeReplaced)), "{refused:?}");
+    assert_matches!(refused, Err(storage::Error::TreeReplaced));
     assert_eq!(calls, [(history.zxid, false)]);
     assert!(mem.list(Path::new(DIR)).unwrap().is_empty(), "the aborted snapshot must leave no file");
     assert!(write(true).0.is_ok());

@@ -3,6 +3,7 @@
 #![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -114,7 +115,7 @@ fn loss_of_any_needed_file_is_detected_and_undone_by_putting_it_back() {
         let bytes = mem.contents(Path::new(path)).unwrap();
         remove(&mem, path);
         let started = start(&mem);
-        assert!(matches!(started.history, Lost { accepted: 3, current: 3, .. }), "{path}");
+        assert_matches!(started.history, Lost { accepted: 3, current: 3, .. }, "{path}");
         assert_eq!(started.data.last_zxid, Zxid::ZERO, "{path}");
         mem.insert_file(Path::new(path), &bytes);
         let started = start(&mem);
@@ -205,7 +206,7 @@ fn loss_is_recorded_again_after_its_record_was_deleted() {
     let (image, options) = (history.snap_stream(), StorageRecoveryOptions::default());
     let received = storage::receive_snapshot(&shared(&mem), Path::new(SNAP), 1, LAST, &mut &image[..], &options);
     store.install(&received.unwrap()).unwrap();
-    assert!(matches!(start(&mem).history, Lost { accepted: 4, .. }), "the sync has not finished");
+    assert_matches!(start(&mem).history, Lost { accepted: 4, .. }, "the sync has not finished");
 }
 
 /// Regression test: a start deleted a log that was cut within its first record, and only then detected the loss.
@@ -348,7 +349,7 @@ fn standalone_server_detects_a_lost_log_after_zookeeper_advanced_the_epochs() {
         snap_sync_as_zookeeper(&mem, &mut history, 4);
         write_to_store(&mut start_with(&mem, &standalone).unwrap().store, &mut history, 1);
         remove(&mem, "/logs/log.400000003");
-        assert!(matches!(start_with(&mem, &standalone), Err(Error::LostTail { .. })), "{accepted}");
+        assert_matches!(start_with(&mem, &standalone), Err(Error::LostTail { .. }), "{accepted}");
     }
 }
 
@@ -368,15 +369,15 @@ fn empty_member_is_trusted_only_if_it_is_declared_new() {
     };
     let mem = disk_with(&[SNAP, LOG]);
     assert_eq!(history(&mem, true, false), Unconfirmed);
-    assert!(matches!(history(&mem, false, false), Lost { .. }));
-    assert!(matches!(history(&mem, true, false), Lost { .. }), "the loss is durable");
+    assert_matches!(history(&mem, false, false), Lost { .. });
+    assert_matches!(history(&mem, true, false), Lost { .. }, "the loss is durable");
     assert_eq!(history(&mem, false, true), Intact { accepted: 0, current: 0 });
     let (mem, _) = member();
     for path in LOGS {
         remove(&mem, path);
     }
     let found = history(&mem, true, true);
-    assert!(matches!(found, Lost { .. }), "the marker does not hide lost logs");
+    assert_matches!(found, Lost { .. }, "the marker does not hide lost logs");
 }
 
 #[test]
@@ -418,7 +419,7 @@ fn accepted_loss_keeps_the_transactions_before_the_gap_at_every_crash_point() {
             let is_done = start_with(&mem, &options()).is_ok();
             mem.crash(|all| all.min(crash));
             let started = start(&mem);
-            assert!(matches!(started.history, Intact { accepted: 10_003.., current: 1 }), "{failing}");
+            assert_matches!(started.history, Intact { accepted: 10_003.., current: 1 }, "{failing}");
             assert_eq!(started.data.last_zxid, prefix);
             assert!(is_kept(&mem, LOGS[0], prefix) && is_kept(&mem, LOGS[2], prefix), "{failing}");
             // `accept_loss` applies only once, so a later loss is detected again.
@@ -620,7 +621,7 @@ fn member_with_a_lowered_size_limit_names_the_key() {
     lowered.store.recover.max_entry_bytes = 30;
     for _ in 0..2 {
         let history = start_with(&mem, &lowered).unwrap().history;
-        assert!(matches!(&history, Lost { reason, .. } if reason.contains("jute.maxbuffer")), "{history:?}");
+        assert_matches!(&history, Lost { reason, .. } if reason.contains("jute.maxbuffer"));
     }
     assert_eq!(start(&mem).history, INTACT);
 }

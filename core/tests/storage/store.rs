@@ -6,6 +6,7 @@
 #[path = "support/traced_disk.rs"]
 mod traced_disk;
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -342,8 +343,8 @@ fn reload_returns_the_latest_written_state() {
     assert_eq!(fixture.files(), ["snapshot.300000005"]);
     assert_eq!(state(&fixture.store.reload().unwrap()), image.state);
     let refused = fixture.store.append(Zxid(9), &entry);
-    assert!(matches!(refused, Err(Error::OutOfOrder { .. })), "{refused:?}");
-    assert!(matches!(fixture.store.reload(), Err(Error::Stopped)));
+    assert_matches!(refused, Err(Error::OutOfOrder { .. }));
+    assert_matches!(fixture.store.reload(), Err(Error::Stopped));
     assert_eq!(state(&fixture.recover().unwrap()), image.state);
 }
 

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![allow(clippy::disallowed_methods, reason = "the tests read the test vectors")]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -276,7 +277,7 @@ fn snapshot_aborts_if_the_tree_is_replaced() {
     let other = DataTree::new();
     let options = snapshot::SnapshotWriteOptions::default();
     let failed = snapshot::write(&mem, Path::new(DIR), cursor, &BTreeMap::new(), &options, |visit| visit(&other));
-    assert!(matches!(failed, Err(storage::Error::TreeReplaced)));
+    assert_matches!(failed, Err(storage::Error::TreeReplaced));
     assert_eq!(mem.list(Path::new(DIR)).unwrap(), [""; 0]);
 }
 
@@ -286,7 +287,7 @@ fn files_in_the_wrong_directory_are_refused_and_leftovers_removed() {
         let mem = MemDisk::new();
         mem.insert_file(&Path::new(dir).join(name), b"");
         let error = recover(&mem, "/snaps", "/logs").unwrap_err();
-        assert!(matches!(error, storage::Error::Misplaced { .. }), "{error}");
+        assert_matches!(error, storage::Error::Misplaced { .. }, "{error}");
     }
     let mem = zookeeper_disk();
     mem.insert_file(&Path::new(DIR).join("tmp.snapshot.99"), b"half a snapshot");

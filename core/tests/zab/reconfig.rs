@@ -3,6 +3,7 @@
 #![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -71,7 +72,7 @@ fn static_leader_accepts_a_list_with_an_initial_version() {
 fn static_leader_refuses_a_zookeeper_list_with_an_initial_version() {
     let mut net = partly_dynamic_ensemble(false);
     assert_eq!(await_leader(&mut net), None);
-    assert!(matches!(net.members[&2].role, ZabRole::Following { leader: 3, .. }));
+    assert_matches!(net.members[&2].role, ZabRole::Following { leader: 3, .. });
 }
 
 /// Starts three members, of which only member 1 has `reconfigEnabled=true` and a list with a version.

@@ -238,6 +238,7 @@ fn read_stat(pid: i32) -> Option<String> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
 
+    use std::assert_matches;
     use std::os::unix::process::CommandExt;
     use std::process::{Command, Stdio};
 
@@ -277,7 +278,7 @@ mod tests {
             ProcfsProcessList::all("unused").has_members(&[Pid::from_child(&child)], rustix::process::getpid());
         // `wait` closes the standard input, which ends the shell.
         child.wait()?;
-        assert!(matches!(renamed, Some(Ok(()))), "{renamed:?}");
+        assert_matches!(renamed, Some(Ok(())));
         assert!(is_listed);
         Ok(())
     }

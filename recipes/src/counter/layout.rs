@@ -60,6 +60,8 @@ pub(super) fn overflow_error(path: &str) -> Error {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -71,9 +73,9 @@ mod tests {
             }
         }
         assert_eq!(CounterByteLayout::Long.decode("/c", &i64::MIN.to_be_bytes()).unwrap(), i64::MIN);
-        assert!(matches!(CounterByteLayout::Int.encode("/c", i64::from(i32::MAX) + 1), Err(Error::Invalid(_))));
+        assert_matches!(CounterByteLayout::Int.encode("/c", i64::from(i32::MAX) + 1), Err(Error::Invalid(_)));
         for data in [&b""[..], b"1", &[0; 4], &[0; 9]] {
-            assert!(matches!(CounterByteLayout::Long.decode("/c", data), Err(Error::Malformed { .. })), "{data:?}");
+            assert_matches!(CounterByteLayout::Long.decode("/c", data), Err(Error::Malformed { .. }), "{data:?}");
         }
     }
 }

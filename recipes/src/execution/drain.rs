@@ -72,6 +72,8 @@ pub(crate) async fn flush<T>(shutdown: &ShutdownSignal, cleanup: impl Future<Out
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// A consumer that can never store the outcome of its job.
@@ -97,6 +99,6 @@ mod tests {
         let shutdown = ShutdownSignal::from_future(async {});
         let drain = async || run_and_drain(&mut NeverDrainingJobConsumer, &shutdown, DEFAULT_GRACE_PERIOD).await;
         assert!(timeout(DEFAULT_GRACE_PERIOD / 2, drain()).await.is_err());
-        assert!(matches!(timeout(DEFAULT_GRACE_PERIOD, drain()).await, Ok(Ok(()))));
+        assert_matches!(timeout(DEFAULT_GRACE_PERIOD, drain()).await, Ok(Ok(())));
     }
 }

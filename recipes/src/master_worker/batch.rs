@@ -316,6 +316,8 @@ fn to_node_read(outcome: Result<MultiReadOutcome, Error>) -> ZnodeReadResult {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use menagerie_core::embedded::Server;
     use menagerie_core::wire::{Acl, Perms};
 
@@ -360,7 +362,7 @@ mod tests {
         let client = builder.connect().await?;
         client.create("/large", vec![0_u8; DATA_BYTES], CreateMode::Persistent).await?;
         let reads = ZnodeBatchReader::new().read_all(&client, &["/large".to_owned()]).await?;
-        assert!(matches!(&reads[..], [Ok(Some((data, _)))] if data.len() == DATA_BYTES));
+        assert_matches!(&reads[..], [Ok(Some((data, _)))] if data.len() == DATA_BYTES);
         Ok(())
     }
 }

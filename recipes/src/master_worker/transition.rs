@@ -387,6 +387,8 @@ pub(super) fn is_obsolete(paths: &MasterWorkerPaths, error: &Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// Applies events to a task with three attempts. Each letter is one event:
@@ -442,6 +444,6 @@ mod tests {
         for _ in 0..3 {
             transition.shrink(&paths, "1024 bytes");
         }
-        assert!(matches!(transition.ops(), [_, _, MasterWorkerMultiOp::Create(_, status)] if status.len() < 600));
+        assert_matches!(transition.ops(), [_, _, MasterWorkerMultiOp::Create(_, status)] if status.len() < 600);
     }
 }

@@ -289,6 +289,7 @@ pub(super) fn check_items(items: impl IntoIterator<Item = impl Into<String>>) ->
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::time::Duration;
 
     use menagerie_core::client::Client;
@@ -328,7 +329,7 @@ mod tests {
         let client = Client::connect(server.connect_string()).await?;
         let mut shares = timeout(WAIT_TIMEOUT, fail_with_a_queued_share(&client)).await??;
         let first = shares.next().await;
-        assert!(matches!(first, Some(Err(Error::Client(_)))), "{first:?}");
+        assert_matches!(first, Some(Err(Error::Client(_))));
         Ok(())
     }
 
@@ -340,7 +341,7 @@ mod tests {
         let mut shares = timeout(WAIT_TIMEOUT, fail_with_a_queued_share(&client)).await??;
         while shares.next().await.is_some() {}
         let left = shares.leave().await;
-        assert!(matches!(left, Err(Error::Client(_))), "{left:?}");
+        assert_matches!(left, Err(Error::Client(_)));
         Ok(())
     }
 

@@ -261,6 +261,8 @@ fn parse_ordered_hex(hex: &str) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::assert_matches;
+
     use super::*;
 
     fn attributes(priority: Option<i32>, due_ms: u64, id: Option<&str>) -> QueueItemAttributes {
@@ -326,7 +328,7 @@ mod tests {
             (QueueLayout::Kazoo, attributes(Some(1000), 0, None)),
             (QueueLayout::Native, attributes(None, 0, Some("a/b"))),
         ] {
-            assert!(matches!(layout.prefix(&attributes), Err(Error::Invalid(_))), "{layout:?}");
+            assert_matches!(layout.prefix(&attributes), Err(Error::Invalid(_)), "{layout:?}");
         }
     }
 }

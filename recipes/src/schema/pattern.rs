@@ -81,6 +81,8 @@ impl SchemaPathSegmentPattern {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -109,7 +111,7 @@ mod tests {
     #[test]
     fn malformed_patterns_are_rejected() {
         for pattern in ["", "a", "/a/", "//a", "/a//b", "/a**", "/**/a", "/a*b*", "//**"] {
-            assert!(matches!(SchemaPathPattern::parse(pattern), Err(Error::Invalid(_))), "{pattern}");
+            assert_matches!(SchemaPathPattern::parse(pattern), Err(Error::Invalid(_)), "{pattern}");
         }
     }
 }

@@ -88,6 +88,8 @@ impl<'de> serde::Deserialize<'de> for TopicResumeToken {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::assert_matches;
+
     use menagerie_core::wire::Zxid;
 
     use super::*;
@@ -101,7 +103,7 @@ mod tests {
             assert_eq!(token.to_string().parse::<TopicResumeToken>().unwrap(), token);
         }
         for text in ["", "1", "x:1", "1:", "1:2147483648"] {
-            assert!(matches!(text.parse::<TopicResumeToken>(), Err(Error::Invalid(_))), "{text}");
+            assert_matches!(text.parse::<TopicResumeToken>(), Err(Error::Invalid(_)), "{text}");
         }
     }
 }

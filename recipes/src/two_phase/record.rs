@@ -179,6 +179,8 @@ fn take_line(rest: &mut Bytes) -> Option<String> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::assert_matches;
+
     use super::*;
 
     fn record(decision: Option<TwoPhaseDecision>) -> TwoPhaseRecord {
@@ -223,11 +225,11 @@ mod tests {
     #[test]
     fn malformed_records_and_votes_are_rejected() {
         for data in ["", "open", "open\n-\n", "closed\n-\na\n", "open early\n-\na\n", "open\nsoon\na\n"] {
-            assert!(matches!(TwoPhaseRecord::decode("/t", &data.into()), Err(Error::Malformed { .. })), "{data:?}");
+            assert_matches!(TwoPhaseRecord::decode("/t", &data.into()), Err(Error::Malformed { .. }), "{data:?}");
         }
         for data in [&b"maybe"[..], b" yes", b"\xff"] {
             let data = Bytes::from_static(data);
-            assert!(matches!(TwoPhaseVote::decode("/t/a", &data), Err(Error::Malformed { .. })), "{data:?}");
+            assert_matches!(TwoPhaseVote::decode("/t/a", &data), Err(Error::Malformed { .. }), "{data:?}");
         }
     }
 }

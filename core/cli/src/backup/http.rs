@@ -141,6 +141,8 @@ where
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
 
+    use std::assert_matches;
+
     use super::*;
     use crate::text::parse_args;
 
@@ -169,7 +171,7 @@ mod tests {
         for contents in [settings.as_str(), ""] {
             fs::write(&file, contents).unwrap();
             let error = options.request(&Uri::from_static("https://127.0.0.1:1"), "restore", None).await.err();
-            assert!(matches!(error, Some(BackupCommandError::Unreachable { .. })), "{error:?}");
+            assert_matches!(error, Some(BackupCommandError::Unreachable { .. }));
         }
     }
 }

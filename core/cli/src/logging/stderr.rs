@@ -95,6 +95,8 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// Regression test: lines that did not fit on a full disk, including audit records, were lost without a notice.
@@ -107,6 +109,6 @@ mod tests {
         gap.write(&mut freed_disk, LogFormat::Json, b"third\n", 0);
         let text = String::from_utf8_lossy(&freed_disk);
         let lines: Vec<&str> = text.lines().collect();
-        assert!(matches!(lines[..], ["", notice, "third"] if notice.contains(r#""count":7"#)), "{text}");
+        assert_matches!(lines[..], ["", notice, "third"] if notice.contains(r#""count":7"#), "{text}");
     }
 }

@@ -16,6 +16,7 @@ mod session_protection;
 mod watches;
 mod work_budget;
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
@@ -395,7 +396,7 @@ fn multi_sees_its_own_changes_and_returns_stat_only_for_create2() {
     assert_eq!(results[0], MultiResult::Created { path: "/a".into(), stat: None });
     assert!(matches!(&results[1], MultiResult::Created { path, stat: Some(stat) }
         if path == "/a/b-0000000000" && stat.ephemeral_owner == session));
-    assert!(matches!(&results[2], MultiResult::DataSet { stat } if stat.version == 1 && stat.num_children == 1));
+    assert_matches!(&results[2], MultiResult::DataSet { stat } if stat.version == 1 && stat.num_children == 1);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests for reads that the replica serves because they are pipelined between writes.
 
+use std::assert_matches;
+
 use super::ensemble::{ReplicaTestEnsemble, SessionFixture, session_on_follower};
 use super::*;
 use crate::replica::pipeline::tests::TestPipelineHost;
@@ -185,7 +187,7 @@ fn every_read_whose_cost_grows_with_the_data_is_abandoned_at_its_limit() {
     for (op, body) in &reads {
         let (request, mut out) = (read::ReadRequest { xid: 1, op: *op, body }, BytesMut::new());
         let outcome = read::serve_within(&member.shared, &member.shared.tree(), caller, request, 10_000, &mut out);
-        assert!(matches!(outcome, read::CostLimitedReadOutcome::TooExpensive { .. }), "{op:?}: {outcome:?}");
+        assert_matches!(outcome, read::CostLimitedReadOutcome::TooExpensive { .. }, "{op:?}: {outcome:?}");
         assert!(out.is_empty() && member.shared.watches().is_empty(), "{op:?} had an effect");
     }
 }

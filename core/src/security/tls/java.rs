@@ -189,6 +189,8 @@ impl TlsConfig {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::assert_matches;
+
     use super::*;
 
     fn read(pairs: &[(&str, &str)]) -> TlsConfig {
@@ -296,6 +298,6 @@ mod tests {
         fs::write(&file, "zookeeper.client.secure=true # TLS").unwrap();
         assert!(TlsConfig::from_properties(&file).is_err());
         fs::write(&file, "zookeeper.client.secure=false # no TLS").unwrap();
-        assert!(matches!(TlsConfig::from_properties(&file), Ok(None)));
+        assert_matches!(TlsConfig::from_properties(&file), Ok(None));
     }
 }

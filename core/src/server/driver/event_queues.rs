@@ -45,6 +45,8 @@ impl EventLoopInputQueues {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use EventLoopInput::{Disconnected, Persisted};
 
@@ -54,10 +56,10 @@ mod tests {
         for event in [Disconnected(1), Persisted(7), Disconnected(2), Persisted(8)] {
             queues.push(event);
         }
-        assert!(matches!((queues.pop_priority(), queues.pop_priority()), (Some(Persisted(7)), Some(Persisted(8)))));
+        assert_matches!((queues.pop_priority(), queues.pop_priority()), (Some(Persisted(7)), Some(Persisted(8))));
         let Some(taken @ Disconnected(1)) = queues.pop_client() else { panic!("client events were reordered") };
         queues.requeue_client(taken);
-        assert!(matches!((queues.pop_client(), queues.pop_client()), (Some(Disconnected(1)), Some(Disconnected(2)))));
+        assert_matches!((queues.pop_client(), queues.pop_client()), (Some(Disconnected(1)), Some(Disconnected(2))));
         assert!(queues.pop_priority().is_none() && queues.is_empty());
     }
 }

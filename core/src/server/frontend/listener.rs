@@ -506,6 +506,8 @@ impl PreSessionConnection<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::server::config::FourLetterWhitelist;
     use crate::server::frontend::connection::tests::{default_context, deliver, socket_pair};
@@ -568,7 +570,7 @@ mod tests {
         };
         let mut opening = Box::pin(handshake.open());
         assert!(poll_fn(|task| Poll::Ready(opening.as_mut().poll(task))).await.is_pending());
-        assert!(matches!(events.try_recv(), Ok(EventLoopInput::Connect { .. })));
+        assert_matches!(events.try_recv(), Ok(EventLoopInput::Connect { .. }));
         let mut client = Some(client);
         interrupt(&handle, &mut client);
         assert!(tokio::time::timeout(Duration::from_mins(1), opening).await.unwrap().is_err());

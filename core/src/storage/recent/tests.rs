@@ -1,6 +1,8 @@
 //! Tests of `recent_entries` and `log_range` on logs with gaps, epoch changes and corruption.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::assert_matches;
+
 use super::*;
 use crate::storage::fixtures::{disk_with_dir, encode_txn};
 use crate::storage::log_format::{FILE_HEADER_BYTES, RECORD_HEADER_BYTES};
@@ -179,7 +181,7 @@ fn range(disk: &Arc<dyn Disk>, after: Zxid, through: Zxid) -> (bool, Vec<Zxid>, 
             }
             Ok(None) => return (start_known, zxids, true),
             Err(error) => {
-                assert!(matches!(error, Error::NotLogged { .. }), "{error}");
+                assert_matches!(error, Error::NotLogged { .. }, "{error}");
                 return (start_known, zxids, false);
             }
         }

@@ -1,6 +1,8 @@
 //! Tests of appending, syncing and truncating the transaction log, including crashes and I/O failures.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::assert_matches;
+
 use super::*;
 use crate::storage::fixtures::{disk_with_dir, encode_txn};
 use crate::storage::log_format::{FILE_HEADER_BYTES, RECORD_HEADER_BYTES};
@@ -101,8 +103,8 @@ fn a_restart_opens_a_new_file_and_never_overwrites_transactions() {
     assert_eq!(fixture.read(1).unwrap(), [1, 2, 3]);
     let mut fixture = TestTxnLog::on(fixture.mem);
     fixture.log.append(Zxid(3), &entry(3)).unwrap();
-    assert!(matches!(fixture.log.sync(), Err(Error::AlreadyLogged { .. })));
-    assert!(matches!(fixture.log.sync(), Err(Error::Stopped)));
+    assert_matches!(fixture.log.sync(), Err(Error::AlreadyLogged { .. }));
+    assert_matches!(fixture.log.sync(), Err(Error::Stopped));
 }
 
 #[test]
@@ -112,7 +114,7 @@ fn log_is_not_overwritten_if_stat_fails() {
     let before = fixture.mem.contents(&path).unwrap();
     fixture.mem.fail_stat(&path);
     fixture.log.append(Zxid(1), &entry(1)).unwrap();
-    assert!(matches!(fixture.log.sync(), Err(Error::Io { .. })));
+    assert_matches!(fixture.log.sync(), Err(Error::Io { .. }));
     assert_eq!(fixture.mem.contents(&path).unwrap(), before);
 }
 
@@ -132,9 +134,9 @@ fn file_torn_before_its_first_record_is_overwritten() {
 fn out_of_order_and_oversized_entries_are_rejected() {
     let mut fixture = TestTxnLog::up_to(5);
     let again = fixture.log.append(Zxid(5), &entry(5));
-    assert!(matches!(again, Err(Error::OutOfOrder { last: Zxid(5), .. })));
+    assert_matches!(again, Err(Error::OutOfOrder { last: Zxid(5), .. }));
     let long = fixture.log.append(Zxid(6), &[0; 4097]);
-    assert!(matches!(long, Err(Error::EntryTooLong { length: 4097, limit: 4096, .. })));
+    assert_matches!(long, Err(Error::EntryTooLong { length: 4097, limit: 4096, .. }));
     fixture.log(6..=6);
     assert_eq!(fixture.read(1).unwrap().len(), 6);
 }
@@ -147,10 +149,10 @@ fn failed_write_or_fsync_stops_the_log_permanently() {
         fixture.mem.fail_after(failing, std::io::ErrorKind::StorageFull);
         fixture.log.append(Zxid(1), &entry(1)).unwrap();
         let error = fixture.log.sync().unwrap_err();
-        assert!(matches!(error, Error::Io { .. }), "{error}");
+        assert_matches!(error, Error::Io { .. }, "{error}");
         fixture.mem.clear_fault();
-        assert!(matches!(fixture.log.sync(), Err(Error::Stopped)));
-        assert!(matches!(fixture.log.append(Zxid(2), &entry(2)), Err(Error::Stopped)));
+        assert_matches!(fixture.log.sync(), Err(Error::Stopped));
+        assert_matches!(fixture.log.append(Zxid(2), &entry(2)), Err(Error::Stopped));
         assert_eq!(fixture.log.durable(), Zxid(0));
         // The surviving data is readable.
         fixture.mem.crash(|all| all);
@@ -189,7 +191,7 @@ fn batch_of_a_failed_fsync_is_not_recovered() {
     file.writer = Box::new(FailingFsyncFile(file.writer));
     fixture.log.file = Some(file);
     fixture.log.append(Zxid(3), &entry(3)).unwrap();
-    assert!(matches!(fixture.log.sync(), Err(Error::Io { .. })));
+    assert_matches!(fixture.log.sync(), Err(Error::Io { .. }));
     assert_eq!(fixture.read(1).unwrap(), [1, 2]);
 }
 
@@ -245,8 +247,8 @@ fn failed_truncation_stops_the_log_permanently() {
         }
         failures += 1;
         fixture.mem.clear_fault();
-        assert!(matches!(fixture.log.append(Zxid(8), &entry(8)), Err(Error::Stopped)), "{failing}");
-        assert!(matches!(fixture.log.truncate(Zxid(3)), Err(Error::Stopped)), "{failing}");
+        assert_matches!(fixture.log.append(Zxid(8), &entry(8)), Err(Error::Stopped), "{failing}");
+        assert_matches!(fixture.log.truncate(Zxid(3)), Err(Error::Stopped), "{failing}");
         fixture.mem.crash(|_| 0);
         let left = fixture.read(1).unwrap();
         assert_eq!(left, (1..=left.len() as i64).collect::<Vec<_>>());

@@ -144,6 +144,8 @@ impl<T: Decode> Decode for Vec<T> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -159,10 +161,10 @@ mod tests {
     #[test]
     fn huge_length_is_rejected_before_allocating() {
         let bytes = Bytes::from_static(&[0x7f, 0xff, 0xff, 0xff, 1]);
-        assert!(matches!(Option::<Bytes>::from_bytes(&bytes), Err(DecodeError::Truncated { .. })));
-        assert!(matches!(Vec::<i64>::from_bytes(&bytes), Err(DecodeError::Truncated { .. })));
+        assert_matches!(Option::<Bytes>::from_bytes(&bytes), Err(DecodeError::Truncated { .. }));
+        assert_matches!(Vec::<i64>::from_bytes(&bytes), Err(DecodeError::Truncated { .. }));
         let negative = Bytes::from_static(&[0xff, 0xff, 0xff, 0xfe]);
-        assert!(matches!(Option::<Bytes>::from_bytes(&negative), Err(DecodeError::NegativeLength { length: -2, .. })));
+        assert_matches!(Option::<Bytes>::from_bytes(&negative), Err(DecodeError::NegativeLength { length: -2, .. }));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Tests that the soak test's checkers catch each planted violation, and that its report describes the run. The
 //! histories come from the simulator, so no test here depends on timing.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -40,7 +41,7 @@ fn each_planted_violation_is_caught_by_its_rule() -> TestResult {
         let mut record = correct.clone();
         assert!(planted.apply(&mut record).is_some(), "cannot plant {planted:?} in this history");
         let found = record.check().violations;
-        assert!(matches!(&found[..], [only] if only.starts_with(rule)), "{planted:?}: {found:?}");
+        assert_matches!(&found[..], [only] if only.starts_with(rule), "{planted:?}: {found:?}");
     }
     Ok(())
 }

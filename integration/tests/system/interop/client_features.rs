@@ -1,6 +1,7 @@
 //! Runs the same client tests against Menagerie and ZooKeeper: chroots, ACLs, persistent watches, session resumption,
 //! closing a session during an outage, and multi and reconfig results.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::{
@@ -81,7 +82,7 @@ async fn chroot(mut server: ServerProcess) -> TestResult {
     let MultiOpOutcome::Created { path, .. } = &made[0] else { return Err(format!("{made:?}").into()) };
     assert_eq!(path, "/dir/m-0000000001");
     let read = app.multi_read().get_children("/dir").get_data("/none").commit().await?;
-    assert!(matches!(&read[0], Ok(MultiReadOutcome::Children { children }) if children.len() == 2));
+    assert_matches!(&read[0], Ok(MultiReadOutcome::Children { children }) if children.len() == 2);
     assert!(read[1].as_ref().is_err_and(menagerie_core::client::Error::is_no_node));
     let mut walk = app.walk("/");
     let mut walked = Vec::new();

@@ -1,5 +1,6 @@
 //! Tests the operations that ZooKeeper does not have: ClickHouse Keeper's, paged listing and recursive delete.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -114,10 +115,7 @@ fn keeper_writes(connection: &mut RawConnection) -> TestResult {
     // The subtree includes a znode that the same multi creates.
     let create2 = MultiOp::Create(OpCode::Create2, create_request("/t", ""));
     let results = multi(connection, vec![create("/t/a/b"), MultiOp::RemoveRecursive(subtree(3)), create2])?;
-    assert!(
-        matches!(results[..], [_, MultiResult::Deleted, MultiResult::Created { stat: Some(_), .. }]),
-        "{results:?}"
-    );
+    assert_matches!(results[..], [_, MultiResult::Deleted, MultiResult::Created { stat: Some(_), .. }], "{results:?}");
     for _ in 0..2 {
         assert_eq!(connection.request(1, OpCode::RemoveRecursive, &subtree(1))?.0.err, 0);
     }

@@ -1,6 +1,7 @@
 //! Tests settings in a running ensemble: `readonlymode.enabled`, `standaloneEnabled`, `leaderServes`,
 //! `quorumListenOnAllIPs`, `jute.maxbuffer` and `dynamicConfigFile`.
 
+use std::assert_matches;
 use std::fs;
 use std::io::ErrorKind;
 
@@ -83,7 +84,7 @@ async fn leader_rejects_clients_when_leader_serves_is_off() -> TestResult {
         let port = ensemble.member(leader).spec().client;
         let refused = RawConnection::open(port).and_then(|mut connection| connection.open_session(10_000));
         let refused = refused.map_err(|error| error.kind());
-        assert!(matches!(refused, Err(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)), "{refused:?}");
+        assert_matches!(refused, Err(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset));
         create_with_retry(&client, path).await?;
         // Force a new election, to check that a follower stops serving clients when it becomes the leader.
         ensemble.member_mut(leader).restart()?;

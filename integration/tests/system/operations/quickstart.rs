@@ -3,6 +3,7 @@
 //! The test differs from a reader's run in three ways: the programs are already built, the ports are replaced with free
 //! ones, and the session timeout is long enough for a slow machine.
 
+use std::assert_matches;
 use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -43,7 +44,7 @@ fn quickstart_lock_survives_leader_loss_and_passes_on_when_its_holder_dies() -> 
 
     terminal.run(kill_holder)?;
     let transcript = terminal.0.transcript();
-    assert!(matches!(terminal.tokens()[..], [first, second] if first < second), "{transcript}");
+    assert_matches!(terminal.tokens()[..], [first, second] if first < second, "{transcript}");
     assert!(!transcript.contains("lost the lock"), "{transcript}");
     terminal.run(stop)
 }

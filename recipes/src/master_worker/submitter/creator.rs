@@ -362,6 +362,8 @@ fn is_same_task(stored: &Bytes, stat: &Stat, submitted: &Bytes) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::assert_matches;
+
     use futures_util::FutureExt;
 
     use super::*;
@@ -392,6 +394,6 @@ mod tests {
             }
         }
         assert!(input.is_unique(), "the cancelled submit is still queued");
-        assert!(matches!(waiting.try_recv(), Err(oneshot::error::TryRecvError::Empty)));
+        assert_matches!(waiting.try_recv(), Err(oneshot::error::TryRecvError::Empty));
     }
 }

@@ -183,6 +183,8 @@ fn probes(range: &Range<u32>) -> BTreeSet<u32> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use menagerie_core::embedded::Server;
 
     use super::*;
@@ -202,7 +204,7 @@ mod tests {
         let mut writer = SizeLimitedMultiWriter::new();
         let item = [MasterWorkerMultiOp::Create(paths.task("small"), Bytes::new())];
         let outcome = receipts.commit(&mut writer, &client, Vec::new(), &[item.as_slice()]).await?;
-        assert!(matches!(outcome, MasterWorkerMultiOutcome::Committed(_)), "{outcome:?}");
+        assert_matches!(outcome, MasterWorkerMultiOutcome::Committed(_));
         while !receipts.is_empty() {
             receipts.commit(&mut writer, &client, Vec::new(), &[]).await?;
         }

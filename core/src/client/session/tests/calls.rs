@@ -1,5 +1,6 @@
 //! Tests of call ordering, connection loss, cancellation and credentials.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::harness::ClientSessionHarness;
@@ -17,7 +18,7 @@ fn replies_complete_calls_in_order() {
     harness.reply(1, 3, 0);
     assert!(read.is_ok() && write.is_waiting());
     harness.reply(2, 4, -103);
-    assert!(matches!(write.cause(), ClientErrorCause::Code { code: ErrorCode::BadVersion, write: true }));
+    assert_matches!(write.cause(), ClientErrorCause::Code { code: ErrorCode::BadVersion, write: true });
 }
 
 #[test]
@@ -128,8 +129,8 @@ fn refused_credentials_end_the_session() {
     harness.sent();
     harness.reply(xid::AUTH, 0, -115);
     assert_eq!(harness.log(), ["AuthFailed", "disconnect"]);
-    assert!(matches!(auth.cause(), ClientErrorCause::AuthFailed));
-    assert!(matches!(read.cause(), ClientErrorCause::AuthFailed));
+    assert_matches!(auth.cause(), ClientErrorCause::AuthFailed);
+    assert_matches!(read.cause(), ClientErrorCause::AuthFailed);
     assert!(write.is_outcome_unknown(), "the outcome of a sent write is unknown");
 }
 

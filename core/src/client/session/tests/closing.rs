@@ -1,5 +1,6 @@
 //! Tests of closing and detaching a session.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::harness::{ClientSessionHarness, ID, RESUMED, TIMEOUT};
@@ -17,7 +18,7 @@ fn close_completes_earlier_calls_and_rejects_later_ones() {
     let close = harness.close();
     let again = harness.close();
     let after = harness.read();
-    assert!(matches!(after.cause(), ClientErrorCause::Closed));
+    assert_matches!(after.cause(), ClientErrorCause::Closed);
     assert_eq!(harness.ops(), [OpCode::GetData, OpCode::CloseSession]);
     harness.reply(1, 1, 0);
     assert!(before.is_ok() && close.is_waiting());
@@ -46,7 +47,7 @@ fn close_while_disconnected_returns_after_one_round() {
     assert_eq!(harness.state(), SessionState::Closed);
     assert_eq!(harness.valid_until(), None);
     assert!(harness.close().is_ok(), "closing again succeeds");
-    assert!(matches!(harness.read().cause(), ClientErrorCause::Closed));
+    assert_matches!(harness.read().cause(), ClientErrorCause::Closed);
 }
 
 /// Regression test: a close gave a single slow host only the short timeout of a first reconnect, and then failed. If
@@ -179,7 +180,7 @@ fn close_before_connecting_succeeds_immediately() {
     let mut harness = ClientSessionHarness::new(1);
     let call = harness.read();
     assert!(harness.close().is_ok());
-    assert!(matches!(call.cause(), ClientErrorCause::Closed));
+    assert_matches!(call.cause(), ClientErrorCause::Closed);
 }
 
 #[test]
@@ -243,12 +244,12 @@ fn detach_fails_while_closing() {
     let mut harness = ClientSessionHarness::connected(1);
     let close = harness.close();
     let detach = harness.detach();
-    assert!(matches!(detach.cause(), ClientErrorCause::Closed), "detach fails while closing");
+    assert_matches!(detach.cause(), ClientErrorCause::Closed, "detach fails while closing");
     assert!(close.is_waiting(), "the close continues");
     assert_eq!(harness.ops(), [OpCode::CloseSession]);
     harness.reply(1, 5, 0);
     assert!(close.is_ok());
-    assert!(matches!(harness.detach().cause(), ClientErrorCause::Closed));
+    assert_matches!(harness.detach().cause(), ClientErrorCause::Closed);
 }
 
 /// Regression test: `close` succeeded although the server had refused it, for example because a client had resumed the
@@ -264,7 +265,7 @@ fn close_fails_if_the_server_refuses_it() {
         close
     };
     let refusal = ErrorCode::SessionClosedRequireSaslAuth;
-    assert!(matches!(close_with(refusal).cause(), ClientErrorCause::Code { code, .. } if code == refusal));
+    assert_matches!(close_with(refusal).cause(), ClientErrorCause::Code { code, .. } if code == refusal);
     assert!(close_with(ErrorCode::SessionExpired).is_ok(), "an expired session needs no close");
 }
 

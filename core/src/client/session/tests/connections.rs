@@ -1,5 +1,6 @@
 //! Tests of host selection, handshakes, pings, timeouts and session expiry.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -199,7 +200,7 @@ fn different_session_id_in_response_means_expiry() {
     let call = harness.read();
     harness.accept();
     assert_eq!(harness.log()[1..], ["Expired", "disconnect"]);
-    assert!(matches!(call.cause(), ClientErrorCause::SessionExpired));
+    assert_matches!(call.cause(), ClientErrorCause::SessionExpired);
     assert_eq!((harness.credentials().unwrap().id, harness.valid_until()), (ID + 1, None));
 }
 
@@ -215,8 +216,8 @@ fn only_a_server_expires_a_session() {
     assert!(call.is_waiting(), "an unsent call stays queued");
     harness.accept_with(Duration::ZERO);
     assert_eq!(harness.state(), SessionState::Expired);
-    assert!(matches!(call.cause(), ClientErrorCause::SessionExpired));
-    assert!(matches!(harness.read().cause(), ClientErrorCause::SessionExpired));
+    assert_matches!(call.cause(), ClientErrorCause::SessionExpired);
+    assert_matches!(harness.read().cause(), ClientErrorCause::SessionExpired);
     assert_eq!(harness.valid_until(), None);
     assert!(harness.session.poll_timeout().is_none() && harness.session.is_ended());
 }

@@ -1,5 +1,6 @@
 //! Table-driven tests of `zoo.cfg`: accepted values, error messages and warnings.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -47,11 +48,11 @@ fn malformed_listen_address_is_a_bad_value() {
     for key in ["clientPortAddress", "secureClientPortAddress", "admin.serverAddress"] {
         let error = |host: &str| read_lines(&format!("clientPort=1\nsecureClientPort=2\n{key}={host}")).unwrap_err();
         for host in ["127.0.0.1:2181", "[::", "[::1]:2181", "10.0.0.0/8", "zk1,zk2", "${HOST}"] {
-            assert!(matches!(error(host), ConfigError::BadValue { .. }), "{key}={host}");
+            assert_matches!(error(host), ConfigError::BadValue { .. }, "{key}={host}");
         }
         // A DNS label has at most 63 bytes, so the lookup fails without a query.
         let name = format!("zk_1-{}.invalid", "a".repeat(64));
-        assert!(matches!(error(&name), ConfigError::UnresolvedHost { .. }), "{key}");
+        assert_matches!(error(&name), ConfigError::UnresolvedHost { .. }, "{key}");
     }
 }
 
