@@ -10,7 +10,7 @@ use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
 use menagerie_core::security::sasl::JaasConfig;
 use menagerie_core::server::ServerConfig;
-use menagerie_core::server::config::sasl::SaslConfig;
+use menagerie_core::server::config::sasl::ServerSaslConfig;
 use menagerie_core::state::auth::AuthConfig;
 use menagerie_recipes::master_worker::Master;
 
@@ -80,7 +80,10 @@ pub fn with_logins(snippet: impl AsyncFnOnce(String) -> Result) -> Result {
             data_log_dir: directory.path().to_owned(),
             client_address: Some(([127, 0, 0, 1], 0).into()),
             auth: AuthConfig { sasl: true, ..AuthConfig::default() },
-            sasl: Some(SaslConfig { users: JaasConfig::parse(file)?.users("Server")?, ..SaslConfig::default() }),
+            sasl: Some(ServerSaslConfig {
+                users: JaasConfig::parse(file)?.users("Server")?,
+                ..ServerSaslConfig::default()
+            }),
             ..ServerConfig::default()
         };
         let server = menagerie_core::server::Server::start(config).await?;

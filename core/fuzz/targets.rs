@@ -12,7 +12,7 @@ use menagerie_core::client::Client;
 use menagerie_core::replica::read::{self, ReadRequestCaller};
 use menagerie_core::replica::{
     MonotonicAndWallTime, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaInput, ReplicaOutput,
-    ReplyAndWatchEventSink, RequestHandlerKind, SharedReplicaState, route,
+    ReplyAndWatchEventSink, RequestRoute, SharedReplicaState, route,
 };
 use menagerie_core::security::sasl::{
     DigestMd5Challenge, DigestMd5Credentials, JaasConfig, SaslServiceKind, SaslUsers,
@@ -21,7 +21,7 @@ use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::FourLetterWhitelist;
 use menagerie_core::server::config::sasl::PrincipalMapping;
 use menagerie_core::state::auth::{self, AclVerdictCache, AuthConfig};
-use menagerie_core::state::tree::{DataTree, SnapshotCursor, TreeChange, node_digest};
+use menagerie_core::state::tree::{DataTree, DataTreeChange, SnapshotCursor, node_digest};
 use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{Disk, LogReader, MemDisk, SnapshotFile, StorageRecoveryOptions, recover};
 use menagerie_core::wire::ensemble::EnsembleConfig;
@@ -177,7 +177,7 @@ impl ReplicaFuzzHarness {
         let Ok(header) = RequestHeader::decode(&mut reader) else { return };
         let (body, xid) = (reader.rest(), header.xid);
         match route(header.op) {
-            (RequestHandlerKind::Read, Some(op)) => {
+            (RequestRoute::Read, Some(op)) => {
                 let caller = ReadRequestCaller { conn: 1, session: self.session, ids: &self.ids, auth: &self.auth };
                 let mut out = BytesMut::new();
                 read::serve(&self.shared, &self.shared.tree(), caller, xid, op, &body, &mut out);
@@ -187,7 +187,7 @@ impl ReplicaFuzzHarness {
                     assert!(matches!(frame::take(&mut out, 64 << 20), Ok(Some(_))), "{op:?}: no frame");
                 }
             }
-            (RequestHandlerKind::Replica, Some(op)) if op != OpCode::CloseSession => {
+            (RequestRoute::Replica, Some(op)) if op != OpCode::CloseSession => {
                 let ids = Arc::clone(&self.ids);
                 self.feed(ReplicaInput::Request(ReplicaClientRequest {
                     conn: 1,
@@ -198,7 +198,7 @@ impl ReplicaFuzzHarness {
                     body,
                 }));
             }
-            (RequestHandlerKind::Auth, _) => {
+            (RequestRoute::Auth, _) => {
                 if let Ok(packet) = AuthPacket::from_bytes(&body) {
                     let _ = auth::authenticate(&self.auth, &packet.scheme, packet.auth.as_deref(), "127.0.0.1");
                 }
@@ -274,7 +274,7 @@ pub(crate) fn txn(bytes: &[u8]) {
     round_trip::<TxnRecord>(&bytes);
     let Ok(record) = TxnRecord::from_bytes(&bytes) else { return };
     let mut tree = DataTree::new();
-    let mut changes: Vec<TreeChange> = Vec::new();
+    let mut changes: Vec<DataTreeChange> = Vec::new();
     tree.apply(&record.header, &record.txn, &mut changes);
     let once = (tree.digest(), tree.len());
     tree.apply(&record.header, &record.txn, &mut changes);

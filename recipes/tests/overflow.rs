@@ -4,7 +4,7 @@ use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::support::{
-    PreloadedZnode, ProxyFault, TestResult, create_znodes, during_partition, poll_once, soon, start_with_client,
+    InitialSnapshotZnode, ProxyFault, TestResult, create_znodes, during_partition, poll_once, soon, start_with_client,
     start_with_znodes,
 };
 use futures_util::future::try_join_all;
@@ -31,7 +31,8 @@ async fn promise_07_version_minus_one_is_not_a_wildcard() -> TestResult {
     // The clients are certain to compete only for their first write, so also start at -1 itself.
     for version in BOUNDARY_VERSIONS.into_iter().chain([-1]) {
         let preloaded =
-            PreloadedZnode::start([PreloadedZnode::znode("/count", 0_i64.to_be_bytes().to_vec(), version)]).await?;
+            InitialSnapshotZnode::start([InitialSnapshotZnode::znode("/count", 0_i64.to_be_bytes().to_vec(), version)])
+                .await?;
         // Use several clients, because one client combines its concurrent additions into a single write.
         let clients = try_join_all((0..5).map(|_| preloaded.service.client())).await?;
         let counters: Vec<_> = clients.iter().map(|client| Counter::at("/count").on(client)).collect();
@@ -43,7 +44,7 @@ async fn promise_07_version_minus_one_is_not_a_wildcard() -> TestResult {
 
 #[tokio::test]
 async fn all_conditional_writes_check_version_minus_one() -> TestResult {
-    let znodes = ["/a", "/b", "/c", "/d"].map(|path| PreloadedZnode::znode(path, "old", -1));
+    let znodes = ["/a", "/b", "/c", "/d"].map(|path| InitialSnapshotZnode::znode(path, "old", -1));
     let (_preloaded, client) = start_with_znodes(znodes).await?;
     let minus_one = Version::Is(-1);
     assert_eq!(client.set_data("/a", "new", minus_one).await?.version, 0);
@@ -71,7 +72,7 @@ async fn all_conditional_writes_check_version_minus_one() -> TestResult {
 /// Regression test: a znode that the transaction had only read was checked against version -1, which always passes.
 #[tokio::test]
 async fn transaction_detects_a_conflict_on_a_read_at_version_minus_one() -> TestResult {
-    let znodes = [PreloadedZnode::znode("/rate", "2", -1), PreloadedZnode::znode("/price", "0", 0)];
+    let znodes = [InitialSnapshotZnode::znode("/rate", "2", -1), InitialSnapshotZnode::znode("/price", "0", 0)];
     let (_preloaded, client) = start_with_znodes(znodes).await?;
     let has_changed = AtomicBool::new(false);
     let transactions = OptimisticTxnRunner::new().on(&client);
@@ -89,7 +90,7 @@ async fn transaction_detects_a_conflict_on_a_read_at_version_minus_one() -> Test
 
 #[tokio::test]
 async fn set_if_at_version_minus_one_succeeds_only_once() -> TestResult {
-    let (_preloaded, client) = start_with_znodes([PreloadedZnode::znode("/value", "1", -1)]).await?;
+    let (_preloaded, client) = start_with_znodes([InitialSnapshotZnode::znode("/value", "1", -1)]).await?;
     let value = SharedValue::open("/value", 0).on(&client).await?;
     let seen = value.get().await?.revision;
     assert!(value.set_if(seen, &2).await?.is_some());
@@ -101,7 +102,7 @@ async fn set_if_at_version_minus_one_succeeds_only_once() -> TestResult {
 /// Regression test: `set_if` returned version -1 although the server had skipped it, so the next call saw a conflict.
 #[tokio::test]
 async fn set_if_returns_the_stored_revision_when_the_version_wraps() -> TestResult {
-    let (_preloaded, client) = start_with_znodes([PreloadedZnode::znode("/value", "1", -2)]).await?;
+    let (_preloaded, client) = start_with_znodes([InitialSnapshotZnode::znode("/value", "1", -2)]).await?;
     let value = SharedValue::open("/value", 0).on(&client).await?;
     let written = value.set_if(value.get().await?.revision, &2).await?;
     assert_eq!(written, Some(value.get().await?.revision));
@@ -112,7 +113,8 @@ async fn set_if_returns_the_stored_revision_when_the_version_wraps() -> TestResu
 /// by GUID, so two clients held the lock.
 #[tokio::test]
 async fn promise_06_scenario_14_lock_has_one_holder_after_sequence_overflow() -> TestResult {
-    let (_preloaded, client) = start_with_znodes([PreloadedZnode::directory("/lock", CREATES_BEFORE_OVERFLOW)]).await?;
+    let (_preloaded, client) =
+        start_with_znodes([InitialSnapshotZnode::directory("/lock", CREATES_BEFORE_OVERFLOW)]).await?;
     let lock = Lock::at("/lock").on(&client);
     let mut tickets = Vec::new();
     for position in 0..12 {
@@ -135,7 +137,8 @@ async fn promise_06_scenario_14_lock_has_one_holder_after_sequence_overflow() ->
 #[tokio::test]
 async fn queue_position_is_kept_after_sequence_overflow() -> TestResult {
     let preloaded =
-        PreloadedZnode::start(["/lock", "/rw"].map(|path| PreloadedZnode::directory(path, i32::MAX))).await?;
+        InitialSnapshotZnode::start(["/lock", "/rw"].map(|path| InitialSnapshotZnode::directory(path, i32::MAX)))
+            .await?;
     let (first, second) = (preloaded.service.client().await?, preloaded.service.client().await?);
     let held = Lock::acquire("/lock").on(&first).durable("host-7").await?;
     let lock = Lock::at("/lock").on(&second);
@@ -156,7 +159,7 @@ async fn queue_position_is_kept_after_sequence_overflow() -> TestResult {
 /// znode's czxid. The waiter saw neither znode, and acquired the lock too.
 #[tokio::test]
 async fn waiter_sees_a_concurrent_downgrade_after_sequence_overflow() -> TestResult {
-    let (_preloaded, client) = start_with_znodes([PreloadedZnode::directory("/rw", i32::MAX)]).await?;
+    let (_preloaded, client) = start_with_znodes([InitialSnapshotZnode::directory("/rw", i32::MAX)]).await?;
     let writer = RwLock::write("/rw").on(&client).await?;
     let next = RwLock::write("/rw").on(&client).enqueue().await?;
     // The first poll sends the listing, so the server handles it before the downgrade.
@@ -169,7 +172,8 @@ async fn waiter_sees_a_concurrent_downgrade_after_sequence_overflow() -> TestRes
 
 #[tokio::test]
 async fn names_are_unique_and_increasing_after_sequence_overflow() -> TestResult {
-    let (_preloaded, client) = start_with_znodes([PreloadedZnode::directory("/ids", CREATES_BEFORE_OVERFLOW)]).await?;
+    let (_preloaded, client) =
+        start_with_znodes([InitialSnapshotZnode::directory("/ids", CREATES_BEFORE_OVERFLOW)]).await?;
     let ids = Sequence::at("/ids").on(&client);
     let mut names = Vec::new();
     for _ in 0..6 {
@@ -192,8 +196,8 @@ async fn queue_stays_fifo_after_sequence_overflow() -> TestResult {
         (QueueLayout::Kazoo, "/kazoo", "/kazoo/entries"),
         (QueueLayout::Native, "/native", "/native/items"),
     ];
-    let znodes = ["/kazoo", "/native"].map(|path| PreloadedZnode::znode(path, "", 0)).into_iter();
-    let directories = layouts.map(|(_, _, items)| PreloadedZnode::directory(items, CREATES_BEFORE_OVERFLOW));
+    let znodes = ["/kazoo", "/native"].map(|path| InitialSnapshotZnode::znode(path, "", 0)).into_iter();
+    let directories = layouts.map(|(_, _, items)| InitialSnapshotZnode::directory(items, CREATES_BEFORE_OVERFLOW));
     let (_preloaded, client) = start_with_znodes(znodes.chain(directories)).await?;
     for (layout, path, _) in layouts {
         let queue = Queue::<u32>::at(path).on(&client).layout(layout);
@@ -216,7 +220,7 @@ async fn queue_stays_fifo_after_sequence_overflow() -> TestResult {
 
 #[tokio::test]
 async fn topic_delivers_in_order_after_sequence_overflow() -> TestResult {
-    let (_preloaded, client) = start_with_znodes(PreloadedZnode::news_topic(CREATES_BEFORE_OVERFLOW)).await?;
+    let (_preloaded, client) = start_with_znodes(InitialSnapshotZnode::news_topic(CREATES_BEFORE_OVERFLOW)).await?;
     let topic = Topic::<u32>::at("/news").on(&client);
     let mut news = topic.subscribe(TopicStartPosition::Beginning).await?;
     for number in 0..6 {
@@ -234,7 +238,7 @@ async fn topic_delivers_in_order_after_sequence_overflow() -> TestResult {
 /// Subscribers skipped messages newer than the `pzxid`, so they saw them only after a delete.
 #[tokio::test]
 async fn message_is_visible_without_a_delete_after_sequence_overflow() -> TestResult {
-    let (_preloaded, client) = start_with_znodes(PreloadedZnode::news_topic(i32::MAX)).await?;
+    let (_preloaded, client) = start_with_znodes(InitialSnapshotZnode::news_topic(i32::MAX)).await?;
     // Take the last sequence number, so that the publisher has to generate a number itself.
     client.create("/news/messages/message-", "0", CreateMode::PersistentSequential).await?;
     let topic = Topic::<u32>::at("/news").on(&client);
@@ -248,7 +252,7 @@ async fn message_is_visible_without_a_delete_after_sequence_overflow() -> TestRe
 /// created while its client was disconnected.
 #[tokio::test]
 async fn restored_child_watch_fires_after_sequence_overflow() -> TestResult {
-    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/jobs", i32::MAX)]).await?;
+    let preloaded = InitialSnapshotZnode::start([InitialSnapshotZnode::directory("/jobs", i32::MAX)]).await?;
     let writer = preloaded.service.client().await?;
     let (watcher, proxy) = preloaded.service.client_with_proxy().await?;
     let (_, _, watch) = watcher.get_children_and_watch("/jobs").await?;
@@ -263,7 +267,7 @@ async fn restored_child_watch_fires_after_sequence_overflow() -> TestResult {
 /// subscriber missed late messages with lower numbers (11 of 200).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_messages_are_not_missed_after_sequence_overflow() -> TestResult {
-    let preloaded = PreloadedZnode::start(PreloadedZnode::news_topic(i32::MAX)).await?;
+    let preloaded = InitialSnapshotZnode::start(InitialSnapshotZnode::news_topic(i32::MAX)).await?;
     let reader = Topic::<(u32, u32)>::at("/news").on(&preloaded.service.client().await?);
     let news = reader.subscribe(TopicStartPosition::Beginning).await?.take(60).map_ok(|message| message.payload);
     let publish = async |publisher| {
@@ -287,7 +291,7 @@ async fn concurrent_messages_are_not_missed_after_sequence_overflow() -> TestRes
 /// lost reply it repeated the rename, and so deleted another client's task that had taken the old name.
 #[tokio::test]
 async fn lost_reply_does_not_delete_another_task_after_sequence_overflow() -> TestResult {
-    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/tasks", i32::MAX)]).await?;
+    let preloaded = InitialSnapshotZnode::start([InitialSnapshotZnode::directory("/tasks", i32::MAX)]).await?;
     let ((client, proxy), other) = (preloaded.service.client_with_proxy().await?, preloaded.service.client().await?);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let tasks = TaskClient::new().on(&client);
@@ -303,7 +307,8 @@ async fn lost_reply_does_not_delete_another_task_after_sequence_overflow() -> Te
 
 #[tokio::test]
 async fn task_names_are_unique_after_sequence_overflow() -> TestResult {
-    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/tasks", CREATES_BEFORE_OVERFLOW)]).await?;
+    let preloaded =
+        InitialSnapshotZnode::start([InitialSnapshotZnode::directory("/tasks", CREATES_BEFORE_OVERFLOW)]).await?;
     let tasks = TaskClient::new().on(&preloaded.service.client().await?);
     let mut names = Vec::new();
     for _ in 0..4 {
@@ -319,7 +324,7 @@ async fn task_names_are_unique_after_sequence_overflow() -> TestResult {
 /// with a copy of its own.
 #[tokio::test]
 async fn interrupted_renumbering_does_not_replace_a_newer_item() -> TestResult {
-    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/jobs", i32::MAX)]).await?;
+    let preloaded = InitialSnapshotZnode::start([InitialSnapshotZnode::directory("/jobs", i32::MAX)]).await?;
     let ((client, proxy), other) = (preloaded.service.client_with_proxy().await?, preloaded.service.client().await?);
     let (jobs, item) = (Queue::<u32>::at("/jobs").on(&client), "/jobs/queue-2147483647");
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetAcl));
@@ -333,7 +338,7 @@ async fn interrupted_renumbering_does_not_replace_a_newer_item() -> TestResult {
 /// Subscribers never received that message.
 #[tokio::test]
 async fn message_is_renumbered_in_the_next_session() -> TestResult {
-    let preloaded = PreloadedZnode::start(PreloadedZnode::news_topic(i32::MAX)).await?;
+    let preloaded = InitialSnapshotZnode::start(InitialSnapshotZnode::news_topic(i32::MAX)).await?;
     let ((client, proxy), other) = (preloaded.service.client_with_proxy().await?, preloaded.service.client().await?);
     let [topic, other_topic] = [&client, &other].map(|client| Topic::<u32>::at("/news").on(client));
     let news = other_topic.subscribe(TopicStartPosition::Beginning).await?;
@@ -348,7 +353,7 @@ async fn message_is_renumbered_in_the_next_session() -> TestResult {
 
 #[tokio::test]
 async fn message_with_a_lost_reply_is_renumbered_after_overflow() -> TestResult {
-    let preloaded = PreloadedZnode::start(PreloadedZnode::news_topic(CREATES_BEFORE_OVERFLOW)).await?;
+    let preloaded = InitialSnapshotZnode::start(InitialSnapshotZnode::news_topic(CREATES_BEFORE_OVERFLOW)).await?;
     let (client, proxy) = preloaded.service.client_with_proxy().await?;
     let topic = Topic::<u32>::at("/news").on(&client);
     topic.publish(&0).await?;
@@ -362,9 +367,11 @@ async fn message_with_a_lost_reply_is_renumbered_after_overflow() -> TestResult 
 /// Regression test: a put that was applied failed after a lost reply, because another producer's item was unreadable.
 #[tokio::test]
 async fn put_ignores_an_unreadable_item_of_another_producer() -> TestResult {
-    let znodes =
-        [PreloadedZnode::directory("/q", CREATES_BEFORE_OVERFLOW), PreloadedZnode::directory("/q-receipts", 0)];
-    let preloaded = PreloadedZnode::start(znodes).await?;
+    let znodes = [
+        InitialSnapshotZnode::directory("/q", CREATES_BEFORE_OVERFLOW),
+        InitialSnapshotZnode::directory("/q-receipts", 0),
+    ];
+    let preloaded = InitialSnapshotZnode::start(znodes).await?;
     let (other, (client, proxy)) = (preloaded.service.client().await?, preloaded.service.client_with_proxy().await?);
     let queue = Queue::<u32>::at("/q").layout(QueueLayout::Curator).on(&client);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
@@ -393,11 +400,11 @@ async fn put_fails_if_the_counter_is_behind_the_items() -> TestResult {
 async fn advancing_a_version_keeps_null_data() -> TestResult {
     let paths @ [bounded, overflowed, read] = ["/bounded", "/overflowed", "/read"];
     let znodes = [
-        PreloadedZnode::directory(bounded, 0),
-        PreloadedZnode::directory(overflowed, i32::MAX),
-        PreloadedZnode::znode(read, "", -1),
+        InitialSnapshotZnode::directory(bounded, 0),
+        InitialSnapshotZnode::directory(overflowed, i32::MAX),
+        InitialSnapshotZnode::znode(read, "", -1),
     ];
-    let (_preloaded, client) = start_with_znodes(znodes.map(PreloadedZnode::with_null_data)).await?;
+    let (_preloaded, client) = start_with_znodes(znodes.map(InitialSnapshotZnode::with_null_data)).await?;
     Queue::<u32>::at(bounded).on(&client).bounded(1, true).put(&1).await?;
     Queue::<u32>::at(overflowed).on(&client).put(&1).await?;
     let transactions = OptimisticTxnRunner::new().on(&client);

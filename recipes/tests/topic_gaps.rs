@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use crate::support::{
-    PreloadedZnode, ProxyFault, TestResult, TestService, spawn, start_with_client, start_with_proxy,
+    InitialSnapshotZnode, ProxyFault, TestResult, TestService, spawn, start_with_client, start_with_proxy,
     wait_for_partition, wait_for_requests,
 };
 use crate::topic::{next, publish_all};
@@ -113,7 +113,7 @@ async fn subscriber_does_not_recreate_a_deleted_topic() -> TestResult {
 /// Regression test: no gap was reported once the server's sequence counter had overflowed.
 #[tokio::test]
 async fn gap_after_sequence_overflow_is_reported() -> TestResult {
-    let preloaded = PreloadedZnode::start(PreloadedZnode::news_topic(i32::MAX - 1)).await?;
+    let preloaded = InitialSnapshotZnode::start(InitialSnapshotZnode::news_topic(i32::MAX - 1)).await?;
     let topic =
         Topic::<i32>::at("/news").on(&preloaded.service.client().await?).retention(TopicRetentionPolicy::Last(2));
     let mut live = topic.subscribe(TopicStartPosition::Now).await?;

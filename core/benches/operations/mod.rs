@@ -22,30 +22,30 @@ pub(crate) struct Microbenchmark {
 
 /// A benchmark that runs at several state sizes. The operation's cost should not depend on the size.
 #[allow(dead_code, reason = "used only by the criterion benchmark")]
-pub(crate) struct StateSizeBenchmark {
+pub(crate) struct StateSizeScalingBenchmark {
     pub(crate) name: &'static str,
     pub(crate) sizes: &'static [usize],
     pub(crate) prepare: fn(usize) -> BenchFn,
 }
 
 #[allow(dead_code, reason = "used only by the criterion benchmark")]
-pub(crate) const SCALING: [StateSizeBenchmark; 4] = [
-    StateSizeBenchmark {
+pub(crate) const SCALING: [StateSizeScalingBenchmark; 4] = [
+    StateSizeScalingBenchmark {
         name: "a read, by znodes",
         sizes: &[10_000, 100_000, 1_000_000, 10_000_000],
         prepare: state::read,
     },
-    StateSizeBenchmark {
+    StateSizeScalingBenchmark {
         name: "a setData from request to reply, by znodes",
         sizes: &[10_000, 100_000, 1_000_000, 10_000_000],
         prepare: member::standalone_set_data,
     },
-    StateSizeBenchmark {
+    StateSizeScalingBenchmark {
         name: "a session touch, by sessions",
         sizes: &[100, 1000, 10_000, 100_000],
         prepare: state::touch,
     },
-    StateSizeBenchmark {
+    StateSizeScalingBenchmark {
         name: "a watch set and triggered, by watches",
         sizes: &[1, 1000, 100_000, 1_000_000],
         prepare: state::trigger,

@@ -5,7 +5,7 @@ use std::hint::black_box;
 use bytes::Bytes;
 use menagerie_core::state::session::SessionTracker;
 use menagerie_core::state::tree::{DataTree, TxnApplyResult};
-use menagerie_core::state::watch::{OneShotWatchKind, WatchTable};
+use menagerie_core::state::watch::{OneshotWatchKind, WatchTable};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, Zxid};
 
@@ -69,13 +69,13 @@ pub(super) fn apply() -> BenchFn {
 pub(super) fn trigger(others: usize) -> BenchFn {
     let mut watches = WatchTable::default();
     for number in 0..others {
-        watches.add(OneShotWatchKind::Data, &path(number), number as u64 % 100).unwrap();
+        watches.add(OneshotWatchKind::Data, &path(number), number as u64 % 100).unwrap();
     }
     let paths: Vec<String> = paths(ZNODES).collect();
     let mut next = 0;
     Box::new(move || {
         next = (next + 1) % paths.len();
-        watches.add(OneShotWatchKind::Data, &paths[next], 7).unwrap();
+        watches.add(OneshotWatchKind::Data, &paths[next], 7).unwrap();
         watches.data_changed(&paths[next], &mut |watchers, event| {
             black_box((watchers, event));
         });

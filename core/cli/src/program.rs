@@ -54,7 +54,7 @@ enum CliCommand {
     /// Check a running ensemble and replace its members one by one
     Migrate(migrate::MigrateOptions),
     /// Save a running server's data to a file
-    Backup(backup::BackupOptions),
+    Backup(backup::BackupCliOptions),
     /// Restore a backup into a running ensemble, or into an empty data directory
     Restore(backup::RestoreCommandOptions),
     /// Let a server that has lost data continue with the data that is left

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::SessionCredentials;
 use super::net::connector::{Connect, ServerConnector};
-use super::task::clock::SystemSuspendClock;
+use super::task::clock::SystemSuspendTimeMeter;
 use crate::wire::jute::DEFAULT_MAX_BUFFER;
 use crate::wire::{Acl, Secret};
 
@@ -37,7 +37,7 @@ pub struct ClientBuilder {
     pub(super) tls: Option<Arc<TlsConfig>>,
     pub(super) single_session: bool,
     pub(super) dedicated_thread: bool,
-    pub(super) clock: SystemSuspendClock,
+    pub(super) clock: SystemSuspendTimeMeter,
 }
 
 impl ClientBuilder {
@@ -58,7 +58,7 @@ impl ClientBuilder {
             tls: None,
             single_session: false,
             dedicated_thread: true,
-            clock: SystemSuspendClock::system(),
+            clock: SystemSuspendTimeMeter::system(),
         }
     }
 

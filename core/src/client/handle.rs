@@ -75,7 +75,7 @@ impl std::fmt::Debug for Client {
 #[derive(Debug)]
 pub(super) struct ClientInner {
     pub(super) chain: Arc<CrossSessionClientState>,
-    pub(super) defaults: RequestDefaults,
+    pub(super) defaults: ClientRequestSettings,
     pub(super) connector: ServerConnector,
     /// The path of the connect string's chroot and whether that znode exists. `None` if there is no chroot.
     pub(super) chroot_status: Option<Arc<ChrootStatus>>,
@@ -86,7 +86,7 @@ pub(super) struct ClientInner {
 
 /// A client's defaults and limits for requests.
 #[derive(Debug)]
-pub(super) struct RequestDefaults {
+pub(super) struct ClientRequestSettings {
     pub(super) max_request_bytes: usize,
     /// Default ACL for new znodes.
     pub(super) acl: Vec<Acl>,
@@ -98,7 +98,7 @@ impl Client {
     pub(super) fn new(
         chain: Arc<CrossSessionClientState>,
         chroot: Chroot,
-        defaults: RequestDefaults,
+        defaults: ClientRequestSettings,
         executor: ClientTaskSpawner,
         connector: ServerConnector,
     ) -> Self {

@@ -24,7 +24,7 @@
 //!     '  OneshotWatch, PersistentWatch <--- WatchEventQueue --     v  |
 //!                                                             ClientSessionStateMachine    performs no I/O
 //!                                                                |     |
-//!                                               ClientRequestQueue     ClientWatchTable
+//!                                               UnsentAndOutstandingRequests     ClientWatchTable
 //! ```
 //!
 //! When DEBUG is enabled for the `tracing` target `menagerie_core::client::request`, each request gets a span with its

@@ -67,7 +67,7 @@ pub struct MemberReport {
     /// not expire.
     pub slow_requests: Vec<SlowRequest>,
     /// Up to 20 locks whose holder has blocked waiters for [`STUCK_LOCK_MS`], if the caller may read them.
-    pub locks: Vec<ContendedLockReport>,
+    pub locks: Vec<ContendedLockStatus>,
     /// One point per five seconds for up to 15 minutes, oldest first. Empty unless requested.
     pub history: Vec<MemberLoadSample>,
     /// The details of other clients that the caller may see.
@@ -397,7 +397,7 @@ pub struct LatencyBreakdown {
 /// A lock that has waiters. Every member reports the locks of the whole ensemble.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ContendedLockReport {
+pub struct ContendedLockStatus {
     /// The parent of the contenders' znodes.
     pub path: String,
     /// The holder, or the oldest one if readers share the lock. Its address and identity are set only in the report of

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::activity::{
-    ActivityReportClientInfo, ContendedLockReport, MemberReport, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP,
+    ActivityReportClientInfo, ContendedLockStatus, MemberReport, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP,
 };
 use super::split::CONFLICT_ADVICE;
 use super::text::duration;
@@ -193,8 +193,8 @@ pub fn diagnose(members: &[MemberDiagnosisInput<'_>]) -> Vec<DiagnosticFinding> 
 /// Merges the stuck locks of all reports by path. The holder's address comes from the member that it is connected to.
 ///
 /// The most recently stuck lock is first, because a lock that has been held for long is often just a leader election.
-pub fn merge_locks(reports: &[&MemberReport]) -> Vec<ContendedLockReport> {
-    let mut locks: Vec<ContendedLockReport> = Vec::new();
+pub fn merge_locks(reports: &[&MemberReport]) -> Vec<ContendedLockStatus> {
+    let mut locks: Vec<ContendedLockStatus> = Vec::new();
     for lock in reports.iter().filter(|report| report.has_leader()).flat_map(|report| &report.locks) {
         let Some(same) = locks.iter_mut().find(|same| same.path == lock.path) else {
             locks.push(lock.clone());
@@ -644,7 +644,7 @@ mod tests {
     fn stuck_lock_is_reported_once_with_the_address_from_the_holders_member() {
         let mut reports = ensemble();
         let lock =
-            |holder, held_ms| vec![ContendedLockReport { path: "/lock".to_owned(), holder, held_ms, waiters: 4 }];
+            |holder, held_ms| vec![ContendedLockStatus { path: "/lock".to_owned(), holder, held_ms, waiters: 4 }];
         reports[1].locks = lock(client(7), 5000);
         reports[0].locks = lock(session_only(7), 6000);
         reports[2].locks = lock(session_only(7), 5000);
@@ -704,7 +704,7 @@ mod tests {
     /// Regression test: a member without a leader reported locks that were released long ago.
     #[test]
     fn locks_of_a_member_without_a_leader_are_ignored() {
-        let lock = ContendedLockReport { path: "/l".to_owned(), holder: client(7), held_ms: 60_000, waiters: 1 };
+        let lock = ContendedLockStatus { path: "/l".to_owned(), holder: client(7), held_ms: 60_000, waiters: 1 };
         for (role, count) in [("follower", 1), ("looking", 0), ("read-only", 0)] {
             let report = MemberReport { role: role.to_owned(), locks: vec![lock.clone()], ..MemberReport::default() };
             assert_eq!(merge_locks(&[&report]).len(), count, "{role}");

@@ -19,7 +19,7 @@ use super::{
 use super::{extension_writes, fairness};
 use crate::state::auth::AclVerdictCache;
 use crate::state::session::{RELEASE_MARKER_SESSION, password};
-use crate::state::tree::{DataTree, NodeKind, TreeChange, TxnApplyResult};
+use crate::state::tree::{DataTree, DataTreeChange, NodeKind, TxnApplyResult};
 use crate::state::watch::TriggeredWatchEvent;
 use crate::wire::jute::{Decode, Encode, JuteBufMutExt};
 use crate::wire::proto::{MultiResponse, MultiResult};
@@ -38,7 +38,7 @@ const MAX_BATCH_WORK: u64 = 64;
 #[derive(Debug, Default)]
 pub(super) struct CommitScratchBuffers {
     batch: Vec<PendingTxn>,
-    changes: Vec<TreeChange>,
+    changes: Vec<DataTreeChange>,
     /// The session and the cost of each write that this iteration has applied. They are recorded together, because the
     /// fairness throttle measures runs of consecutive writes, which can span batches.
     writes: Vec<(i64, u64)>,
@@ -186,7 +186,7 @@ fn apply(
     shared: &SharedReplicaState,
     tree: &mut DataTree,
     record: &TxnRecord,
-    changes: &mut Vec<TreeChange>,
+    changes: &mut Vec<DataTreeChange>,
 ) -> TxnApplyResult {
     let header = &record.header;
     let closing = closing_session(tree, record);
@@ -228,7 +228,7 @@ fn closing_session(tree: &DataTree, record: &TxnRecord) -> Option<i64> {
 fn trigger_watches(
     shared: &SharedReplicaState,
     header: &TxnHeader,
-    changes: &[TreeChange],
+    changes: &[DataTreeChange],
     replies: &mut ReplyBatch,
 ) -> u64 {
     if changes.is_empty() {
@@ -240,8 +240,9 @@ fn trigger_watches(
     }
     let (sink, mut verdicts, mut work) = (shared.sink(), AclVerdictCache::default(), 0);
     for change in changes {
-        let (TreeChange::Created { acl, .. } | TreeChange::Deleted { acl, .. } | TreeChange::DataChanged { acl, .. }) =
-            change
+        let (DataTreeChange::Created { acl, .. }
+        | DataTreeChange::Deleted { acl, .. }
+        | DataTreeChange::DataChanged { acl, .. }) = change
         else {
             continue;
         };
@@ -251,7 +252,7 @@ fn trigger_watches(
             let acl = match (event.kind, change) {
                 (
                     WatchEventType::NodeChildrenChanged,
-                    TreeChange::Created { parent_acl, .. } | TreeChange::Deleted { parent_acl, .. },
+                    DataTreeChange::Created { parent_acl, .. } | DataTreeChange::Deleted { parent_acl, .. },
                 ) => parent_acl,
                 _ => acl,
             };
@@ -262,10 +263,10 @@ fn trigger_watches(
             sink.watches_fired(header.client_id, event.path, watchers.len());
         };
         match change {
-            TreeChange::Created { path, .. } => watches.created(path, &mut deliver),
-            TreeChange::Deleted { path, .. } => watches.deleted(path, &mut deliver),
-            TreeChange::DataChanged { path, .. } => watches.data_changed(path, &mut deliver),
-            TreeChange::AclChanged { .. } => {}
+            DataTreeChange::Created { path, .. } => watches.created(path, &mut deliver),
+            DataTreeChange::Deleted { path, .. } => watches.deleted(path, &mut deliver),
+            DataTreeChange::DataChanged { path, .. } => watches.data_changed(path, &mut deliver),
+            DataTreeChange::AclChanged { .. } => {}
         }
     }
     work

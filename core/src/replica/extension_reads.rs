@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use sha2::{Digest, Sha256};
 
 use super::ConnId;
-use super::extension_state::MemberExtensionFlags;
+use super::extension_state::ProtocolExtensionState;
 use super::read_cost::{OPERATION_COST, SingleReadCostMeter};
 use super::session_identity::hidden_child;
 use crate::state::tree::{NodeKind, NodeRef};
@@ -32,7 +32,7 @@ const VISITED_CHILD_BYTES: usize = 4;
 /// # Errors
 /// `NONODE`, unless `path` is an announcement that this member makes.
 pub(super) fn announce(
-    state: &MemberExtensionFlags,
+    state: &ProtocolExtensionState,
     conn: ConnId,
     path: &str,
     out: &mut BytesMut,

@@ -15,7 +15,7 @@ use crate::nonpoison::Mutex;
 ///
 /// The replica updates the two announcement flags, and the connection tasks check them when they serve reads.
 #[derive(Debug, Default)]
-pub(super) struct MemberExtensionFlags {
+pub(super) struct ProtocolExtensionState {
     is_offered: AtomicBool,
     has_keeper_flags: AtomicBool,
     /// The open connections that have read Keeper's feature flags.
@@ -24,7 +24,7 @@ pub(super) struct MemberExtensionFlags {
     had_keeper_client: AtomicBool,
 }
 
-impl MemberExtensionFlags {
+impl ProtocolExtensionState {
     pub(super) fn update(&self, is_offered: bool, keeper_feature_flags: bool) {
         self.is_offered.store(is_offered, Ordering::Relaxed);
         self.has_keeper_flags.store(is_offered && keeper_feature_flags, Ordering::Relaxed);

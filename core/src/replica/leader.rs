@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::extension_writes::{DELETE_OVERHEAD_BYTES, MultiOpReplyFormat, reply_steps};
 use super::reply::DeferredReply;
-use super::request::{DecodedWriteRequest, RequestHandlerKind, decode_body, route};
+use super::request::{DecodedWriteRequest, RequestRoute, decode_body, route};
 use super::session_identity::creates_identity_record;
 use super::sessions::RequestAwaitingSessionClose;
 use super::validate::WriteValidator;
@@ -80,7 +80,7 @@ impl Replica {
                 self.reject_forwarded(session, cxid, ErrorCode::SessionMoved);
             }
             Some(OpCode::CloseSession) => self.close_session(session, cxid, TxnOrigin::Internal),
-            Some(op) if route(op.code()).0 == RequestHandlerKind::Replica => {
+            Some(op) if route(op.code()).0 == RequestRoute::Replica => {
                 let ids = ids.unwrap_or_default().into();
                 let txn = self.prepare(now, &ReplicaClientRequest { conn: 0, session, ids, xid: cxid, op, body });
                 self.propose(now, session, cxid, txn, TxnOrigin::Internal);
@@ -181,7 +181,7 @@ impl Replica {
         if !self.may_propose() || self.handle_local_session_request(&request) {
             return;
         }
-        let is_read = route(op.code()).0 == RequestHandlerKind::Read;
+        let is_read = route(op.code()).0 == RequestRoute::Read;
         if !self.is_leader() {
             if is_read {
                 return self.reply_after_forwarded(session, DeferredReply::Read(request));

@@ -32,7 +32,7 @@ use crate::wire::txn::SessionPassword;
 use crate::wire::{CreateMode, ErrorCode, Id, OpCode};
 use crate::zab::{QuorumLinkId, ZabInput};
 
-/// The capacity of a [`RecentSessions`] set.
+/// The capacity of a [`BoundedSessionSet`] set.
 const MAX_RECENT_SESSIONS: usize = 100_000;
 
 /// The scheme of the identity that a learner appends to a local session's requests. Its id is the session's password.
@@ -47,12 +47,12 @@ const PROPOSALS_PER_WORK_UNIT: usize = 64;
 
 /// A bounded set of sessions. When it is full, an insertion evicts the oldest entry.
 #[derive(Debug, Default)]
-pub(super) struct RecentSessions<K> {
+pub(super) struct BoundedSessionSet<K> {
     keys: BTreeSet<K>,
     order: VecDeque<K>,
 }
 
-impl<K: Ord + Copy> RecentSessions<K> {
+impl<K: Ord + Copy> BoundedSessionSet<K> {
     pub(super) fn insert(&mut self, key: K) {
         if self.keys.insert(key) {
             self.order.push_back(key);

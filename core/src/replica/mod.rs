@@ -71,7 +71,7 @@ pub use io::{FatalTxnApplyError, ReplicaInput, ReplicaOutput};
 pub use reconfig::decode_reconfig;
 #[cfg(feature = "server")]
 pub(crate) use reply::accept_response;
-pub use request::{ReplicaClientRequest, RequestHandlerKind, route};
+pub use request::{ReplicaClientRequest, RequestRoute, route};
 #[cfg(feature = "server")]
 pub(crate) use sessions::is_client_ahead;
 pub use shared::{ReplicaCounters, ReplyAndWatchEventSink, SharedReplicaState, TreeIntegrityStatus};

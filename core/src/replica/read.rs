@@ -19,7 +19,7 @@ use super::session_identity::{hidden_child, is_identity_record};
 use super::{ConnId, SharedReplicaState};
 use crate::state::auth::{self, AuthConfig};
 use crate::state::tree::{DataTree, NodeRef};
-use crate::state::watch::{OneShotWatchKind, WatchLimitExceeded};
+use crate::state::watch::{OneshotWatchKind, WatchLimitExceeded};
 use crate::wire::jute::{DecodeError, Encode, JuteBufMutExt, JuteReader};
 use crate::wire::proto::xid::PING;
 use crate::wire::proto::{
@@ -183,7 +183,7 @@ fn read(
             meter.charge(data.map_or(0, <[u8]>::len))?;
             out.put_buffer(data);
             node.stat().encode(out);
-            set_watch(shared, caller, watch, OneShotWatchKind::Data, &path)
+            set_watch(shared, caller, watch, OneshotWatchKind::Data, &path)
         }
         OpCode::GetChildren | OpCode::GetChildren2 => {
             let (path, watch) = path_and_watch(body)?;
@@ -193,7 +193,7 @@ fn read(
             if op == OpCode::GetChildren2 {
                 node.stat().encode(out);
             }
-            set_watch(shared, caller, watch, OneShotWatchKind::Children, &path)
+            set_watch(shared, caller, watch, OneshotWatchKind::Children, &path)
         }
         OpCode::GetAcl => get_acl(tree, caller, body, meter, out),
         OpCode::GetAllChildrenNumber => {
@@ -251,7 +251,7 @@ fn exists(
         // Ends the read if the ACL check exceeded the limit.
         meter.charge(0)?;
     }
-    set_watch(shared, caller, watch, OneShotWatchKind::Data, &path)?;
+    set_watch(shared, caller, watch, OneshotWatchKind::Data, &path)?;
     node.ok_or(ErrorCode::NoNode)?.stat().encode(out);
     Ok(())
 }
@@ -296,7 +296,7 @@ fn filtered_list(
     meter.charge_children(&node)?;
     request.put_children(&node, out);
     node.stat().encode(out);
-    set_watch(shared, caller, request.watch, OneShotWatchKind::Children, &request.path)
+    set_watch(shared, caller, request.watch, OneshotWatchKind::Children, &request.path)
 }
 
 fn multi_read(
@@ -435,13 +435,13 @@ fn restore_watches(
         match tree.node(path) {
             None => push_event(WatchEventType::NodeDeleted, path),
             Some(node) if fires(&node, node.persisted().mzxid) => push_event(WatchEventType::NodeDataChanged, path),
-            Some(_) => table.add(OneShotWatchKind::Data, path, conn)?,
+            Some(_) => table.add(OneshotWatchKind::Data, path, conn)?,
         }
     }
     for path in &request.exist {
         match tree.node(path) {
             Some(_) => push_event(WatchEventType::NodeCreated, path),
-            None => table.add(OneShotWatchKind::Data, path, conn)?,
+            None => table.add(OneshotWatchKind::Data, path, conn)?,
         }
     }
     // Once `cversion` has reached its maximum, creating a child no longer advances `pzxid`. Assume then that the tree's
@@ -456,7 +456,7 @@ fn restore_watches(
             Some(node) if fires(&node, last_child_change(&node)) => {
                 push_event(WatchEventType::NodeChildrenChanged, path);
             }
-            Some(_) => table.add(OneShotWatchKind::Children, path, conn)?,
+            Some(_) => table.add(OneshotWatchKind::Children, path, conn)?,
         }
     }
     for path in &request.persistent {
@@ -480,7 +480,7 @@ fn set_watch(
     shared: &SharedReplicaState,
     caller: ReadRequestCaller<'_>,
     wanted: bool,
-    kind: OneShotWatchKind,
+    kind: OneshotWatchKind,
     path: &str,
 ) -> Result<(), ErrorCode> {
     let set = || shared.watches().add(kind, path, caller.conn);

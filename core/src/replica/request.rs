@@ -35,7 +35,7 @@ pub struct ReplicaClientRequest {
 
 /// The component that handles a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RequestHandlerKind {
+pub enum RequestRoute {
     /// A read. The connection's task serves it from [`super::SharedReplicaState`], or the replica does if it is
     /// pipelined between writes.
     Read,
@@ -49,8 +49,8 @@ pub enum RequestHandlerKind {
 
 /// Returns the route for the opcode `op`, and the opcode if it is recognised. Opcodes that are internal, or valid only
 /// inside a multi, are routed as unknown.
-pub fn route(op: i32) -> (RequestHandlerKind, Option<OpCode>) {
-    let Some(op) = OpCode::from_i32(op) else { return (RequestHandlerKind::Unknown, None) };
+pub fn route(op: i32) -> (RequestRoute, Option<OpCode>) {
+    let Some(op) = OpCode::from_i32(op) else { return (RequestRoute::Unknown, None) };
     let route = match op {
         OpCode::Exists
         | OpCode::GetData
@@ -69,7 +69,7 @@ pub fn route(op: i32) -> (RequestHandlerKind, Option<OpCode>) {
         | OpCode::RemoveWatches
         | OpCode::GetEphemerals
         | OpCode::GetAllChildrenNumber
-        | OpCode::WhoAmI => RequestHandlerKind::Read,
+        | OpCode::WhoAmI => RequestRoute::Read,
         OpCode::Create
         | OpCode::Create2
         | OpCode::CreateContainer
@@ -82,8 +82,8 @@ pub fn route(op: i32) -> (RequestHandlerKind, Option<OpCode>) {
         | OpCode::RemoveRecursive
         | OpCode::Reconfig
         | OpCode::Sync
-        | OpCode::CloseSession => RequestHandlerKind::Replica,
-        OpCode::Auth | OpCode::Sasl => RequestHandlerKind::Auth,
+        | OpCode::CloseSession => RequestRoute::Replica,
+        OpCode::Auth | OpCode::Sasl => RequestRoute::Auth,
         OpCode::Notification
         | OpCode::Check
         | OpCode::CheckNotExists
@@ -92,7 +92,7 @@ pub fn route(op: i32) -> (RequestHandlerKind, Option<OpCode>) {
         // The server handles `OperatorAction` before it reaches a request pipeline, and passes it to the replica only
         // for the super user.
         | OpCode::OperatorAction
-        | OpCode::Error => RequestHandlerKind::Unknown,
+        | OpCode::Error => RequestRoute::Unknown,
     };
     (route, Some(op))
 }

@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::leader::{ContainerAndTtlReaper, RevalidationReply};
 use super::learner::{PendingRequestOnLearner, PendingRevalidations, SessionTouchTimer};
-use super::local_sessions::RecentSessions;
+use super::local_sessions::BoundedSessionSet;
 use super::reply::{DeferredReply, accept_response, close_reply, error_reply};
 use super::session_protection::SessionPasswordMode;
 use super::sessions::SessionCloseQueue;
 use super::validate::QuotaWarningLimiter;
 use super::{
     ConnId, MonotonicAndWallTime, PendingTxn, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaOutput,
-    RequestHandlerKind, SessionOwner, TxnOrigin, route,
+    RequestRoute, SessionOwner, TxnOrigin, route,
 };
 use crate::state::session::{DeterministicIdMap, SessionPasswordTable, SessionTracker, derive_password};
 use crate::state::tree::PendingTreeOverlay;
@@ -169,10 +169,10 @@ pub(super) struct ReplicaLeaderState {
     ///
     /// A learner forwards a session's writes until it has applied the close. Without this set, such a write would pass
     /// for that of a local session, and take effect after the session has lost its locks.
-    pub(super) closed_sessions: RecentSessions<i64>,
+    pub(super) closed_sessions: BoundedSessionSet<i64>,
     /// The id and the password from each of the latest attempts to resume an unknown session.
     /// See [`super::local_sessions`].
-    pub(super) fenced_sessions: RecentSessions<(i64, [u8; PASSWORD_LENGTH])>,
+    pub(super) fenced_sessions: BoundedSessionSet<(i64, [u8; PASSWORD_LENGTH])>,
     pub(super) reaper: ContainerAndTtlReaper,
     pub(super) protection: SessionPasswordMode,
 }
@@ -192,8 +192,8 @@ impl ReplicaLeaderState {
             next_data_limit_warning_ms: 0,
             revalidation_replies: VecDeque::new(),
             close_queue: SessionCloseQueue::default(),
-            closed_sessions: RecentSessions::default(),
-            fenced_sessions: RecentSessions::default(),
+            closed_sessions: BoundedSessionSet::default(),
+            fenced_sessions: BoundedSessionSet::default(),
             reaper: ContainerAndTtlReaper::new(now, config),
             protection: SessionPasswordMode::Off { has_warned: false },
         }
@@ -367,7 +367,7 @@ impl Replica {
     /// Handles a request in read-only mode. Anything other than a read or `closeSession` fails with `NOTREADONLY`.
     pub(super) fn on_read_only_request(&mut self, request: ReplicaClientRequest) {
         let ReplicaClientRequest { conn, session, xid, op, .. } = request;
-        if route(op.code()).0 == RequestHandlerKind::Read {
+        if route(op.code()).0 == RequestRoute::Read {
             return self.reply_now([DeferredReply::Read(request)]);
         }
         if op != OpCode::CloseSession {

@@ -10,12 +10,12 @@ use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 use bytes::Bytes;
 
 use super::ConnId;
-use super::extension_state::MemberExtensionFlags;
+use super::extension_state::ProtocolExtensionState;
 use super::fairness::SessionFairnessTracker;
 use crate::nonpoison::{Mutex, RwLock};
 use crate::state::auth::AclVerdictCache;
 use crate::state::session::SessionPasswordTable;
-use crate::state::tree::{DataTree, SnapshotAncestryVerdict, TreeChange};
+use crate::state::tree::{DataTree, DataTreeChange, SnapshotAncestryVerdict};
 use crate::state::watch::WatchTable;
 use crate::wire::proto::ConnectRequest;
 use crate::wire::txn::SessionPassword;
@@ -43,7 +43,7 @@ pub trait ReplyAndWatchEventSink: Send + Sync {
 
     /// Reports ephemeral znodes that were deleted because their session ended. A session with many of them is reported
     /// in several batches.
-    fn ephemerals_removed(&self, _session: i64, _changes: &[TreeChange]) {}
+    fn ephemerals_removed(&self, _session: i64, _changes: &[DataTreeChange]) {}
 
     /// Queues reply frames on `conn`, after all events already delivered to it. If `close` is set, the
     /// connection is closed after these frames. An empty `frames` only wakes the connection.
@@ -72,7 +72,7 @@ pub struct SharedReplicaState {
     blocked_connections: Mutex<BTreeSet<ConnId>>,
     sink: Box<dyn ReplyAndWatchEventSink>,
     counters: ReplicaCounters,
-    extensions: MemberExtensionFlags,
+    extensions: ProtocolExtensionState,
     load: SessionFairnessTracker,
     /// The monotonic time, in milliseconds, from which the tree may be more than `syncLimit` behind.
     fresh_until_ms: AtomicU64,
@@ -171,7 +171,7 @@ impl SharedReplicaState {
             blocked_connections: Mutex::default(),
             sink,
             counters: ReplicaCounters::default(),
-            extensions: MemberExtensionFlags::default(),
+            extensions: ProtocolExtensionState::default(),
             load: SessionFairnessTracker::default(),
             committed: AtomicI64::new(0),
             tree_status: Mutex::new(TreeIntegrityStatus::Exact),
@@ -322,7 +322,7 @@ impl SharedReplicaState {
         self.tree.write()
     }
 
-    pub(super) fn extensions(&self) -> &MemberExtensionFlags {
+    pub(super) fn extensions(&self) -> &ProtocolExtensionState {
         &self.extensions
     }
 

@@ -19,7 +19,7 @@ use super::report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryRepo
 use super::snapshot::{self, LoadedSnapshotImage, SnapshotDigest};
 use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, SnapshotFile, StorageRecoveryOptions, install};
-use crate::state::tree::{DataTree, TreeChange, TxnApplyResult};
+use crate::state::tree::{DataTree, DataTreeChange, TxnApplyResult};
 use crate::wire::Zxid;
 use crate::wire::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnRecord};
 
@@ -471,7 +471,7 @@ struct LogReplay {
     tree: DataTree,
     sessions: BTreeMap<i64, i32>,
     txns: u64,
-    changes: Vec<TreeChange>,
+    changes: Vec<DataTreeChange>,
     /// The snapshot's digest, kept until the replay reaches its zxid.
     expected: Option<SnapshotDigest>,
     /// Whether the tree is known to equal a state that a server really had.

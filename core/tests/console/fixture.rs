@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::embedded::port;
-use menagerie_core::server::config::sasl::SaslConfig;
+use menagerie_core::server::config::sasl::ServerSaslConfig;
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_core::wire::{Acl, CreateMode, Perms, digest_id};
 
@@ -43,7 +43,7 @@ impl ConsoleTestServer {
         std::fs::write(data.join("myid"), id.to_string()).unwrap();
         let mut config = ServerConfig::from_args(&[file.display().to_string()]).unwrap();
         let (users, super_users) = ([("ops", "right")].into_iter().collect(), ["ops".to_owned()].into());
-        config.sasl = Some(SaslConfig { users, super_users, ..SaslConfig::default() });
+        config.sasl = Some(ServerSaslConfig { users, super_users, ..ServerSaslConfig::default() });
         let server = Server::start(config).await.unwrap();
         ConsoleTestServer { http: server.admin_address().unwrap(), server, _directory: directory }
     }

@@ -14,7 +14,7 @@ use menagerie_core::storage::{self, BackupContents, BackupError, BackupRestoreOp
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::{SessionPassword, Txn, TxnHeader};
 
-use super::support::{GeneratedClientOp, LOG_OPTIONS, TxnGenerator, disk_with, dump, recover, shared};
+use super::support::{LOG_OPTIONS, TxnGenerator, TxnGeneratorOp, disk_with, dump, recover, shared};
 
 const SNAP: &str = "/data";
 const LOG: &str = "/logs";
@@ -151,10 +151,10 @@ fn disk() -> (MemDisk, [&'static Path; 2]) {
     (disk_with(&[SNAP, LOG]), [SNAP, LOG].map(Path::new))
 }
 
-fn step(at: u8) -> GeneratedClientOp {
+fn step(at: u8) -> TxnGeneratorOp {
     match at {
-        0 => GeneratedClientOp::OpenSession { session: 1 },
-        name => GeneratedClientOp::Create { parent: 0, name, kind: 0, data: Some(vec![name; 5]), acl: name },
+        0 => TxnGeneratorOp::OpenSession { session: 1 },
+        name => TxnGeneratorOp::Create { parent: 0, name, kind: 0, data: Some(vec![name; 5]), acl: name },
     }
 }
 

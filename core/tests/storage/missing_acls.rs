@@ -13,7 +13,7 @@ use menagerie_core::wire::persistence::{FORMAT_VERSION, FileHeader, SNAPSHOT_MAG
 use menagerie_core::wire::txn::DIGEST_VERSION;
 use menagerie_core::wire::{Acl, Perms, Zxid};
 
-use super::support::{GeneratedClientOp, LOG_OPTIONS, TxnGenerator, disk_with, dump, recover, shared};
+use super::support::{LOG_OPTIONS, TxnGenerator, TxnGeneratorOp, disk_with, dump, recover, shared};
 
 const DIR: &str = "/data";
 const FILE: &str = "/data/snapshot.1";
@@ -50,8 +50,8 @@ fn backup_with_missing_acls_is_accepted_only_on_request() {
     let disk = zookeeper_disk(&history.tree);
     let cursor = SnapshotCursor::new(&history.tree);
     // Dropping an ACL and setting it again gives it a key that the cursor's table lacks.
-    history.step(&GeneratedClientOp::SetAcl { node: 1, acl: 0 });
-    history.step(&GeneratedClientOp::SetAcl { node: 1, acl: 3 });
+    history.step(&TxnGeneratorOp::SetAcl { node: 1, acl: 0 });
+    history.step(&TxnGeneratorOp::SetAcl { node: 1, acl: 3 });
     let own = history.finish_snapshot(&disk, DIR, cursor, &SnapshotWriteOptions::default());
     for file in [own.as_path(), Path::new(FILE)] {
         let error = BackupContents::read(&disk, file, 1 << 20, 0, false).unwrap_err().to_string();
@@ -64,8 +64,8 @@ fn backup_with_missing_acls_is_accepted_only_on_request() {
 /// entries.
 fn history() -> (TxnGenerator, [Bytes; 3]) {
     let mut history = TxnGenerator::new();
-    let create = |name, acl| GeneratedClientOp::Create { parent: 0, name, kind: 0, data: None, acl };
-    let steps = [create(1, 0), create(2, 2), GeneratedClientOp::SetAcl { node: 1, acl: 3 }];
+    let create = |name, acl| TxnGeneratorOp::Create { parent: 0, name, kind: 0, data: None, acl };
+    let steps = [create(1, 0), create(2, 2), TxnGeneratorOp::SetAcl { node: 1, acl: 3 }];
     let entries = steps.map(|step| history.entry(&step));
     (history, entries)
 }

@@ -15,7 +15,7 @@ use menagerie_core::wire::{Acl, StatPersisted, Zxid};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::support::{DumpedNode, GeneratedClientOp, LOG_OPTIONS, TxnGenerator, disk_with, dump, recover, shared};
+use super::support::{DumpedNode, LOG_OPTIONS, TxnGenerator, TxnGeneratorOp, disk_with, dump, recover, shared};
 
 const DIR: &str = "/data";
 
@@ -23,17 +23,17 @@ fn data() -> impl Strategy<Value = Option<Vec<u8>>> {
     proptest::option::of(vec(any::<u8>(), 0..20))
 }
 
-fn step() -> impl Strategy<Value = GeneratedClientOp> {
+fn step() -> impl Strategy<Value = TxnGeneratorOp> {
     prop_oneof![
         6 => (any::<usize>(), any::<u8>(), any::<u8>(), data(), any::<u8>())
-            .prop_map(|(parent, name, kind, data, acl)| GeneratedClientOp::Create { parent, name, kind, data, acl }),
-        3 => any::<usize>().prop_map(|node| GeneratedClientOp::Delete { node }),
-        3 => (any::<usize>(), data()).prop_map(|(node, data)| GeneratedClientOp::Set { node, data }),
-        1 => (any::<usize>(), any::<u8>()).prop_map(|(node, acl)| GeneratedClientOp::SetAcl { node, acl }),
+            .prop_map(|(parent, name, kind, data, acl)| TxnGeneratorOp::Create { parent, name, kind, data, acl }),
+        3 => any::<usize>().prop_map(|node| TxnGeneratorOp::Delete { node }),
+        3 => (any::<usize>(), data()).prop_map(|(node, data)| TxnGeneratorOp::Set { node, data }),
+        1 => (any::<usize>(), any::<u8>()).prop_map(|(node, acl)| TxnGeneratorOp::SetAcl { node, acl }),
         1 => (any::<usize>(), any::<u8>(), any::<bool>())
-            .prop_map(|(parent, name, failing)| GeneratedClientOp::Multi { parent, name, failing }),
-        1 => (0u8..4).prop_map(|session| GeneratedClientOp::OpenSession { session }),
-        1 => (0u8..4).prop_map(|session| GeneratedClientOp::CloseSession { session }),
+            .prop_map(|(parent, name, failing)| TxnGeneratorOp::Multi { parent, name, failing }),
+        1 => (0u8..4).prop_map(|session| TxnGeneratorOp::OpenSession { session }),
+        1 => (0u8..4).prop_map(|session| TxnGeneratorOp::CloseSession { session }),
     ]
 }
 
@@ -236,7 +236,7 @@ proptest! {
     fn readers_do_not_panic_on_arbitrary_bytes(bytes in vec(any::<u8>(), 0..400), at in any::<prop::sample::Index>(), flips in vec((any::<prop::sample::Index>(), any::<u8>()), 0..4)) {
         let (mem, mut log, mut history) = empty_log();
         for name in 0..5 {
-            let step = GeneratedClientOp::Create { parent: 0, name, kind: 0, data: Some(vec![name]), acl: name };
+            let step = TxnGeneratorOp::Create { parent: 0, name, kind: 0, data: Some(vec![name]), acl: name };
             history.log(&mut log, &step);
         }
         log.sync().unwrap();
@@ -260,13 +260,9 @@ proptest! {
     }
 }
 
-fn check_fuzzy_snapshot(
-    before: &[GeneratedClientOp],
-    during: Vec<(GeneratedClientOp, usize)>,
-    after: &[GeneratedClientOp],
-) {
+fn check_fuzzy_snapshot(before: &[TxnGeneratorOp], during: Vec<(TxnGeneratorOp, usize)>, after: &[TxnGeneratorOp]) {
     let (mem, mut log, mut history) = empty_log();
-    let mut record = |history: &mut TxnGenerator, step: &GeneratedClientOp| {
+    let mut record = |history: &mut TxnGenerator, step: &TxnGeneratorOp| {
         history.log(&mut log, step);
         log.sync().unwrap();
     };
@@ -303,7 +299,7 @@ fn check_fuzzy_snapshot(
 /// when the first is replayed.
 #[test]
 fn a_snapshot_begun_before_the_first_transaction_is_fuzzy_too() {
-    let multi = GeneratedClientOp::Multi { parent: 0, name: 30, failing: false };
+    let multi = TxnGeneratorOp::Multi { parent: 0, name: 30, failing: false };
     check_fuzzy_snapshot(&[], vec![(multi, 2)], &[]);
 }
 
@@ -314,7 +310,7 @@ fn snapshot_ahead_of_the_log_waits_for_the_log_or_aborts() {
     let mem = disk_with(&[DIR]);
     let mut history = TxnGenerator::new();
     for name in 0..3 {
-        history.step(&GeneratedClientOp::Create { parent: 0, name, kind: 0, data: None, acl: 0 });
+        history.step(&TxnGeneratorOp::Create { parent: 0, name, kind: 0, data: None, acl: 0 });
     }
     let write = |is_logged: bool| {
         let (cursor, options) = (SnapshotCursor::new(&history.tree), snapshot::SnapshotWriteOptions::default());
@@ -342,8 +338,8 @@ fn a_log_torn_at_any_byte_recovers_to_a_prefix() {
     let mut ends = vec![(16, dump(&history.tree))];
     for n in 0..6u8 {
         let step = match n {
-            3 => GeneratedClientOp::Set { node: 1, data: None },
-            _ => GeneratedClientOp::Create { parent: usize::from(n), name: n, kind: n, data: Some(vec![n; 9]), acl: n },
+            3 => TxnGeneratorOp::Set { node: 1, data: None },
+            _ => TxnGeneratorOp::Create { parent: usize::from(n), name: n, kind: n, data: Some(vec![n; 9]), acl: n },
         };
         history.log(&mut log, &step);
         log.sync().unwrap();
@@ -369,7 +365,7 @@ fn torn_record_in_an_earlier_log_file_is_corruption() {
     let (mem, mut log, mut history) = empty_log();
     history.write_snapshot(&mem, DIR);
     for n in 0..4u8 {
-        history.log(&mut log, &GeneratedClientOp::OpenSession { session: n });
+        history.log(&mut log, &TxnGeneratorOp::OpenSession { session: n });
         if n % 2 == 1 {
             log.roll().unwrap();
         }
@@ -390,7 +386,7 @@ fn iterator_seeks_into_a_log_of_100_000_entries() {
     let mut log = TxnLog::open(shared(&mem), DIR, options);
     let mut history = TxnGenerator::new();
     for _ in 0..100_000 {
-        history.log(&mut log, &GeneratedClientOp::OpenSession { session: 1 });
+        history.log(&mut log, &TxnGeneratorOp::OpenSession { session: 1 });
     }
     log.sync().unwrap();
     let mut entries = LogIterator::from_zxid(&shared(&mem), Path::new(DIR), Zxid(99_999), 1 << 20).unwrap();

@@ -25,7 +25,7 @@ use menagerie_core::wire::proto::{
 };
 use menagerie_core::wire::{Acl, OpCode, Stat};
 
-use super::support::{GeneratedClientOp, TxnGenerator, dump};
+use super::support::{TxnGenerator, TxnGeneratorOp, dump};
 
 const JARS: [&str; 2] = ["/usr/share/java/zookeeper.jar", "/usr/share/java/slf4j-simple.jar"];
 const TEST_TIMEOUT: Duration = Duration::from_mins(1);
@@ -193,13 +193,13 @@ fn write_history(disk: &Arc<dyn Disk>, dir: &Path) -> TxnGenerator {
     history
 }
 
-fn step(number: usize) -> GeneratedClientOp {
+fn step(number: usize) -> TxnGeneratorOp {
     let (name, mixed) = (number as u8, number.wrapping_mul(2_654_435_761) >> 7);
     match number % 11 {
-        0 => GeneratedClientOp::OpenSession { session: name },
+        0 => TxnGeneratorOp::OpenSession { session: name },
         1..6 => {
             let data = (!mixed.is_multiple_of(5)).then(|| vec![name; mixed % 40]);
-            GeneratedClientOp::Create {
+            TxnGeneratorOp::Create {
                 parent: mixed,
                 name: (mixed >> 3) as u8,
                 kind: (mixed >> 5) as u8,
@@ -207,11 +207,11 @@ fn step(number: usize) -> GeneratedClientOp {
                 acl: name,
             }
         }
-        6 => GeneratedClientOp::Set { node: mixed, data: Some(vec![name; mixed % 60]) },
-        7 => GeneratedClientOp::SetAcl { node: mixed, acl: (mixed >> 3) as u8 },
-        8 => GeneratedClientOp::Multi { parent: mixed, name, failing: number.is_multiple_of(3) },
-        9 if number > 200 => GeneratedClientOp::CloseSession { session: (number - 198) as u8 },
-        _ => GeneratedClientOp::Delete { node: mixed },
+        6 => TxnGeneratorOp::Set { node: mixed, data: Some(vec![name; mixed % 60]) },
+        7 => TxnGeneratorOp::SetAcl { node: mixed, acl: (mixed >> 3) as u8 },
+        8 => TxnGeneratorOp::Multi { parent: mixed, name, failing: number.is_multiple_of(3) },
+        9 if number > 200 => TxnGeneratorOp::CloseSession { session: (number - 198) as u8 },
+        _ => TxnGeneratorOp::Delete { node: mixed },
     }
 }
 

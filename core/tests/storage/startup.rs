@@ -15,7 +15,7 @@ use menagerie_core::storage::{
 };
 use menagerie_core::wire::Zxid;
 
-use super::support::{GeneratedClientOp, LOG_OPTIONS, TxnGenerator, disk_with, dump, recover, shared};
+use super::support::{LOG_OPTIONS, TxnGenerator, TxnGeneratorOp, disk_with, dump, recover, shared};
 
 const SNAP: &str = "/data";
 const LOG: &str = "/logs";
@@ -37,8 +37,8 @@ fn start(mem: &MemDisk) -> RecoveredStorage {
 }
 
 /// Returns a step that opens a session which depends on the position in `history`.
-fn next_step(history: &TxnGenerator) -> GeneratedClientOp {
-    GeneratedClientOp::OpenSession { session: history.zxid.counter() as u8 }
+fn next_step(history: &TxnGenerator) -> TxnGeneratorOp {
+    TxnGeneratorOp::OpenSession { session: history.zxid.counter() as u8 }
 }
 
 /// Appends `count` transactions to `store`, and syncs it.
@@ -445,7 +445,7 @@ fn accepted_loss_prefers_an_exact_state_to_a_fuzzy_snapshot() {
     for has_older_log in [true, false] {
         let (mem, mut history) = member();
         let (exact, cursor) = (dump(&history.tree), SnapshotCursor::new(&history.tree));
-        let entry = history.entry(&GeneratedClientOp::Set { node: 0, data: Some(b"lost".to_vec()) });
+        let entry = history.entry(&TxnGeneratorOp::Set { node: 0, data: Some(b"lost".to_vec()) });
         let mut store = start(&mem).store;
         store.append(history.zxid, &entry).and_then(|()| store.sync()).unwrap();
         history.finish_snapshot(&mem, SNAP, cursor, &snapshot::SnapshotWriteOptions::default());
@@ -467,7 +467,7 @@ fn salvage_does_not_replay_a_log_that_began_on_another_tree() {
     for has_standalone_data in [false, true] {
         let (mem, mut history) = (disk_with(&[SNAP, LOG]), TxnGenerator::new());
         if has_standalone_data {
-            history.entry(&GeneratedClientOp::Create { parent: 0, name: 1, kind: 0, data: None, acl: 0 });
+            history.entry(&TxnGeneratorOp::Create { parent: 0, name: 1, kind: 0, data: None, acl: 0 });
         }
         history.zxid = Zxid::new(1, 0);
         write_to_log(&mem, LOG_OPTIONS, &mut history, 2);

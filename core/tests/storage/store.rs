@@ -20,7 +20,7 @@ use menagerie_core::storage::{
 };
 use menagerie_core::wire::Zxid;
 
-use super::support::{DumpedNode, GeneratedClientOp, LOG_OPTIONS, TxnGenerator, disk_with, dump, recover, shared};
+use super::support::{DumpedNode, LOG_OPTIONS, TxnGenerator, TxnGeneratorOp, disk_with, dump, recover, shared};
 use super::zookeeper_files::{DIR as SNAP, zookeeper_disk};
 use traced_disk::OpOrderRecordingDisk;
 
@@ -87,13 +87,13 @@ fn open(disk: &Arc<dyn Disk>, log_dir: &str) -> LogAndSnapshotStore {
     LogAndSnapshotStore::open(Arc::clone(disk), SNAP.into(), log_dir.into(), options)
 }
 
-fn step(at: i64) -> GeneratedClientOp {
+fn step(at: i64) -> TxnGeneratorOp {
     let (name, data) = (at as u8, Some(vec![at as u8; 20]));
     match at % 4 {
-        0 => GeneratedClientOp::OpenSession { session: name },
-        1 => GeneratedClientOp::Create { parent: 0, name, kind: 0, data, acl: name },
-        2 => GeneratedClientOp::Create { parent: 1, name, kind: 4, data, acl: 0 },
-        _ => GeneratedClientOp::Set { node: at as usize, data },
+        0 => TxnGeneratorOp::OpenSession { session: name },
+        1 => TxnGeneratorOp::Create { parent: 0, name, kind: 0, data, acl: name },
+        2 => TxnGeneratorOp::Create { parent: 1, name, kind: 4, data, acl: 0 },
+        _ => TxnGeneratorOp::Set { node: at as usize, data },
     }
 }
 
@@ -377,7 +377,7 @@ fn snapshots_at_0_and_2() -> (MemDisk, TxnGenerator) {
     let (disk, mut history) = (disk_with(&[SNAP]), TxnGenerator::new());
     history.write_snapshot(&disk, SNAP);
     for _ in 0..2 {
-        history.step(&GeneratedClientOp::Set { node: 0, data: None });
+        history.step(&TxnGeneratorOp::Set { node: 0, data: None });
     }
     history.write_snapshot(&disk, SNAP);
     (disk, history)

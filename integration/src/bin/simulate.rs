@@ -9,7 +9,7 @@ use menagerie_integration::sim::command::SimulateArgs;
 use menagerie_integration::sim::consensus::ConsensusSimulation;
 use menagerie_integration::sim::minority::FaultyMinoritySimulation;
 use menagerie_integration::sim::partitions::NetworkPartitionSimulation;
-use menagerie_integration::sim::recipes::command::RunnableRecipeSim;
+use menagerie_integration::sim::recipes::command::RecipeSimulation;
 use menagerie_integration::sim::service::ServerSimulation;
 
 fn main() -> TestResult<ExitCode> {
@@ -25,7 +25,7 @@ fn main() -> TestResult<ExitCode> {
     }
     let Some(names) = &arguments.recipes else { return arguments.search(&ConsensusSimulation(&arguments), "") };
     for scenario in recipes::named(names.as_deref())? {
-        let simulation = RunnableRecipeSim { name: scenario.name(), has_random_settings: arguments.random_settings };
+        let simulation = RecipeSimulation { name: scenario.name(), has_random_settings: arguments.random_settings };
         let code = arguments.search(&simulation, &format!(" --recipes {}", simulation.name))?;
         if code != ExitCode::SUCCESS {
             return Ok(code);

@@ -35,12 +35,12 @@ struct RecipeStormArgs {
     #[arg(long, conflicts_with = "zookeeper")]
     binary: Option<PathBuf>,
     #[command(flatten)]
-    client_process: RecipeWorkloadProcessArgs,
+    client_process: StormClientProcessArgs,
 }
 
 /// Hidden arguments with which the storm starts its own client processes.
 #[derive(Debug, clap::Args)]
-struct RecipeWorkloadProcessArgs {
+struct StormClientProcessArgs {
     #[arg(long, hide = true, requires_all = ["process", "folder", "from", "to"])]
     hosts: Option<String>,
     #[arg(long, hide = true, default_value_t = 0)]
@@ -56,7 +56,7 @@ struct RecipeWorkloadProcessArgs {
 fn main() -> TestResult<ExitCode> {
     let arguments = RecipeStormArgs::parse();
     let seed = arguments.seed.unwrap_or_else(|| fastrand::u64(..1 << 32));
-    if let RecipeWorkloadProcessArgs { hosts: Some(hosts), process, folder, from, to } = arguments.client_process {
+    if let StormClientProcessArgs { hosts: Some(hosts), process, folder, from, to } = arguments.client_process {
         let config =
             RecipeWorkloadProcessConfig { hosts, folder, process, numbers: from..to, actors: arguments.clients, seed };
         client::run(&config, recipes::named(arguments.recipes.as_deref())?)?;

@@ -17,7 +17,7 @@ use menagerie_core::wire::proto::{
 };
 use menagerie_core::wire::{ErrorCode, OpCode, Secret, Stat, WatchEventType};
 
-use super::raw::{self, EmptyBody, RawConnection, create_request, invalid, read_request, set_data_request};
+use super::raw::{self, EmptyRequestBody, RawConnection, create_request, invalid, read_request, set_data_request};
 use super::server::ServerProcess;
 use super::software::ServerSoftware;
 use crate::TestResult;
@@ -93,7 +93,7 @@ impl ReplyFormattingRawSession {
     /// Returns the watch events since the last call in arrival order, each as `kind path`. Pings the server first, so
     /// that all earlier events have arrived.
     pub fn take_events(&mut self) -> io::Result<Vec<String>> {
-        self.send_raw(xid::PING, OpCode::Ping.code(), &EmptyBody)?;
+        self.send_raw(xid::PING, OpCode::Ping.code(), &EmptyRequestBody)?;
         Ok(std::mem::take(&mut self.events))
     }
 
@@ -271,7 +271,7 @@ impl RequestReplyRecorder {
 
     /// Sends `whoAmI`.
     pub fn who_am_i(&mut self) -> TestResult {
-        self.send("whoAmI", OpCode::WhoAmI, &EmptyBody)
+        self.send("whoAmI", OpCode::WhoAmI, &EmptyRequestBody)
     }
 
     /// Records the watch events since the last call as one line.

@@ -23,9 +23,9 @@ pub const MAX_FRAME: usize = 64 << 20;
 
 /// The body of a request that has none, such as a ping.
 #[derive(Debug, Clone, Copy)]
-pub struct EmptyBody;
+pub struct EmptyRequestBody;
 
-impl Encode for EmptyBody {
+impl Encode for EmptyRequestBody {
     fn encode(&self, _: &mut BytesMut) {}
 }
 

@@ -153,14 +153,14 @@ pub struct RecipeHistoryRecorder {
 
 #[derive(Debug)]
 struct RecipeHistoryStore {
-    backend: RecipeHistoryBackend,
+    backend: RecipeHistoryFileOrMemory,
     next_id: AtomicI64,
     /// The text of each `Fact` event, by subject and in the order of recording.
     facts: Mutex<BTreeMap<String, Vec<String>>>,
 }
 
 #[derive(Debug)]
-enum RecipeHistoryBackend {
+enum RecipeHistoryFileOrMemory {
     File { writer: File, reader: Mutex<RecipeHistoryFileReader> },
     Memory { start: Instant, last_time: AtomicI64, lines: Mutex<Vec<RecipeHistoryLine>> },
 }
@@ -176,16 +176,16 @@ impl RecipeHistoryRecorder {
     pub fn open(folder: &Path, client: &str, process: u32) -> io::Result<Self> {
         let writer = File::options().create(true).append(true).open(folder.join(FILE))?;
         let reader = Mutex::new(RecipeHistoryFileReader::open(folder)?);
-        Ok(Self::new(RecipeHistoryBackend::File { writer, reader }, client, process))
+        Ok(Self::new(RecipeHistoryFileOrMemory::File { writer, reader }, client, process))
     }
 
     /// Creates an in-memory history on tokio's clock, which the simulation pauses.
     pub fn simulated() -> Self {
         let (last_time, lines) = Default::default();
-        Self::new(RecipeHistoryBackend::Memory { start: Instant::now(), last_time, lines }, "simulation", 0)
+        Self::new(RecipeHistoryFileOrMemory::Memory { start: Instant::now(), last_time, lines }, "simulation", 0)
     }
 
-    fn new(backend: RecipeHistoryBackend, client: &str, process: u32) -> Self {
+    fn new(backend: RecipeHistoryFileOrMemory, client: &str, process: u32) -> Self {
         let next_id = AtomicI64::new(i64::from(process) * 1_000_000 + 1);
         let store = Arc::new(RecipeHistoryStore { backend, next_id, facts: Mutex::default() });
         Self { store, client: client.to_owned() }
@@ -198,7 +198,7 @@ impl RecipeHistoryRecorder {
 
     /// Returns whether this is the simulation, in which all actors share one thread and are never killed.
     pub fn is_simulated(&self) -> bool {
-        matches!(self.store.backend, RecipeHistoryBackend::Memory { .. })
+        matches!(self.store.backend, RecipeHistoryFileOrMemory::Memory { .. })
     }
 
     /// Returns a new positive id. Ids are unique across processes as long as each process takes at most a million.
@@ -209,7 +209,7 @@ impl RecipeHistoryRecorder {
     /// Returns the time in nanoseconds. In the simulation each call returns a higher value, so that events at the
     /// same virtual instant keep their order.
     pub fn now(&self) -> i64 {
-        let RecipeHistoryBackend::Memory { start, last_time, .. } = &self.store.backend else {
+        let RecipeHistoryFileOrMemory::Memory { start, last_time, .. } = &self.store.backend else {
             return clock::now();
         };
         last_time.fetch_max(start.elapsed().as_nanos() as i64, Ordering::Relaxed);
@@ -221,10 +221,10 @@ impl RecipeHistoryRecorder {
         let line =
             RecipeHistoryLine { at: self.now(), client: self.client.clone(), subject: subject.to_owned(), event };
         match &self.store.backend {
-            RecipeHistoryBackend::File { writer, .. } => {
+            RecipeHistoryFileOrMemory::File { writer, .. } => {
                 (&*writer).write_all(format!("{line}\n").as_bytes()).unwrap_or_else(|error| abort(&error));
             }
-            RecipeHistoryBackend::Memory { lines, .. } => {
+            RecipeHistoryFileOrMemory::Memory { lines, .. } => {
                 self.index(&line);
                 lines.lock().push(line);
             }
@@ -238,7 +238,7 @@ impl RecipeHistoryRecorder {
 
     /// Returns the facts that any client has recorded on `subject` so far, oldest first.
     pub fn facts(&self, subject: &str) -> Vec<String> {
-        if let RecipeHistoryBackend::File { reader, .. } = &self.store.backend {
+        if let RecipeHistoryFileOrMemory::File { reader, .. } = &self.store.backend {
             // The lock is held while indexing, so that no other thread answers from an incomplete index.
             let mut reader = reader.lock();
             for line in reader.next_lines_with(" fact ").unwrap_or_else(|error| abort(&error)) {
@@ -256,7 +256,7 @@ impl RecipeHistoryRecorder {
     /// Returns the lines of a simulated history, starting at index `from`. Returns nothing if the history is in a file,
     /// which a [`RecipeHistoryFileReader`] can read.
     pub fn simulated_lines(&self, from: usize) -> Vec<RecipeHistoryLine> {
-        let RecipeHistoryBackend::Memory { lines, .. } = &self.store.backend else { return Vec::new() };
+        let RecipeHistoryFileOrMemory::Memory { lines, .. } = &self.store.backend else { return Vec::new() };
         lines.lock().iter().skip(from).cloned().collect()
     }
 

@@ -104,8 +104,8 @@ pub struct SimZabVolatileState {
 impl SimulatedSystem for ConsensusSimState {
     type Bug = ConsensusSimBug;
     type Event = ConsensusSimEvent;
-    type Process = SimZabVolatileState;
-    type Machine = ();
+    type VolatileState = SimZabVolatileState;
+    type PersistentState = ();
     type Oracle = ZabInvariantChecker;
     type Report = ConsensusSimReport;
     const TRACE_LINES: usize = 4000;
@@ -114,7 +114,7 @@ impl SimulatedSystem for ConsensusSimState {
         (ConsensusSimState { proposals: 0, servers }, ZabInvariantChecker::new(QuorumVerifier::of(ensemble)))
     }
 
-    fn new_machine(_: i64, config: &mut ZabConfig, options: &ConsensusSimOptions) -> (SimDisk, ()) {
+    fn new_persistent_state(_: i64, config: &mut ZabConfig, options: &ConsensusSimOptions) -> (SimDisk, ()) {
         config.window_entries = RECENT_LOG_ENTRIES;
         config.parse_reconfig = Some(reconfig::decode);
         (SimDisk::new(options.planted_bug), ())

@@ -4,7 +4,7 @@
 //! the second's quorum port. If the graph has a *hub*, a member that a quorum reaches on both ports, a leader must
 //! commit within `initLimit` and keep committing. The consensus oracle checks safety throughout.
 
-use self::NetworkPartitionCause::{Reset, Restart, Silent};
+use self::NetworkPartitionStartMode::{Reset, Restart, Silent};
 use super::command::RunnableSimulation;
 use super::consensus::{ConsensusSimOptions, ConsensusSimState};
 use super::consensus_bugs::ConsensusSimBug;
@@ -25,7 +25,7 @@ const STEP_MS: u64 = 250;
 
 /// How the partition begins, which determines when the members notice it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum NetworkPartitionCause {
+enum NetworkPartitionStartMode {
     /// Packets are dropped, so members wait for `syncLimit`.
     Silent,
     /// All connections are reset.
@@ -130,7 +130,7 @@ impl SimWorld<ConsensusSimState> {
         self.inject(SimFault::Heal)
     }
 
-    fn partition(&mut self, graph: &ConnectivityGraph, cause: NetworkPartitionCause) -> Result<(), SimViolation> {
+    fn partition(&mut self, graph: &ConnectivityGraph, cause: NetworkPartitionStartMode) -> Result<(), SimViolation> {
         for (from, to) in pairs(graph.members) {
             if !graph.election.contains(&(from, to)) {
                 self.network.block_votes(from, to);
@@ -172,7 +172,7 @@ impl SimWorld<ConsensusSimState> {
     fn run_partitioned(
         &mut self,
         graph: &ConnectivityGraph,
-        cause: NetworkPartitionCause,
+        cause: NetworkPartitionStartMode,
     ) -> Result<u64, SimViolation> {
         self.diverge_logs()?;
         self.partition(graph, cause)?;
@@ -211,7 +211,7 @@ impl NetworkPartitionSimulation {
     }
 }
 
-const CAUSES: [NetworkPartitionCause; 3] = [Silent, Reset, Restart];
+const CAUSES: [NetworkPartitionStartMode; 3] = [Silent, Reset, Restart];
 
 impl RunnableSimulation for NetworkPartitionSimulation {
     type Bug = ConsensusSimBug;

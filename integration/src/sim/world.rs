@@ -34,9 +34,9 @@ pub trait SimulatedSystem: Sized {
     /// The events that only this kind of simulation has.
     type Event: Debug;
     /// The state of a member that a crash destroys.
-    type Process;
+    type VolatileState;
     /// Additional state of a member that survives a crash.
-    type Machine;
+    type PersistentState;
     /// The checker of invariants.
     type Oracle;
     /// The statistics of a successful run.
@@ -48,7 +48,11 @@ pub trait SimulatedSystem: Sized {
     fn new(servers: EnsembleConfig, ensemble: &EnsembleConfig) -> (Self, Self::Oracle);
 
     /// Completes a member's Zab configuration, and creates its disk and the other state that survives a crash.
-    fn new_machine(id: i64, config: &mut ZabConfig, options: &SimOptions<Self::Bug>) -> (SimDisk, Self::Machine);
+    fn new_persistent_state(
+        id: i64,
+        config: &mut ZabConfig,
+        options: &SimOptions<Self::Bug>,
+    ) -> (SimDisk, Self::PersistentState);
 
     /// Returns the member that handles `event`. The event is deferred while that member is paused.
     fn target(_event: &Self::Event) -> Option<SimMemberIndex> {
@@ -165,9 +169,9 @@ pub struct SimMember<M: SimulatedSystem> {
     /// The durable state and the unsynced writes.
     pub disk: SimDisk,
     /// The model's state that survives a crash.
-    pub machine: M::Machine,
+    pub machine: M::PersistentState,
     /// The process, or `None` while the member is down.
-    pub running: Option<M::Process>,
+    pub running: Option<M::VolatileState>,
     /// The number of starts. Events for an earlier incarnation are dropped.
     pub incarnation: u64,
     /// True while an fsync is in progress.
@@ -197,7 +201,7 @@ impl<M: SimulatedSystem> SimMember<M> {
             force_snapshot_sync: options.forces_snapshots,
             ..ZabConfig::new(id, ensemble)
         };
-        let (disk, machine) = M::new_machine(id, &mut config, options);
+        let (disk, machine) = M::new_persistent_state(id, &mut config, options);
         let (running, incarnation, is_syncing, timer_ms, paused) = Default::default();
         SimMember { id, config, disk, machine, running, incarnation, is_syncing, max_sync_ms: 5, timer_ms, paused }
     }

@@ -11,8 +11,10 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{MenagerieRunCliError, SubcommandResult, exit_code};
-use crate::job::{ChildCommandLine, PATH_VARIABLE, PreparedCommand, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
-use crate::session::SyncConfirmedSession;
+use crate::job::{
+    ChildCommandLine, PATH_VARIABLE, PreparedChildCommand, RunningChildCommand, STOP_TIMEOUT, TOKEN_VARIABLE,
+};
+use crate::session::SyncHeartbeatSession;
 use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::values;
 
@@ -91,7 +93,7 @@ impl CronCliOptions {
 
 pub(crate) async fn cron(
     options: &CronCliOptions,
-    session: &SyncConfirmedSession,
+    session: &SyncHeartbeatSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let schedule = options.schedule()?.on(&session.client);
@@ -122,7 +124,7 @@ pub(crate) async fn cron(
 /// so this function restarts the command in that case.
 async fn run_tick(
     options: &CronCliOptions,
-    session: &SyncConfirmedSession,
+    session: &SyncHeartbeatSession,
     tick: ScheduleTick,
     mut signals: broadcast::Receiver<Signal>,
 ) -> Result<(), HandlerError> {
@@ -132,7 +134,7 @@ async fn run_tick(
         command.stdin(Stdio::null()).env(PATH_VARIABLE, &options.path);
         command.env("MENAGERIE_TICK", tick.scheduled().to_string());
         command.env(TOKEN_VARIABLE, tick.token().number().to_string());
-        let prepared = PreparedCommand::new(command).await?;
+        let prepared = PreparedChildCommand::new(command).await?;
         tokio::select! {
             biased;
             () = tick.stop_requested() => return Err("the run was stopped before the command started".into()),
@@ -174,7 +176,7 @@ async fn run_tick(
 /// Forwards signals until the command exits, and fails unless its exit code is 0. Stops the command after `limit`, or
 /// when the schedule asks the run to stop because the next tick replaces it or the leadership has ended.
 async fn wait_or_stop(
-    job: &mut RunningCommand,
+    job: &mut RunningChildCommand,
     tick: &ScheduleTick,
     limit: Option<Duration>,
     signals: &mut broadcast::Receiver<Signal>,

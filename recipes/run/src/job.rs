@@ -79,7 +79,7 @@ impl ChildCommandLine {
 }
 
 /// A running command. Dropping it kills the command and its process group.
-pub(crate) struct RunningCommand {
+pub(crate) struct RunningChildCommand {
     child: Child,
     pid: Pid,
     watchdog: ProcessGroupWatchdog,
@@ -95,28 +95,28 @@ pub(crate) struct RunningCommand {
 /// A command that has not started yet, and its running watchdog.
 ///
 /// Starting the watchdog takes time, so a caller checks its lock and its session between `new` and `spawn`.
-pub(crate) struct PreparedCommand {
+pub(crate) struct PreparedChildCommand {
     command: Command,
     watchdog: ProcessGroupWatchdog,
     /// The time just before the watchdog started.
     started: Instant,
 }
 
-impl PreparedCommand {
+impl PreparedChildCommand {
     pub(crate) async fn new(command: Command) -> Result<Self, MenagerieRunCliError> {
         let started = Instant::now();
         let watchdog =
             ProcessGroupWatchdog::start().await.map_err(MenagerieRunCliError::io("start the watchdog process"))?;
-        Ok(PreparedCommand { command, watchdog, started })
+        Ok(PreparedChildCommand { command, watchdog, started })
     }
 
-    pub(crate) fn spawn(self) -> Result<RunningCommand, MenagerieRunCliError> {
-        let PreparedCommand { mut command, watchdog, started } = self;
+    pub(crate) fn spawn(self) -> Result<RunningChildCommand, MenagerieRunCliError> {
+        let PreparedChildCommand { mut command, watchdog, started } = self;
         let program = command.as_std().get_program().to_string_lossy().into_owned();
         let child = watchdog.spawn(&mut command).map_err(|source| MenagerieRunCliError::Spawn { program, source })?;
         let pid = pid_of(&child).map_err(MenagerieRunCliError::io("find the command's process"))?;
         watchdog.add(&[pid]);
-        Ok(RunningCommand {
+        Ok(RunningChildCommand {
             child,
             pid,
             watchdog,
@@ -129,12 +129,12 @@ impl PreparedCommand {
     }
 }
 
-impl RunningCommand {
+impl RunningChildCommand {
     /// Starts a command that does not depend on a lock or on the session.
     ///
     /// A signal that has already arrived is not forwarded, because the command has had no time to install a handler.
     pub(crate) async fn start(command: Command, signals: &mut ForwardedSignals) -> Result<Self, MenagerieRunCliError> {
-        let prepared = PreparedCommand::new(command).await?;
+        let prepared = PreparedChildCommand::new(command).await?;
         // Yield, so that the runtime dispatches the pending signals.
         signals.unless_interrupted(tokio::task::yield_now()).await?;
         prepared.spawn()
@@ -160,8 +160,8 @@ impl RunningCommand {
         self.is_shutting_down
     }
 
-    /// Returns `true` if [`wait`](RunningCommand::wait) has seen the command exit by itself or after a signal other
-    /// than SIGKILL. The command's children may still be running.
+    /// Returns `true` if [`wait`](RunningChildCommand::wait) has seen the command exit by itself or after a signal
+    /// other than SIGKILL. The command's children may still be running.
     pub(crate) fn has_exited(&self) -> bool {
         self.children_deadline.is_some()
     }
@@ -228,7 +228,8 @@ impl RunningCommand {
     }
 
     /// Returns the exit status if the command has already exited without a shutdown signal, and
-    /// [`wait`](RunningCommand::wait) returns by `deadline`. Its remaining processes may still be writing its output.
+    /// [`wait`](RunningChildCommand::wait) returns by `deadline`. Its remaining processes may still be writing its
+    /// output.
     pub(crate) async fn status_if_finished(&mut self, deadline: Instant) -> Option<ExitStatus> {
         if self.is_shutting_down || !matches!(self.child.try_wait(), Ok(Some(_))) {
             return None;
@@ -283,7 +284,7 @@ impl RunningCommand {
     }
 }
 
-impl Drop for RunningCommand {
+impl Drop for RunningChildCommand {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
     }
@@ -299,7 +300,7 @@ pub(crate) enum ChildCommandOutcome {
     },
 }
 
-/// Runs `input`, a future from [`RunningCommand::feed`], until `exited` resolves.
+/// Runs `input`, a future from [`RunningChildCommand::feed`], until `exited` resolves.
 ///
 /// The write may never finish, because a daemon that the command started can keep the pipe open without reading it.
 pub(crate) async fn feed_until<T>(input: impl Future<Output = ()>, exited: impl Future<Output = T>) -> T {

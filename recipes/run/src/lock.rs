@@ -11,8 +11,8 @@ use menagerie_recipes::{
 };
 
 use crate::error::{EXIT_NOT_ACQUIRED, MenagerieRunCliError, SubcommandResult, exit_code};
-use crate::job::{ChildCommandLine, ChildCommandOutcome, PATH_VARIABLE, PreparedCommand, TOKEN_VARIABLE};
-use crate::session::SyncConfirmedSession;
+use crate::job::{ChildCommandLine, ChildCommandOutcome, PATH_VARIABLE, PreparedChildCommand, TOKEN_VARIABLE};
+use crate::session::SyncHeartbeatSession;
 use crate::signals::ForwardedSignals;
 use crate::values;
 
@@ -103,7 +103,7 @@ impl LockCliOptions {
 
 pub(crate) async fn lock(
     options: &LockCliOptions,
-    session: &SyncConfirmedSession,
+    session: &SyncHeartbeatSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let guard = match signals.unless_interrupted(Box::pin(options.acquire(&session.client))).await? {
@@ -128,7 +128,7 @@ pub(crate) async fn lock(
 
 pub(crate) async fn leader(
     options: &RunAsLeaderCliOptions,
-    session: &SyncConfirmedSession,
+    session: &SyncHeartbeatSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let id = options.id.clone().unwrap_or_else(values::process_name);
@@ -152,7 +152,7 @@ pub(crate) async fn leader(
 
 /// Resigns a lost leadership. Fails if its znode remains, because all candidates would wait behind that znode until the
 /// session ends.
-async fn resign(guard: LeadershipGuard, session: &SyncConfirmedSession) -> Result<(), Error> {
+async fn resign(guard: LeadershipGuard, session: &SyncHeartbeatSession) -> Result<(), Error> {
     // The server checks the ACL first, so it can refuse to delete a znode that no longer exists.
     let may_exist = guard.lost().loss() != Some(GuardLossReason::NodeDeleted);
     let resigned = guard.resign();
@@ -170,12 +170,12 @@ async fn run_holding(
     held: &HeldResource,
     path: &str,
     command: &ChildCommandLine,
-    session: &SyncConfirmedSession,
+    session: &SyncHeartbeatSession,
     signals: &mut ForwardedSignals,
 ) -> Result<ChildCommandOutcome, MenagerieRunCliError> {
     let mut command = command.build();
     command.env(TOKEN_VARIABLE, held.token().number().to_string()).env(PATH_VARIABLE, path);
-    let prepared = PreparedCommand::new(command).await?;
+    let prepared = PreparedChildCommand::new(command).await?;
     let confirmed = async {
         tokio::select! {
             biased;

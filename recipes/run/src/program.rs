@@ -10,7 +10,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
 use crate::error::{MenagerieRunCliError, SubcommandResult};
-use crate::session::{ConnectCliOptions, SyncConfirmedSession};
+use crate::session::{ConnectCliOptions, SyncHeartbeatSession};
 use crate::signals::ForwardedSignals;
 use crate::stderr::{self, QueuedStderrWriter};
 use crate::{cron, lock, register, tasks, watch, watchdog, worker};
@@ -125,7 +125,7 @@ enum SignalHandlingSubcommand {
 enum TaskSubcommand {
     /// Submit the standard input as a task, and print the task's name
     #[command(after_help = SUBMIT_HELP)]
-    Submit(tasks::SubmitCliOptions),
+    Submit(tasks::SubmitTaskCliOptions),
     /// Wait for tasks, print their outputs, and delete them
     Result(tasks::TaskSelectionCliOptions),
     /// List the tasks: name, kind and state
@@ -209,7 +209,7 @@ async fn connect_and_serve(
         SignalHandlingSubcommand::Worker(options) => options.command.check_executable()?,
         _ => {}
     }
-    let session: &SyncConfirmedSession = &signals.unless_interrupted(connect.connect()).await??;
+    let session: &SyncHeartbeatSession = &signals.unless_interrupted(connect.connect()).await??;
     // `lock` logs nothing by default: it shares standard error with a short command, and reports each failure itself.
     if !matches!(command, SignalHandlingSubcommand::Lock(_)) {
         start_logging(Targets::new().with_default(LevelFilter::WARN));

@@ -12,8 +12,8 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{SubcommandResult, exit_code};
-use crate::job::{ChildCommandLine, RunningCommand, STOP_TIMEOUT};
-use crate::session::SyncConfirmedSession;
+use crate::job::{ChildCommandLine, RunningChildCommand, STOP_TIMEOUT};
+use crate::session::SyncHeartbeatSession;
 use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::values;
 
@@ -61,7 +61,7 @@ pub(crate) struct RegisterServiceCliOptions {
 }
 
 impl RegisterServiceCliOptions {
-    async fn register(&self, session: &SyncConfirmedSession) -> Result<ServiceRegistrationGuard<()>, Error> {
+    async fn register(&self, session: &SyncHeartbeatSession) -> Result<ServiceRegistrationGuard<()>, Error> {
         let address = self.address.clone().unwrap_or_else(values::host_name);
         if !self.no_probe && timeout(PROBE_NOTICE_DELAY, wait_for_port(&address, self.port)).await.is_err() {
             note!("not registered yet: {address}:{} accepts no connection; check --address and --port", self.port);
@@ -98,10 +98,10 @@ async fn is_port_open(host: &str, port: u16) -> bool {
 
 pub(crate) async fn register(
     options: &RegisterServiceCliOptions,
-    session: &SyncConfirmedSession,
+    session: &SyncHeartbeatSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
-    let mut job = RunningCommand::start(options.command.build(), signals).await?;
+    let mut job = RunningChildCommand::start(options.command.build(), signals).await?;
     let mut registering = Box::pin(options.register(session));
     let mut registration: Option<ServiceRegistrationGuard<()>> = None;
     let shutdown = loop {

@@ -82,7 +82,7 @@ impl ConnectCliOptions {
         SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.client_configuration.as_deref())
     }
 
-    pub(crate) async fn connect(&self) -> Result<SyncConfirmedSession, MenagerieRunCliError> {
+    pub(crate) async fn connect(&self) -> Result<SyncHeartbeatSession, MenagerieRunCliError> {
         let properties = self.client_configuration.as_deref();
         let builder = Client::builder().hosts(&self.server).session_timeout(self.session_timeout);
         let builder = match self.connect_timeout {
@@ -108,7 +108,7 @@ impl ConnectCliOptions {
             }
         })?;
         client.spawn(keep_syncing(client.downgrade(), sender));
-        let session = SyncConfirmedSession { client, confirmed };
+        let session = SyncHeartbeatSession { client, confirmed };
         if let Err(error) = self.check_acl(&session.client).await {
             session.close().await;
             return Err(error);
@@ -165,13 +165,13 @@ pub(crate) struct CommandStopDeadline {
 /// The age of the last answered `sync` determines whether a command may start, and when a running command must be
 /// stopped because the session could expire. The module documentation derives the time limits.
 #[derive(Clone)]
-pub(crate) struct SyncConfirmedSession {
+pub(crate) struct SyncHeartbeatSession {
     pub(crate) client: Client,
     /// The send time of the last answered sync.
     confirmed: watch::Receiver<Instant>,
 }
 
-impl SyncConfirmedSession {
+impl SyncHeartbeatSession {
     /// Returns the time at which the last answered sync is `percent` of the session timeout old.
     fn deadline(&self, percent: u32) -> Instant {
         *self.confirmed.borrow() + self.client.negotiated_timeout() * percent / 100

@@ -32,7 +32,7 @@ impl MasterWorkerRootCliOptions {
 
 /// The options of `submit`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct SubmitCliOptions {
+pub(crate) struct SubmitTaskCliOptions {
     /// The kind of task
     #[arg(value_parser = values::word)]
     kind: String,
@@ -91,7 +91,7 @@ pub(crate) struct TaskSelectionCliOptions {
     cluster: MasterWorkerRootCliOptions,
 }
 
-pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> SubcommandResult {
+pub(crate) async fn submit(options: &SubmitTaskCliOptions, client: &Client) -> SubcommandResult {
     // The two builders have the same methods, but no common trait.
     macro_rules! with_options {
         ($builder:expr) => {{
@@ -146,7 +146,7 @@ pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> Subco
 }
 
 async fn wait_for_outputs(
-    options: &SubmitCliOptions,
+    options: &SubmitTaskCliOptions,
     tasks: &TaskClient,
     results: TaskResultStream<Bytes>,
 ) -> SubcommandResult {
@@ -158,7 +158,7 @@ async fn wait_for_outputs(
 }
 
 /// Waits for `NOTICE_DELAY`, and then prints one line if the tasks lack a master or a worker. Never returns.
-async fn explain_wait(options: &SubmitCliOptions, tasks: &TaskClient) -> SubcommandResult {
+async fn explain_wait(options: &SubmitTaskCliOptions, tasks: &TaskClient) -> SubcommandResult {
     tokio::time::sleep(NOTICE_DELAY).await;
     let (kind, root) = (&options.kind, &options.cluster.root);
     if matches!(tasks.has_master().await, Ok(false)) {

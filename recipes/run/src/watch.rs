@@ -10,8 +10,8 @@ use menagerie_recipes::codec::RawCodec;
 use menagerie_recipes::{Bytes, Error};
 
 use crate::error::{MenagerieRunCliError, SubcommandResult, exit_code};
-use crate::job::{ChildCommandLine, PATH_VARIABLE, RunningCommand, feed_until};
-use crate::session::SyncConfirmedSession;
+use crate::job::{ChildCommandLine, PATH_VARIABLE, RunningChildCommand, feed_until};
+use crate::session::SyncHeartbeatSession;
 use crate::signals::ForwardedSignals;
 use crate::values;
 
@@ -32,7 +32,7 @@ pub(crate) struct WatchCliOptions {
 
 pub(crate) async fn watch(
     options: &WatchCliOptions,
-    session: &SyncConfirmedSession,
+    session: &SyncHeartbeatSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let builder = CacheBuilder::<Bytes>::new(&options.path, RawCodec).on(&session.client);
@@ -88,7 +88,7 @@ async fn run_once(
     let version = node.map_or_default(|node| node.stat.version.to_string());
     let mut command = options.command.build();
     command.stdin(Stdio::piped()).env(PATH_VARIABLE, &options.path).env("MENAGERIE_VERSION", version);
-    let mut job = RunningCommand::start(command, signals).await?;
+    let mut job = RunningChildCommand::start(command, signals).await?;
     let input = job.feed(node.map_or_default(|node| node.value.clone()));
     let status = feed_until(input, job.forward_signals(signals)).await;
     let code = exit_code(status?);

@@ -17,9 +17,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::error::{MenagerieRunCliError, SubcommandResult, exit_code};
 use crate::job::{
-    ChildCommandLine, OUTPUT_TIMEOUT, PreparedCommand, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until,
+    ChildCommandLine, OUTPUT_TIMEOUT, PreparedChildCommand, RunningChildCommand, STOP_TIMEOUT, TOKEN_VARIABLE,
+    feed_until,
 };
-use crate::session::SyncConfirmedSession;
+use crate::session::SyncHeartbeatSession;
 use crate::signals::ForwardedSignals;
 use crate::tasks::MasterWorkerRootCliOptions;
 use crate::values;
@@ -58,7 +59,7 @@ pub(crate) struct TaskWorkerCliOptions {
 
 pub(crate) async fn master(
     cluster: &MasterWorkerRootCliOptions,
-    session: &SyncConfirmedSession,
+    session: &SyncHeartbeatSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let (shutdown, requested) = oneshot::channel();
@@ -68,7 +69,7 @@ pub(crate) async fn master(
 
 pub(crate) async fn worker(
     options: &TaskWorkerCliOptions,
-    session: &SyncConfirmedSession,
+    session: &SyncHeartbeatSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let mut worker = Worker::new().on(&session.client).root(&options.cluster.root);
@@ -126,7 +127,7 @@ async fn run_until_signal(
 #[derive(Clone)]
 struct TaskCommandRunner {
     command: ChildCommandLine,
-    session: SyncConfirmedSession,
+    session: SyncHeartbeatSession,
     /// Reports that the command cannot be started. Each running command keeps a clone of this sender, so the channel
     /// stays open until the last command has ended.
     failures: mpsc::Sender<MenagerieRunCliError>,
@@ -157,12 +158,12 @@ impl TaskCommandRunner {
         let mut command = self.command.build();
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).env(TOKEN_VARIABLE, context.token().number().to_string());
         command.env("MENAGERIE_TASK", context.task()).env("MENAGERIE_ATTEMPT", context.attempt().to_string());
-        let prepared = PreparedCommand::new(command).await;
+        let prepared = PreparedChildCommand::new(command).await;
         self.session.confirm().await;
         if context.is_cancelled() {
             return Ok(None);
         }
-        let job = match prepared.and_then(PreparedCommand::spawn) {
+        let job = match prepared.and_then(PreparedChildCommand::spawn) {
             Ok(job) => job,
             Err(error) => {
                 // A command that cannot start is this worker's fault, not the task's. Shut the worker down, which
@@ -181,7 +182,7 @@ impl TaskCommandRunner {
 
     async fn supervise(
         self,
-        job: RunningCommand,
+        job: RunningChildCommand,
         input: Bytes,
         mut cancelled: watch::Receiver<()>,
     ) -> Result<Option<Bytes>, HandlerError> {
@@ -200,7 +201,7 @@ impl TaskCommandRunner {
 
 /// Waits for the command to exit. Stops it once the sender of `cancelled` is dropped.
 async fn wait_or_stop(
-    job: &mut RunningCommand,
+    job: &mut RunningChildCommand,
     mut cancelled: watch::Receiver<()>,
 ) -> Result<ExitStatus, MenagerieRunCliError> {
     tokio::select! {
@@ -214,9 +215,9 @@ async fn wait_or_stop(
 
 /// Passes `input` to the command, and returns its output. Stops it and returns `None` if the session is in doubt.
 async fn run_job(
-    mut job: RunningCommand,
+    mut job: RunningChildCommand,
     input: Bytes,
-    session: &SyncConfirmedSession,
+    session: &SyncHeartbeatSession,
     cancelled: watch::Receiver<()>,
 ) -> Result<Option<Bytes>, HandlerError> {
     let (running, ended) = oneshot::channel();

@@ -24,12 +24,12 @@ type AddSizeProbeOpsFn = Box<dyn Fn(MultiBuilder) -> MultiBuilder + Send>;
 
 /// Serializes the probes of a session. An oversized probe would otherwise make a concurrent smaller one fail too.
 #[derive(Default)]
-struct RequestSizeProbeMutex(Mutex<LastAnsweredSizeProbe>);
+struct RequestSizeProbeMutex(Mutex<LastAcceptedRequestSize>);
 
 /// The size of the last probe that a server answered, and the connection that it was sent on. One lost connection can
 /// fail thousands of writes, which then need no probes of their own.
 #[derive(Default)]
-struct LastAnsweredSizeProbe {
+struct LastAcceptedRequestSize {
     connection: (i64, u64),
     bytes: usize,
 }
@@ -100,7 +100,7 @@ async fn send_probes(client: &Client, bytes: Option<usize>, add_ops: AddSizeProb
         let connection = connection_id(client);
         let outcome = add_ops(rejected()).commit().await;
         if let Some(bytes) = bytes.filter(|_| outcome.as_ref().is_err_and(|error| error.multi_failure().is_some())) {
-            *accepted = LastAnsweredSizeProbe { connection, bytes };
+            *accepted = LastAcceptedRequestSize { connection, bytes };
         }
         // The two extra checks can take the multi over the client's own size limit. The client then refuses to send it,
         // which `is_too_large` detects. That counts the same as a closed connection.

@@ -21,7 +21,7 @@ use crate::guard::fence::FencingToken;
 use crate::guard::revocation_request;
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::queue::{contenders, sorted_contenders};
-use crate::watch::state_watcher::{DerivedStateWatcher, WatchedStateSource};
+use crate::watch::state_watcher::{WatchedStateSource, ZnodeDerivedValueWatcher};
 
 /// How many names from its cached candidate list an observer reads before it lists the children again. Two covers a
 /// normal handover: the old leader, which is gone, and its successor.
@@ -80,13 +80,13 @@ pub struct LeaderInfo {
 /// assert_eq!((leader.id.as_str(), leader.epoch), ("host-7", leadership.epoch()));
 /// # Ok(()) });
 /// ```
-pub struct LeaderWatcher(DerivedStateWatcher<Option<LeaderInfo>>);
+pub struct LeaderWatcher(ZnodeDerivedValueWatcher<Option<LeaderInfo>>);
 
 impl LeaderWatcher {
     pub(super) async fn open(client: Client, path: String, naming: ElectionNamingScheme) -> Result<Self, Error> {
         let (naming, watches, candidates) = (naming.lock_naming(), Vec::new(), VecDeque::new());
         let reader = CurrentLeaderReader { client, path: path.clone(), naming, watches, candidates };
-        DerivedStateWatcher::open(path, reader).await.map(LeaderWatcher)
+        ZnodeDerivedValueWatcher::open(path, reader).await.map(LeaderWatcher)
     }
 
     /// Returns the most recently observed leader.
@@ -162,10 +162,10 @@ impl WatchedStateSource for CurrentLeaderReader {
 ///
 /// The outer `Option` is `None` if the election changed during the attempt, which must then be repeated. The inner
 /// `Option` is `None` if the election has no leader. One of the watches fires when the result may be out of date.
-type LeaderObservation = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
+type LeaderReadAttempt = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
 
 impl CurrentLeaderReader {
-    async fn try_read(&mut self) -> Result<LeaderObservation, Error> {
+    async fn try_read(&mut self) -> Result<LeaderReadAttempt, Error> {
         let directory = if_exists(|| self.client.get_data_and_watch(&self.path)).await?;
         let Some((proclamation, _, proclamation_watch)) = directory else {
             return self.watch_missing_directory().await;
@@ -194,14 +194,14 @@ impl CurrentLeaderReader {
         Ok(Some((vec![proclamation_watch, watch], Some(leader))))
     }
 
-    async fn watch_missing_directory(&self) -> Result<LeaderObservation, Error> {
+    async fn watch_missing_directory(&self) -> Result<LeaderReadAttempt, Error> {
         let (stat, watch) = until_answered(|| self.client.exists_and_watch(&self.path)).await?;
         Ok(stat.is_none().then(|| (vec![watch], None)))
     }
 
     /// Watches the child list. This is needed only while there is no leader; otherwise a new candidate cannot change
     /// the result.
-    async fn watch_for_candidates(&self, proclamation: OneshotWatch) -> Result<LeaderObservation, Error> {
+    async fn watch_for_candidates(&self, proclamation: OneshotWatch) -> Result<LeaderReadAttempt, Error> {
         let Some((names, _, watch)) = if_exists(|| self.client.get_children_and_watch(&self.path)).await? else {
             return Ok(None);
         };

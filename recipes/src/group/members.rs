@@ -19,8 +19,8 @@ use crate::common::error::Error;
 use crate::common::paths::is_receipt;
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
-use crate::watch::children::ChildrenCache;
-use crate::watch::state_watcher::{DerivedStateWatcher, WatchedStateSource};
+use crate::watch::children::WatchedChildrenCache;
+use crate::watch::state_watcher::{WatchedStateSource, ZnodeDerivedValueWatcher};
 
 /// An entry in a group's member list.
 ///
@@ -184,13 +184,13 @@ impl<T> fmt::Debug for GroupMemberList<T> {
 /// # drop(member);
 /// # Ok(()) });
 /// ```
-pub struct GroupWatcher<T = Bytes>(DerivedStateWatcher<GroupMemberList<T>>);
+pub struct GroupWatcher<T = Bytes>(ZnodeDerivedValueWatcher<GroupMemberList<T>>);
 
 impl<T: 'static> GroupWatcher<T> {
     pub(super) async fn open(client: Client, path: String, codec: DynCodec<T>) -> Result<Self, Error> {
         let (children, list) =
-            (ChildrenCache::incremental(client, path.clone()), GroupMemberList(RedBlackTreeMapSync::new_sync()));
-        DerivedStateWatcher::open(path, GroupMemberListAssembler { children, list, codec }).await.map(GroupWatcher)
+            (WatchedChildrenCache::incremental(client, path.clone()), GroupMemberList(RedBlackTreeMapSync::new_sync()));
+        ZnodeDerivedValueWatcher::open(path, GroupMemberListAssembler { children, list, codec }).await.map(GroupWatcher)
     }
 
     /// Returns the most recently observed member list.
@@ -220,7 +220,7 @@ impl<T: 'static> fmt::Debug for GroupWatcher<T> {
 
 /// Builds the member list from the group's cached children.
 struct GroupMemberListAssembler<T> {
-    children: ChildrenCache,
+    children: WatchedChildrenCache,
     list: GroupMemberList<T>,
     codec: DynCodec<T>,
 }

@@ -16,7 +16,7 @@ const RECIPE: &str = "lock";
 
 /// The locks that one session holds, as pairs of the lock's parent znode (including any chroot) and the acquiring task.
 #[derive(Debug, Default)]
-struct HeldLocks(Mutex<HashSet<(String, TaskOrThreadId)>>);
+struct HeldLocksForReentryCheck(Mutex<HashSet<(String, TaskOrThreadId)>>);
 
 /// Identifies a tokio task, or the thread if the code runs outside any task, as `main` does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -31,10 +31,10 @@ impl TaskOrThreadId {
     }
 }
 
-/// Keeps a lock registered in `HeldLocks` until this value is dropped.
+/// Keeps a lock registered in `HeldLocksForReentryCheck` until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct HeldLockRegistration {
-    held_locks: Arc<HeldLocks>,
+    held_locks: Arc<HeldLocksForReentryCheck>,
     key: (String, TaskOrThreadId),
 }
 
@@ -44,7 +44,7 @@ impl HeldLockRegistration {
         if recipe != RECIPE {
             return None;
         }
-        let held_locks = client.extension(HeldLocks::default);
+        let held_locks = client.extension(HeldLocksForReentryCheck::default);
         let key = (client.complete_path(path::parent(node)), TaskOrThreadId::current());
         held_locks.0.lock().insert(key.clone());
         Some(HeldLockRegistration { held_locks, key })
@@ -63,7 +63,7 @@ pub(crate) fn warn_if_already_held(client: &Client, recipe: &str, directory: &st
         return;
     }
     let key = (client.complete_path(directory), TaskOrThreadId::current());
-    let held = client.extension(HeldLocks::default);
+    let held = client.extension(HeldLocksForReentryCheck::default);
     if held.0.lock().contains(&key) {
         let path = key.0;
         warn!(

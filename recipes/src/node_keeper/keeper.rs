@@ -13,7 +13,7 @@ use tracing::{debug, warn};
 
 use super::reconcile::NodeReconciler;
 use super::spec::{MaintainedZnodeSpec, PersistentNodeStatus};
-use super::stopping::{StoppingKeeperGuard, until_cleaned_up};
+use super::stopping::{StoppingNodeKeeperGuard, until_cleaned_up};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_channel::{DrainOnDropReceiver, request_channel};
 use crate::common::retry::Backoff;
@@ -67,7 +67,7 @@ pub(crate) struct NodeKeeper {
     is_ephemeral: bool,
     /// Set on drop and shared with the task. Until the task has ended, they keep the client open and make a new keeper
     /// of the same path wait.
-    drop_guards: Arc<OnceLock<(ClientCloseDelayGuard, StoppingKeeperGuard)>>,
+    drop_guards: Arc<OnceLock<(ClientCloseDelayGuard, StoppingNodeKeeperGuard)>>,
 }
 
 impl Drop for NodeKeeper {
@@ -75,7 +75,7 @@ impl Drop for NodeKeeper {
         if !self.is_ephemeral
             && let Some(client) = self.client.upgrade()
         {
-            self.drop_guards.get_or_init(|| (client.delay_close(), StoppingKeeperGuard::new(&client, &self.path)));
+            self.drop_guards.get_or_init(|| (client.delay_close(), StoppingNodeKeeperGuard::new(&client, &self.path)));
         }
     }
 }
@@ -331,7 +331,7 @@ async fn run(
         error = reconcile_forever(&client, &mut reconciler, &mut desired, &status) => Err(error),
     };
     if let Some(cleanup) = reconciler.non_ephemeral_cleanup() {
-        let stopping = StoppingKeeperGuard::new(&client, reconciler.path());
+        let stopping = StoppingNodeKeeperGuard::new(&client, reconciler.path());
         client.spawn(async move {
             drop(cleanup.await);
             drop(stopping);

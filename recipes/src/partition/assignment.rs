@@ -43,7 +43,7 @@ pub(super) struct PartitionMemberInfo {
 }
 
 /// The number of items that a member can still take.
-struct PartitionMemberCapacity {
+struct RemainingPartitionCapacity {
     remaining: usize,
     /// Whether the member's proportional number of items has a fractional part, which allows it one extra item.
     may_round_up: bool,
@@ -82,7 +82,7 @@ pub(super) fn assign_items<'a>(
 
 /// Returns each member's number of items in proportion to its weight, rounded down, and the number of items left over
 /// by the rounding.
-fn capacities(items: usize, members: &[PartitionMemberInfo]) -> (Vec<PartitionMemberCapacity>, usize) {
+fn capacities(items: usize, members: &[PartitionMemberInfo]) -> (Vec<RemainingPartitionCapacity>, usize) {
     let all: u128 = members.iter().map(|member| u128::from(member.weight)).sum();
     let mut spare = items;
     let capacities = members.iter().map(|member| {
@@ -91,7 +91,7 @@ fn capacities(items: usize, members: &[PartitionMemberInfo]) -> (Vec<PartitionMe
         // item.
         let remaining = part.checked_div(all).unwrap_or(0) as usize;
         spare -= remaining;
-        PartitionMemberCapacity { remaining, may_round_up: part.checked_rem(all).unwrap_or(0) > 0 }
+        RemainingPartitionCapacity { remaining, may_round_up: part.checked_rem(all).unwrap_or(0) > 0 }
     });
     (capacities.collect(), spare)
 }

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
 use super::share::{
-    PartitionReleaseResultSender, PartitionShareGuard, PartitionShareRecallSignal, PendingPartitionShare,
+    PartitionReleaseResultSender, PartitionShareGuard, PartitionShareRecallSignal, UndeliveredPartitionShare,
 };
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry;
@@ -36,7 +36,7 @@ pub(super) struct PartitionMemberOptions {
 }
 
 /// The channel that delivers shares to the application.
-pub(super) type AcquiredPartitionItemSender = mpsc::Sender<Result<PendingPartitionShare, Error>>;
+pub(super) type PartitionShareSender = mpsc::Sender<Result<UndeliveredPartitionShare, Error>>;
 
 /// The task that manages one item while it is assigned to this member.
 pub(super) struct PartitionItemLockTask {
@@ -44,7 +44,7 @@ pub(super) struct PartitionItemLockTask {
     pub(super) item: String,
     pub(super) options: Arc<PartitionMemberOptions>,
     pub(super) recall: PartitionShareRecallSignal,
-    pub(super) offers: AcquiredPartitionItemSender,
+    pub(super) offers: PartitionShareSender,
 }
 
 /// A lock that the application has handed back, with the reply channel if it called `release`.
@@ -130,7 +130,7 @@ impl PartitionItemLockTask {
         });
         let (share, mut on_release) =
             PartitionShareGuard::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
-        let offer = PendingPartitionShare::new(share);
+        let offer = UndeliveredPartitionShare::new(share);
         let reply = tokio::select! {
             biased;
             reply = async {

@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 use tracing::debug;
 
 use super::assignment::{MemberPartitionAssignment, assign_items};
-use super::item_task::{AcquiredPartitionItemSender, PartitionItemLockTask, PartitionMemberOptions};
+use super::item_task::{PartitionItemLockTask, PartitionMemberOptions, PartitionShareSender};
 use super::membership::{PartitionMembership, PartitionMembershipStream};
 use super::share::PartitionShareRecallSignal;
 use crate::common::error::{Error, GuardLossReason};
@@ -43,7 +43,7 @@ pub(super) struct PartitionMemberTask {
 /// The running `PartitionItemLockTask`s of one member.
 pub(super) struct PartitionItemSupervisor {
     /// The channel that delivers shares to the application.
-    pub(super) offers: AcquiredPartitionItemSender,
+    pub(super) offers: PartitionShareSender,
     /// The items currently assigned to this member.
     assigned_items: BTreeSet<String>,
     running: FuturesUnordered<PartitionItemLockTaskFuture>,
@@ -52,7 +52,7 @@ pub(super) struct PartitionItemSupervisor {
 }
 
 impl PartitionItemSupervisor {
-    pub(super) fn new(offers: AcquiredPartitionItemSender) -> Self {
+    pub(super) fn new(offers: PartitionShareSender) -> Self {
         PartitionItemSupervisor {
             offers,
             assigned_items: BTreeSet::new(),

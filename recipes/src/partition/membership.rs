@@ -10,7 +10,7 @@ use menagerie_core::client::Client;
 use super::assignment::PartitionMemberInfo;
 use crate::common::error::Error;
 use crate::session::binding::next_session;
-use crate::watch::children::ChildrenCache;
+use crate::watch::children::WatchedChildrenCache;
 
 /// The members among which a partitioner divides its items, at one point in time.
 pub(super) struct PartitionMembership {
@@ -27,7 +27,7 @@ pub(super) type PartitionMembershipStream = Pin<Box<dyn Stream<Item = Result<Par
 /// Watches the directory `members`. Waits for `rebalance_delay` before each read, including the first, so that further
 /// changes are batched.
 pub(super) fn watch_members(client: Client, members: String, rebalance_delay: Duration) -> PartitionMembershipStream {
-    let children = ChildrenCache::new(client.bind_session(), members);
+    let children = WatchedChildrenCache::new(client.bind_session(), members);
     let watcher = PartitionMembershipWatcher { client, children, rebalance_delay, last_yielded: None };
     Box::pin(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))))
 }
@@ -37,7 +37,7 @@ pub(super) fn watch_members(client: Client, members: String, rebalance_delay: Du
 struct PartitionMembershipWatcher {
     /// The client as the application passed it. It provides the next session after an expiry.
     client: Client,
-    children: ChildrenCache,
+    children: WatchedChildrenCache,
     rebalance_delay: Duration,
     last_yielded: Option<Vec<PartitionMemberInfo>>,
 }

@@ -147,11 +147,11 @@ impl PartitionShareRecallSignal {
 
 /// A share that is queued for the application. It can be withdrawn until the application receives it.
 #[derive(Debug, Clone)]
-pub(super) struct PendingPartitionShare(Arc<Mutex<Option<PartitionShareGuard>>>);
+pub(super) struct UndeliveredPartitionShare(Arc<Mutex<Option<PartitionShareGuard>>>);
 
-impl PendingPartitionShare {
+impl UndeliveredPartitionShare {
     pub(super) fn new(share: PartitionShareGuard) -> Self {
-        PendingPartitionShare(Arc::new(Mutex::new(Some(share))))
+        UndeliveredPartitionShare(Arc::new(Mutex::new(Some(share))))
     }
 
     /// Takes the share out, either to deliver or to withdraw it. Only the first call returns `Some`.

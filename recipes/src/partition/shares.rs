@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::PartitionShareGuard;
 use super::assignment::MemberPartitionAssignment;
 use super::member_task::PartitionLeaveRequest;
-use super::share::PendingPartitionShare;
+use super::share::UndeliveredPartitionShare;
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::paths::check_name;
 use crate::guard::monitor::GuardLossSignal;
@@ -47,7 +47,7 @@ use crate::guard::monitor::GuardLossSignal;
 pub struct PartitionShareStream {
     /// The path of the member's znode.
     path: String,
-    offers: mpsc::Receiver<Result<PendingPartitionShare, Error>>,
+    offers: mpsc::Receiver<Result<UndeliveredPartitionShare, Error>>,
     leave: mpsc::UnboundedSender<PartitionLeaveRequest>,
     items: watch::Sender<Arc<BTreeSet<String>>>,
     assignment: watch::Receiver<MemberPartitionAssignment>,
@@ -58,7 +58,7 @@ pub struct PartitionShareStream {
 impl PartitionShareStream {
     pub(super) fn new(
         path: String,
-        offers: mpsc::Receiver<Result<PendingPartitionShare, Error>>,
+        offers: mpsc::Receiver<Result<UndeliveredPartitionShare, Error>>,
         leave: mpsc::UnboundedSender<PartitionLeaveRequest>,
         items: watch::Sender<Arc<BTreeSet<String>>>,
         assignment: watch::Receiver<MemberPartitionAssignment>,

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::config::QueueConfig;
-use super::hidden_locks::UnreadableQueueItemLocks;
+use super::hidden_locks::UnwatchableQueueItemLocks;
 use super::item_index::QueueItemIndex;
 use super::item_name::QueueItemSortKey;
 use crate::common::error::Error;
@@ -45,40 +45,40 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A session's caches of queue items, stored with [`Client::extension`]. All handles for one queue share a cache, so
 /// that concurrent `take` calls do not compete for the same item.
-type QueueBacklogCacheRegistry = WeakValueMap<QueueBacklogCacheKey, QueueBacklogCache>;
+type QueueBacklogCacheRegistry = WeakValueMap<QueueBacklogCacheKey, QueueBacklogItemCache>;
 
 /// Keeps the backlog of a queue handle and its clones alive between a successful take and the next one. A take that
 /// finds nothing or is cancelled does not retain it, so it leaves no watch behind.
 #[derive(Debug, Clone, Default)]
-pub(super) struct QueueBacklogKeepAlive(Arc<Mutex<Option<Arc<QueueBacklogCache>>>>);
+pub(super) struct QueueBacklogKeepAlive(Arc<Mutex<Option<Arc<QueueBacklogItemCache>>>>);
 
 impl QueueBacklogKeepAlive {
     /// Returns the backlog for a new take, reusing the session's current one for the same paths.
-    pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<QueueBacklogCache> {
+    pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<QueueBacklogItemCache> {
         let _retained = self.0.lock().take();
         let key = (client.complete_path("/"), config.items(), config.locks(), config.layout as usize);
         let oversized = client.extension(OversizedQueueItems::default);
-        let create = || QueueBacklogCache {
+        let create = || QueueBacklogItemCache {
             directory: client.complete_path(&config.items()),
             oversized,
-            ..QueueBacklogCache::default()
+            ..QueueBacklogItemCache::default()
         };
         client.extension(QueueBacklogCacheRegistry::new).get_or_create(key, create)
     }
 
     /// Keeps `backlog` and its watches alive for the next take.
-    pub(super) fn retain(&self, backlog: &Arc<QueueBacklogCache>) {
+    pub(super) fn retain(&self, backlog: &Arc<QueueBacklogItemCache>) {
         *self.0.lock() = Some(Arc::clone(backlog));
     }
 }
 
-/// Identifies the queue that a [`QueueBacklogCache`] belongs to: the chroot, the items directory, the locks directory
-/// and the layout.
+/// Identifies the queue that a [`QueueBacklogItemCache`] belongs to: the chroot, the items directory, the locks
+/// directory and the layout.
 type QueueBacklogCacheKey = (String, String, String, usize);
 
 /// A session's cache of one queue's items and their locks, from which concurrent `take` calls pick different items.
 #[derive(Debug, Default)]
-pub(super) struct QueueBacklogCache {
+pub(super) struct QueueBacklogItemCache {
     state: Mutex<QueueItemCacheState>,
     notifier: Arc<WaitingQueueTakesWaker>,
     /// The path of the items directory, including the chroot.
@@ -130,7 +130,7 @@ struct CachedQueueView {
     items: ChildChangeWatch,
     locks: ChildChangeWatch,
     index: QueueItemIndex,
-    hidden: UnreadableQueueItemLocks,
+    hidden: UnwatchableQueueItemLocks,
 }
 
 /// The result of searching the backlog for a free item.
@@ -145,7 +145,7 @@ pub(super) enum QueueItemSearchResult {
 #[derive(Debug)]
 pub(super) struct QueueItemReservation {
     pub(super) name: String,
-    pub(super) backlog: Arc<QueueBacklogCache>,
+    pub(super) backlog: Arc<QueueBacklogItemCache>,
 }
 
 impl QueueItemReservation {
@@ -197,7 +197,7 @@ enum QueueStateToFetch {
     Time,
 }
 
-impl QueueBacklogCache {
+impl QueueBacklogItemCache {
     /// Returns a future that resolves when the backlog may have changed. Create it before calling `pick`.
     pub(super) fn changed(&self) -> Notified<'_> {
         self.notifier.0.notified()
@@ -343,7 +343,7 @@ impl QueueBacklogCache {
 
 /// A guard that returns a view to its backlog after a refresh, even if the refresh is cancelled.
 struct QueueViewRefreshGuard<'a> {
-    backlog: &'a QueueBacklogCache,
+    backlog: &'a QueueBacklogItemCache,
     view: Option<Box<CachedQueueView>>,
 }
 
@@ -416,7 +416,7 @@ impl CachedQueueView {
     fn new(config: &QueueConfig) -> Self {
         let (items, locks) = (ChildChangeWatch::new(config.items()), ChildChangeWatch::new(config.locks()));
         let index = QueueItemIndex::new(config.layout);
-        CachedQueueView { items, locks, index, hidden: UnreadableQueueItemLocks::default() }
+        CachedQueueView { items, locks, index, hidden: UnwatchableQueueItemLocks::default() }
     }
 
     /// Applies the pending watch events for items. Returns `false` if the directory must be listed again.
@@ -520,7 +520,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn item_that_seemed_oversized_is_tried_again() {
-        let (name, backlog) = ("qn-0000000001", Arc::new(QueueBacklogCache::default()));
+        let (name, backlog) = ("qn-0000000001", Arc::new(QueueBacklogItemCache::default()));
         let mut index = QueueItemIndex::new(QueueLayout::ZooKeeper);
         index.add(name);
         let error = Client::builder().hosts("host:invalid-port").connect_lazily().unwrap_err();
@@ -536,7 +536,7 @@ mod tests {
     /// With prefetching, a pick can apply the lock's event while the claim of that item is still in flight.
     #[test]
     fn lock_write_during_a_claim_means_contention_only_after_a_miss() {
-        let (name, backlog) = ("qn-0000000001", Arc::new(QueueBacklogCache::default()));
+        let (name, backlog) = ("qn-0000000001", Arc::new(QueueBacklogItemCache::default()));
         let mut index = QueueItemIndex::new(QueueLayout::ZooKeeper);
         index.add(name);
         for (is_written, is_missed) in [(true, false), (false, true), (true, true)] {

@@ -171,7 +171,7 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
             }
         });
         let (cancel, cancelled) = oneshot::channel::<!>();
-        let runner = Arc::new(QueueConsumerContext {
+        let runner = Arc::new(SharedQueueConsumerState {
             handler,
             timeout,
             retry,
@@ -199,7 +199,7 @@ impl<T> fmt::Debug for QueueConsumerBuilder<T> {
 
 struct RunningQueueConsumer<T> {
     work: BoxFuture<'static, Result<(), Error>>,
-    runner: Arc<QueueConsumerContext<T>>,
+    runner: Arc<SharedQueueConsumerState<T>>,
     /// Dropping this sender cancels the handlers.
     cancel: Option<oneshot::Sender<!>>,
 }
@@ -209,7 +209,7 @@ impl<T> DrainableJobConsumer for RunningQueueConsumer<T> {
         &mut self.work
     }
 
-    // Nothing to do: `QueueConsumerContext` has the shutdown signal too, and stops taking items when it fires.
+    // Nothing to do: `SharedQueueConsumerState` has the shutdown signal too, and stops taking items when it fires.
     fn stop_taking(&mut self) {}
 
     fn has_started_jobs(&self) -> bool {
@@ -222,7 +222,7 @@ impl<T> DrainableJobConsumer for RunningQueueConsumer<T> {
 }
 
 /// The settings and signals that the tasks of one consumer share.
-struct QueueConsumerContext<T> {
+struct SharedQueueConsumerState<T> {
     handler: QueueItemHandlerFn<T>,
     timeout: Option<Duration>,
     retry: HandlerRetryPolicy,
@@ -235,7 +235,7 @@ struct QueueConsumerContext<T> {
     failure: watch::Sender<Option<Error>>,
 }
 
-impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
+impl<T: Send + Sync + 'static> SharedQueueConsumerState<T> {
     /// Takes and processes items until shutdown, and then waits until every item is settled.
     async fn consume(self: Arc<Self>, mut prefetcher: QueueItemPrefetcher<T>) -> Result<(), Error> {
         let mut tasks: JoinSet<Result<(), Error>> = JoinSet::new();

@@ -9,7 +9,7 @@ use menagerie_core::client::{self, Client, MultiBuilder, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::{debug, warn};
 
-use super::backlog::QueueBacklogCache;
+use super::backlog::QueueBacklogItemCache;
 use super::claim::{ClaimedQueueItem, LOCK_VERSION, PREFETCHED_LOCK_VERSION};
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, PendingDeadLetter, invalid_acl_error, truncate_reason};
@@ -97,7 +97,7 @@ impl<T> QueueDelivery<T> {
     ///
     /// This must complete before the application gets the item, or an item that crashes its consumer would never reach
     /// the delivery limit.
-    pub(super) async fn count_if_prefetched(&mut self, backlog: &QueueBacklogCache) -> Result<bool, Error> {
+    pub(super) async fn count_if_prefetched(&mut self, backlog: &QueueBacklogItemCache) -> Result<bool, Error> {
         let Some(owner) = self.prefetched_by.take() else { return self.regain().await };
         // Keep the item after a disconnect if its lock has survived. Later items would otherwise overtake it.
         if self.held.lost().loss().is_some_and(|loss| loss != GuardLossReason::WatchRefused) {

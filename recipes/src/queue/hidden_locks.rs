@@ -18,7 +18,7 @@ const MAX_RECHECK_DELAY: Duration = Duration::from_secs(4);
 /// The consumer can notice the release of such a lock only by listing the locks again, so this type also schedules
 /// the listings, with exponential backoff.
 #[derive(Debug, Default)]
-pub(super) struct UnreadableQueueItemLocks {
+pub(super) struct UnwatchableQueueItemLocks {
     names: BTreeSet<String>,
     /// The time of the next listing, or `None` if it has not been scheduled.
     recheck_at: Option<Instant>,
@@ -26,7 +26,7 @@ pub(super) struct UnreadableQueueItemLocks {
     delay: Duration,
 }
 
-impl UnreadableQueueItemLocks {
+impl UnwatchableQueueItemLocks {
     /// Records a lock that only a failed claim has revealed.
     pub(super) fn add(&mut self, name: String) {
         self.names.insert(name);

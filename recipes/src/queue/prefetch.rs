@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, WeakClient};
 use menagerie_core::wire::path;
 use tokio::sync::oneshot;
 
-use super::backlog::{QueueBacklogCache, QueueItemReservation, QueueItemSearchResult};
+use super::backlog::{QueueBacklogItemCache, QueueItemReservation, QueueItemSearchResult};
 use super::delivery::QueueDelivery;
 use super::take::{QueueItemTaker, QueueTakeOutcome};
 use crate::common::error::Error;
@@ -87,7 +87,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
 
     /// Starts claims up to the prefetch limit. If too few items are available, returns the time until a delayed item is
     /// due or the locks must be listed again, if either is pending.
-    async fn fill(&mut self, client: &Client, backlog: &Arc<QueueBacklogCache>) -> Result<Option<Duration>, Error> {
+    async fn fill(&mut self, client: &Client, backlog: &Arc<QueueBacklogItemCache>) -> Result<Option<Duration>, Error> {
         while self.claims.len() <= self.consumer.config.prefetch {
             match backlog.pick(&self.consumer.config, client, &BTreeSet::new(), self.claims.is_empty()).await? {
                 QueueItemSearchResult::Item(reserved) => {

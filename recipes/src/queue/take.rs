@@ -11,7 +11,7 @@ use tokio::sync::futures::Notified;
 use tokio::time::Instant;
 use tracing::{Instrument, debug_span, warn};
 
-use super::backlog::{QueueBacklogCache, QueueBacklogKeepAlive, QueueItemReservation, QueueItemSearchResult};
+use super::backlog::{QueueBacklogItemCache, QueueBacklogKeepAlive, QueueItemReservation, QueueItemSearchResult};
 use super::claim::{ItemClaimFailure, QueueItemClaimAttempt, is_item_denied};
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
@@ -80,7 +80,7 @@ impl<T> QueueItemTaker<T> {
     /// Waits until the backlog changes or `due_in` elapses. After `MAX_WAIT`, it discards the cached view and returns.
     pub(super) async fn wait(
         &self,
-        backlog: &QueueBacklogCache,
+        backlog: &QueueBacklogItemCache,
         changed: Pin<&mut Notified<'_>>,
         due_in: Option<Duration>,
     ) {
@@ -118,7 +118,7 @@ impl<T> QueueItemTaker<T> {
     async fn claim_first_free(
         &self,
         client: &Client,
-        backlog: &Arc<QueueBacklogCache>,
+        backlog: &Arc<QueueBacklogItemCache>,
         is_waiting: bool,
     ) -> Result<QueueScanOutcome<T>, Error> {
         let mut tried = BTreeSet::new();

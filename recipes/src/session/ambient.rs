@@ -26,9 +26,9 @@ struct ProcessWideClient {
 
 static DEFAULT: Mutex<Option<ProcessWideClient>> = Mutex::new(None);
 /// The connection attempt of each runtime. Runtimes cannot share an attempt, because it uses its runtime's timer.
-static ATTEMPTS: Mutex<Vec<(Option<runtime::Id>, WeakShared<AmbientConnectFuture>)>> = Mutex::new(Vec::new());
+static ATTEMPTS: Mutex<Vec<(Option<runtime::Id>, WeakShared<AmbientClientConnectFuture>)>> = Mutex::new(Vec::new());
 
-type AmbientConnectFuture = BoxFuture<'static, Result<Client, Error>>;
+type AmbientClientConnectFuture = BoxFuture<'static, Result<Client, Error>>;
 
 /// Runs `work` with `client` as its ambient client. This is useful in tests and multi-tenant programs.
 ///
@@ -74,7 +74,7 @@ pub async fn client() -> Result<Client, Error> {
 
 /// Joins or starts the current runtime's connection attempt. Every caller polls the attempt, so a caller that is no
 /// longer polled does not block the others.
-fn shared_attempt() -> Shared<AmbientConnectFuture> {
+fn shared_attempt() -> Shared<AmbientClientConnectFuture> {
     let current = Handle::try_current().ok().map(|handle| handle.id());
     let mut attempts = ATTEMPTS.lock();
     attempts.retain(|(_, attempt)| attempt.upgrade().is_some_and(|attempt| attempt.peek().is_none()));

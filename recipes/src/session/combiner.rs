@@ -44,14 +44,14 @@ struct CallCombinerRegistry<Q, R>(Mutex<BTreeMap<CallCombinerKey, CallCombinerTa
 
 struct CallCombinerTaskHandle<Q, R> {
     queue: Arc<CallCombinerQueue<Q, R>>,
-    /// The number of calls whose `QueuedCallGuard` exists, including answered ones.
+    /// The number of calls whose `CombinerCallGuard` exists, including answered ones.
     calls: usize,
     /// Dropping this sender cancels the worker.
     _stop: oneshot::Sender<!>,
 }
 
 /// Removes a call from its queue on drop, and keeps the worker running until then.
-pub(crate) struct QueuedCallGuard<Q, R> {
+pub(crate) struct CombinerCallGuard<Q, R> {
     registry: Arc<CallCombinerRegistry<Q, R>>,
     key: CallCombinerKey,
     queue: Arc<CallCombinerQueue<Q, R>>,
@@ -86,7 +86,7 @@ pub(crate) async fn call_and_keep_worker<Q, R, W>(
     options: String,
     request: Q,
     start: impl FnOnce(CallCombinerReceiver<Q, R>) -> W,
-) -> Result<(R, QueuedCallGuard<Q, R>), Error>
+) -> Result<(R, CombinerCallGuard<Q, R>), Error>
 where
     Q: Send + 'static,
     R: Send + 'static,
@@ -110,7 +110,7 @@ where
         Arc::clone(&worker.queue)
     };
     let (id, reply) = queue.push(request);
-    let guard = QueuedCallGuard { registry, key, queue: Arc::clone(&queue), id };
+    let guard = CombinerCallGuard { registry, key, queue: Arc::clone(&queue), id };
     if let Some(stopped) = stopped {
         let worker = start(CallCombinerReceiver(queue));
         client.spawn(async move {
@@ -208,7 +208,7 @@ impl<Q, R> CallCombinerQueue<Q, R> {
     }
 }
 
-impl<Q, R> Drop for QueuedCallGuard<Q, R> {
+impl<Q, R> Drop for CombinerCallGuard<Q, R> {
     fn drop(&mut self) {
         let _request = self.queue.state.lock().waiting.remove(&self.id);
         self.queue.changed.notify_one();

@@ -11,7 +11,7 @@ use crate::common::error::Error;
 use crate::common::pipeline::PipelinedReads;
 use crate::common::random;
 use crate::common::retry::{self, Backoff, if_exists, optional, until_answered};
-use crate::watch::children::ChildrenCache;
+use crate::watch::children::WatchedChildrenCache;
 
 /// The znode version of an undecided transaction, and of a participant that has not voted.
 pub(super) const INITIAL_VERSION: i32 = 0;
@@ -106,7 +106,7 @@ impl TwoPhaseTxnZnode {
     /// Waits until all participants have voted, one votes no, or `deadline` passes. Then decides, unless another
     /// process already has.
     pub(super) async fn decide(&self, deadline: Option<Instant>) -> Result<TwoPhaseDecision, Error> {
-        let new_children = || ChildrenCache::new(self.client.clone(), self.path.clone());
+        let new_children = || WatchedChildrenCache::new(self.client.clone(), self.path.clone());
         let (mut children, mut backoff) = (new_children(), Backoff::new());
         loop {
             let mut state = self.read().await?;
@@ -153,7 +153,7 @@ impl TwoPhaseTxnZnode {
     async fn read_votes(
         &self,
         state: &mut WatchedTwoPhaseRecord,
-        cache: &mut ChildrenCache,
+        cache: &mut WatchedChildrenCache,
     ) -> Result<TwoPhaseParticipantZnodeReads, Error> {
         let names = &state.record.participants;
         if state.watch.is_some() {
@@ -168,7 +168,7 @@ impl TwoPhaseTxnZnode {
             }
         }
         // Give up the cache's watches, which other recipes may need.
-        *cache = ChildrenCache::new(self.client.clone(), self.path.clone());
+        *cache = WatchedChildrenCache::new(self.client.clone(), self.path.clone());
         let read = |name: &&String| self.client.get_data(&self.participant_path(name));
         let mut reads = PipelinedReads::send(names, read);
         let mut znodes = Vec::new();

@@ -27,7 +27,7 @@ const MAX_POOLED_DIRECTORIES: usize = 64;
 pub(super) struct CommitWitnessZnodeGuard {
     node: CommitWitnessZnode,
     pool: Arc<CommitWitnessZnodePool>,
-    key: ChrootAndParentPath,
+    key: WitnessZnodePoolKey,
 }
 
 /// An ephemeral znode to which a commit writes a GUID as part of its multi. If the reply is lost, reading the znode
@@ -43,7 +43,7 @@ struct CommitWitnessZnode {
 
 /// The key of a session's pool of witnesses, the ephemeral znodes that show whether a commit with a lost reply was
 /// applied. It holds the chroot and the witnesses' parent path, because clients with different chroots share a session.
-type ChrootAndParentPath = (String, String);
+type WitnessZnodePoolKey = (String, String);
 
 /// A session's pool of idle [`CommitWitnessZnode`]s. Reusing them saves a create and a delete for each commit.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ struct CommitWitnessZnodePool(Mutex<UnusedWitnessZnodesByDir>);
 ///
 /// The most recently used directory comes first. Directories beyond [`MAX_POOLED_DIRECTORIES`] are evicted, which
 /// deletes their witnesses.
-type UnusedWitnessZnodesByDir = VecDeque<(ChrootAndParentPath, Vec<CommitWitnessZnode>)>;
+type UnusedWitnessZnodesByDir = VecDeque<(WitnessZnodePoolKey, Vec<CommitWitnessZnode>)>;
 
 impl CommitWitnessZnodeGuard {
     /// Takes an unused witness from the session's pool, or creates one.

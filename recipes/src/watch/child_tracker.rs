@@ -13,7 +13,7 @@ use crate::common::retry::{await_or_retry, optional, pause_after, until_answered
 #[derive(Debug)]
 pub(crate) struct ChildChangeWatch {
     directory: String,
-    watch: ChildTrackerWatch,
+    watch: ChildChangeWatchState,
     /// Whether the children must be listed again.
     is_stale: bool,
     /// Whether the server lacks persistent watches (before ZooKeeper 3.6), or the caller cannot use them.
@@ -28,7 +28,7 @@ pub(crate) enum ChildChange {
 }
 
 #[derive(Debug)]
-enum ChildTrackerWatch {
+enum ChildChangeWatchState {
     Missing,
     /// A persistent recursive watch, whose events name the changed child.
     Persistent(PersistentWatch),
@@ -38,7 +38,7 @@ enum ChildTrackerWatch {
 
 impl ChildChangeWatch {
     pub(crate) fn new(directory: String) -> Self {
-        ChildChangeWatch { directory, watch: ChildTrackerWatch::Missing, is_stale: true, is_oneshot_only: false }
+        ChildChangeWatch { directory, watch: ChildChangeWatchState::Missing, is_stale: true, is_oneshot_only: false }
     }
 
     /// Like [`Self::new`], but sets only one-shot watches on the server, so every change requires a new listing.
@@ -75,12 +75,12 @@ impl ChildChangeWatch {
     ) -> Poll<Option<ChildChange>> {
         let change = loop {
             let event = match &mut self.watch {
-                ChildTrackerWatch::Persistent(watch) => ready!(pin!(watch.next()).poll(context)),
-                ChildTrackerWatch::Oneshot(watch) => {
+                ChildChangeWatchState::Persistent(watch) => ready!(pin!(watch.next()).poll(context)),
+                ChildChangeWatchState::Oneshot(watch) => {
                     ready!(watch.poll_changed(context));
                     None
                 }
-                ChildTrackerWatch::Missing => None,
+                ChildChangeWatchState::Missing => None,
             };
             match event {
                 Some(event) if event.kind == WatchedEventKind::NodeDataChanged => {
@@ -96,7 +96,7 @@ impl ChildChangeWatch {
                     }
                 }
                 _ => {
-                    self.watch = ChildTrackerWatch::Missing;
+                    self.watch = ChildChangeWatchState::Missing;
                     break None;
                 }
             }
@@ -114,14 +114,14 @@ impl ChildChangeWatch {
         if !self.is_stale {
             poll_fn(|context| self.poll(context)).await;
         }
-        if matches!(self.watch, ChildTrackerWatch::Missing) && !self.is_oneshot_only {
+        if matches!(self.watch, ChildChangeWatchState::Missing) && !self.is_oneshot_only {
             match until_answered(|| client.watch(&self.directory, AddWatchMode::PersistentRecursive)).await {
-                Ok(watch) => self.watch = ChildTrackerWatch::Persistent(watch),
+                Ok(watch) => self.watch = ChildChangeWatchState::Persistent(watch),
                 Err(error) if error.code() == Some(ErrorCode::Unimplemented) => self.is_oneshot_only = true,
                 Err(error) => return Err(error),
             }
         }
-        if matches!(self.watch, ChildTrackerWatch::Persistent(_)) {
+        if matches!(self.watch, ChildChangeWatchState::Persistent(_)) {
             self.is_stale = false;
             return Ok(());
         }
@@ -142,17 +142,17 @@ impl ChildChangeWatch {
     pub(crate) async fn list_with_stat(&mut self, client: &Client) -> Result<(Vec<String>, Stat), Error> {
         self.is_stale = true;
         let names = self.read_list(client).await;
-        if let (ChildTrackerWatch::Persistent(watch), Ok((children, _))) = (&self.watch, &names) {
+        if let (ChildChangeWatchState::Persistent(watch), Ok((children, _))) = (&self.watch, &names) {
             watch.set_buffer_limit(children.len());
         }
         let is_conclusive = names.as_ref().map_or_else(Error::is_no_node, |_| true);
-        self.is_stale = !is_conclusive || matches!(self.watch, ChildTrackerWatch::Missing);
+        self.is_stale = !is_conclusive || matches!(self.watch, ChildChangeWatchState::Missing);
         names
     }
 
     async fn read_list(&mut self, client: &Client) -> Result<(Vec<String>, Stat), Error> {
         let read = || client.get_children_with_stat(&self.directory);
-        if let ChildTrackerWatch::Persistent(watch) = &mut self.watch {
+        if let ChildChangeWatchState::Persistent(watch) = &mut self.watch {
             // Discard the queued events. The new listing includes their effects.
             while let Poll::Ready(Some(_)) = pin!(watch.next()).poll(&mut Context::from_waker(Waker::noop())) {}
             return until_answered(read).await;
@@ -174,7 +174,7 @@ impl ChildChangeWatch {
             match watched {
                 Ok(watch) => {
                     let names = await_or_retry(reading, read).await;
-                    self.watch = ChildTrackerWatch::Persistent(watch);
+                    self.watch = ChildChangeWatchState::Persistent(watch);
                     return names;
                 }
                 Err(error) if error.code() == Some(ErrorCode::Unimplemented) => self.is_oneshot_only = true,
@@ -188,7 +188,7 @@ impl ChildChangeWatch {
         loop {
             let no_node = match until_answered(|| client.get_children_and_watch(&self.directory)).await {
                 Ok((names, stat, watch)) => {
-                    self.watch = ChildTrackerWatch::Oneshot(watch);
+                    self.watch = ChildChangeWatchState::Oneshot(watch);
                     return Ok((names, stat));
                 }
                 Err(error) if !error.is_no_node() => return Err(error),
@@ -196,7 +196,7 @@ impl ChildChangeWatch {
             };
             let (stat, watch) = until_answered(|| client.exists_and_watch(&self.directory)).await?;
             if stat.is_none() {
-                self.watch = ChildTrackerWatch::Oneshot(watch);
+                self.watch = ChildChangeWatchState::Oneshot(watch);
                 return Err(no_node);
             }
         }

@@ -18,7 +18,7 @@ use crate::common::pipeline::PipelinedReads;
 use crate::common::retry::optional;
 
 /// A znode's children and their data as last read, with a watch on each.
-pub(crate) struct ChildrenCache {
+pub(crate) struct WatchedChildrenCache {
     client: Client,
     path: String,
     names: ChildChangeWatch,
@@ -30,18 +30,18 @@ pub(crate) struct ChildrenCache {
     watches: FuturesUnordered<Pin<Box<dyn Future<Output = String> + Send + Sync>>>,
 }
 
-impl ChildrenCache {
+impl WatchedChildrenCache {
     /// Creates a cache that lists the children again whenever one is created or deleted. It sets only one-shot watches,
     /// so the caller may watch the parent too.
     pub(crate) fn new(client: Client, path: String) -> Self {
         let names = ChildChangeWatch::with_oneshot_watches(path.clone());
         let (cached, unread, watches) = Default::default();
-        ChildrenCache { client, path, names, cached, unread, watches }
+        WatchedChildrenCache { client, path, names, cached, unread, watches }
     }
 
     /// Creates a cache that lists the children only once per connection, if the server has persistent watches.
     pub(crate) fn incremental(client: Client, path: String) -> Self {
-        ChildrenCache { names: ChildChangeWatch::new(path.clone()), ..ChildrenCache::new(client, path) }
+        WatchedChildrenCache { names: ChildChangeWatch::new(path.clone()), ..WatchedChildrenCache::new(client, path) }
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -58,7 +58,7 @@ impl ChildrenCache {
         self.refresh_with(|_, _| {}).await
     }
 
-    /// Like [`ChildrenCache::refresh`], but passes each reread child to `on_read`, with `None` if it is gone.
+    /// Like [`WatchedChildrenCache::refresh`], but passes each reread child to `on_read`, with `None` if it is gone.
     pub(crate) async fn refresh_with(
         &mut self,
         mut on_read: impl FnMut(&str, Option<(&Bytes, &Stat)>),

@@ -34,12 +34,12 @@ pub(crate) trait WatchedStateSource: Send + 'static {
 
 /// A value that is kept up to date while this watcher or any of its receivers exists. It keeps its last value while
 /// disconnected. The updates stop permanently if a read fails, except at the server's watch limit.
-pub(crate) struct DerivedStateWatcher<S> {
+pub(crate) struct ZnodeDerivedValueWatcher<S> {
     state: watch::Receiver<S>,
     changes: Pin<Box<dyn Stream<Item = S> + Send + Sync>>,
 }
 
-impl<S: Clone + PartialEq + Send + Sync + 'static> DerivedStateWatcher<S> {
+impl<S: Clone + PartialEq + Send + Sync + 'static> ZnodeDerivedValueWatcher<S> {
     /// Reads the initial state, then spawns a task that keeps it up to date. `path` is for the log. Cancel safe.
     pub(crate) async fn open(path: String, mut source: impl WatchedStateSource<State = S>) -> Result<Self, Error> {
         let (sender, state) = watch::channel(source.read().await?);
@@ -51,7 +51,7 @@ impl<S: Clone + PartialEq + Send + Sync + 'static> DerivedStateWatcher<S> {
             Some((now, receiver))
         });
         source.client().clone().spawn(run_watcher(path, source, sender));
-        Ok(DerivedStateWatcher { state, changes: Box::pin(changes.fuse()) })
+        Ok(ZnodeDerivedValueWatcher { state, changes: Box::pin(changes.fuse()) })
     }
 
     pub(crate) fn now(&self) -> S {

@@ -35,7 +35,7 @@ pub(crate) use menagerie_recipes::testing::{
     FaultProxy, LONG_SESSION_TIMEOUT, LimitedPollOutcome, PausedClockGuard, ProxyFault, TestService, WAIT_TIMEOUT,
     eventually, poll_at_most, soon,
 };
-pub(crate) use preloaded::{PreloadedZnode, start_with_znodes};
+pub(crate) use preloaded::{InitialSnapshotZnode, start_with_znodes};
 
 /// Serializes the tests that set the process-wide ambient client, which all tests in this binary share.
 pub(crate) static AMBIENT_CLIENT_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use super::{LONG_SESSION_TIMEOUT, TestResult};
 
 /// A znode to include in the server's initial snapshot.
-pub(crate) struct PreloadedZnode {
+pub(crate) struct InitialSnapshotZnode {
     path: &'static str,
     data: Option<Bytes>,
     version: i32,
@@ -35,33 +35,35 @@ pub(crate) struct PreloadedTestServer {
     _directory: TempDir,
 }
 
-impl PreloadedZnode {
+impl InitialSnapshotZnode {
     /// Describes a znode with the given data and data version.
     pub(crate) fn znode(path: &'static str, data: impl Into<Bytes>, version: i32) -> Self {
-        PreloadedZnode { path, data: Some(data.into()), version, creates: 0 }
+        InitialSnapshotZnode { path, data: Some(data.into()), version, creates: 0 }
     }
 
     /// Replaces the znode's data with null.
     pub(crate) fn with_null_data(self) -> Self {
-        PreloadedZnode { data: None, ..self }
+        InitialSnapshotZnode { data: None, ..self }
     }
 
     /// Describes an empty znode under which `creates` children have been created.
     pub(crate) fn directory(path: &'static str, creates: i32) -> Self {
-        PreloadedZnode { path, data: Some(Bytes::new()), version: 0, creates }
+        InitialSnapshotZnode { path, data: Some(Bytes::new()), version: 0, creates }
     }
 
     /// Describes the topic `/news`, to which `published` messages have been published.
     pub(crate) fn news_topic(published: i32) -> [Self; 2] {
-        [PreloadedZnode::directory("/news", 0), PreloadedZnode::directory("/news/messages", published)]
+        [InitialSnapshotZnode::directory("/news", 0), InitialSnapshotZnode::directory("/news/messages", published)]
     }
 
     /// Starts a server that contains `znodes`. Parents must precede their children.
-    pub(crate) async fn start(znodes: impl IntoIterator<Item = PreloadedZnode>) -> TestResult<PreloadedTestServer> {
+    pub(crate) async fn start(
+        znodes: impl IntoIterator<Item = InitialSnapshotZnode>,
+    ) -> TestResult<PreloadedTestServer> {
         let directory = tempfile::tempdir()?;
         let files = directory.path().join("version-2");
         RealDisk.create_dir_all(&files)?;
-        write_snapshot(&files, znodes.into_iter().flat_map(PreloadedZnode::into_txns))?;
+        write_snapshot(&files, znodes.into_iter().flat_map(InitialSnapshotZnode::into_txns))?;
         let server = Server::builder().data_dir(directory.path()).max_session_timeout(LONG_SESSION_TIMEOUT);
         let server = server.extended_types_enabled(true).start().await?;
         let service = TestService::external(server.connect_string());
@@ -70,7 +72,7 @@ impl PreloadedZnode {
 
     /// Returns a short sequence of transactions that produces this znode's state.
     fn into_txns(self) -> Vec<Txn> {
-        let PreloadedZnode { path, data, version, creates } = self;
+        let InitialSnapshotZnode { path, data, version, creates } = self;
         let create = |path: String, data, parent_cversion| {
             Txn::Create(false, CreateTxn { path, data, acl: Acl::open(), ephemeral: false, parent_cversion })
         };
@@ -88,9 +90,9 @@ impl PreloadedZnode {
 
 /// Starts a server that contains `znodes`, and connects a client.
 pub(crate) async fn start_with_znodes(
-    znodes: impl IntoIterator<Item = PreloadedZnode>,
+    znodes: impl IntoIterator<Item = InitialSnapshotZnode>,
 ) -> TestResult<(PreloadedTestServer, Client)> {
-    let preloaded = PreloadedZnode::start(znodes).await?;
+    let preloaded = InitialSnapshotZnode::start(znodes).await?;
     let client = preloaded.service.client().await?;
     Ok((preloaded, client))
 }

@@ -23,7 +23,7 @@ use crate::text::positive;
     after_help = "Requires the super user: pass user:password in --auth-file or MENAGERIE_AUTH, or use a client \
                   certificate.\n\nExit codes: 0 backup verified and saved, 1 no backup was saved, 2 bad arguments."
 )]
-pub struct BackupOptions {
+pub struct BackupCliOptions {
     /// Regular file to write, not a link or a pipe; an existing file is replaced only once the new backup is complete
     file: PathBuf,
     /// URL of any member's HTTP port
@@ -48,7 +48,7 @@ fn single_url(text: &str) -> Result<Uri, String> {
     text.parse::<Uri>().map_err(|error| error.to_string())
 }
 
-pub(super) async fn run(options: &BackupOptions) -> Result<String, BackupCommandError> {
+pub(super) async fn run(options: &BackupCliOptions) -> Result<String, BackupCommandError> {
     let (path, idle_timeout) = (&options.file, Duration::from_secs(options.timeout));
     // The rename would replace a link or a device, such as `/dev/stdout`, instead of writing to it.
     if path.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
@@ -78,7 +78,7 @@ pub(super) async fn run(options: &BackupOptions) -> Result<String, BackupCommand
     Ok(format!("{}: {}", path.display(), describe(&backup)))
 }
 
-async fn request_snapshot(options: &BackupOptions) -> Result<Incoming, BackupCommandError> {
+async fn request_snapshot(options: &BackupCliOptions) -> Result<Incoming, BackupCommandError> {
     let (response, _) = options.http.request(&options.server, "snapshot", None).await?;
     // ZooKeeper also returns 200 when it refuses the request, so check for the `last_zxid` header as well.
     if response.status().is_success() && response.headers().contains_key("last_zxid") {

@@ -18,7 +18,7 @@ use menagerie_core::storage::{BackupContents, RealDisk};
 use crate::signals::{SignalReceiver, ignore_hangups};
 use crate::text::positive;
 
-pub use download::BackupOptions;
+pub use download::BackupCliOptions;
 pub use restore::RestoreCommandOptions;
 
 /// The entry size limit, in bytes, for verifying a backup without a `zoo.cfg`. The server's `jute.maxbuffer` is
@@ -27,7 +27,7 @@ const MAX_ENTRY_BYTES: usize = 1 << 30;
 
 /// Runs `menagerie backup` and returns its exit code. SIGINT, SIGTERM or dropping the future leaves no partial file.
 /// SIGHUP is ignored.
-pub async fn run_backup(options: BackupOptions) -> u8 {
+pub async fn run_backup(options: BackupCliOptions) -> u8 {
     // If the handlers cannot be installed, a signal ends the process. That may leave the temporary file behind, but
     // never a partial target file.
     let mut signals = SignalReceiver::install().unwrap_or_default();
@@ -66,7 +66,7 @@ async fn read_backup(file: &Path, allow_fuzzy: bool) -> Result<BackupContents, B
 
 /// The arguments of `menagerie restore` that determine the restored history.
 #[derive(Debug, clap::Args)]
-struct RestoreHistoryOptions {
+struct RestoreContentCliOptions {
     /// Drop all sessions and ephemeral znodes, so that every client sees its session expire
     #[arg(long)]
     without_ephemerals: bool,

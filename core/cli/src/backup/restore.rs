@@ -10,7 +10,7 @@ use menagerie_core::wire::Zxid;
 
 use super::error::BackupCommandError;
 use super::upload::RestoreToServersArgs;
-use super::{RestoreHistoryOptions, describe};
+use super::{RestoreContentCliOptions, describe};
 use crate::owner::{self, DirectoryUserAndGroup};
 
 /// A member that does not accept a connection within this time is considered stopped.
@@ -34,7 +34,7 @@ pub struct RestoreCommandOptions {
     #[command(flatten)]
     pub(super) upload: RestoreToServersArgs,
     #[command(flatten)]
-    pub(super) history: RestoreHistoryOptions,
+    pub(super) history: RestoreContentCliOptions,
     /// Proceed although other members are running; use only if they were restored from the same file
     #[arg(long, conflicts_with = "server")]
     ignore_running_members: bool,
@@ -46,7 +46,7 @@ pub(super) fn run(
     jvm_flags: &str,
 ) -> Result<String, BackupCommandError> {
     let config = ServerConfig::from_args_and_flags(&[config.to_owned()], jvm_flags)?;
-    let RestoreHistoryOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = options.history;
+    let RestoreContentCliOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = options.history;
     let (max_length, seed) = (config.max_entry_bytes(), fastrand::u64(..));
     let mut backup = BackupContents::read(&RealDisk, &options.file, max_length, seed, allow_fuzzy)?;
     let original_summary = describe(&backup);

@@ -21,8 +21,8 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::error::BackupCommandError;
-use super::http::{self, AdminHttpClientOptions, HttpKeepAliveHandle};
-use super::{RestoreHistoryOptions, describe, read_backup};
+use super::http::{self, AdminHttpClientOptions, HttpConnectionGuard};
+use super::{RestoreContentCliOptions, describe, read_backup};
 use crate::signals::{SignalReceiver, ignore_hangups};
 use crate::text::positive;
 
@@ -71,7 +71,7 @@ struct RestoreStatusResponse {
 
 pub(super) async fn run(
     file: &Path,
-    history: &RestoreHistoryOptions,
+    history: &RestoreContentCliOptions,
     options: &RestoreToServersArgs,
 ) -> Result<String, BackupCommandError> {
     // The handlers stay installed, so that a signal cannot end the process between two commits.
@@ -106,10 +106,10 @@ impl RestoreToServersArgs {
     async fn stage(
         &self,
         file: &Path,
-        history: &RestoreHistoryOptions,
+        history: &RestoreContentCliOptions,
         has_uploaded: &mut bool,
     ) -> Result<(Zxid, String), BackupCommandError> {
-        let RestoreHistoryOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = *history;
+        let RestoreContentCliOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = *history;
         let mut statuses = Vec::new();
         for url in &self.server {
             statuses.push(self.status(url).await?);
@@ -220,7 +220,7 @@ impl RestoreToServersArgs {
         step: &str,
         body: Bytes,
         limit: Duration,
-    ) -> Result<(Value, HttpKeepAliveHandle), BackupCommandError> {
+    ) -> Result<(Value, HttpConnectionGuard), BackupCommandError> {
         let exchange = async {
             let (response, connection) = self.http.request(url, &format!("restore?step={step}"), Some(body)).await?;
             let (status, fields) = (response.status(), http::json(response).await);

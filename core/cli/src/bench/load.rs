@@ -22,7 +22,7 @@ use super::raw::RawBenchSession;
 use super::report::{BenchReport, OpenLoopStats, histogram};
 use super::requests::{BenchRequestGenerator, PendingBenchRequest};
 use super::sessions::wait_for_close;
-use super::window::{BenchWindowHandle, BenchWindowStats};
+use super::window::{BenchWindowStats, MeasurementWindowHandle};
 use super::{BenchError, connect, server_error};
 
 /// Delay after every `--depth` failed requests, so that a connection does not spin. A lost connection fails all its
@@ -48,7 +48,7 @@ pub(super) async fn run(
         return Err(error);
     }
     let ops = Arc::new(AtomicU64::new(0));
-    let (window, mut controller) = BenchWindowHandle::new(options, server);
+    let (window, mut controller) = MeasurementWindowHandle::new(options, server);
     let scheduler = options.rate.map(|rate| RequestPacer::start(rate, options.connections)).transpose()?;
     let mut tasks = JoinSet::new();
     for (number, worker) in (0..).zip(workers) {
@@ -168,7 +168,7 @@ impl BenchClientConnection {
         mut self,
         mut pace: RequestPacing,
         mut stats: BenchConnectionStats,
-        mut window: BenchWindowHandle,
+        mut window: MeasurementWindowHandle,
         ops: Arc<AtomicU64>,
     ) -> BenchConnectionStats {
         let mut in_flight = InFlightBenchRequests::with_capacity(self.depth);
@@ -228,7 +228,7 @@ impl BenchClientConnection {
         mut in_flight: InFlightBenchRequests,
         mut pace: RequestPacing,
         stats: &mut BenchConnectionStats,
-        window: &mut BenchWindowHandle,
+        window: &mut MeasurementWindowHandle,
     ) {
         let is_open_loop = pace.is_open_loop();
         let ended = Instant::now();
@@ -266,7 +266,7 @@ async fn run_raw(
     mut session: RawBenchSession,
     mut requests: BenchRequestGenerator,
     mut stats: BenchConnectionStats,
-    mut window: BenchWindowHandle,
+    mut window: MeasurementWindowHandle,
     ops: Arc<AtomicU64>,
 ) -> BenchConnectionStats {
     let measured = window.clone();
@@ -363,7 +363,7 @@ mod tests {
     async fn run_failing_requests(depth: usize) -> BenchConnectionStats {
         let (options, requests) = generator(BenchWorkload::Create, "relative");
         let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
-        let (window, controller) = BenchWindowHandle::new(&options, None);
+        let (window, controller) = MeasurementWindowHandle::new(&options, None);
         drop(controller);
         let (worker, stats) = (BenchClientConnection { client, requests, depth }, BenchConnectionStats::new().unwrap());
         let run = worker.run(RequestPacing::ClosedLoop, stats, window, Arc::default());
@@ -391,7 +391,7 @@ mod tests {
     async fn unanswered_request_counts_as_an_error() {
         let (options, requests) = generator(BenchWorkload::Lock, "");
         let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
-        let (mut window, _controller) = BenchWindowHandle::new(&options, None);
+        let (mut window, _controller) = MeasurementWindowHandle::new(&options, None);
         let stuck = [(Instant::now(), PendingBenchRequest::Lock(Box::pin(std::future::pending())))];
         let (worker, mut stats) =
             (BenchClientConnection { client, requests, depth: 1 }, BenchConnectionStats::new().unwrap());
@@ -408,7 +408,7 @@ mod tests {
         holder.create("/lock", "", CreateMode::Persistent).await.unwrap();
         holder.create("/lock/holder-", "", CreateMode::EphemeralSequential).await.unwrap();
         let (options, requests) = generator(BenchWorkload::Lock, "/lock");
-        let (window, controller) = BenchWindowHandle::new(&options, None);
+        let (window, controller) = MeasurementWindowHandle::new(&options, None);
         controller.end();
         let client = Client::connect(server.connect_string()).await.unwrap();
         let worker = BenchClientConnection { client, requests, depth: 1 };
@@ -433,7 +433,7 @@ mod tests {
         let (session, _stream) = tokio::join!(RawBenchSession::open(&host, 0, 3), serve);
         let mut session = session.unwrap();
         session.exchange(&mut requests).await.unwrap();
-        let (window, controller) = BenchWindowHandle::new(&options, None);
+        let (window, controller) = MeasurementWindowHandle::new(&options, None);
         controller.end();
         let stats = run_raw(session, requests, BenchConnectionStats::new().unwrap(), window, Arc::default()).await;
         assert_eq!(stats.errors, BTreeMap::from([("CONNECTIONLOSS".to_owned(), 2), ("NONODE".to_owned(), 1)]));

@@ -20,7 +20,7 @@ use super::load::{DRAIN_TIMEOUT, count_error};
 use super::options::BenchOptions;
 use super::process::MonitoredProcesses;
 use super::report::{BenchReport, histogram};
-use super::window::{BenchWindowHandle, BenchWindowStats};
+use super::window::{BenchWindowStats, MeasurementWindowHandle};
 use super::{BenchError, connect, server_error, sessions};
 
 /// Delay before the next change after a failed one.
@@ -47,7 +47,7 @@ pub(super) async fn run(
             }
         };
     let tracker = Arc::new(BenchWatchCountdown::new(watchers.len()));
-    let (window, mut controller) = BenchWindowHandle::new(options, server);
+    let (window, mut controller) = MeasurementWindowHandle::new(options, server);
     let events = Arc::new(AtomicU64::new(0));
     let mut tasks = JoinSet::new();
     for watcher in watchers {
@@ -113,7 +113,7 @@ async fn change(
     path: &str,
     data: Bytes,
     tracker: &BenchWatchCountdown,
-    mut window: BenchWindowHandle,
+    mut window: MeasurementWindowHandle,
 ) -> BenchErrorCounts {
     let mut errors = BenchErrorCounts::new();
     let mut in_flight = None;
@@ -144,7 +144,7 @@ async fn change(
 /// Waits up to `DRAIN_TIMEOUT` for the reply to a request at the end of the measurement, and counts any failure.
 async fn drain<T>(
     reply: impl Future<Output = Result<T, Error>>,
-    window: &mut BenchWindowHandle,
+    window: &mut MeasurementWindowHandle,
     errors: &mut BenchErrorCounts,
 ) {
     tokio::select! {
@@ -159,11 +159,11 @@ async fn drain<T>(
 
 /// Tracks how many watchers have yet to receive the event for the current change.
 struct BenchWatchCountdown {
-    state: Mutex<WatchDeliveryProgress>,
+    state: Mutex<BenchWatchCountdownState>,
     all_notified: Notify,
 }
 
-struct WatchDeliveryProgress {
+struct BenchWatchCountdownState {
     watchers: usize,
     /// Sequence number of the latest `setData` on the watched znode, starting at 1.
     change: u64,
@@ -174,14 +174,14 @@ struct WatchDeliveryProgress {
 
 impl BenchWatchCountdown {
     fn new(watchers: usize) -> Self {
-        let state = WatchDeliveryProgress { watchers, change: 0, changed_at: Instant::now(), missing: 0 };
+        let state = BenchWatchCountdownState { watchers, change: 0, changed_at: Instant::now(), missing: 0 };
         Self { state: Mutex::new(state), all_notified: Notify::new() }
     }
 
     /// Starts tracking a new change. Must be called before the `setData` is sent.
     fn start_change(&self) {
         let mut state = self.state.lock();
-        *state = WatchDeliveryProgress {
+        *state = BenchWatchCountdownState {
             change: state.change + 1,
             changed_at: Instant::now(),
             missing: state.watchers,
@@ -222,7 +222,7 @@ impl BenchWatcherClient {
         mut self,
         mut latencies: Histogram<u64>,
         tracker: Arc<BenchWatchCountdown>,
-        mut window: BenchWindowHandle,
+        mut window: MeasurementWindowHandle,
         events: Arc<AtomicU64>,
     ) -> (Histogram<u64>, BenchErrorCounts) {
         let (mut errors, mut last) = (BenchErrorCounts::new(), 0);
@@ -274,7 +274,7 @@ mod tests {
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let builder = Client::builder().hosts(silent.local_addr().unwrap().to_string()).seed(1);
         let client = builder.session_timeout(DRAIN_TIMEOUT * 6).dedicated_thread(false).connect_lazily().unwrap();
-        let (window, controller) = BenchWindowHandle::new(&parse_args(&["watch"]), None);
+        let (window, controller) = MeasurementWindowHandle::new(&parse_args(&["watch"]), None);
         let tracker = BenchWatchCountdown::new(1);
         let end = async {
             tokio::time::sleep(Duration::from_secs(1)).await;

@@ -17,7 +17,7 @@ const PAUSE_SAMPLE_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The connections' handle to the measurement window.
 #[derive(Clone)]
-pub(super) struct BenchWindowHandle {
+pub(super) struct MeasurementWindowHandle {
     /// True while replies count towards the results. It is set and cleared at the same time as the server's CPU time is
     /// sampled, so that the operation count and the CPU time cover the same period.
     is_open: Arc<AtomicBool>,
@@ -34,7 +34,7 @@ pub(super) struct BenchWindowStats {
 
 /// Opens and closes the measurement window. Dropping it makes the connections stop waiting for their outstanding
 /// requests.
-pub(super) struct BenchWindowController {
+pub(super) struct MeasurementWindowController {
     is_over: watch::Sender<bool>,
     /// Set if there is no warm-up, so that the window was open from the start.
     start: Option<MeasurementStart>,
@@ -46,14 +46,17 @@ struct MeasurementStart {
     before: Option<ResourceUsage>,
 }
 
-impl BenchWindowHandle {
+impl MeasurementWindowHandle {
     /// Creates a window and its controller. Without a warm-up, the window is open at once, so that the first replies
     /// count too.
-    pub(super) fn new(options: &BenchOptions, server: Option<&MonitoredProcesses>) -> (Self, BenchWindowController) {
+    pub(super) fn new(
+        options: &BenchOptions,
+        server: Option<&MonitoredProcesses>,
+    ) -> (Self, MeasurementWindowController) {
         let (sender, is_over) = watch::channel(false);
         let window = Self { is_open: Arc::default(), is_over };
         let start = (options.warmup == 0).then(|| window.open(options, server));
-        (window, BenchWindowController { is_over: sender, start })
+        (window, MeasurementWindowController { is_over: sender, start })
     }
 
     /// Returns whether replies currently count towards the results.
@@ -81,7 +84,7 @@ impl BenchWindowHandle {
     }
 }
 
-impl BenchWindowController {
+impl MeasurementWindowController {
     /// Ends the measurement without abandoning the outstanding requests.
     #[cfg(test)]
     pub(super) fn end(&self) {
@@ -92,7 +95,7 @@ impl BenchWindowController {
     /// window. Returns `None` if interrupted during the warm-up.
     pub(super) async fn measure(
         &mut self,
-        window: &BenchWindowHandle,
+        window: &MeasurementWindowHandle,
         options: &BenchOptions,
         ops: &AtomicU64,
         server: Option<&MonitoredProcesses>,

@@ -24,7 +24,7 @@ use tracing_subscriber::{Layer, Registry};
 use audit_text::AuditTextFormatter;
 use escape::EscapingFieldFormatter;
 use rate_limit::RateLimitedFormatter;
-use retention::{RotatingLogAppender, is_daily_file};
+use retention::{PruningDailyFileAppender, is_daily_file};
 use stderr::StderrWriter;
 pub(crate) use stderr::{flush, start_queue};
 use write_errors::ErrorReportingAuditFile;
@@ -130,7 +130,7 @@ fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedTracingL
     let directory = absolute.parent().unwrap_or(&absolute);
     let opened = builder.build(directory);
     let opened = opened.map_err(|source| AuditFileError::Create { file: file.display().to_string(), source })?;
-    let appender = RotatingLogAppender::new(opened, directory.to_owned(), name, audit.max_files);
+    let appender = PruningDailyFileAppender::new(opened, directory.to_owned(), name, audit.max_files);
     Ok(audit_layer(audit.format, ErrorReportingAuditFile::new(appender, log)))
 }
 

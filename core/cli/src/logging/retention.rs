@@ -15,7 +15,7 @@ use tracing_subscriber::fmt::MakeWriter;
 const MILLISECONDS_PER_DAY: i64 = 24 * 60 * 60 * 1000;
 
 /// A daily appender that deletes its old files when it is created, and at the first write of each day in UTC.
-pub(super) struct RotatingLogAppender {
+pub(super) struct PruningDailyFileAppender {
     appender: RollingFileAppender,
     directory: PathBuf,
     /// The name of the daily files, without the date.
@@ -26,9 +26,10 @@ pub(super) struct RotatingLogAppender {
     pruned_day: AtomicI64,
 }
 
-impl RotatingLogAppender {
+impl PruningDailyFileAppender {
     pub(super) fn new(appender: RollingFileAppender, directory: PathBuf, name: String, max_old_files: usize) -> Self {
-        let rotating = RotatingLogAppender { appender, directory, name, max_old_files, pruned_day: AtomicI64::new(-1) };
+        let rotating =
+            PruningDailyFileAppender { appender, directory, name, max_old_files, pruned_day: AtomicI64::new(-1) };
         rotating.prune_if_due();
         rotating
     }
@@ -54,7 +55,7 @@ impl RotatingLogAppender {
     }
 }
 
-impl<'a> MakeWriter<'a> for RotatingLogAppender {
+impl<'a> MakeWriter<'a> for PruningDailyFileAppender {
     type Writer = <RollingFileAppender as MakeWriter<'a>>::Writer;
 
     fn make_writer(&'a self) -> Self::Writer {

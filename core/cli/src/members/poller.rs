@@ -31,7 +31,7 @@ pub(crate) struct EnsemblePoller {
     builder: ClientBuilder,
     uses_tls: bool,
     /// The named servers, followed by the discovered ones.
-    endpoints: Vec<MemberPollConnection>,
+    endpoints: Vec<PolledMember>,
     /// The list of members from the most up-to-date server, in the latest poll in which any server gave one.
     membership: Vec<MemberClientAddresses>,
     /// Whether the server that gave `membership` has a quorum, and its zxid. `None` until the current poll gets a list.
@@ -43,7 +43,7 @@ pub(crate) struct EnsemblePoller {
 }
 
 /// The poller's connection to one server, with the results of the latest queries to that server.
-struct MemberPollConnection {
+struct PolledMember {
     address: String,
     /// Whether the user named this server. If not, it was discovered from another server's member list.
     is_named: bool,
@@ -67,7 +67,7 @@ impl EnsemblePoller {
         let builder = builder.dedicated_thread(false);
         let mut endpoints = Vec::new();
         for host in hosts {
-            let endpoint = MemberPollConnection::connect(&builder, host.to_string(), None);
+            let endpoint = PolledMember::connect(&builder, host.to_string(), None);
             endpoint.client.as_ref().map_err(Error::clone)?;
             endpoints.push(endpoint);
         }
@@ -201,7 +201,7 @@ impl EnsemblePoller {
             if let Some(endpoint) = self.endpoints.iter_mut().find(|endpoint| endpoint.address == address) {
                 endpoint.id.get_or_insert(id);
             } else if self.endpoints.iter().all(|endpoint| endpoint.id != Some(id)) {
-                self.endpoints.push(MemberPollConnection::connect(&self.builder, address, Some(id)));
+                self.endpoints.push(PolledMember::connect(&self.builder, address, Some(id)));
             }
         }
         known
@@ -255,11 +255,11 @@ impl EnsemblePoller {
     }
 }
 
-impl MemberPollConnection {
+impl PolledMember {
     /// Starts to connect to `address`. `id` is `None` for a server that the user named.
     fn connect(builder: &ClientBuilder, address: String, id: Option<i64>) -> Self {
         let client = builder.clone().hosts(&address).connect_lazily();
-        MemberPollConnection { address, is_named: id.is_none(), id, client, history: Vec::new(), status: None }
+        PolledMember { address, is_named: id.is_none(), id, client, history: Vec::new(), status: None }
     }
 }
 

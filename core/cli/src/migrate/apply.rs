@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 
 use super::checks;
 use super::collect::{MigrationSurveyTargets, collect_survey};
-use super::finding::{FindingSeverity, MigrationFinding};
+use super::finding::{MigrationFinding, MigrationFindingSeverity};
 use super::interrupt::{InterruptListener, MigrateCommandStepError};
 use super::options::MigrateOptions;
 use super::outcome::{EnsembleMigrationError, MemberStatusAfterMigration};
@@ -77,7 +77,9 @@ pub(super) async fn apply(
         if checks::has_blocker(&found) {
             return Err(EnsembleMigrationError::Blocked(found));
         }
-        found.retain(|finding| finding.severity == FindingSeverity::Warning && !reported_warnings.contains(finding));
+        found.retain(|finding| {
+            finding.severity == MigrationFindingSeverity::Warning && !reported_warnings.contains(finding)
+        });
         reporter.warnings(&found);
         reported_warnings.append(&mut found);
         // Loading the data can take minutes, in which a member can fail or the leader can change, so survey again.
@@ -307,7 +309,7 @@ impl MemberMigrationRunner<'_> {
         let mismatches = info.digest_mismatches().unwrap_or(0);
         let is_settled = catch_up.mismatches.replace(mismatches) == Some(mismatches);
         let found = checks::find(survey, self.goal);
-        if let Some(finding) = found.iter().find(|finding| finding.severity == FindingSeverity::Blocker) {
+        if let Some(finding) = found.iter().find(|finding| finding.severity == MigrationFindingSeverity::Blocker) {
             let prefix = finding.member.map_or_default(|id| format!("server.{id}: "));
             return Err(format!("{prefix}{} (action: {})", finding.description, finding.remedy));
         }

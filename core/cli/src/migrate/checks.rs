@@ -8,8 +8,8 @@ use menagerie_core::wire::HostPort;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::QuorumVerifier;
 
-use super::finding::{FindingSeverity, MigrationFinding};
-use super::server_info::{FourLetterQueryResult, ParsedFourLetterResponses, ServerImplementation};
+use super::finding::{MigrationFinding, MigrationFindingSeverity};
+use super::server_info::{ParsedFourLetterResponses, ServerImplementation, SurveyedServerState};
 use super::survey::{EnsembleSurvey, MigrationLocalConfigAndDisk, MigrationMemberStatus, is_wildcard_for};
 use super::{digests, features, rollback_settings};
 use crate::text::count;
@@ -78,7 +78,7 @@ pub(super) fn find(survey: &EnsembleSurvey, goal: ServerImplementation) -> Vec<M
     if goal == ServerImplementation::Apache && survey.members.len() > 1 && survey.members.values().all(runs_menagerie) {
         let description = "the first Apache member joins only after all clients have reconnected and received \
             ZooKeeper's session passwords, which can be computed from session ids";
-        list.add(FindingSeverity::Note, None, description, "keep --timeout above maxSessionTimeout");
+        list.add(MigrationFindingSeverity::Note, None, description, "keep --timeout above maxSessionTimeout");
     }
     list.0.sort_by_key(|finding| (finding.severity, finding.member));
     list.0
@@ -86,7 +86,7 @@ pub(super) fn find(survey: &EnsembleSurvey, goal: ServerImplementation) -> Vec<M
 
 /// Returns whether any finding is a blocker.
 pub(super) fn has_blocker(findings: &[MigrationFinding]) -> bool {
-    findings.iter().any(|finding| finding.severity == FindingSeverity::Blocker)
+    findings.iter().any(|finding| finding.severity == MigrationFindingSeverity::Blocker)
 }
 
 /// Returns a blocker for each serving member whose tree digest would be unavailable for the comparison after a step.
@@ -110,8 +110,8 @@ pub(super) fn find_digest_blockers(survey: &EnsembleSurvey) -> Vec<MigrationFind
 }
 
 /// Returns whether the server reports standalone mode.
-fn is_standalone(state: &FourLetterQueryResult) -> bool {
-    matches!(state, FourLetterQueryResult::Serving(info) if info.mode == "standalone")
+fn is_standalone(state: &SurveyedServerState) -> bool {
+    matches!(state, SurveyedServerState::Serving(info) if info.mode == "standalone")
 }
 
 /// Returns whether Menagerie member `id`, with the list `own` and without `reconfigEnabled`, refuses a leader that has
@@ -123,20 +123,16 @@ fn would_refuse_leader(id: i64, own: &EnsembleConfig, running: &EnsembleConfig) 
 }
 
 /// Returns the description and the remedy for a queried address that matches no member.
-fn describe_unidentified(
-    survey: &EnsembleSurvey,
-    address: &HostPort,
-    state: &FourLetterQueryResult,
-) -> (String, String) {
+fn describe_unidentified(survey: &EnsembleSurvey, address: &HostPort, state: &SurveyedServerState) -> (String, String) {
     let info = match state {
         _ if is_standalone(state) => {
             return (format!("{address} is {STANDALONE_PROBLEM}"), STANDALONE_REMEDY.to_owned());
         }
-        FourLetterQueryResult::Serving(info) => info,
-        FourLetterQueryResult::NotServing(response) => {
+        SurveyedServerState::Serving(info) => info,
+        SurveyedServerState::NotServing(response) => {
             return (format!("{address} is not serving requests: {response}"), "see its log".to_owned());
         }
-        FourLetterQueryResult::Unreachable(reason) => {
+        SurveyedServerState::Unreachable(reason) => {
             return (format!("{address} is unreachable: {reason}"), "start it, or correct the address".to_owned());
         }
     };
@@ -161,7 +157,13 @@ fn describe_unidentified(
 struct MigrationFindingCollector(Vec<MigrationFinding>);
 
 impl MigrationFindingCollector {
-    fn add(&mut self, severity: FindingSeverity, member: Option<i64>, description: impl Into<String>, remedy: &str) {
+    fn add(
+        &mut self,
+        severity: MigrationFindingSeverity,
+        member: Option<i64>,
+        description: impl Into<String>,
+        remedy: &str,
+    ) {
         self.0.push(MigrationFinding { severity, member, description: description.into(), remedy: remedy.to_owned() });
     }
 
@@ -234,18 +236,18 @@ impl MigrationFindingCollector {
         for (id, member) in &survey.members {
             let id = Some(*id);
             match (&member.state, &member.address) {
-                (FourLetterQueryResult::Serving(info), _) => self.check_server(id, info, goal),
-                (FourLetterQueryResult::NotServing(response), _) => {
+                (SurveyedServerState::Serving(info), _) => self.check_server(id, info, goal),
+                (SurveyedServerState::NotServing(response), _) => {
                     let remedy = "check its log and wait until it serves";
                     self.add_blocker(id, format!("not serving requests: {response}"), remedy);
                 }
-                (FourLetterQueryResult::Unreachable(reason), Some(address)) => {
+                (SurveyedServerState::Unreachable(reason), Some(address)) => {
                     let description = format!("unreachable at {address}: {reason}");
                     let remedy =
                         "start it, or remove it from the member list; no other member may be stopped while it is down";
                     self.add_blocker(id, description, remedy);
                 }
-                (FourLetterQueryResult::Unreachable(_), None) => {
+                (SurveyedServerState::Unreachable(_), None) => {
                     let remedy = "pass the client addresses of all members with --connect";
                     self.add_blocker(id, "its client port is unknown", remedy);
                 }
@@ -376,7 +378,7 @@ impl MigrationFindingCollector {
     ) {
         let info = survey.members.get(&id).and_then(MigrationMemberStatus::info);
         let is_replaced = info.is_some_and(|info| info.implementation == goal);
-        let severity = if is_replaced { FindingSeverity::Note } else { FindingSeverity::Blocker };
+        let severity = if is_replaced { MigrationFindingSeverity::Note } else { MigrationFindingSeverity::Blocker };
         for (key, path) in relative_paths(local) {
             let description = format!("{key}: {path} is relative, so it depends on the server's working directory");
             self.add(severity, Some(id), description, "write the absolute path in zoo.cfg; no restart is needed");
@@ -448,7 +450,7 @@ impl MigrationFindingCollector {
             self.add(severity, Some(id), format!("{key}: {description}"), remedy);
         }
         for warning in local.config.warnings.iter().filter(|warning| !features::is_known(&warning.key)) {
-            self.add(FindingSeverity::Note, Some(id), warning.to_string(), "none, if this is acceptable");
+            self.add(MigrationFindingSeverity::Note, Some(id), warning.to_string(), "none, if this is acceptable");
         }
     }
 
@@ -458,13 +460,13 @@ impl MigrationFindingCollector {
         if !elsewhere.is_empty() {
             let description = format!("the files of {} were not checked from this host", elsewhere.join(", "));
             let remedy = "run this command on each host with its zoo.cfg before you begin";
-            self.add(FindingSeverity::Note, None, description, remedy);
+            self.add(MigrationFindingSeverity::Note, None, description, remedy);
         }
         let description = "settings passed to Apache's JVM as -D flags (in zookeeper-env.sh, java.env or a \
             systemd unit) are not in zoo.cfg";
         let remedy =
             "copy the ones you need, such as jute.maxbuffer, into zoo.cfg without the prefix `-Dzookeeper.` or `-D`";
-        self.add(FindingSeverity::Note, None, description, remedy);
+        self.add(MigrationFindingSeverity::Note, None, description, remedy);
     }
 }
 

@@ -17,7 +17,7 @@ use menagerie_core::wire::properties::{self, PropertyEntry};
 use menagerie_core::wire::{HostPort, is_wildcard_host};
 use rustix::fs::Access;
 
-use super::server_info::{FourLetterQueryResult, query_server};
+use super::server_info::{SurveyedServerState, query_server};
 use super::survey::{
     DataDirAccessAndSpace, EnsembleSurvey, MigrationLocalConfigAndDisk, MigrationMemberStatus, is_wildcard_for,
 };
@@ -59,7 +59,7 @@ pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> Ensemble
             && targets.addresses.is_empty()
         {
             // The running ensemble has another address for this member, so a failure at the old one is irrelevant.
-            responses.retain(|(at, state)| *at != old || !matches!(state, FourLetterQueryResult::Unreachable(_)));
+            responses.retain(|(at, state)| *at != old || !matches!(state, SurveyedServerState::Unreachable(_)));
         }
     }
     let mut members = BTreeMap::new();
@@ -74,7 +74,7 @@ pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> Ensemble
             (None, Some(address)) if targets.addresses.is_empty() => {
                 (Some(address.clone()), query_server(&targets.client, address, targets.query_timeout).await)
             }
-            (None, _) => (None, FourLetterQueryResult::Unreachable("its client port is unknown".to_owned())),
+            (None, _) => (None, SurveyedServerState::Unreachable("its client port is unknown".to_owned())),
         };
         members.insert(*id, MigrationMemberStatus { role: member.role, address, state });
     }
@@ -85,14 +85,14 @@ pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> Ensemble
 
 /// Returns whether the server at `address` is member `id`. Uses the id from `conf` if available, and otherwise the
 /// address.
-fn is_member(id: i64, known: Option<&HostPort>, address: &HostPort, state: &FourLetterQueryResult) -> bool {
+fn is_member(id: i64, known: Option<&HostPort>, address: &HostPort, state: &SurveyedServerState) -> bool {
     state.info().and_then(|info| info.conf.as_ref()).map_or(known == Some(address), |conf| conf.id == id)
 }
 
 /// Returns the membership with the highest version among the servers that answered `conf`, or else the one in the
 /// first local file. A member may list its own host as a wildcard address, so such hosts are taken from another list.
 fn running_ensemble(
-    responses: &[(HostPort, FourLetterQueryResult)],
+    responses: &[(HostPort, SurveyedServerState)],
     local: &BTreeMap<i64, MigrationLocalConfigAndDisk>,
 ) -> Option<EnsembleConfig> {
     let serving = responses.iter().filter_map(|(_, state)| state.info());
@@ -332,7 +332,7 @@ mod tests {
             let members = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2:observer\nversion=0";
             let mut info = ParsedFourLetterResponses::parse_srvr(&srvr).unwrap();
             info.conf = ConfResponse::parse_conf(&format!("serverId={id}\nmembership: \n{groups}{members}"));
-            (HostPort { host: format!("zk{id}"), port: 2181 }, FourLetterQueryResult::Serving(Box::new(info)))
+            (HostPort { host: format!("zk{id}"), port: 2181 }, SurveyedServerState::Serving(Box::new(info)))
         };
         let responses = [response(1, "follower", "group.1=1:2\n"), response(3, "observer", "")];
         assert!(running_ensemble(&responses, &BTreeMap::new()).unwrap().hierarchy.is_some());

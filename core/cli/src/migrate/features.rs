@@ -1,6 +1,6 @@
 //! Detects `zoo.cfg` keys that enable ZooKeeper features which Menagerie lacks or implements differently.
 
-use super::finding::FindingSeverity::{self, Blocker, Warning};
+use super::finding::MigrationFindingSeverity::{self, Blocker, Warning};
 
 /// A ZooKeeper feature that affects a migration, and the key that enables it.
 struct UnsupportedZooKeeperFeature {
@@ -8,7 +8,7 @@ struct UnsupportedZooKeeperFeature {
     key: &'static str,
     /// Returns whether a value of the key enables the feature.
     is_enabled: fn(&str) -> bool,
-    severity: FindingSeverity,
+    severity: MigrationFindingSeverity,
     description: &'static str,
     remedy: &'static str,
 }
@@ -45,7 +45,7 @@ const FEATURES: &[UnsupportedZooKeeperFeature] = &[
 /// Returns `(severity, "key=value", description, remedy)` for each key that enables an incompatible feature.
 pub(super) fn find_incompatible(
     keys: &[(String, String)],
-) -> impl Iterator<Item = (FindingSeverity, String, &'static str, &'static str)> {
+) -> impl Iterator<Item = (MigrationFindingSeverity, String, &'static str, &'static str)> {
     keys.iter().filter_map(|(key, value)| {
         let feature = FEATURES.iter().find(|feature| key_matches(feature.key, key) && (feature.is_enabled)(value))?;
         Some((feature.severity, format!("{key}={value}"), feature.description, feature.remedy))

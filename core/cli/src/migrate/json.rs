@@ -4,9 +4,9 @@ use menagerie_core::wire::ensemble::MemberVotingRole;
 use serde_json::{Value, json};
 
 use super::checks::has_blocker;
-use super::finding::{FindingSeverity, MigrationFinding};
+use super::finding::{MigrationFinding, MigrationFindingSeverity};
 use super::plan::RollingMigrationPlan;
-use super::server_info::FourLetterQueryResult;
+use super::server_info::SurveyedServerState;
 use super::survey::{EnsembleSurvey, MigrationMemberStatus};
 
 /// Returns the complete report as one JSON object.
@@ -33,9 +33,9 @@ pub(super) fn report(survey: &EnsembleSurvey, findings: &[MigrationFinding], pla
 pub(super) fn findings(findings: &[MigrationFinding]) -> Vec<Value> {
     let one = |finding: &MigrationFinding| {
         let severity = match finding.severity {
-            FindingSeverity::Blocker => "blocker",
-            FindingSeverity::Warning => "warning",
-            FindingSeverity::Note => "note",
+            MigrationFindingSeverity::Blocker => "blocker",
+            MigrationFindingSeverity::Warning => "warning",
+            MigrationFindingSeverity::Note => "note",
         };
         json!({
             "severity": severity, "member": finding.member, "description": finding.description,
@@ -51,12 +51,12 @@ fn member(id: i64, member: &MigrationMemberStatus, survey: &EnsembleSurvey) -> V
         "id": id, "votes": member.role == MemberVotingRole::Participant, "address": address, "thisHost": here,
     });
     let state = match &member.state {
-        FourLetterQueryResult::Serving(info) => json!({
+        SurveyedServerState::Serving(info) => json!({
             "software": info.implementation.to_string(), "version": info.version, "mode": info.mode,
             "zxid": info.zxid.to_string(), "outstanding": info.outstanding,
             "digests": info.digests.as_ref().map(std::collections::BTreeMap::len),
         }),
-        FourLetterQueryResult::NotServing(error) | FourLetterQueryResult::Unreachable(error) => {
+        SurveyedServerState::NotServing(error) | SurveyedServerState::Unreachable(error) => {
             json!({ "error": error })
         }
     };

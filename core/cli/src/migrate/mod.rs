@@ -40,7 +40,7 @@ use std::time::Duration;
 use collect::MigrationSurveyTargets;
 use menagerie_core::four_letter::FourLetterClient;
 use reporter::MigrationReporter;
-use server_info::{FourLetterQueryResult, ServerImplementation};
+use server_info::{ServerImplementation, SurveyedServerState};
 use survey::EnsembleSurvey;
 
 pub use commands::MemberStartStopCommands;
@@ -131,5 +131,5 @@ fn is_unreachable(survey: &EnsembleSurvey) -> bool {
     let members = survey.members.values().map(|member| &member.state);
     let unidentified = survey.unidentified.iter().map(|(_, state)| state);
     let mut states = members.chain(unidentified).peekable();
-    states.peek().is_some() && states.all(|state| matches!(state, FourLetterQueryResult::Unreachable(_)))
+    states.peek().is_some() && states.all(|state| matches!(state, SurveyedServerState::Unreachable(_)))
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::finding::FindingSeverity::{Blocker, Warning};
 use super::finding::MigrationFinding;
+use super::finding::MigrationFindingSeverity::{Blocker, Warning};
 use super::survey::MigrationLocalConfigAndDisk;
 
 /// Keys that `QuorumPeerConfig` and `QuorumCnxManager` parse with `Integer.parseInt` in ZooKeeper 3.8 and 3.9. That

@@ -144,7 +144,7 @@ pub(super) fn digests(text: &str) -> Option<BTreeMap<u64, u64>> {
 
 /// The result of querying a server with four-letter words.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum FourLetterQueryResult {
+pub(super) enum SurveyedServerState {
     /// The server is serving requests.
     Serving(Box<ParsedFourLetterResponses>),
     /// The server accepted the query, but sent no valid `srvr` statistics, or its disk is full. Contains the first line
@@ -154,7 +154,7 @@ pub(super) enum FourLetterQueryResult {
     Unreachable(String),
 }
 
-impl FourLetterQueryResult {
+impl SurveyedServerState {
     /// Returns the server's responses, if it is serving requests.
     pub(super) fn info(&self) -> Option<&ParsedFourLetterResponses> {
         if let Self::Serving(info) = self { Some(info) } else { None }
@@ -166,9 +166,9 @@ pub(super) async fn query_server(
     client: &FourLetterClient,
     address: &HostPort,
     timeout: Duration,
-) -> FourLetterQueryResult {
+) -> SurveyedServerState {
     let mut info = match query_srvr(client, address, timeout).await {
-        FourLetterQueryResult::Serving(info) => info,
+        SurveyedServerState::Serving(info) => info,
         failure => return failure,
     };
     let text = async |word| client.query(address, word, timeout).await.unwrap_or_default();
@@ -184,22 +184,22 @@ pub(super) async fn query_server(
             return again;
         }
     }
-    FourLetterQueryResult::Serving(info)
+    SurveyedServerState::Serving(info)
 }
 
-async fn query_srvr(client: &FourLetterClient, address: &HostPort, timeout: Duration) -> FourLetterQueryResult {
+async fn query_srvr(client: &FourLetterClient, address: &HostPort, timeout: Duration) -> SurveyedServerState {
     let srvr = match client.query(address, "srvr", timeout).await {
         Ok(text) => text,
-        Err(error) => return FourLetterQueryResult::Unreachable(error.to_string()),
+        Err(error) => return SurveyedServerState::Unreachable(error.to_string()),
     };
     // A member with a full disk still reports its role while there are no writes. It cannot acknowledge a write, so it
     // must not count towards a quorum.
     if srvr.contains(menagerie_core::server::DISK_FULL_NOTICE) {
-        return FourLetterQueryResult::NotServing("its disk is almost full, so it cannot log writes".to_owned());
+        return SurveyedServerState::NotServing("its disk is almost full, so it cannot log writes".to_owned());
     }
     match ParsedFourLetterResponses::parse_srvr(&srvr) {
-        Some(info) => FourLetterQueryResult::Serving(Box::new(info)),
-        None => FourLetterQueryResult::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned()),
+        Some(info) => SurveyedServerState::Serving(Box::new(info)),
+        None => SurveyedServerState::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned()),
     }
 }
 

@@ -8,7 +8,7 @@ use menagerie_core::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberVot
 use menagerie_core::wire::{HostPort, Zxid, is_wildcard_host};
 use menagerie_core::zab::QuorumVerifier;
 
-use super::server_info::{FourLetterQueryResult, ParsedFourLetterResponses, ServerImplementation};
+use super::server_info::{ParsedFourLetterResponses, ServerImplementation, SurveyedServerState};
 
 /// The state of an ensemble at one point in time, as collected by `menagerie migrate`.
 #[derive(Clone, Debug, Default)]
@@ -19,7 +19,7 @@ pub(super) struct EnsembleSurvey {
     /// The status of each member, by id.
     pub(super) members: BTreeMap<i64, MigrationMemberStatus>,
     /// Queried addresses that could not be matched to a member id, with their responses.
-    pub(super) unidentified: Vec<(HostPort, FourLetterQueryResult)>,
+    pub(super) unidentified: Vec<(HostPort, SurveyedServerState)>,
     /// The members that were not queried at their configured address, so that only `conf` identifies them.
     pub(super) identified_by_conf: BTreeSet<i64>,
     /// The members configured on this host, by id.
@@ -36,7 +36,7 @@ pub(super) struct MigrationMemberStatus {
     /// The member's client address, if known.
     pub(super) address: Option<HostPort>,
     /// The result of querying the member.
-    pub(super) state: FourLetterQueryResult,
+    pub(super) state: SurveyedServerState,
 }
 
 /// The configuration and disk usage of a member on this host.

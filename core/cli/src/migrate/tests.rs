@@ -12,10 +12,10 @@ use menagerie_core::wire::{HostPort, Zxid};
 use super::checks;
 use super::commands::MemberStartStopCommands;
 use super::files::tests::member_with_files;
-use super::finding::{FindingSeverity, MigrationFinding};
+use super::finding::{MigrationFinding, MigrationFindingSeverity};
 use super::server_info::ServerImplementation::{Apache, Menagerie};
 use super::server_info::{
-    ConfResponse, FourLetterQueryResult, MntrResponse, ParsedFourLetterResponses, ServerImplementation, digests,
+    ConfResponse, MntrResponse, ParsedFourLetterResponses, ServerImplementation, SurveyedServerState, digests,
 };
 use super::survey::{DataDirAccessAndSpace, EnsembleSurvey, MigrationLocalConfigAndDisk, MigrationMemberStatus};
 use super::{json, plan, text};
@@ -49,8 +49,7 @@ fn healthy() -> EnsembleSurvey {
     let modes = BTreeMap::from([(1, "follower"), (2, "leader"), (3, "follower"), (4, "observer")]);
     let member = |(id, member): (&i64, &menagerie_core::wire::ensemble::ConfiguredMember)| {
         let address = HostPort { host: format!("zk{id}"), port: 2181 };
-        let state =
-            FourLetterQueryResult::Serving(Box::new(server_info(*id, "3.8.0-5a02a05", modes[id], 0x1_0000_0123)));
+        let state = SurveyedServerState::Serving(Box::new(server_info(*id, "3.8.0-5a02a05", modes[id], 0x1_0000_0123)));
         (*id, MigrationMemberStatus { role: member.role, address: Some(address), state })
     };
     let members = ensemble.members.iter().map(member).collect();
@@ -68,7 +67,7 @@ fn healthy() -> EnsembleSurvey {
 
 fn server_info_mut(survey: &mut EnsembleSurvey, id: i64) -> &mut ParsedFourLetterResponses {
     match &mut survey.members.get_mut(&id).unwrap().state {
-        FourLetterQueryResult::Serving(server_info) => server_info,
+        SurveyedServerState::Serving(server_info) => server_info,
         other => panic!("server.{id} is {other:?}"),
     }
 }
@@ -76,7 +75,7 @@ fn server_info_mut(survey: &mut EnsembleSurvey, id: i64) -> &mut ParsedFourLette
 /// Returns a healthy ensemble whose leader was not queried.
 fn without_the_leaders_address() -> EnsembleSurvey {
     let (mut survey, role) = (healthy(), MemberVotingRole::Participant);
-    let state = FourLetterQueryResult::Unreachable("its client port is unknown".to_owned());
+    let state = SurveyedServerState::Unreachable("its client port is unknown".to_owned());
     survey.members.insert(2, MigrationMemberStatus { role, address: None, state });
     survey
 }
@@ -98,7 +97,7 @@ fn assert_golden(name: &str, actual: &str) {
 
 fn blockers(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
     let mut found = checks::find(survey, Menagerie);
-    found.retain(|finding| finding.severity == FindingSeverity::Blocker);
+    found.retain(|finding| finding.severity == MigrationFindingSeverity::Blocker);
     found
 }
 
@@ -131,7 +130,7 @@ fn reports_explain_the_change_of_session_passwords() {
 fn unhealthy_ensemble_reports_blockers() {
     let mut survey = healthy();
     survey.members.get_mut(&3).unwrap().state =
-        FourLetterQueryResult::Unreachable("Connection refused (os error 111)".to_owned());
+        SurveyedServerState::Unreachable("Connection refused (os error 111)".to_owned());
     server_info_mut(&mut survey, 1).mntr.as_mut().unwrap().digest_mismatches = Some(3);
     server_info_mut(&mut survey, 2).digests = digests("100000080: 99\n");
     server_info_mut(&mut survey, 4).digests = None;
@@ -182,7 +181,7 @@ fn each_problem_yields_exactly_one_blocker() {
 /// Regression test: the checks ignored `reconfigEnabled`, so a member without it refused the leader after its swap.
 #[test]
 fn missing_reconfig_enabled_is_reported() {
-    use FindingSeverity::{Blocker, Warning};
+    use MigrationFindingSeverity::{Blocker, Warning};
     let reported = |survey: &EnsembleSurvey| {
         let mut found = checks::find(survey, Menagerie);
         found.retain(|finding| finding.description.contains("reconfigEnabled"));
@@ -242,7 +241,7 @@ fn standalone_and_foreign_servers_are_identified() {
     assert!(standalone.conf.is_some());
     let address = HostPort { host: "zk".to_owned(), port: 2181 };
     let survey = |server_info| EnsembleSurvey {
-        unidentified: vec![(address.clone(), FourLetterQueryResult::Serving(Box::new(server_info)))],
+        unidentified: vec![(address.clone(), SurveyedServerState::Serving(Box::new(server_info)))],
         ..EnsembleSurvey::default()
     };
     let found = blockers(&survey(standalone));
@@ -273,7 +272,7 @@ fn members_without_hash_block_digest_comparison() {
 fn plan_flags_steps_that_would_lose_the_quorum() {
     let mut survey = healthy();
     assert!(plan::plan(&survey, Menagerie, &commands()).steps.iter().all(|step| step.keeps_quorum));
-    survey.members.get_mut(&3).unwrap().state = FourLetterQueryResult::Unreachable("gone".to_owned());
+    survey.members.get_mut(&3).unwrap().state = SurveyedServerState::Unreachable("gone".to_owned());
     let plan = plan::plan(&survey, Menagerie, &commands());
     let keeps: Vec<_> = plan.steps.iter().map(|step| (step.id, step.keeps_quorum)).collect();
     assert_eq!(keeps, [(4, true), (1, false), (3, true), (2, false)], "an observer does not count towards the quorum");
@@ -374,7 +373,11 @@ fn log_gap_after_the_snapshot_is_a_blocker() {
     survey.local = BTreeMap::from([(1, local.clone()), (2, local)]);
     let found = super::data_checks::find(&survey);
     let gaps = found.iter().filter(|finding| finding.description.contains("gap between 0x4b and 0x4d"));
-    assert_eq!(gaps.map(|finding| finding.severity).collect::<Vec<_>>(), [FindingSeverity::Blocker; 2], "{found:?}");
+    assert_eq!(
+        gaps.map(|finding| finding.severity).collect::<Vec<_>>(),
+        [MigrationFindingSeverity::Blocker; 2],
+        "{found:?}"
+    );
 }
 
 /// Regression test: a member whose files could not be recovered was not reported if another local member's could.

@@ -7,9 +7,9 @@ use menagerie_core::wire::ensemble::MemberVotingRole;
 
 use super::commands::shell_quote;
 use super::digests;
-use super::finding::{FindingSeverity, MigrationFinding};
+use super::finding::{MigrationFinding, MigrationFindingSeverity};
 use super::plan::{MemberMigrationPlan, RollingMigrationPlan};
-use super::server_info::{FourLetterQueryResult, ParsedFourLetterResponses, ServerImplementation};
+use super::server_info::{ParsedFourLetterResponses, ServerImplementation, SurveyedServerState};
 use super::survey::{EnsembleSurvey, MigrationMemberStatus};
 
 /// Formats the member list, with one status line per member.
@@ -31,12 +31,12 @@ fn write_member(text: &mut String, id: i64, member: &MigrationMemberStatus, surv
     let address = member.address.as_ref().map_or_else(|| "address unknown".to_owned(), ToString::to_string);
     let here = if survey.local.contains_key(&id) { "  (this host)" } else { "" };
     let state = match &member.state {
-        FourLetterQueryResult::Serving(info) => {
+        SurveyedServerState::Serving(info) => {
             let software = format!("{} {}", info.implementation, info.version);
             format!("{software:<16}  {:<10}  at {}", info.mode, info.zxid)
         }
-        FourLetterQueryResult::NotServing(_) => "not serving".to_owned(),
-        FourLetterQueryResult::Unreachable(_) => "unreachable".to_owned(),
+        SurveyedServerState::NotServing(_) => "not serving".to_owned(),
+        SurveyedServerState::Unreachable(_) => "unreachable".to_owned(),
     };
     let votes = if member.role == MemberVotingRole::Observer { "  (no vote)" } else { "" };
     let _ = writeln!(text, "  server.{id:<4} {address:<24}  {state}{votes}{here}");
@@ -46,9 +46,9 @@ fn write_member(text: &mut String, id: i64, member: &MigrationMemberStatus, surv
 pub(super) fn findings(findings: &[MigrationFinding]) -> String {
     let mut text = String::new();
     for (severity, title) in [
-        (FindingSeverity::Blocker, "Blockers (fix these first):"),
-        (FindingSeverity::Warning, "Warnings:"),
-        (FindingSeverity::Note, "Notes:"),
+        (MigrationFindingSeverity::Blocker, "Blockers (fix these first):"),
+        (MigrationFindingSeverity::Warning, "Warnings:"),
+        (MigrationFindingSeverity::Note, "Notes:"),
     ] {
         let these: Vec<_> = findings.iter().filter(|finding| finding.severity == severity).collect();
         if these.is_empty() {
@@ -60,7 +60,7 @@ pub(super) fn findings(findings: &[MigrationFinding]) -> String {
             let _ = writeln!(text, "  - {prefix}{}\n    action: {}", finding.description, finding.remedy);
         }
     }
-    if findings.iter().all(|finding| finding.severity != FindingSeverity::Blocker) {
+    if findings.iter().all(|finding| finding.severity != MigrationFindingSeverity::Blocker) {
         let _ = writeln!(text, "No blockers found.");
     }
     text

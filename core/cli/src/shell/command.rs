@@ -31,8 +31,8 @@ pub(super) enum ShellCommand {
     Find { path: String, filter: FindFilter, stat: bool },
     Diff(ShellDiffArgs),
     Recipes { path: String },
-    Export(ExportArgs),
-    Import(ImportArgs),
+    Export(ShellExportArgs),
+    Import(ShellImportArgs),
     ListQuota { path: String },
     SetQuota { path: String, limits: QuotaLimitUpdates },
     DelQuota { path: String, only: Vec<QuotaLimitField> },
@@ -65,7 +65,7 @@ pub(super) struct ShellDiffArgs {
 
 /// Arguments of `export`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ExportArgs {
+pub(super) struct ShellExportArgs {
     pub(super) path: String,
     pub(super) file: Option<String>,
     pub(super) replace: bool,
@@ -74,7 +74,7 @@ pub(super) struct ExportArgs {
 /// Arguments of `import`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
-pub(super) struct ImportArgs {
+pub(super) struct ShellImportArgs {
     pub(super) file: String,
     /// Destination path for the root of the export. `None` keeps the original path.
     pub(super) to: Option<String>,
@@ -156,7 +156,7 @@ impl ShellCommand {
             | Self::Tree { path, .. }
             | Self::Find { path, .. }
             | Self::Recipes { path }
-            | Self::Export(ExportArgs { path, .. })
+            | Self::Export(ShellExportArgs { path, .. })
             | Self::ListQuota { path }
             | Self::SetQuota { path, .. }
             | Self::DelQuota { path, .. }

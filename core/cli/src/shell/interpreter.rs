@@ -9,7 +9,7 @@ use super::error::ShellError;
 use super::execute::ShellCommandRunner;
 use super::options::ShellOptions;
 use super::output::{ShellOutputSettings, ShellOutputWriter, write_json};
-use super::parser::{ParsedCommand, parse_command};
+use super::parser::{ParsedShellCommand, parse_command};
 use super::style::TerminalStyle;
 use super::watches::{ShellEventPrintFn, ShellWatches};
 use super::{format, help, words};
@@ -213,14 +213,14 @@ impl Shell {
         ShellOutputSettings { json: json || self.options.json, for_terminal, style }
     }
 
-    fn redo(&self, number: usize, out: ShellOutputWriter<'_>) -> Result<ParsedCommand, ShellError> {
+    fn redo(&self, number: usize, out: ShellOutputWriter<'_>) -> Result<ParsedShellCommand, ShellError> {
         let missing = || ShellError::usage(format_args!("redo: there is no command {number}; `history` lists them"));
         let line = self.history_line(number).ok_or_else(missing)?;
         if self.mode == ShellOutputMode::Interactive {
             writeln!(out, "{}", redact(line))?;
         }
         match parse_command(&words::split(line).map_err(ShellError::usage)?, &self.directory)? {
-            ParsedCommand { command: ShellCommand::Redo { .. }, .. } => {
+            ParsedShellCommand { command: ShellCommand::Redo { .. }, .. } => {
                 Err(ShellError::usage("redo: cannot repeat another redo"))
             }
             parsed => Ok(parsed),

@@ -17,7 +17,7 @@ pub(super) enum CommandParseError {
 
 /// A parsed command with its output flag and warnings.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ParsedCommand {
+pub(super) struct ParsedShellCommand {
     pub(super) command: ShellCommand,
     /// Whether `--json` was given.
     pub(super) json: bool,
@@ -28,16 +28,16 @@ pub(super) struct ParsedCommand {
 }
 
 /// Parses a command from its words. The first word is the command's name. Relative paths start at `directory`.
-pub(super) fn parse_command(words: &[String], directory: &str) -> Result<ParsedCommand, CommandParseError> {
+pub(super) fn parse_command(words: &[String], directory: &str) -> Result<ParsedShellCommand, CommandParseError> {
     let (name, rest) = words.split_first().map_or(("", &[][..]), |(name, rest)| (name.as_str(), rest));
     let Some(spec) = find(name) else { return Err(unknown_command(name)) };
     if rest.iter().take_while(|word| *word != "--").any(|word| word == "-?" || word == "--help") {
         let command = ShellCommand::Help { topic: Some(spec.name.to_owned()) };
-        return Ok(ParsedCommand { command, json: false, warnings: Vec::new(), trimmed_path: None });
+        return Ok(ParsedShellCommand { command, json: false, warnings: Vec::new(), trimmed_path: None });
     }
     let parsed = ParsedShellArgs::parse(spec.flags, rest, directory).and_then(|mut args| {
         let (command, json) = ((spec.parse)(&mut args)?, args.has("json"));
-        Ok(ParsedCommand { command, json, trimmed_path: args.trimmed_path.take(), warnings: args.finish()? })
+        Ok(ParsedShellCommand { command, json, trimmed_path: args.trimmed_path.take(), warnings: args.finish()? })
     });
     parsed.map_err(|detail| CommandParseError::Usage { name: spec.name, detail })
 }

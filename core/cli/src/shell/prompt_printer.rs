@@ -17,16 +17,16 @@ const MAX_PENDING_BYTES: usize = 16 << 20;
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The owner of the printing thread. Dropping it waits up to `EXIT_TIMEOUT` for the pending text to be printed.
-pub(super) struct ShellBackgroundPrinter(Arc<PrintQueue>);
+pub(super) struct ShellBackgroundPrinter(Arc<ShellPrintQueue>);
 
 #[derive(Default)]
-struct PrintQueue {
-    pending: Mutex<PrintQueueState>,
+struct ShellPrintQueue {
+    pending: Mutex<ShellPrintQueueState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct PrintQueueState {
+struct ShellPrintQueueState {
     events: VecDeque<String>,
     /// The total size of `events`.
     bytes: usize,
@@ -43,7 +43,7 @@ impl ShellBackgroundPrinter {
     /// # Errors
     /// Fails if the thread cannot be started.
     pub(super) fn start(print: impl FnMut(String) + Send + 'static) -> io::Result<Self> {
-        let queue = Arc::new(PrintQueue::default());
+        let queue = Arc::new(ShellPrintQueue::default());
         let shared = Arc::clone(&queue);
         // The thread is never joined, because `print` may block forever after the last prompt.
         std::thread::Builder::new().name("prompt-printer".to_owned()).spawn(move || shared.run(print))?;
@@ -75,7 +75,7 @@ impl Drop for ShellBackgroundPrinter {
     }
 }
 
-impl PrintQueue {
+impl ShellPrintQueue {
     fn run(&self, mut print: impl FnMut(String)) {
         while let Some(text) = self.next() {
             print(text);
@@ -102,7 +102,7 @@ impl PrintQueue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, PrintQueueState> {
+    fn lock(&self) -> MutexGuard<'_, ShellPrintQueueState> {
         self.pending.lock()
     }
 }

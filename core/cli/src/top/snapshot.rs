@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use menagerie_core::inspect::activity::{
-    ContendedLockReport, IdentityTrafficReport, MemberReport, PathTrafficReport, SessionTrafficReport, SlowRequest,
+    ContendedLockStatus, IdentityTrafficReport, MemberReport, PathTrafficReport, SessionTrafficReport, SlowRequest,
     TrafficRankings,
 };
 use menagerie_core::inspect::diagnosis::{self, DiagnosticFinding, MemberDiagnosisInput, MemberQueryOutcome};
@@ -37,7 +37,7 @@ pub(super) struct EnsembleOverview<'a> {
     pub(super) paths: Vec<PathTrafficReport>,
     /// The slow requests of all members, newest first.
     pub(super) slow_requests: Vec<ReportItemWithMemberId<&'a SlowRequest>>,
-    pub(super) locks: Vec<ContendedLockReport>,
+    pub(super) locks: Vec<ContendedLockStatus>,
 }
 
 /// An entry of one member's report, such as a client or a slow request, with that member's id.

@@ -5,7 +5,7 @@ pub(crate) mod missing_chroot;
 use std::sync::Arc;
 
 use crate::client::error::ClientErrorCause;
-use crate::client::handle::RequestDefaults;
+use crate::client::handle::ClientRequestSettings;
 use crate::client::net::connect_string;
 use crate::client::net::connector::ServerConnector;
 use crate::client::session::SessionConfig;
@@ -156,7 +156,7 @@ impl ClientBuilder {
         let renewal = if self.single_session { SessionRenewalPolicy::Never } else { renewal };
         let lingering = executor.lingering_sockets();
         executor.spawn(transport::run(first, Arc::clone(&chain), connector.clone(), renewal, lingering));
-        let defaults = RequestDefaults { max_request_bytes, acl, renews_sessions: !self.single_session };
+        let defaults = ClientRequestSettings { max_request_bytes, acl, renews_sessions: !self.single_session };
         let client = Client::new(chain, chroot, defaults, executor, connector);
         if let Some(chroot_status) = client.inner.chroot_status.clone() {
             // Check the chroot before any other call, so that later NONODE errors can name a missing chroot as their

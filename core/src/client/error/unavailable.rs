@@ -66,12 +66,12 @@ pub(crate) fn format_failures(hosts: &[HostConnectFailure]) -> String {
 /// The resources that the application is waiting for, as named with `Client::label_wait`. Each label has a count of its
 /// live guards.
 #[derive(Debug, Default)]
-pub(crate) struct ClientWaitLabels(Mutex<BTreeMap<String, usize>>);
+pub(crate) struct OutageWarningLabels(Mutex<BTreeMap<String, usize>>);
 
 /// Maximum number of labels listed in a warning.
 const MAX_LISTED_LABELS: usize = 5;
 
-impl ClientWaitLabels {
+impl OutageWarningLabels {
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, usize>> {
         self.0.lock()
     }
@@ -93,12 +93,12 @@ impl ClientWaitLabels {
 #[derive(Debug)]
 #[must_use = "the label is removed when this guard is dropped"]
 pub struct OutageWarningLabelGuard {
-    labels: Arc<ClientWaitLabels>,
+    labels: Arc<OutageWarningLabels>,
     label: String,
 }
 
 impl OutageWarningLabelGuard {
-    pub(crate) fn register(labels: &Arc<ClientWaitLabels>, label: String) -> Self {
+    pub(crate) fn register(labels: &Arc<OutageWarningLabels>, label: String) -> Self {
         *labels.all().entry(label.clone()).or_default() += 1;
         OutageWarningLabelGuard { labels: Arc::clone(labels), label }
     }
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn labels_are_listed_until_their_last_guard_is_dropped() {
-        let labels = Arc::new(ClientWaitLabels::default());
+        let labels = Arc::new(OutageWarningLabels::default());
         let held: Vec<_> = (0..7).map(|n| OutageWarningLabelGuard::register(&labels, format!("lock /{n}"))).collect();
         let twice = OutageWarningLabelGuard::register(&labels, "lock /0".into());
         assert_eq!(labels.summary(), "lock /0, lock /1, lock /2, lock /3, lock /4 and 2 more");

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use super::linger::{LingeringSocket, LingeringSocketSet};
-use super::login::{SaslExchange, SaslMechanism};
+use super::login::{ClientSaslExchange, SaslMechanism};
 use super::resolver::HostResolver;
 use crate::wire::HostPort;
 
@@ -76,7 +76,7 @@ pub(crate) struct ServerConnector {
 }
 
 /// A newly opened stream and the SASL exchange to run on it, if any.
-pub(crate) type StreamAndSaslExchange = (ClientTransportStream, Option<Box<dyn SaslExchange>>);
+pub(crate) type StreamAndSaslExchange = (ClientTransportStream, Option<Box<dyn ClientSaslExchange>>);
 
 /// An open stream to a server. TCP has its own variant to avoid dynamic dispatch in the common case.
 pub(crate) enum ClientTransportStream {

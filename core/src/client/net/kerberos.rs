@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use super::login::{SaslBeginFuture, SaslExchange, SaslMechanism};
+use super::login::{ClientSaslExchange, SaslBeginFuture, SaslMechanism};
 use crate::nonpoison::Mutex;
 use crate::security::kerberos::{GssInitiator, KerberosError};
 use crate::security::sasl::{KerberosConfig, SaslServiceKind};
@@ -35,7 +35,7 @@ impl SaslMechanism for KerberosMechanism {
                 last_errors.insert(host.to_owned(), error.clone());
             }
             let (initiator, ticket) = begun.map_err(io::Error::other)?;
-            Ok(Box::new(GssapiExchange { initiator, ticket: Some(ticket) }) as Box<dyn SaslExchange>)
+            Ok(Box::new(GssapiExchange { initiator, ticket: Some(ticket) }) as Box<dyn ClientSaslExchange>)
         })
     }
 }
@@ -46,7 +46,7 @@ struct GssapiExchange {
     ticket: Option<Secret>,
 }
 
-impl SaslExchange for GssapiExchange {
+impl ClientSaslExchange for GssapiExchange {
     fn step(&mut self, token: &[u8]) -> Result<Option<Secret>, String> {
         match self.ticket.take() {
             Some(ticket) => Ok(Some(ticket)),

@@ -95,18 +95,18 @@ impl Drop for LingeringSocketSet {
         // The peer may be a task that this thread has yet to drop, such as a proxy in a test. So wait in the blocking
         // pool, which a runtime joins after it has dropped its tasks. The pool of a multi-thread runtime has usually
         // shut down by now. Tokio then drops the closure, so this thread waits while the other workers drop the tasks.
-        let guard = LingerOnDropGuard { sockets, timeout: self.timeout };
+        let guard = LingeringSocketWaitGuard { sockets, timeout: self.timeout };
         drop(self.runtime.spawn_blocking(move || drop(guard)));
     }
 }
 
 /// When dropped, blocks until the servers have closed all `sockets` or `timeout` has elapsed.
-struct LingerOnDropGuard {
+struct LingeringSocketWaitGuard {
     sockets: Vec<LingeringSocket>,
     timeout: Duration,
 }
 
-impl Drop for LingerOnDropGuard {
+impl Drop for LingeringSocketWaitGuard {
     #[expect(clippy::disallowed_methods, reason = "waits for real sockets, after tokio's timers have stopped")]
     fn drop(&mut self) {
         let deadline = Instant::now() + self.timeout;

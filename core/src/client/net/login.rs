@@ -13,10 +13,11 @@ pub(crate) trait SaslMechanism: fmt::Debug + Send + Sync {
     fn begin<'a>(&'a self, host: &'a str) -> SaslBeginFuture<'a>;
 }
 
-pub(crate) type SaslBeginFuture<'a> = Pin<Box<dyn Future<Output = io::Result<Box<dyn SaslExchange>>> + Send + 'a>>;
+pub(crate) type SaslBeginFuture<'a> =
+    Pin<Box<dyn Future<Output = io::Result<Box<dyn ClientSaslExchange>>> + Send + 'a>>;
 
 /// The client side of a SASL exchange in progress.
-pub(crate) trait SaslExchange: Send {
+pub(crate) trait ClientSaslExchange: Send {
     /// Processes the server's token (empty on the first call) and returns the client's next token, or `None` when the
     /// exchange is complete. An error is permanent.
     fn step(&mut self, token: &[u8]) -> Result<Option<Secret>, String>;

@@ -1,19 +1,19 @@
 //! SASL DIGEST-MD5 authentication, including nonce generation.
 
-use super::login::{SaslBeginFuture, SaslExchange, SaslMechanism};
+use super::login::{ClientSaslExchange, SaslBeginFuture, SaslMechanism};
 use crate::security::sasl::{self, DigestMd5Response, SaslServiceKind};
 use crate::wire::Secret;
 
 impl SaslMechanism for sasl::DigestMd5Credentials {
     fn begin<'a>(&'a self, _host: &'a str) -> SaslBeginFuture<'a> {
         Box::pin(async {
-            Ok(Box::new(DigestMd5Exchange { login: self.clone(), step: DigestMd5ExchangeStage::Begin })
-                as Box<dyn SaslExchange>)
+            Ok(Box::new(DigestMd5ClientExchange { login: self.clone(), step: DigestMd5ExchangeStage::Begin })
+                as Box<dyn ClientSaslExchange>)
         })
     }
 }
 
-struct DigestMd5Exchange {
+struct DigestMd5ClientExchange {
     login: sasl::DigestMd5Credentials,
     step: DigestMd5ExchangeStage,
 }
@@ -25,7 +25,7 @@ enum DigestMd5ExchangeStage {
     Confirmation(DigestMd5Response),
 }
 
-impl SaslExchange for DigestMd5Exchange {
+impl ClientSaslExchange for DigestMd5ClientExchange {
     fn step(&mut self, token: &[u8]) -> Result<Option<Secret>, String> {
         match &self.step {
             DigestMd5ExchangeStage::Begin => {

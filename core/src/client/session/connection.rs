@@ -16,7 +16,7 @@ use super::{
 };
 use crate::client::error::ClientErrorCause;
 use crate::client::event::WatchedEventKind;
-use crate::client::net::login::SaslExchange;
+use crate::client::net::login::ClientSaslExchange;
 use crate::client::{ConnectFailure, SessionState};
 use crate::wire::proto::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
 use crate::wire::{HostPort, frame};
@@ -49,7 +49,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         &mut self,
         now: TimeSinceSessionStart,
         host: HostPort,
-        sasl_exchange: Option<Box<dyn SaslExchange>>,
+        sasl_exchange: Option<Box<dyn ClientSaslExchange>>,
     ) {
         if !matches!(
             self.connection_state,

@@ -3,14 +3,14 @@
 use super::request::{ApplicationWatchSink, CallResponder, TimeSinceSessionStart, encode_frame};
 use super::{ClientSessionStateMachine, ClientSideConnectionPhase};
 use crate::client::SessionState;
-use crate::client::net::login::SaslExchange;
+use crate::client::net::login::ClientSaslExchange;
 use crate::wire::jute::{Decode, DecodeError, JuteReader};
 use crate::wire::proto::{ReplyHeader, SaslToken};
 use crate::wire::{ErrorCode, OpCode};
 
 /// State of the SASL authentication that follows a completed handshake.
 pub(super) struct ClientSaslLoginState {
-    exchange: Box<dyn SaslExchange>,
+    exchange: Box<dyn ClientSaslExchange>,
     /// The xid of the last token sent.
     xid: i32,
     /// When the connect request was sent.

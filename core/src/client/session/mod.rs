@@ -47,13 +47,13 @@ use server_switch::ReadWriteServerSearch;
 use super::error::ClientErrorCause;
 use super::event::{WatchedEvent, WatchedEventKind};
 use super::net::hosts::HostList;
-use super::net::login::SaslExchange;
+use super::net::login::ClientSaslExchange;
 use super::{ConnectFailure, HostConnectFailure, SessionCredentials, SessionState};
 use crate::wire::proto::{AuthPacket, CheckOrRemoveWatchesRequest, PASSWORD_LENGTH, xid};
 use crate::wire::{HostPort, OpCode, Secret, Zxid};
 use closing::ClientSessionClosingState;
 use login::ClientSaslLoginState;
-use pending::ClientRequestQueue;
+use pending::UnsentAndOutstandingRequests;
 use request::{
     ApplicationWatchSink, CallResponder, EmptyRecord, RawCallResult, SessionCommand, SessionControlRequestKind,
     TimeSinceSessionStart, UnsentRequest, WatchRegistration, append_frame, encode_frame,
@@ -208,11 +208,11 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     /// Whether the session ended before its timeout could have elapsed.
     expired_early: bool,
     backoff: ExponentialBackoff,
-    pending: ClientRequestQueue<T, W>,
+    pending: UnsentAndOutstandingRequests<T, W>,
     watches: ClientWatchTable<W>,
     auths: Vec<StoredAuthRequest<T>>,
     /// The SASL exchange to run once the handshake completes.
-    sasl_exchange: Option<Box<dyn SaslExchange>>,
+    sasl_exchange: Option<Box<dyn ClientSaslExchange>>,
     login_state: Option<ClientSaslLoginState>,
     /// Bytes to send ahead of any queued request: the connect request, SASL tokens, credentials, `setWatches` requests
     /// and pings.
@@ -319,7 +319,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             outage: Some(ConnectionOutageState::since(now, now, session_timeout)),
             expired_early: false,
             backoff: backoff(seed, session_timeout),
-            pending: ClientRequestQueue::new(),
+            pending: UnsentAndOutstandingRequests::new(),
             watches: ClientWatchTable::new(),
             auths: auths.collect(),
             sasl_exchange: None,

@@ -17,7 +17,7 @@ const SWEEP_FACTOR: usize = 2;
 const MIN_SWEEP_LEN: usize = 64;
 
 /// Queued and outstanding requests.
-pub(crate) struct ClientRequestQueue<T, W> {
+pub(crate) struct UnsentAndOutstandingRequests<T, W> {
     queued: VecDeque<UnsentRequest<T, W>>,
     outstanding: VecDeque<OutstandingRequest<T, W>>,
     next_xid: i32,
@@ -36,9 +36,9 @@ pub(crate) struct OutstandingRequest<T, W> {
     pub(crate) watch: Option<WatchRegistration<W>>,
 }
 
-impl<T: CallResponder, W> ClientRequestQueue<T, W> {
+impl<T: CallResponder, W> UnsentAndOutstandingRequests<T, W> {
     pub(crate) fn new() -> Self {
-        ClientRequestQueue {
+        UnsentAndOutstandingRequests {
             queued: VecDeque::new(),
             outstanding: VecDeque::new(),
             next_xid: 1,
@@ -168,7 +168,7 @@ mod tests {
         (request, flag)
     }
 
-    fn write_all(pending: &mut ClientRequestQueue<FakeCallResponder, ()>) -> Vec<i32> {
+    fn write_all(pending: &mut UnsentAndOutstandingRequests<FakeCallResponder, ()>) -> Vec<i32> {
         let mut out = BytesMut::new();
         while let Some(request) = pending.next(&mut Vec::new()) {
             pending.write(request, TimeSinceSessionStart::ZERO, &mut out);
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn xids_count_from_one_and_wrap_to_one() {
-        let mut pending = ClientRequestQueue::new();
+        let mut pending = UnsentAndOutstandingRequests::new();
         pending.enqueue(request(None).0);
         assert_eq!(write_all(&mut pending), [1]);
         pending.next_xid = i32::MAX;
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn out_of_order_reply_matches_no_request() {
-        let mut pending = ClientRequestQueue::new();
+        let mut pending = UnsentAndOutstandingRequests::new();
         pending.enqueue(request(None).0);
         pending.enqueue(request(None).0);
         write_all(&mut pending);
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn abandoned_request_is_not_written() {
-        let mut pending = ClientRequestQueue::new();
+        let mut pending = UnsentAndOutstandingRequests::new();
         let (first, dropped) = request(None);
         pending.enqueue(first);
         pending.enqueue(request(None).0);
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn connection_loss_takes_outstanding_requests_and_drops_watch_removals() {
-        let mut pending = ClientRequestQueue::new();
+        let mut pending = UnsentAndOutstandingRequests::new();
         pending.enqueue(request(None).0);
         write_all(&mut pending);
         pending.enqueue(request(Some(SessionControlRequestKind::RemoveWatch)).0);
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn abandoned_requests_do_not_accumulate() {
-        let mut pending = ClientRequestQueue::new();
+        let mut pending = UnsentAndOutstandingRequests::new();
         for _ in 0..10_000 {
             let (request, flag) = request(None);
             flag.0.set(true);

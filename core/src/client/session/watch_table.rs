@@ -334,20 +334,24 @@ mod tests {
         WatchId { path: path.into(), kind, serial }
     }
 
-    type Table = ClientWatchTable<FakeWatchSink>;
+    type TestClientWatchTable = ClientWatchTable<FakeWatchSink>;
 
     /// Completes the pending request for the watch `id`.
-    fn resolve(table: &mut Table, id: WatchId, outcome: WatchRegistrationOutcome) -> Option<UnneededServerWatch> {
+    fn resolve(
+        table: &mut TestClientWatchTable,
+        id: WatchId,
+        outcome: WatchRegistrationOutcome,
+    ) -> Option<UnneededServerWatch> {
         table.resolve_pending(WatchRegistration { watcher: FakeWatchSink(id.serial), id }, outcome)
     }
 
-    fn set(table: &mut Table, path: &str, kind: WatchKind, serial: u64) -> Option<UnneededServerWatch> {
+    fn set(table: &mut TestClientWatchTable, path: &str, kind: WatchKind, serial: u64) -> Option<UnneededServerWatch> {
         let id = id(path, kind, serial);
         table.add_pending(&id);
         resolve(table, id, WatchRegistrationOutcome::Set)
     }
 
-    fn triggered(table: &mut Table, kind: WatchedEventKind, path: &str) -> Vec<u64> {
+    fn triggered(table: &mut TestClientWatchTable, kind: WatchedEventKind, path: &str) -> Vec<u64> {
         table.fire(kind, path, true).into_iter().map(|watcher| watcher.0).collect()
     }
 

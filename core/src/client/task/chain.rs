@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use super::clock::SystemSuspendClock;
+use super::clock::SystemSuspendTimeMeter;
 use super::completion::CallResultSender;
 use super::shared::{SharedSessionState, UnstartedSession};
 use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
-use crate::client::error::unavailable::ClientWaitLabels;
+use crate::client::error::unavailable::OutageWarningLabels;
 use crate::client::session::SessionConfig;
 use crate::client::session::request::SessionCommand;
 use crate::client::settings::SessionConfigTemplate;
@@ -36,8 +36,8 @@ pub(crate) struct CrossSessionClientState {
     /// Signals the end of the client: the semaphore has no permits, and is closed when the client ends. Unlike `state`,
     /// it wakes waiters only once and in a fixed order, which keeps simulations deterministic.
     pub(crate) ended: Arc<Semaphore>,
-    pub(crate) wait_labels: Arc<ClientWaitLabels>,
-    pub(crate) clock: SystemSuspendClock,
+    pub(crate) wait_labels: Arc<OutageWarningLabels>,
+    pub(crate) clock: SystemSuspendTimeMeter,
 }
 
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl CrossSessionClientState {
     pub(crate) fn new(
         first: Arc<SharedSessionState>,
         settings: SessionConfigTemplate,
-        clock: SystemSuspendClock,
+        clock: SystemSuspendTimeMeter,
     ) -> Self {
         let head = CurrentSessionSlot { session: first, settings, is_closed: false, backoff: Duration::ZERO };
         let ended = Arc::new(Semaphore::new(0));

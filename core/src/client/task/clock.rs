@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 /// Measures how long the machine has been suspended since the clock was created. Clones report the same value.
 #[derive(Clone)]
-pub(crate) struct SystemSuspendClock(Arc<dyn Fn() -> Duration + Send + Sync>);
+pub(crate) struct SystemSuspendTimeMeter(Arc<dyn Fn() -> Duration + Send + Sync>);
 
-/// A monotonic instant that [`SystemSuspendClock::instant`] can correct for any later suspension of the machine.
+/// A monotonic instant that [`SystemSuspendTimeMeter::instant`] can correct for any later suspension of the machine.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SleepAwareInstant {
     pub(crate) instant: Instant,
@@ -19,10 +19,10 @@ pub(crate) struct SleepAwareInstant {
     pub(crate) slept: Duration,
 }
 
-impl SystemSuspendClock {
+impl SystemSuspendTimeMeter {
     /// Returns the operating system's suspend clock. It always reads zero on platforms that do not report suspend time.
     pub(crate) fn system() -> Self {
-        SystemSuspendClock(Arc::new(sleep::since_now()))
+        SystemSuspendTimeMeter(Arc::new(sleep::since_now()))
     }
 
     pub(crate) fn slept(&self) -> Duration {
@@ -36,9 +36,9 @@ impl SystemSuspendClock {
     }
 }
 
-impl fmt::Debug for SystemSuspendClock {
+impl fmt::Debug for SystemSuspendTimeMeter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SystemSuspendClock").field("slept", &self.slept()).finish()
+        f.debug_struct("SystemSuspendTimeMeter").field("slept", &self.slept()).finish()
     }
 }
 
@@ -108,7 +108,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let hours = Arc::new(AtomicU64::new(0));
         let asleep = Arc::clone(&hours);
-        let clock = SystemSuspendClock(Arc::new(move || Duration::from_hours(asleep.load(Ordering::Relaxed))));
+        let clock = SystemSuspendTimeMeter(Arc::new(move || Duration::from_hours(asleep.load(Ordering::Relaxed))));
         let builder = ClientBuilder { clock, ..Client::builder().hosts(listener.local_addr()?.to_string()) };
         let (client, connection) = tokio::join!(builder.connect(), grant(&listener));
         let (client, _connection) = (client?, connection?);
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn clock_reads_zero_without_sleep() {
-        let clock = SystemSuspendClock::system();
+        let clock = SystemSuspendTimeMeter::system();
         for _ in 0..10_000 {
             assert_eq!(clock.slept(), Duration::ZERO);
         }

@@ -521,7 +521,7 @@ mod tests {
     use crate::client::SessionCredentials;
     use crate::client::session::SessionConfig;
     use crate::client::settings::SessionConfigTemplate;
-    use crate::client::task::clock::SystemSuspendClock;
+    use crate::client::task::clock::SystemSuspendTimeMeter;
     use crate::wire::Zxid;
 
     /// Regression test: a stream whose writes returned 0 made the session task spin forever.
@@ -549,7 +549,7 @@ mod tests {
         };
         let resume = Some(SessionCredentials { id: 1, password: [0; 16], last_zxid: Zxid::ZERO });
         let first = UnstartedSession::new(SessionConfig { resume, ..settings.next_config() });
-        let chain = CrossSessionClientState::new(Arc::clone(&first.shared), settings, SystemSuspendClock::system());
+        let chain = CrossSessionClientState::new(Arc::clone(&first.shared), settings, SystemSuspendTimeMeter::system());
         let (chain, lingering) = (Arc::new(chain), LingeringSocketSet::of(&tokio::runtime::Handle::current()));
         let mut driver =
             SessionDriver::new(first, chain, ServerConnector::default(), SessionRenewalPolicy::Never, lingering);

@@ -56,7 +56,7 @@ pub enum InjectedPipelineBug {
 /// throttles or statistics.
 pub trait RequestPipelineHost {
     /// Host state that lives as long as one pending request, such as a throttle permit.
-    type Tag;
+    type RequestTag;
 
     /// Returns the connection, session and identities that reads are served for.
     fn caller(&self) -> ReadRequestCaller<'_>;
@@ -80,10 +80,10 @@ pub trait RequestPipelineHost {
     /// the eager ACL check. `write` is the opcode if the request must go to the replica, and `None` otherwise.
     ///
     /// The host may replace `body` with a copy, so that the request does not keep a large receive buffer alive.
-    fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> Self::Tag;
+    fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> Self::RequestTag;
 
     /// Decides whether a write of `bytes` bytes may be dispatched now.
-    fn admit(&mut self, _op: OpCode, _bytes: usize, _tag: &mut Self::Tag) -> WriteThrottleDecision {
+    fn admit(&mut self, _op: OpCode, _bytes: usize, _tag: &mut Self::RequestTag) -> WriteThrottleDecision {
         WriteThrottleDecision::Dispatch
     }
 
@@ -122,18 +122,26 @@ pub trait RequestPipelineHost {
     fn on_event(&mut self, _frame: &[u8]) {}
 
     /// Called after the replica's reply to `request` is added to the output.
-    fn on_reply(&mut self, _request: PipelineRequest<Self::Tag>, _frame: &[u8]) {}
+    fn on_reply(&mut self, _request: PipelineRequest<Self::RequestTag>, _frame: &[u8]) {}
 
     /// Called after the last [`RequestPipelineHost::on_reply`] of a batch.
     fn on_replies_end(&mut self, _session_ended: bool) {}
 
     /// Called after a read is served locally. `frames` holds the reply, preceded by any events that `setWatches`
     /// triggered. `tag` is `None` if the read did not have to wait.
-    fn on_read(&mut self, _xid: i32, _op: OpCode, _body: &[u8], _zxid: Zxid, _frames: &[u8], _tag: Option<&Self::Tag>) {
+    fn on_read(
+        &mut self,
+        _xid: i32,
+        _op: OpCode,
+        _body: &[u8],
+        _zxid: Zxid,
+        _frames: &[u8],
+        _tag: Option<&Self::RequestTag>,
+    ) {
     }
 
     /// Called before a write is rejected with `code` instead of being dispatched.
-    fn on_refused(&mut self, _tag: &Self::Tag, _code: ErrorCode) {}
+    fn on_refused(&mut self, _tag: &Self::RequestTag, _code: ErrorCode) {}
 
     /// Called after a reply that the connection produced itself, such as a rejection or an authentication reply, is
     /// added to the output. Not called for reads.

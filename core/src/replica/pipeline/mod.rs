@@ -38,7 +38,7 @@ pub use pending::PipelineRequest;
 
 use super::read::{self, CostLimitedReadOutcome, ReadRequest};
 use super::reply::put_reply;
-use super::request::{ReplicaClientRequest, RequestHandlerKind, route};
+use super::request::{ReplicaClientRequest, RequestRoute, route};
 use super::shared::SharedReplicaState;
 use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
@@ -99,7 +99,7 @@ pub enum PipelineSubmitOutcome {
 
 /// Orders the requests, replies and watch events of one client connection.
 ///
-/// `T` is the host's [`RequestPipelineHost::Tag`].
+/// `T` is the host's [`RequestPipelineHost::RequestTag`].
 #[derive(Debug)]
 pub struct RequestPipeline<T> {
     pending: PipelineRequestQueue<T>,
@@ -134,7 +134,7 @@ impl<T> RequestPipeline<T> {
     }
 
     /// Starts an iteration: drains the replica's messages, then serves or dispatches the requests that they unblock.
-    pub fn advance(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeReadGuard<'_>) {
+    pub fn advance(&mut self, host: &mut impl RequestPipelineHost<RequestTag = T>, view: &mut LazyTreeReadGuard<'_>) {
         self.iteration_cost = 0;
         self.drain_messages(host, view);
         self.serve_pending(host, view);
@@ -143,7 +143,7 @@ impl<T> RequestPipeline<T> {
     /// Handles one request frame, without its length prefix. Call this only while [`Self::can_submit`] is true.
     pub fn submit(
         &mut self,
-        host: &mut impl RequestPipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<RequestTag = T>,
         view: &mut LazyTreeReadGuard<'_>,
         frame: Bytes,
     ) -> PipelineSubmitOutcome {
@@ -156,33 +156,31 @@ impl<T> RequestPipeline<T> {
         let (route, op) = route(code);
         self.is_active = op != Some(OpCode::Ping);
         let (state, outcome) = match (route, op) {
-            (RequestHandlerKind::Auth, Some(OpCode::Sasl)) => return PipelineSubmitOutcome::Sasl(xid, body),
-            (RequestHandlerKind::Auth, _) => return PipelineSubmitOutcome::Auth(xid, body),
+            (RequestRoute::Auth, Some(OpCode::Sasl)) => return PipelineSubmitOutcome::Sasl(xid, body),
+            (RequestRoute::Auth, _) => return PipelineSubmitOutcome::Auth(xid, body),
             _ if !host.caller().auth.has_required_auth(host.ids()) => {
                 return PipelineSubmitOutcome::Unauthenticated(xid);
             }
-            (RequestHandlerKind::Read, Some(op)) if self.pending.is_empty() && self.catch_up(host, view) => {
+            (RequestRoute::Read, Some(op)) if self.pending.is_empty() && self.catch_up(host, view) => {
                 if self.serve_read(host, view, ReadRequest { xid, op, body: &body }, MAX_CHEAP_READ_COST, None) {
                     return PipelineSubmitOutcome::Accepted;
                 }
                 (PipelineRequestStage::QueuedRead, PipelineSubmitOutcome::Accepted)
             }
-            (RequestHandlerKind::Read, Some(_)) => (PipelineRequestStage::QueuedRead, PipelineSubmitOutcome::Accepted),
-            (RequestHandlerKind::Replica, Some(op)) if self.is_denied_eagerly(host, view, op, &body) => {
+            (RequestRoute::Read, Some(_)) => (PipelineRequestStage::QueuedRead, PipelineSubmitOutcome::Accepted),
+            (RequestRoute::Replica, Some(op)) if self.is_denied_eagerly(host, view, op, &body) => {
                 let tag = host.tag(Some(op), &mut body);
                 self.refuse(host, view, xid, &tag, ErrorCode::NoAuth);
                 return PipelineSubmitOutcome::Accepted;
             }
-            (RequestHandlerKind::Replica, Some(_)) => {
-                (PipelineRequestStage::QueuedWrite, PipelineSubmitOutcome::Accepted)
-            }
+            (RequestRoute::Replica, Some(_)) => (PipelineRequestStage::QueuedWrite, PipelineSubmitOutcome::Accepted),
             _ if self.pending.is_empty() || host.planted_bug() == Some(InjectedPipelineBug::UnknownOpcodeOvertakes) => {
                 self.reject_unknown(host, xid);
                 return PipelineSubmitOutcome::UnknownOpcode(code);
             }
             _ => (PipelineRequestStage::UnknownOpcode, PipelineSubmitOutcome::UnknownOpcode(code)),
         };
-        let tag = host.tag(op.filter(|_| route == RequestHandlerKind::Replica), &mut body);
+        let tag = host.tag(op.filter(|_| route == RequestRoute::Replica), &mut body);
         let (ids, bytes) = (Arc::clone(host.ids()), frame_bytes + host.ids_bytes());
         self.pending.push(PipelineRequest { xid, op, tag, ids, bytes, body, state });
         if self.dispatch_ready(host, view) || self.expensive_read.is_some() {
@@ -197,7 +195,7 @@ impl<T> RequestPipeline<T> {
     /// server's role, and close the connection in the same step.
     pub fn drain_before_close(
         &mut self,
-        host: &mut impl RequestPipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<RequestTag = T>,
         view: &mut LazyTreeReadGuard<'_>,
     ) {
         self.iteration_cost = 0;
@@ -205,7 +203,11 @@ impl<T> RequestPipeline<T> {
     }
 
     /// Moves the replica's queued messages to the output, until the queue is empty or the iteration must yield.
-    fn drain_messages(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeReadGuard<'_>) {
+    fn drain_messages(
+        &mut self,
+        host: &mut impl RequestPipelineHost<RequestTag = T>,
+        view: &mut LazyTreeReadGuard<'_>,
+    ) {
         while !self.must_yield()
             && let Some(message) = host.next_message()
         {
@@ -235,7 +237,7 @@ impl<T> RequestPipeline<T> {
     }
 
     /// Outputs a batch of the replica's replies, and removes one dispatched request for each.
-    fn complete(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, frames: &[u8]) {
+    fn complete(&mut self, host: &mut impl RequestPipelineHost<RequestTag = T>, frames: &[u8]) {
         self.output.extend_from_slice(frames);
         for frame in frame::split(frames) {
             let Some(request) = self.pending.pop_if(|request| request.state.is_dispatched()) else { return };
@@ -247,7 +249,7 @@ impl<T> RequestPipeline<T> {
     /// replica. Serves these reads in reply order, from a tree that already contains the write behind them.
     fn complete_with_withheld_reads(
         &mut self,
-        host: &mut impl RequestPipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<RequestTag = T>,
         view: &mut LazyTreeReadGuard<'_>,
         frames: &[u8],
     ) {
@@ -265,7 +267,11 @@ impl<T> RequestPipeline<T> {
     ///
     /// The replica queues a watch event before it releases the write lock. Draining after taking the read lock
     /// therefore puts the event of every visible change ahead of the read's reply.
-    fn catch_up(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeReadGuard<'_>) -> bool {
+    fn catch_up(
+        &mut self,
+        host: &mut impl RequestPipelineHost<RequestTag = T>,
+        view: &mut LazyTreeReadGuard<'_>,
+    ) -> bool {
         if self.is_blocked(host, view) {
             return false;
         }
@@ -278,13 +284,13 @@ impl<T> RequestPipeline<T> {
     }
 
     /// Returns true while a write from an earlier connection of the session is pending.
-    fn is_blocked(&mut self, host: &impl RequestPipelineHost<Tag = T>, view: &LazyTreeReadGuard<'_>) -> bool {
+    fn is_blocked(&mut self, host: &impl RequestPipelineHost<RequestTag = T>, view: &LazyTreeReadGuard<'_>) -> bool {
         self.may_be_blocked = self.may_be_blocked && view.shared.blocked_connections().contains(&host.caller().conn);
         self.may_be_blocked
     }
 
     /// Serves and dispatches pending requests until none can make progress.
-    fn serve_pending(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeReadGuard<'_>) {
+    fn serve_pending(&mut self, host: &mut impl RequestPipelineHost<RequestTag = T>, view: &mut LazyTreeReadGuard<'_>) {
         self.serve_local(host, view);
         // A throttled write is answered locally, which may unblock the next write.
         while !self.is_closing && self.dispatch_ready(host, view) {
@@ -293,7 +299,7 @@ impl<T> RequestPipeline<T> {
     }
 
     /// Answers the requests at the head of the queue that do not need the replica.
-    fn serve_local(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeReadGuard<'_>) {
+    fn serve_local(&mut self, host: &mut impl RequestPipelineHost<RequestTag = T>, view: &mut LazyTreeReadGuard<'_>) {
         while !self.is_closing
             && self.pending.is_head_local()
             && self.catch_up(host, view)
@@ -322,7 +328,7 @@ impl<T> RequestPipeline<T> {
     /// Returns true if it stopped at a throttled write, which [`Self::serve_local`] must answer.
     fn dispatch_ready(
         &mut self,
-        host: &mut impl RequestPipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<RequestTag = T>,
         view: &mut LazyTreeReadGuard<'_>,
     ) -> bool {
         let is_blocked = self.is_blocked(host, view);
@@ -366,7 +372,7 @@ impl<T> RequestPipeline<T> {
     /// `queued` is the read's entry in the queue, if it had to wait.
     fn serve_read(
         &mut self,
-        host: &mut impl RequestPipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<RequestTag = T>,
         view: &mut LazyTreeReadGuard<'_>,
         request: ReadRequest<'_>,
         max_cost: usize,
@@ -406,7 +412,7 @@ impl<T> RequestPipeline<T> {
     /// because that request may change the ACL.
     fn is_denied_eagerly(
         &mut self,
-        host: &mut impl RequestPipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<RequestTag = T>,
         view: &mut LazyTreeReadGuard<'_>,
         op: OpCode,
         body: &Bytes,
@@ -420,7 +426,7 @@ impl<T> RequestPipeline<T> {
     /// Answers a write with `code` instead of dispatching it.
     fn refuse(
         &mut self,
-        host: &mut impl RequestPipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<RequestTag = T>,
         view: &mut LazyTreeReadGuard<'_>,
         xid: i32,
         tag: &T,
@@ -430,7 +436,7 @@ impl<T> RequestPipeline<T> {
         self.reply(host, xid, view.tree().last_zxid(), code, |_| {});
     }
 
-    fn reject_unknown(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, xid: i32) {
+    fn reject_unknown(&mut self, host: &mut impl RequestPipelineHost<RequestTag = T>, xid: i32) {
         self.reply(host, xid, Zxid(-1), ErrorCode::Unimplemented, |_| {});
         self.is_closing = true;
     }
@@ -438,7 +444,7 @@ impl<T> RequestPipeline<T> {
     /// Appends a reply to the output immediately, ahead of the replies to all pending requests.
     pub fn reply(
         &mut self,
-        host: &mut impl RequestPipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<RequestTag = T>,
         xid: i32,
         zxid: Zxid,
         code: ErrorCode,
@@ -476,12 +482,12 @@ impl<T> RequestPipeline<T> {
     /// Returns true if backpressure applies: this connection has too much pending, or the server is overloaded.
     ///
     /// A connection with no pending request is never throttled.
-    pub fn is_backpressured(&self, host: &impl RequestPipelineHost<Tag = T>) -> bool {
+    pub fn is_backpressured(&self, host: &impl RequestPipelineHost<RequestTag = T>) -> bool {
         self.pending.is_full() || (!self.pending.is_empty() && host.is_overloaded())
     }
 
     /// Returns true if this iteration can take another request.
-    pub fn can_submit(&self, host: &impl RequestPipelineHost<Tag = T>) -> bool {
+    pub fn can_submit(&self, host: &impl RequestPipelineHost<RequestTag = T>) -> bool {
         !self.is_closing && !self.must_yield() && !self.is_backpressured(host)
     }
 

@@ -18,7 +18,7 @@ pub(in crate::replica) struct TestPipelineHost {
 }
 
 impl RequestPipelineHost for TestPipelineHost {
-    type Tag = ();
+    type RequestTag = ();
 
     fn caller(&self) -> read::ReadRequestCaller<'_> {
         read::ReadRequestCaller { conn: 1, session: 1, ids: &self.ids, auth: &self.auth }

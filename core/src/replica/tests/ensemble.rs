@@ -26,7 +26,7 @@ pub(super) struct ReplicaTestEnsemble {
 }
 
 /// An ensemble with the default configuration, the ids of two members, and a session on `CONN`.
-pub(super) struct SessionFixture {
+pub(super) struct EnsembleWithSession {
     pub(super) ensemble: ReplicaTestEnsemble,
     pub(super) leader: i64,
     pub(super) follower: i64,
@@ -34,19 +34,19 @@ pub(super) struct SessionFixture {
 }
 
 /// Starts an ensemble and opens a session on its leader.
-pub(super) fn session_on_leader() -> SessionFixture {
+pub(super) fn session_on_leader() -> EnsembleWithSession {
     session_on(ReplicaTestEnsemble::leader)
 }
 
 /// Starts an ensemble and opens a session on a follower.
-pub(super) fn session_on_follower() -> SessionFixture {
+pub(super) fn session_on_follower() -> EnsembleWithSession {
     session_on(ReplicaTestEnsemble::follower)
 }
 
-fn session_on(pick_member: fn(&ReplicaTestEnsemble) -> i64) -> SessionFixture {
+fn session_on(pick_member: fn(&ReplicaTestEnsemble) -> i64) -> EnsembleWithSession {
     let mut ensemble = ReplicaTestEnsemble::new();
     let session = ensemble.open_session(pick_member(&ensemble), CONN);
-    SessionFixture { leader: ensemble.leader(), follower: ensemble.follower(), ensemble, session }
+    EnsembleWithSession { leader: ensemble.leader(), follower: ensemble.follower(), ensemble, session }
 }
 
 impl ReplicaTestEnsemble {
@@ -318,7 +318,7 @@ impl ReplicaTestEnsemble {
 
 #[test]
 fn a_write_through_a_follower_is_applied_everywhere_and_answered_once_in_order() {
-    let SessionFixture { mut ensemble, follower, session, .. } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, follower, session, .. } = session_on_follower();
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
@@ -348,7 +348,7 @@ fn a_multi_is_answered_alike_by_leader_and_follower() {
 
 #[test]
 fn resuming_a_session_elsewhere_closes_its_old_connection() {
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_leader();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_leader();
     ensemble.resume(follower, CONN, session);
     assert!(ensemble.was_closed(leader, CONN));
     ensemble.resume(leader, 8, session);
@@ -363,7 +363,7 @@ fn resuming_a_session_elsewhere_closes_its_old_connection() {
 /// as the session lived. It counted towards `maxClientCnxns`, and kept its watches.
 #[test]
 fn follower_closes_the_silent_connection_of_a_session_that_has_moved() {
-    let SessionFixture { mut ensemble, leader, follower, session: moved } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, leader, follower, session: moved } = session_on_follower();
     let active = ensemble.open_session(follower, CONN + 1);
     ensemble.connect(leader, CONN + 2, moved).unwrap();
     for _ in 0..300 {
@@ -432,7 +432,7 @@ fn ping_before_a_resume_counts_with_the_previous_timeout() {
 /// The leader expired sessions whose pings that learner was still answering.
 #[test]
 fn lagging_learner_reports_active_sessions_without_a_ping() {
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_follower();
     ensemble.lagging = Some((follower, Vec::new()));
     // Twice the session timeout, but less than `syncLimit`.
     for _ in 0..80 {
@@ -446,7 +446,7 @@ fn lagging_learner_reports_active_sessions_without_a_ping() {
 /// Regression test: an overloaded leader takes no packets, but it expired sessions that the waiting packets reported.
 #[test]
 fn overloaded_leader_defers_session_expiry() {
-    let SessionFixture { mut ensemble, leader, follower, session: holder } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, leader, follower, session: holder } = session_on_follower();
     let writer = ensemble.open_session(follower, CONN + 1);
     ensemble.lagging = Some((leader, Vec::new()));
     for _ in 0..10_001 {
@@ -472,7 +472,7 @@ fn overloaded_leader_defers_session_expiry() {
 /// although their pings were answered.
 #[test]
 fn learner_reports_any_number_of_active_sessions() {
-    let SessionFixture { mut ensemble, follower, session: last, .. } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, follower, session: last, .. } = session_on_follower();
     ensemble.advance_in_steps(25, 100);
     let touches = (1..=100_000).chain([last]).map(|session| SessionTouch { session, timeout_ms: 4_000 });
     ensemble.zab_input(follower, ZabInput::Touched(touches.collect()));
@@ -567,7 +567,7 @@ fn heavy_member_has_a_staleness_limit_unless_it_leads() {
 
 #[test]
 fn leader_expires_an_idle_session_on_a_follower() {
-    let SessionFixture { mut ensemble, follower, session, .. } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, follower, session, .. } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
     ensemble.advance_while_active(follower, session, 40, 500);
     assert!(!ensemble.was_closed(follower, CONN), "an active session must not expire");
@@ -581,7 +581,7 @@ fn leader_expires_an_idle_session_on_a_follower() {
 /// expired up to a ping interval before the deadline that the client had computed from the reply.
 #[test]
 fn learner_reports_the_last_activity_of_a_closed_connection() {
-    let SessionFixture { mut ensemble, follower, session, .. } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, follower, session, .. } = session_on_follower();
     ensemble.advance_in_steps(25, 100);
     ensemble.input(follower, ReplicaInput::Disconnected { conn: CONN });
     ensemble.touch(follower, session);
@@ -593,7 +593,7 @@ fn learner_reports_the_last_activity_of_a_closed_connection() {
 
 #[test]
 fn without_its_leader_a_member_closes_its_connections_and_sessions_survive() {
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
     ensemble.kill(leader);
     assert!(ensemble.was_closed(follower, CONN));
@@ -608,7 +608,7 @@ fn without_its_leader_a_member_closes_its_connections_and_sessions_survive() {
 /// had wrong digests.
 #[test]
 fn new_leader_computes_digests_after_its_initial_commits() {
-    let SessionFixture { mut ensemble, leader, session, .. } = session_on_leader();
+    let EnsembleWithSession { mut ensemble, leader, session, .. } = session_on_leader();
     ensemble.drop_commits = true;
     ensemble.call(leader, CONN, session, OpCode::Create, &create("/a", 0));
     ensemble.kill(leader);
@@ -627,7 +627,7 @@ fn new_leader_computes_digests_after_its_initial_commits() {
 /// Regression test: the error for a malformed sync overtook the replies to earlier writes.
 #[test]
 fn malformed_sync_waits_for_earlier_writes() {
-    let SessionFixture { mut ensemble, follower, session, .. } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, follower, session, .. } = session_on_follower();
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::Sync, &7);
@@ -639,7 +639,7 @@ fn malformed_sync_waits_for_earlier_writes() {
 /// Regression test: malformed requests were forwarded to the leader, which may be a ZooKeeper server.
 #[test]
 fn follower_rejects_malformed_requests_locally_and_in_order() {
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_follower();
     let before = ensemble.member(follower).shared.tree().last_zxid();
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
@@ -659,7 +659,7 @@ fn follower_rejects_malformed_requests_locally_and_in_order() {
 /// had also been lost.
 #[test]
 fn write_from_an_old_connection_is_rejected_after_the_new_one_is_lost() {
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_follower();
     ensemble.resume(leader, 8, session);
     ensemble.input(leader, ReplicaInput::Disconnected { conn: 8 });
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
@@ -672,7 +672,7 @@ fn write_from_an_old_connection_is_rejected_after_the_new_one_is_lost() {
 
 #[test]
 fn undecodable_commit_is_fatal() {
-    let SessionFixture { mut ensemble, leader, session, .. } = session_on_leader();
+    let EnsembleWithSession { mut ensemble, leader, session, .. } = session_on_leader();
     ensemble.member(leader).send(CONN, session, OpCode::Create, &create("/a", 0));
     let member = ensemble.member(leader);
     member.replica.peer.propose(member.now.monotonic_ms, &Bytes::from_static(b"nonsense")).unwrap();
@@ -690,7 +690,7 @@ fn undecodable_commit_is_fatal() {
 
 #[test]
 fn forwarded_delete_container_is_rejected() {
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::CreateContainer, &create("/c", 4));
     let (op, body) = (OpCode::DeleteContainer.code(), PathOnlyMessage { path: "/c".into() }.to_bytes());
     let request = ForwardedRequest { session, cxid: 9, op, body, ids: Some(Vec::new()) };
@@ -702,7 +702,7 @@ fn forwarded_delete_container_is_rejected() {
 
 #[test]
 fn a_new_leader_removes_the_ephemerals_of_sessions_that_are_gone() {
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
     // Simulate a fuzzy snapshot that was written while the session was closing.
     for member in ensemble.members.values() {
@@ -729,7 +729,7 @@ fn non_serving_leader_rejects_clients_but_handles_forwarded_writes() {
 /// followed them.
 #[test]
 fn requests_after_a_dropped_write_are_not_answered() {
-    let SessionFixture { mut ensemble, leader, session, .. } = session_on_leader();
+    let EnsembleWithSession { mut ensemble, leader, session, .. } = session_on_leader();
     let member = ensemble.member(leader);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.handle(ReplicaInput::Zab(ZabInput::Resign));
@@ -742,7 +742,7 @@ fn requests_after_a_dropped_write_are_not_answered() {
 
 #[test]
 fn a_snapshot_is_taken_before_anything_later_is_applied() {
-    let SessionFixture { mut ensemble, leader, session, .. } = session_on_leader();
+    let EnsembleWithSession { mut ensemble, leader, session, .. } = session_on_leader();
     let member = ensemble.member(leader);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     let zxid = member.replica.last_proposed();
@@ -765,7 +765,7 @@ fn a_snapshot_is_taken_before_anything_later_is_applied() {
 
 #[test]
 fn revalidation_reply_waits_for_earlier_proposals() {
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_follower();
     let own = ensemble.open_session(leader, 2);
     let link = *ensemble.links.iter().find(|(_, ends)| **ends == (follower, leader)).unwrap().0;
     let member = ensemble.member(leader);
@@ -780,7 +780,7 @@ fn revalidation_reply_waits_for_earlier_proposals() {
 /// read was still answered.
 #[test]
 fn connection_of_an_expired_session_gets_no_more_replies() {
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_follower();
     let ends_ms = ensemble.members[&leader].replica.session_buckets()[0].0;
     while ensemble.now.monotonic_ms + 100 < ends_ms {
         ensemble.advance(100);
@@ -804,7 +804,7 @@ fn connection_of_an_expired_session_gets_no_more_replies() {
 /// both results arrived together.
 #[test]
 fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_follower();
     ensemble.resume(leader, 8, session);
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
@@ -818,7 +818,7 @@ fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
 #[test]
 fn writes_through_other_members_count_as_load() {
     use crate::replica::fairness::{FairnessDelayDecision, InflightWriteCostBudget};
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_leader();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_leader();
     let admit = |member: &TestReplica| {
         let mut window = InflightWriteCostBudget::default();
         window.add(1, 0);

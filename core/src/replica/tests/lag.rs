@@ -1,6 +1,6 @@
 //! Tests for when a learner that lags, or seems to lag, stays with its leader.
 
-use super::ensemble::{ReplicaTestEnsemble, SessionFixture, session_on_leader};
+use super::ensemble::{EnsembleWithSession, ReplicaTestEnsemble, session_on_leader};
 use super::*;
 use crate::wire::quorum::ZabPacket;
 
@@ -31,7 +31,7 @@ fn follower_leaves_over_unanswered_probes_only_while_commits_arrive() {
 /// applied them. If that took `syncLimit`, the learner and the leader each timed the other out.
 #[test]
 fn learner_takes_packets_while_it_applies_a_large_sync() {
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_leader();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_leader();
     let link = *ensemble.links.iter().rfind(|(_, ends)| **ends == (follower, leader)).unwrap().0;
     ensemble.lagging = Some((follower, Vec::new()));
     for id in [leader, follower] {

@@ -27,7 +27,7 @@ use super::read::{self, ReadRequestCaller};
 use super::*;
 use crate::state::auth::AclVerdictCache;
 use crate::state::tree::{DataTree, SnapshotCursor, TreeLoader};
-use crate::state::watch::OneShotWatchKind;
+use crate::state::watch::OneshotWatchKind;
 use crate::wire::jute::{Decode, Encode, JuteReader};
 use crate::wire::proto::{
     ConnectRequest, ConnectResponse, CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, MultiResponse,
@@ -80,7 +80,7 @@ impl ReplyAndWatchEventSink for RecordingReplyAndEventSink {
         self.0.lock().unwrap().push((connections.to_vec(), frame));
     }
 
-    fn ephemerals_removed(&self, session: i64, changes: &[crate::state::tree::TreeChange]) {
+    fn ephemerals_removed(&self, session: i64, changes: &[crate::state::tree::DataTreeChange]) {
         self.2.lock().unwrap().extend(std::iter::repeat_n(session, changes.len()));
     }
 
@@ -474,7 +474,7 @@ fn replies_of_one_group_commit(member: &mut TestReplica) -> Vec<i32> {
 fn an_event_does_not_overtake_the_reply_to_an_earlier_write() {
     let (mut member, session) = TestReplica::connected();
     member.call(session, OpCode::Create, &create("/a", 0));
-    member.shared.watches().add(OneShotWatchKind::Data, "/a", CONN).unwrap();
+    member.shared.watches().add(OneshotWatchKind::Data, "/a", CONN).unwrap();
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::SetData, &clear_data("/a"));
     assert_eq!(group_commit(&mut member), [(2, 0), (3, 1)]);

@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use super::ensemble::{ReplicaTestEnsemble, SessionFixture, session_on_follower};
+use super::ensemble::{EnsembleWithSession, ReplicaTestEnsemble, session_on_follower};
 use super::*;
 use crate::replica::pipeline::tests::TestPipelineHost;
 use crate::replica::pipeline::{LazyTreeReadGuard, RequestPipeline};
@@ -55,7 +55,7 @@ fn read_sees_only_earlier_writes_within_a_group_commit() {
 
 #[test]
 fn learner_answers_reads_in_order_with_forwarded_requests() {
-    let SessionFixture { mut ensemble, follower, session, .. } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, follower, session, .. } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
     ensemble.member(follower).replies();
     write_and_read(ensemble.member(follower), session, 20);

@@ -1,11 +1,11 @@
 //! Tests for exhaustion of the zxid counter within an epoch.
 
-use super::ensemble::{ReplicaTestEnsemble, SessionFixture, session_on_follower};
+use super::ensemble::{EnsembleWithSession, ReplicaTestEnsemble, session_on_follower};
 use super::*;
 
 #[test]
 fn zxid_rollover_forces_an_election_and_loses_no_writes() {
-    let SessionFixture { mut ensemble, follower, session, .. } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, follower, session, .. } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/before", 0));
     for member in ensemble.members.values_mut() {
         member.replica.peer.skip_to(u32::MAX - 3);

@@ -1,7 +1,7 @@
 //! Tests that each event-loop iteration does a bounded amount of work under any workload. They count work units, not
 //! time.
 
-use super::ensemble::{SessionFixture, session_on_follower};
+use super::ensemble::{EnsembleWithSession, session_on_follower};
 use super::*;
 
 /// The work budget per iteration in these tests.
@@ -175,7 +175,7 @@ fn batched_ephemeral_deletions_name_their_session() {
 /// session resume.
 #[test]
 fn new_leader_finishes_a_partial_session_close() {
-    let SessionFixture { mut ensemble, leader, follower, session } = session_on_follower();
+    let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_follower();
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
     for member in ensemble.members.values() {
         member.shared.session_table().insert(session, 1);
@@ -280,7 +280,7 @@ fn failed_recursive_delete_counts_its_walk() {
 fn watches_of_a_closed_connection_are_removed_over_several_iterations() {
     let (mut member, _) = replica_with_sessions(1);
     for number in 0..10 * BUDGET {
-        member.shared.watches().add(OneShotWatchKind::Data, &format!("/{number}"), 100).unwrap();
+        member.shared.watches().add(OneshotWatchKind::Data, &format!("/{number}"), 100).unwrap();
     }
     member.handle(ReplicaInput::Disconnected { conn: 100 });
     assert_eq!(member.shared.watches().len() as u64, 9 * BUDGET);

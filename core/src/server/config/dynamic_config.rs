@@ -195,19 +195,19 @@ mod tests {
                        server.1=a:1:2\nserver.2=b:1:2\\\n  :participant\nserver.3=c:1:2\n";
 
     /// A member's data directory, which also holds its `zoo.cfg`.
-    struct MemberFiles {
+    struct MemberConfigFixture {
         files: DynamicConfigFiles,
         directory: tempfile::TempDir,
     }
 
-    impl MemberFiles {
+    impl MemberConfigFixture {
         /// Writes `myid`, and a `zoo.cfg` that starts with `settings`.
         fn new(id: i64, settings: &str) -> Self {
             let directory = tempfile::tempdir().unwrap();
             let config = directory.path().join("zoo.cfg");
             std::fs::write(directory.path().join("myid"), id.to_string()).unwrap();
             std::fs::write(&config, format!("{settings}dataDir={}\n", directory.path().display())).unwrap();
-            MemberFiles { files: DynamicConfigFiles::new(config, id), directory }
+            MemberConfigFixture { files: DynamicConfigFiles::new(config, id), directory }
         }
 
         fn load(&self) -> Result<ServerConfig, ConfigError> {
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn written_configuration_is_loaded_on_restart() {
-        let member = MemberFiles::new(1, CFG);
+        let member = MemberConfigFixture::new(1, CFG);
         let (directory, config) = (&member.directory, &member.files.config_file);
         for (version, text) in [
             (0x1_0000_0000, "server.1=a:1:2;127.0.0.1:2185"),
@@ -256,7 +256,7 @@ mod tests {
     #[test]
     fn committed_weight_of_an_unknown_server_is_only_a_warning() {
         let hierarchy = "group.1=1:2:3\nweight.4=1";
-        let member = MemberFiles::new(1, &format!("{CFG}{hierarchy}\n"));
+        let member = MemberConfigFixture::new(1, &format!("{CFG}{hierarchy}\n"));
         assert!(member.load().is_err(), "a list written by hand must still be rejected");
         let list = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n{hierarchy}");
         let read = member.restart_after(0x1_0000_0005, &list).unwrap();
@@ -271,7 +271,7 @@ mod tests {
     fn client_address_survives_a_configuration_that_omits_it() {
         let own = CFG.replace("clientPort=2181\n", "").replace("server.1=a:1:2", "server.1=a:1:2;127.0.0.1:2187");
         let list = CFG[CFG.find("server.1").unwrap()..].replace("\\\n  ", "");
-        let read = MemberFiles::new(1, &own).restart_after(1, &list).unwrap();
+        let read = MemberConfigFixture::new(1, &own).restart_after(1, &list).unwrap();
         assert_eq!(read.client_address, Some("127.0.0.1:2187".parse().unwrap()));
     }
 
@@ -279,22 +279,22 @@ mod tests {
     /// restart before `reconfig` had added it.
     #[test]
     fn joining_observer_can_restart_before_it_is_added() {
-        let restart_after = |member: &MemberFiles, version: i64, own: &str| {
+        let restart_after = |member: &MemberConfigFixture, version: i64, own: &str| {
             let list = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n{own}");
             member.restart_after(version, &list).ok().map(|read| read.ensemble.unwrap().version)
         };
-        let observer = MemberFiles::new(4, &format!("{CFG}server.4=d:1:2:observer\n"));
+        let observer = MemberConfigFixture::new(4, &format!("{CFG}server.4=d:1:2:observer\n"));
         assert_eq!(restart_after(&observer, 1, ""), Some(0));
         assert_eq!(restart_after(&observer, 2, "server.4=d:1:2:observer"), Some(2));
         assert_eq!(restart_after(&observer, 3, ""), None, "a removed member must not start");
-        let voter = MemberFiles::new(4, &format!("{CFG}server.4=d:1:2:participant\n"));
+        let voter = MemberConfigFixture::new(4, &format!("{CFG}server.4=d:1:2:participant\n"));
         assert_eq!(restart_after(&voter, 1, ""), None, "a server must not keep a list that wrongly gives it a vote");
     }
 
     /// Reconfigures member 1, whose `zoo.cfg` starts as `own`, once for each client part of its `server.1` line. After
     /// each change, the files must give it the address `secure` and no plaintext port.
     fn assert_stays_tls_only(own: &str, client_parts: &[&str], secure: &str) {
-        let member = MemberFiles::new(1, own);
+        let member = MemberConfigFixture::new(1, own);
         for (version, client) in (1..).zip(client_parts) {
             let list = format!("server.1=a:1:2{client}\nserver.2=b:1:2\nserver.3=c:1:2");
             let read = member.restart_after(version, &list).unwrap();
@@ -381,7 +381,7 @@ mod tests {
     #[test]
     fn host_that_is_not_ascii_is_loaded_on_restart() {
         let (version, list) = (0x1_0000_0000, "server.1=a:1:2;127.0.0.1:2185\nserver.4=voilà:1:2");
-        let read = MemberFiles::new(1, CFG).restart_after(version, list).unwrap();
+        let read = MemberConfigFixture::new(1, CFG).restart_after(version, list).unwrap();
         assert_eq!(read.ensemble, Some(members(version, list)));
     }
 }

@@ -29,7 +29,7 @@ pub(crate) use server::ServerConfig;
 
 pub use admin::{AdminConfig, ConsoleConfig};
 pub use audit::{AuditConfig, AuditFormat};
-pub use proxies::WatchLimitProxyAddresses;
+pub use proxies::KnownProxyAddresses;
 pub use quorum_auth::{QuorumAuthConfig, QuorumAuthMechanism};
 pub use throttle::{ConnectRequestThrottleConfig, ThrottleConfig};
 pub use tls::{CertificateIdField, ServerTlsConfig};

@@ -12,7 +12,7 @@ use crate::security::sasl::{KerberosConfig, SaslUsers};
 ///
 /// ACLs can refer to SASL users only if [`AuthConfig::sasl`](super::AuthConfig::sasl) is enabled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SaslConfig {
+pub struct ServerSaslConfig {
     /// The users in the `Server` section of the JAAS file.
     pub users: SaslUsers,
     /// The Kerberos settings, if the `Server` section configures Kerberos. Clients then use tickets instead of

@@ -4,11 +4,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::sasl::SaslConfig;
+use super::sasl::ServerSaslConfig;
 use super::{
     ActivityTrackingConfig, AdminConfig, AuditConfig, AuthConfig, ConfigError, ConfigWarning, DEFAULT_CLIENT_PORT,
-    FourLetterWhitelist, PurgeInterval, QuorumProtocolConfig, ServerTlsConfig, SnapshotCompression, ThrottleConfig,
-    WatchLimitProxyAddresses,
+    FourLetterWhitelist, KnownProxyAddresses, PurgeInterval, QuorumProtocolConfig, ServerTlsConfig,
+    SnapshotCompression, ThrottleConfig,
 };
 use crate::storage::DEFAULT_MAX_ENTRY_BYTES;
 use crate::wire::ensemble::EnsembleConfig;
@@ -46,7 +46,7 @@ pub struct ServerConfig {
     /// `clientWatchLimitInKb`, in KiB: memory limit for all watches from one client address. `None` means unlimited.
     pub client_watch_limit_kb: Option<u64>,
     /// `proxyAddresses`: the addresses for which `client_watch_limit_kb` applies to each connection.
-    pub proxy_addresses: WatchLimitProxyAddresses,
+    pub proxy_addresses: KnownProxyAddresses,
     /// `clientTcpKeepAlive`: enable TCP keepalive on client connections, with the operating system's intervals.
     pub client_tcp_keep_alive: bool,
     /// `enableEagerACLCheck`: reject a write that the local tree's ACLs forbid, without sending it to the leader.
@@ -112,7 +112,7 @@ pub struct ServerConfig {
     /// `DigestAuthenticationProvider.*`, `skipACL`, `enforce.auth.*`: authentication and ACL settings.
     pub auth: AuthConfig,
     /// `java.security.auth.login.config` and related keys: client SASL settings. `None` disables SASL.
-    pub sasl: Option<SaslConfig>,
+    pub sasl: Option<ServerSaslConfig>,
     /// `session.bindIdentity`: where authentication is required, record the identity of each session, so that no other
     /// identity can resume it.
     pub bind_session_identity: bool,
@@ -186,7 +186,7 @@ impl Default for ServerConfig {
             max_client_cnxns: 60,
             max_cnxns: 0,
             client_watch_limit_kb: Some(128 << 10),
-            proxy_addresses: WatchLimitProxyAddresses::default(),
+            proxy_addresses: KnownProxyAddresses::default(),
             client_tcp_keep_alive: false,
             eager_acl_check: false,
             global_outstanding_limit: 1000,

@@ -21,7 +21,7 @@ use crate::server::telemetry::failed_logins::FailedLogins;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::auth::{AclVerdictCache, AuthConfig};
 use crate::state::session::DeterministicIdMap;
-use crate::state::tree::TreeChange;
+use crate::state::tree::DataTreeChange;
 use crate::wire::proto::ConnectResponse;
 use crate::wire::{Acl, Id, Perms, WatchEventType, frame};
 
@@ -502,7 +502,7 @@ impl ReplyAndWatchEventSink for ReplyAndWatchEventRouter {
         self.metrics.activity.record_trigger(session, path, watchers);
     }
 
-    fn ephemerals_removed(&self, session: i64, changes: &[TreeChange]) {
+    fn ephemerals_removed(&self, session: i64, changes: &[DataTreeChange]) {
         for change in changes.iter().filter(|change| !is_identity_record(change.path())) {
             let of_session = |record: AuditRecord| record.session(session).znode(change.path());
             self.audit.log_server_event(END_OF_SESSION, audit::AuditOutcome::Success, of_session);

@@ -14,7 +14,7 @@ pub(super) const RECORD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Periodically writes the last committed zxid to the file `committedZxid`, so that a restarted member knows how much
 /// of its log is committed. It runs on the disk thread.
-pub(crate) struct CommittedZxidRecorder {
+pub(crate) struct CommittedZxidFileWriter {
     snapshot_dir: PathBuf,
     recorded: Zxid,
     /// The epoch of the last transaction that was recovered at startup.
@@ -27,7 +27,7 @@ pub(crate) struct CommittedZxidRecorder {
     pub(super) has_history: bool,
 }
 
-impl CommittedZxidRecorder {
+impl CommittedZxidFileWriter {
     /// Reads the file, and marks the recovered log of `member` as committed up to the recorded zxid. `last` is the last
     /// recovered zxid. Blocks on file I/O.
     pub(super) fn recover(
@@ -43,7 +43,7 @@ impl CommittedZxidRecorder {
             member.log.assume_committed(recorded);
         }
         let (snapshot_dir, recovered_epoch, next_write) = (snapshot_dir.to_owned(), last.epoch(), Instant::now());
-        Ok(CommittedZxidRecorder {
+        Ok(CommittedZxidFileWriter {
             snapshot_dir,
             recorded,
             recovered_epoch,
@@ -72,8 +72,8 @@ impl CommittedZxidRecorder {
         }
     }
 
-    /// Like [`CommittedZxidRecorder::record`], but only if the file has lost the recorded zxid, for example because it
-    /// was deleted. Otherwise the file would stay missing until the next commit.
+    /// Like [`CommittedZxidFileWriter::record`], but only if the file has lost the recorded zxid, for example because
+    /// it was deleted. Otherwise the file would stay missing until the next commit.
     pub(super) fn rewrite_if_missing(&mut self, committed: Zxid) {
         if let Ok(found) = commit_marker::read(disk().as_ref(), &self.snapshot_dir)
             && found < self.recorded
@@ -109,7 +109,7 @@ mod tests {
     fn committed_zxid_of_an_earlier_epoch_does_not_allow_purging() {
         let dir = tempfile::tempdir().unwrap();
         commit_marker::write(disk().as_ref(), dir.path(), Zxid::new(2, 5)).unwrap();
-        let recover = |last| CommittedZxidRecorder::recover(dir.path(), last, None).unwrap();
+        let recover = |last| CommittedZxidFileWriter::recover(dir.path(), last, None).unwrap();
         assert!(recover(Zxid::new(2, 9)).knows_committed_end());
         let mut outdated = recover(Zxid::new(3, 9));
         assert!(!outdated.knows_committed_end());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::commits::CommittedZxidRecorder;
+use super::commits::CommittedZxidFileWriter;
 use super::purge::{self, PurgeSchedule};
 use crate::server::config::directories::{disk, version_dir};
 use crate::server::{ServerConfig, ServerError};
@@ -34,7 +34,7 @@ pub(crate) struct RecoveredServerState {
     pub(crate) locks: Vec<DirLock>,
     pub(crate) store: LogAndSnapshotStore,
     pub(crate) purge: Option<PurgeSchedule>,
-    pub(crate) commits: CommittedZxidRecorder,
+    pub(crate) commits: CommittedZxidFileWriter,
 }
 
 /// Loads the snapshots and logs. If `member` is set, also loads the epochs and the log tail. Blocks on file I/O.
@@ -82,7 +82,7 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
     }
     let mut tree = recovered.tree;
     let mut history = member.map(|member| zab_state(config, member, &history, tree.last_zxid())).transpose()?;
-    let commits = CommittedZxidRecorder::recover(&snapshot_dir, tree.last_zxid(), history.as_mut())?;
+    let commits = CommittedZxidFileWriter::recover(&snapshot_dir, tree.last_zxid(), history.as_mut())?;
     // Neither ZooKeeper nor Menagerie starts from logs without a snapshot, so write one. Skip it after data loss,
     // because an empty snapshot would hide the loss.
     let mut needs_snapshot = recovered.report.snapshot.is_none() && loss.is_none();

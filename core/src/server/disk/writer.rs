@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use super::commits::CommittedZxidRecorder;
+use super::commits::CommittedZxidFileWriter;
 use super::missing::MissingDataFileCheck;
 use super::queue::{DiskTask, DiskTaskQueue, NonAppendDiskOperation, TxnLogBatch, take_prefix};
 use super::reclaim::DiskSpaceReclaimer;
@@ -60,7 +60,7 @@ pub(crate) struct DiskWriter {
     pub(crate) trigger: SnapshotTrigger,
     pub(crate) space: DiskSpaceBudget,
     pub(crate) reclaimer: DiskSpaceReclaimer,
-    pub(crate) commits: CommittedZxidRecorder,
+    pub(crate) commits: CommittedZxidFileWriter,
     pub(crate) missing: MissingDataFileCheck,
     pub(crate) snapshotter: Arc<Snapshotter>,
     /// An fsync that takes longer than this logs a warning.

@@ -271,11 +271,11 @@ pub(crate) struct DiskReceivedSnapshotStore {
     options: StorageRecoveryOptions,
     events: EventLoopInputSender,
     shared: OnceLock<Arc<SharedReplicaState>>,
-    waiting: Mutex<BTreeMap<QuorumLinkId, Option<ReceivedSnapshotWithLineage>>>,
+    waiting: Mutex<BTreeMap<QuorumLinkId, Option<ReceivedSnapshotWithAncestry>>>,
 }
 
 /// A received snapshot, and how it relates to the state that it would replace.
-type ReceivedSnapshotWithLineage = (ReceivedSnapshot, SnapshotAncestryVerdict);
+type ReceivedSnapshotWithAncestry = (ReceivedSnapshot, SnapshotAncestryVerdict);
 
 impl DiskReceivedSnapshotStore {
     pub(crate) fn new(snapshot_dir: PathBuf, options: StorageRecoveryOptions, events: EventLoopInputSender) -> Self {
@@ -295,7 +295,7 @@ impl DiskReceivedSnapshotStore {
         }
     }
 
-    fn take(&self, link: QuorumLinkId) -> Option<ReceivedSnapshotWithLineage> {
+    fn take(&self, link: QuorumLinkId) -> Option<ReceivedSnapshotWithAncestry> {
         self.waiting.lock().get_mut(&link)?.take()
     }
 }

@@ -26,14 +26,14 @@ const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_mins(1);
 
 /// This server's client address in the ensemble configuration, or `None` until a configuration specifies one.
-pub(crate) type ClientPortAddressReceiver = watch::Receiver<Option<HostPort>>;
+pub(crate) type ConfiguredClientAddressReceiver = watch::Receiver<Option<HostPort>>;
 
 pub(crate) struct ClientPortListener {
     /// The listening socket. `None` if a rebind failed and the old address could not be bound again.
     listener: Option<TcpListener>,
     address: watch::Sender<SocketAddr>,
     /// Receives changes of the configured client address. `None` once the sender is dropped.
-    configured: Option<ClientPortAddressReceiver>,
+    configured: Option<ConfiguredClientAddressReceiver>,
     rebind: Option<PendingPortRebind>,
     backlog: u32,
 }
@@ -52,7 +52,7 @@ impl ClientPortListener {
     pub(crate) fn open(
         address: SocketAddr,
         backlog: Option<u32>,
-        configured: ClientPortAddressReceiver,
+        configured: ConfiguredClientAddressReceiver,
     ) -> io::Result<Self> {
         let backlog = backlog.unwrap_or(BACKLOG);
         let listener = bind::listen(address, backlog)?;
@@ -170,7 +170,10 @@ pub(crate) struct ClientPortListeners {
 
 impl ClientPortListeners {
     /// Binds the configured client ports. `configured` delivers later address changes for the plaintext port.
-    pub(crate) fn open(config: &ServerConfig, configured: ClientPortAddressReceiver) -> Result<Self, ServerError> {
+    pub(crate) fn open(
+        config: &ServerConfig,
+        configured: ConfiguredClientAddressReceiver,
+    ) -> Result<Self, ServerError> {
         let open = |address, port_key, configured| {
             ClientPortListener::open(address, config.client_port_listen_backlog, configured)
                 .map_err(|source| ServerError::Bind { address, port_key, source })

@@ -511,7 +511,7 @@ mod tests {
     use super::*;
     use crate::server::config::FourLetterWhitelist;
     use crate::server::frontend::connection::tests::{default_context, deliver, socket_pair};
-    use crate::state::watch::OneShotWatchKind;
+    use crate::state::watch::OneshotWatchKind;
 
     /// Regression test: `wchs`, `wchp` and `wchc` scanned all watches in one step, which stalled writes.
     #[tokio::test]
@@ -520,7 +520,7 @@ mod tests {
         Arc::get_mut(&mut context).unwrap().config.four_letter_words = FourLetterWhitelist::all();
         let handle = context.new_connection_handle(([127, 0, 0, 1], 1).into());
         for number in 0..1000 {
-            context.shared.watches().add(OneShotWatchKind::Data, &format!("/{number}"), 1).unwrap();
+            context.shared.watches().add(OneshotWatchKind::Data, &format!("/{number}"), 1).unwrap();
         }
         let summary = "1 connections watching 1000 paths\nTotal watches:1000\n";
         // `wchc` lists no path, because the watcher has no session.

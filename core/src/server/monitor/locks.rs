@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::report::{describe_clients, session_only};
-use crate::inspect::activity::{ActivityReportClientInfo, ContendedLockReport, STUCK_LOCK_MS};
+use crate::inspect::activity::{ActivityReportClientInfo, ContendedLockStatus, STUCK_LOCK_MS};
 use crate::inspect::recipes::{LockMode, kazoo_semaphore_path};
 use crate::server::ServerContext;
 use crate::state::tree::{DataTree, NodeKind, NodeRef};
@@ -50,7 +50,7 @@ struct LockHolderSummary {
 impl ContendedLockSampler {
     /// Samples the holders, and returns the stuck locks. A lock is stuck if one holder has blocked its waiters for at
     /// least `STUCK_LOCK_MS`. Call this once per second.
-    pub(super) fn update(&mut self, context: &ServerContext, now_ms: u64) -> Vec<ContendedLockReport> {
+    pub(super) fn update(&mut self, context: &ServerContext, now_ms: u64) -> Vec<ContendedLockStatus> {
         let stuck = {
             let tree = context.shared.tree();
             self.sample(&tree, now_ms);
@@ -62,7 +62,7 @@ impl ContendedLockSampler {
             self.clients_expire_ms = now_ms + ADDRESS_CACHE_MS;
         }
         let details = |session: i64| self.clients.get(&session).cloned().unwrap_or_default();
-        stuck.into_iter().map(|(session, lock)| ContendedLockReport { holder: details(session), ..lock }).collect()
+        stuck.into_iter().map(|(session, lock)| ContendedLockStatus { holder: details(session), ..lock }).collect()
     }
 
     fn sample(&mut self, tree: &DataTree, now_ms: u64) {
@@ -89,7 +89,7 @@ impl ContendedLockSampler {
     }
 
     /// Returns the most recently stuck locks, each with its holder's session.
-    fn stuck_locks(&self, tree: &DataTree, now_ms: u64) -> Vec<(i64, ContendedLockReport)> {
+    fn stuck_locks(&self, tree: &DataTree, now_ms: u64) -> Vec<(i64, ContendedLockStatus)> {
         let mut old: Vec<_> =
             self.holders.iter().filter(|(_, (_, since_ms))| now_ms >= since_ms + STUCK_LOCK_MS).collect();
         old.sort_by_key(|(_, (_, since_ms))| Reverse(*since_ms));
@@ -102,7 +102,7 @@ impl ContendedLockSampler {
             let path = Some(lock.path()).filter(|path| has_ephemeral_holder(tree, path, lock, contenders))?;
             let holder = session_only(front.session);
             let waiters = contenders.saturating_sub(front.holders) as u64;
-            Some((front.session, ContendedLockReport { path, holder, held_ms: now_ms - since_ms, waiters }))
+            Some((front.session, ContendedLockStatus { path, holder, held_ms: now_ms - since_ms, waiters }))
         });
         locks.take(MAX_REPORTED).collect()
     }

@@ -58,7 +58,7 @@ pub(super) struct QuorumLink {
 }
 
 /// Packets that were read together.
-struct QuorumPacketBatch {
+struct ReceivedQuorumPackets {
     packets: Vec<ZabInput>,
     /// Total size in bytes.
     length: usize,
@@ -197,7 +197,7 @@ impl QuorumLinkReader<'_> {
         // The connecting side identifies itself immediately. The Zab state machine enforces all later timeouts.
         let first = tokio::time::timeout(self.shared.settings.init_timeout, self.packets()).await;
         let mut batch = first.map_err(|_| io::Error::other("no packet received within initLimit"))??;
-        while let Some(QuorumPacketBatch { packets, length, snapshot }) = batch {
+        while let Some(ReceivedQuorumPackets { packets, length, snapshot }) = batch {
             if snapshot.is_some()
                 && direction == QuorumLinkDirection::Accepted
                 && !self.link.has_requested_history.load(Ordering::Acquire)
@@ -237,7 +237,7 @@ impl QuorumLinkReader<'_> {
     }
 
     /// Returns the buffered packets, reading until at least one is complete. Returns `None` at the end of the stream.
-    async fn packets(&mut self) -> io::Result<Option<QuorumPacketBatch>> {
+    async fn packets(&mut self) -> io::Result<Option<ReceivedQuorumPackets>> {
         loop {
             let batch = self.decode_packets()?;
             if !batch.packets.is_empty() {
@@ -254,7 +254,7 @@ impl QuorumLinkReader<'_> {
     }
 
     /// Decodes the complete packets in the buffer, stopping after a SNAP packet.
-    fn decode_packets(&mut self) -> io::Result<QuorumPacketBatch> {
+    fn decode_packets(&mut self) -> io::Result<ReceivedQuorumPackets> {
         login::reject_unexpected_login(&self.input)?;
         security::reject_unexpected_tls(&self.input)?;
         let before = self.input.len();
@@ -270,7 +270,7 @@ impl QuorumLinkReader<'_> {
             }
             packets.push(ZabInput::Packet { link: self.link.id, packet });
         }
-        Ok(QuorumPacketBatch { packets, length: before - self.input.len(), snapshot })
+        Ok(ReceivedQuorumPackets { packets, length: before - self.input.len(), snapshot })
     }
 
     async fn report_liveness(&mut self) {

@@ -7,7 +7,7 @@ use crate::wire::{Acl, ErrorCode, Stat};
 /// A change to one znode. Each ACL is captured at the time of the change, and determines which watchers may receive the
 /// event.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TreeChange {
+pub enum DataTreeChange {
     /// A znode was created, which also changes its parent's children.
     Created {
         /// The full path of the new znode.
@@ -40,14 +40,14 @@ pub enum TreeChange {
     },
 }
 
-impl TreeChange {
+impl DataTreeChange {
     /// Returns the path of the changed znode, which is `/` for the root.
     pub fn path(&self) -> &Arc<str> {
         match self {
-            TreeChange::Created { path, .. }
-            | TreeChange::Deleted { path, .. }
-            | TreeChange::DataChanged { path, .. }
-            | TreeChange::AclChanged { path } => path,
+            DataTreeChange::Created { path, .. }
+            | DataTreeChange::Deleted { path, .. }
+            | DataTreeChange::DataChanged { path, .. }
+            | DataTreeChange::AclChanged { path } => path,
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::arena::{NO_SLOT, ROOT};
-use super::effect::{NewZnodeContents, NodeWithPath};
+use super::effect::{NewZnodeContents, NodeHandleWithPath};
 use super::node::{NodeKind, StoredNode};
 use super::{CONFIG_PATH, DataTree, digest};
 use crate::wire::{Acl, StatPersisted, Zxid, path};
@@ -64,7 +64,7 @@ impl DataTree {
     /// Replaces a node's data, modifies its stat and updates quota usage.
     pub(super) fn set_data(
         &mut self,
-        at: NodeWithPath<'_, u32>,
+        at: NodeHandleWithPath<'_, u32>,
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
@@ -76,7 +76,7 @@ impl DataTree {
     /// Replaces a node's data and modifies its stat. Unlike [`DataTree::set_data`], it does not update quota usage.
     pub(super) fn set_data_without_quota(
         &mut self,
-        NodeWithPath { handle: slot, path }: NodeWithPath<'_, u32>,
+        NodeHandleWithPath { handle: slot, path }: NodeHandleWithPath<'_, u32>,
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
@@ -129,7 +129,7 @@ impl DataTree {
     pub fn set_config(&mut self, text: &[u8], config_version: Zxid, time_ms: i64) {
         self.add_missing_system_nodes();
         if let Some(handle) = self.arena.find(CONFIG_PATH) {
-            self.set_data(NodeWithPath { handle, path: CONFIG_PATH }, Some(text), |stat| {
+            self.set_data(NodeHandleWithPath { handle, path: CONFIG_PATH }, Some(text), |stat| {
                 stat.version = -1;
                 stat.mzxid = config_version;
                 stat.mtime = time_ms;

@@ -18,16 +18,16 @@ pub(super) trait TxnApplyTarget {
     /// Adds a znode under its parent, without changing the parent's stat.
     fn insert(&mut self, new: NewZnodeContents<'_, Self::NodeHandle>) -> Self::NodeHandle;
     /// Modifies a znode's stat.
-    fn update_stat(&mut self, at: NodeWithPath<'_, Self::NodeHandle>, change: impl FnOnce(&mut StatPersisted));
+    fn update_stat(&mut self, at: NodeHandleWithPath<'_, Self::NodeHandle>, change: impl FnOnce(&mut StatPersisted));
     /// Replaces a znode's data and modifies its stat.
     fn set_data(
         &mut self,
-        at: NodeWithPath<'_, Self::NodeHandle>,
+        at: NodeHandleWithPath<'_, Self::NodeHandle>,
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     );
     /// Replaces a znode's ACL.
-    fn set_acl(&mut self, at: NodeWithPath<'_, Self::NodeHandle>, acl: &[Acl]);
+    fn set_acl(&mut self, at: NodeHandleWithPath<'_, Self::NodeHandle>, acl: &[Acl]);
 }
 
 /// The initial contents of a new znode.
@@ -43,7 +43,7 @@ pub(super) struct NewZnodeContents<'a, P = u32> {
 
 /// A znode's handle together with its path, which is empty for the root.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct NodeWithPath<'a, P> {
+pub(super) struct NodeHandleWithPath<'a, P> {
     pub(super) handle: P,
     pub(super) path: &'a str,
 }
@@ -51,13 +51,13 @@ pub(super) struct NodeWithPath<'a, P> {
 /// The result of executing one operation.
 pub(super) enum TreeOpEffect<'a, P> {
     Created {
-        at: NodeWithPath<'a, P>,
+        at: NodeHandleWithPath<'a, P>,
         parent: P,
     },
     /// A delete. The parent's stat has been updated, but the caller must still remove the znode.
-    Deleted(NodeWithPath<'a, P>),
-    DataSet(NodeWithPath<'a, P>),
-    AclSet(NodeWithPath<'a, P>),
+    Deleted(NodeHandleWithPath<'a, P>),
+    DataSet(NodeHandleWithPath<'a, P>),
+    AclSet(NodeHandleWithPath<'a, P>),
     Checked,
 }
 
@@ -101,8 +101,8 @@ pub(super) fn execute<'a, Z: TxnApplyTarget>(
     }
 }
 
-fn find<'a, Z: TxnApplyTarget>(znodes: &Z, path: &'a str) -> Result<NodeWithPath<'a, Z::NodeHandle>, ErrorCode> {
-    znodes.find(path).map(|handle| NodeWithPath { handle, path }).ok_or(ErrorCode::NoNode)
+fn find<'a, Z: TxnApplyTarget>(znodes: &Z, path: &'a str) -> Result<NodeHandleWithPath<'a, Z::NodeHandle>, ErrorCode> {
+    znodes.find(path).map(|handle| NodeHandleWithPath { handle, path }).ok_or(ErrorCode::NoNode)
 }
 
 fn create<'a, Z: TxnApplyTarget>(
@@ -122,7 +122,7 @@ fn create<'a, Z: TxnApplyTarget>(
     // parent.
     znodes.update_stat(parent, |stat| record_child_created(stat, new.parent_cversion, zxid));
     if let Some(handle) = existing {
-        znodes.set_acl(NodeWithPath { handle, path }, &new.acl);
+        znodes.set_acl(NodeHandleWithPath { handle, path }, &new.acl);
         return Err(ErrorCode::NodeExists);
     }
     let stat = StatPersisted {
@@ -136,7 +136,7 @@ fn create<'a, Z: TxnApplyTarget>(
     };
     let handle =
         znodes.insert(NewZnodeContents { path, parent: parent.handle, data: new.data.as_deref(), acl: &new.acl, stat });
-    Ok(TreeOpEffect::Created { at: NodeWithPath { handle, path }, parent: parent.handle })
+    Ok(TreeOpEffect::Created { at: NodeHandleWithPath { handle, path }, parent: parent.handle })
 }
 
 /// Updates the parent's `pzxid` for a deletion, and returns the znode for the caller to remove. If the znode is
@@ -145,7 +145,7 @@ pub(super) fn delete<'a, Z: TxnApplyTarget>(
     znodes: &mut Z,
     zxid: Zxid,
     path: &'a str,
-) -> Result<NodeWithPath<'a, Z::NodeHandle>, ErrorCode> {
+) -> Result<NodeHandleWithPath<'a, Z::NodeHandle>, ErrorCode> {
     let path = internal_path(path);
     if path.is_empty() {
         return Err(ErrorCode::BadArguments);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::acl_table::AclTableIndex;
 use super::arena::ROOT;
-use super::effect::{NewZnodeContents, NodeWithPath};
+use super::effect::{NewZnodeContents, NodeHandleWithPath};
 use super::{DataTree, placeholder_acl};
 use crate::wire::{Acl, StatPersisted, Zxid, path};
 
@@ -72,7 +72,7 @@ impl TreeLoader {
         }
         self.has_root = true;
         if let Some(handle) = self.tree.arena.find(path) {
-            self.replace(NodeWithPath { handle, path }, data, &acl, stat);
+            self.replace(NodeHandleWithPath { handle, path }, data, &acl, stat);
             return Ok(());
         }
         let parent = path::split(path).filter(|(_, name)| !name.is_empty());
@@ -114,7 +114,7 @@ impl TreeLoader {
 
     fn replace(
         &mut self,
-        NodeWithPath { handle: slot, path }: NodeWithPath<'_, u32>,
+        NodeHandleWithPath { handle: slot, path }: NodeHandleWithPath<'_, u32>,
         data: Option<&[u8]>,
         acl: &[Acl],
         stat: StatPersisted,
@@ -127,7 +127,7 @@ impl TreeLoader {
             tree.wait_queues.remove(path, node, slot);
         }
         tree.set_acl(slot, acl);
-        tree.set_data(NodeWithPath { handle: slot, path }, data, |old| *old = stat);
+        tree.set_data(NodeHandleWithPath { handle: slot, path }, data, |old| *old = stat);
         if slot != ROOT
             && let Some(node) = tree.arena.get(slot)
         {

@@ -25,7 +25,7 @@ mod quota;
 mod wait_queues;
 
 pub use acl_table::placeholder_acl;
-pub use change::{TreeChange, TxnApplyResult};
+pub use change::{DataTreeChange, TxnApplyResult};
 pub use cursor::{SnapshotCursor, SnapshotNode, SnapshotTraversalStatus};
 pub use digest::node_digest;
 pub use lineage::SnapshotAncestryVerdict;

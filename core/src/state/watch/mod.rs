@@ -7,7 +7,7 @@ mod table;
 mod watchers;
 
 pub use budget::{WatchBudgetKey, WatchLimitExceeded};
-pub use table::{OneShotWatchKind, WatchTable};
+pub use table::{OneshotWatchKind, WatchTable};
 
 use crate::wire::WatchEventType;
 

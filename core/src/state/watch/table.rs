@@ -17,7 +17,7 @@ use crate::wire::{AddWatchMode, WatchEventType, WatcherKind, path};
 
 /// The type of one-shot watch that a read sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OneShotWatchKind {
+pub enum OneshotWatchKind {
     /// A watch on the znode's data or existence.
     Data,
     /// A watch on the znode's children.
@@ -107,10 +107,10 @@ impl WatchTable {
     ///
     /// # Errors
     /// [`WatchLimitExceeded`] if the watch would exceed the client's memory limit.
-    pub fn add(&mut self, kind: OneShotWatchKind, path: &str, watcher: WatcherId) -> Result<(), WatchLimitExceeded> {
+    pub fn add(&mut self, kind: OneshotWatchKind, path: &str, watcher: WatcherId) -> Result<(), WatchLimitExceeded> {
         let mode = match kind {
-            OneShotWatchKind::Data => DATA,
-            OneShotWatchKind::Children => CHILDREN,
+            OneshotWatchKind::Data => DATA,
+            OneshotWatchKind::Children => CHILDREN,
         };
         self.set(path, watcher, mode)
     }
@@ -392,7 +392,7 @@ fn watch_count(modes: u8) -> usize {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use super::OneShotWatchKind::{Children, Data};
+    use super::OneshotWatchKind::{Children, Data};
     use super::*;
     use crate::wire::WatchEventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted};
 

@@ -1,7 +1,7 @@
 //! The learner's discovery phase: registers with the leader and accepts its epoch. Each epoch is accepted at most once,
 //! and never one below `acceptedEpoch`.
 
-use super::{Learner, LearnerStage, LearnerToLeaderTransferState};
+use super::{Learner, LearnerHistoryTransferState, LearnerStage};
 use crate::wire::Zxid;
 use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket, version_flags};
 use crate::zab::core::ZabPeerCore;
@@ -27,7 +27,7 @@ impl Learner {
         if core.tree.disputes.contains(&self.leader) {
             protocol_version |= version_flags::DISPUTES_LEADER;
         }
-        if self.transfer == LearnerToLeaderTransferState::Offered {
+        if self.transfer == LearnerHistoryTransferState::Offered {
             protocol_version |= version_flags::OFFERS_HISTORY;
         }
         if core.epochs.current() <= self.vote_epoch {

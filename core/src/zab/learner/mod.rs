@@ -50,7 +50,7 @@ enum LearnerStage {
 
 /// This learner's part in a history transfer: see [`super::join`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum LearnerToLeaderTransferState {
+enum LearnerHistoryTransferState {
     None,
     /// The leader may have an older log, so this learner offers its own.
     Offered,
@@ -122,7 +122,7 @@ pub(super) struct Learner {
     checks_history_for_reconfigs: bool,
     /// Whether the leader's last reply to a lag probe said that all connected members are Menagerie servers.
     pub(super) has_only_menagerie_members: bool,
-    transfer: LearnerToLeaderTransferState,
+    transfer: LearnerHistoryTransferState,
 }
 
 impl Learner {
@@ -130,7 +130,7 @@ impl Learner {
         let leader = vote.leader;
         core.emit(ZabOutput::Connect { leader });
         let transfer =
-            if offers_history { LearnerToLeaderTransferState::Offered } else { LearnerToLeaderTransferState::None };
+            if offers_history { LearnerHistoryTransferState::Offered } else { LearnerHistoryTransferState::None };
         let vote_epoch = epoch_in_vote(vote.peer_epoch);
         Learner {
             transfer,
@@ -152,7 +152,7 @@ impl Learner {
     ) -> Self {
         let mut learner = Self::unconnected(core, now_ms, donor);
         (learner.link, learner.epoch) = (Some(link), core.epochs.accepted());
-        learner.transfer = LearnerToLeaderTransferState::Copying { from: (core.epochs.current(), core.log.last()) };
+        learner.transfer = LearnerHistoryTransferState::Copying { from: (core.epochs.current(), core.log.last()) };
         learner.checks_history_for_reconfigs = !is_static;
         learner.send_ack_epoch(core, false);
         learner
@@ -184,24 +184,24 @@ impl Learner {
             protects_sessions: false,
             checks_history_for_reconfigs: false,
             has_only_menagerie_members: false,
-            transfer: LearnerToLeaderTransferState::None,
+            transfer: LearnerHistoryTransferState::None,
         }
     }
 
     /// Returns the link and the leader's last zxid if the leader has requested this member's history.
     pub(super) fn history_request(&self) -> Option<(QuorumLinkId, Zxid)> {
-        let LearnerToLeaderTransferState::Requested { last } = self.transfer else { return None };
+        let LearnerHistoryTransferState::Requested { last } = self.transfer else { return None };
         Some((self.link?, last))
     }
 
     /// Returns whether this member was elected and has copied at least a part of a more recent history.
     pub(super) fn has_copied_history(&self, core: &ZabPeerCore) -> bool {
         let position = (core.epochs.current(), core.log.last());
-        matches!(self.transfer, LearnerToLeaderTransferState::Copying { from } if position > from)
+        matches!(self.transfer, LearnerHistoryTransferState::Copying { from } if position > from)
     }
 
     fn is_copying(&self) -> bool {
-        matches!(self.transfer, LearnerToLeaderTransferState::Copying { .. })
+        matches!(self.transfer, LearnerHistoryTransferState::Copying { .. })
     }
 
     /// Returns whether the elected server has not yet proposed an epoch.

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use super::{Learner, LearnerStage, LearnerToLeaderTransferState, PendingAck};
+use super::{Learner, LearnerHistoryTransferState, LearnerStage, PendingAck};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
@@ -41,9 +41,9 @@ impl Learner {
                 self.stage = LearnerStage::ReceivingSnapshot { zxid };
             }
             ZabPacket::AckEpoch { zxid, .. }
-                if self.transfer == LearnerToLeaderTransferState::Offered && core.epochs.has_history() =>
+                if self.transfer == LearnerHistoryTransferState::Offered && core.epochs.has_history() =>
             {
-                self.transfer = LearnerToLeaderTransferState::Requested { last: zxid };
+                self.transfer = LearnerHistoryTransferState::Requested { last: zxid };
             }
             _ => return Err(RoleExitReason::Unexpected(packet.kind())),
         }

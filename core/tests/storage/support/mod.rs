@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use menagerie_core::state::tree::{DataTree, SnapshotCursor, TreeChange};
+use menagerie_core::state::tree::{DataTree, DataTreeChange, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{
     self, Disk, LogAndSnapshotStore, MemDisk, RecoveredData, StorageRecoveryOptions, TxnLog, TxnLogOptions,
@@ -61,7 +61,7 @@ pub(crate) fn dump(tree: &DataTree) -> BTreeMap<String, DumpedNode> {
 
 /// A client operation. Its numeric fields select among the existing znodes, sessions and sample ACLs.
 #[derive(Debug, Clone)]
-pub(crate) enum GeneratedClientOp {
+pub(crate) enum TxnGeneratorOp {
     Create { parent: usize, name: u8, kind: u8, data: Option<Vec<u8>>, acl: u8 },
     Delete { node: usize },
     Set { node: usize, data: Option<Vec<u8>> },
@@ -71,13 +71,13 @@ pub(crate) enum GeneratedClientOp {
     CloseSession { session: u8 },
 }
 
-/// A minimal stand-in for a leader. It turns each `GeneratedClientOp` into a transaction that is valid for the tree,
+/// A minimal stand-in for a leader. It turns each `TxnGeneratorOp` into a transaction that is valid for the tree,
 /// or into an error transaction.
 pub(crate) struct TxnGenerator {
     pub(crate) tree: DataTree,
     pub(crate) sessions: BTreeMap<i64, i32>,
     pub(crate) zxid: Zxid,
-    pub(crate) changes: Vec<TreeChange>,
+    pub(crate) changes: Vec<DataTreeChange>,
 }
 
 impl TxnGenerator {
@@ -86,7 +86,7 @@ impl TxnGenerator {
     }
 
     /// Applies one step and returns its transaction record.
-    pub(crate) fn step(&mut self, step: &GeneratedClientOp) -> TxnRecord {
+    pub(crate) fn step(&mut self, step: &TxnGeneratorOp) -> TxnRecord {
         let (session, txn) = self.txn(step);
         self.zxid = self.zxid.next();
         let header = TxnHeader {
@@ -112,18 +112,18 @@ impl TxnGenerator {
         TxnRecord { header, txn, digest }
     }
 
-    pub(crate) fn entry(&mut self, step: &GeneratedClientOp) -> Bytes {
+    pub(crate) fn entry(&mut self, step: &TxnGeneratorOp) -> Bytes {
         self.step(step).to_bytes()
     }
 
     /// Applies one step and appends its transaction to `log`.
-    pub(crate) fn log(&mut self, log: &mut TxnLog, step: &GeneratedClientOp) {
+    pub(crate) fn log(&mut self, log: &mut TxnLog, step: &TxnGeneratorOp) {
         let entry = self.entry(step);
         log.append(self.zxid, &entry).unwrap();
     }
 
     /// Applies one step and appends its transaction to `store`.
-    pub(crate) fn store(&mut self, store: &mut LogAndSnapshotStore, step: &GeneratedClientOp) {
+    pub(crate) fn store(&mut self, store: &mut LogAndSnapshotStore, step: &TxnGeneratorOp) {
         let entry = self.entry(step);
         store.append(self.zxid, &entry).unwrap();
     }
@@ -151,12 +151,12 @@ impl TxnGenerator {
         bytes
     }
 
-    fn txn(&self, step: &GeneratedClientOp) -> (i64, Txn) {
+    fn txn(&self, step: &TxnGeneratorOp) -> (i64, Txn) {
         let session = 1;
         let nodes: Vec<String> = dump(&self.tree).into_keys().filter(|path| !path.starts_with("/zookeeper")).collect();
         let pick = |index: &usize| nodes[index % nodes.len()].clone();
         let txn = match step {
-            GeneratedClientOp::Create { parent, name, kind, data, acl } => {
+            TxnGeneratorOp::Create { parent, name, kind, data, acl } => {
                 let create = self.create_txn(&pick(parent), *name, data.clone(), *acl);
                 match (create, kind % 5) {
                     (None, _) => Txn::Error { err: -110 },
@@ -166,26 +166,26 @@ impl TxnGenerator {
                     (Some(create), _) => return self.ephemeral(create, *kind),
                 }
             }
-            GeneratedClientOp::Delete { node } => match pick(node) {
+            TxnGeneratorOp::Delete { node } => match pick(node) {
                 path if path == "/" || self.tree.node(&path).unwrap().child_count() > 0 => Txn::Error { err: -111 },
                 path => Txn::Delete { path },
             },
-            GeneratedClientOp::Set { node, data } => {
+            TxnGeneratorOp::Set { node, data } => {
                 let path = pick(node);
                 let version = self.tree.node(&path).unwrap().stat().version + 1;
                 let data = data.clone().map(Bytes::from);
                 Txn::SetData { path, data, version }
             }
-            GeneratedClientOp::SetAcl { node, acl } => {
+            TxnGeneratorOp::SetAcl { node, acl } => {
                 let path = pick(node);
                 let version = self.tree.node(&path).unwrap().stat().aversion + 1;
                 Txn::SetAcl { path, acl: sample_acl(*acl), version }
             }
-            GeneratedClientOp::Multi { parent, name, failing } => self.multi(&pick(parent), *name, *failing),
-            GeneratedClientOp::OpenSession { session } => {
+            TxnGeneratorOp::Multi { parent, name, failing } => self.multi(&pick(parent), *name, *failing),
+            TxnGeneratorOp::OpenSession { session } => {
                 return (i64::from(*session) + 1, Txn::CreateSession { timeout_ms: 600_000, password: None });
             }
-            GeneratedClientOp::CloseSession { session } => {
+            TxnGeneratorOp::CloseSession { session } => {
                 let session = i64::from(*session) + 1;
                 let paths = self.tree.ephemerals(session).collect();
                 return (session, Txn::CloseSession { paths: Some(paths) });

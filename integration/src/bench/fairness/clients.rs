@@ -17,7 +17,7 @@ use menagerie_core::wire::{ErrorCode, OpCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 
 use crate::TestResult;
-use crate::harness::raw::{EmptyBody, RawConnection, create_request, request_frame, set_data_request};
+use crate::harness::raw::{EmptyRequestBody, RawConnection, create_request, request_frame, set_data_request};
 
 /// The session timeout to ask for, in milliseconds. These clients never ping.
 pub const SESSION_TIMEOUT_MS: i32 = 600_000;
@@ -229,7 +229,7 @@ impl GetChildrenBurst {
                     Err(error) => return Err(error),
                 }
             }
-            stream.write_all(&request_frame(2, OpCode::CloseSession, &EmptyBody)).await?;
+            stream.write_all(&request_frame(2, OpCode::CloseSession, &EmptyRequestBody)).await?;
             Ok(received)
         };
         let sizes = runtime.block_on(futures_util::future::join_all(self.0.into_iter().map(list)));

@@ -73,15 +73,15 @@ pub struct FairnessBenchOptions {
 }
 
 /// The value of one metric in one round of the fairness benchmark.
-struct FairnessMeasurement {
+struct FairnessBenchMetric {
     name: String,
     value: f64,
     /// The highest acceptable median over all rounds, or `None` if the metric is only reported.
     target: Option<f64>,
 }
 
-fn figure(name: impl Into<String>, value: f64, target: Option<f64>) -> FairnessMeasurement {
-    FairnessMeasurement { name: name.into(), value, target }
+fn figure(name: impl Into<String>, value: f64, target: Option<f64>) -> FairnessBenchMetric {
+    FairnessBenchMetric { name: name.into(), value, target }
 }
 
 /// Runs each scenario on `servers` in alternating rounds, and prints the medians and ranges. Returns true if the
@@ -118,9 +118,9 @@ fn selected<T: ValueEnum>(chosen: &[T]) -> Vec<T> {
 }
 
 /// Prints one line per figure. Returns true if all medians meet their targets.
-fn print_figures(rounds: &[Vec<FairnessMeasurement>]) -> bool {
+fn print_figures(rounds: &[Vec<FairnessBenchMetric>]) -> bool {
     let mut all_met = true;
-    for (index, FairnessMeasurement { name, target, .. }) in rounds.first().into_iter().flatten().enumerate() {
+    for (index, FairnessBenchMetric { name, target, .. }) in rounds.first().into_iter().flatten().enumerate() {
         let [min, median, max] = min_median_max(rounds.iter().map(|round| round[index].value));
         let is_met = target.is_none_or(|target| median <= target);
         let verdict = target.map(|target| format!("  at most {target}: {}", if is_met { "met" } else { "MISSED" }));
@@ -169,7 +169,7 @@ impl NoisyNeighborBenchEnsemble {
         Ok((self.ensemble.member(leader).spec().client, self.ensemble.member(follower).spec().client))
     }
 
-    fn greedy_round(&mut self, options: &FairnessBenchOptions) -> TestResult<Vec<FairnessMeasurement>> {
+    fn greedy_round(&mut self, options: &FairnessBenchOptions) -> TestResult<Vec<FairnessBenchMetric>> {
         let (leader, follower) = self.ports()?;
         let greedy_port = if options.greedy_on_follower { follower } else { leader };
         let duration = Duration::from_millis(options.measure_ms);
@@ -201,7 +201,7 @@ impl NoisyNeighborBenchEnsemble {
         Ok(figures)
     }
 
-    fn herd_round(&mut self, options: &FairnessBenchOptions) -> TestResult<Vec<FairnessMeasurement>> {
+    fn herd_round(&mut self, options: &FairnessBenchOptions) -> TestResult<Vec<FairnessBenchMetric>> {
         let (ports, epoch) = (self.ports()?, self.ensemble.latest_epoch());
         let herd = GetChildrenBurst::connect(ports.0, options.readers)?;
         let leader = self.ensemble.wait_for_leader()?;
@@ -231,7 +231,7 @@ impl NoisyNeighborBenchEnsemble {
         ])
     }
 
-    fn distant_round(&self) -> TestResult<Vec<FairnessMeasurement>> {
+    fn distant_round(&self) -> TestResult<Vec<FairnessBenchMetric>> {
         let (port, _) = self.distant.as_ref().ok_or("no follower is distant")?;
         let mut connection = RawConnection::with_session(*port, SESSION_TIMEOUT_MS)?;
         let mut round_trips = |pairs| -> TestResult<f64> {

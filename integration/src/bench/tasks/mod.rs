@@ -48,7 +48,7 @@ pub struct TaskRateBenchOptions {
 }
 
 /// A task queue implementation under test, such as Menagerie or Celery, with its benchmark results so far.
-struct TaskQueueAndBenchResults {
+struct BenchmarkedTaskQueue {
     name: &'static str,
     system: TaskQueueUnderTest,
     /// Each backlog size, in tasks, with one measurement per round.
@@ -69,18 +69,18 @@ pub fn run(options: &TaskRateBenchOptions) -> TestResult {
     // Build the server with the same profile as this program.
     let profile = if cfg!(debug_assertions) { CargoProfile::Dev } else { CargoProfile::Release };
     let menagerie = TaskQueueUnderTest::menagerie(binary(profile)?, &std::env::current_exe()?)?;
-    let mut menagerie = TaskQueueAndBenchResults::new("Menagerie", menagerie, &options.backlogs)?;
+    let mut menagerie = BenchmarkedTaskQueue::new("Menagerie", menagerie, &options.backlogs)?;
     let mut celery = None;
     if !options.no_celery {
         let system = TaskQueueUnderTest::celery(options.python.as_deref())?;
-        celery = Some(TaskQueueAndBenchResults::new("Celery", system, options.backlogs.get(..1).unwrap_or_default())?);
+        celery = Some(BenchmarkedTaskQueue::new("Celery", system, options.backlogs.get(..1).unwrap_or_default())?);
     }
     let mut baseline = None;
     if let Some(folder) = &options.baseline {
         let folder = folder.canonicalize()?;
         let system =
             TaskQueueUnderTest::menagerie(MenagerieBinary::at(folder.join("menagerie")), &folder.join("harness"))?;
-        baseline = Some(TaskQueueAndBenchResults::new("baseline", system, &[])?);
+        baseline = Some(BenchmarkedTaskQueue::new("baseline", system, &[])?);
     }
     let mut all: Vec<_> = [Some(&mut menagerie), baseline.as_mut(), celery.as_mut()].into_iter().flatten().collect();
     for round in 1..=options.rounds {
@@ -101,9 +101,9 @@ pub fn run(options: &TaskRateBenchOptions) -> TestResult {
 
 /// Prints one line for each target, and returns the number of missed targets.
 fn check_targets(
-    menagerie: &TaskQueueAndBenchResults,
-    celery: Option<&TaskQueueAndBenchResults>,
-    baseline: Option<&TaskQueueAndBenchResults>,
+    menagerie: &BenchmarkedTaskQueue,
+    celery: Option<&BenchmarkedTaskQueue>,
+    baseline: Option<&BenchmarkedTaskQueue>,
 ) -> usize {
     let mut missed = 0;
     let mut check = |name: String, samples: BenchMetricSamples, target: &str, limit: f64| {
@@ -157,7 +157,7 @@ fn reply_bytes(tasks: f64, round: &TaskBenchRoundStats) -> f64 {
     round.reply_bytes as f64 / tasks
 }
 
-impl TaskQueueAndBenchResults {
+impl BenchmarkedTaskQueue {
     /// Warms up `system` with some unmeasured tasks, and prepares to measure it with each size in `backlogs`.
     fn new(name: &'static str, mut system: TaskQueueUnderTest, backlogs: &[usize]) -> TestResult<Self> {
         system.idle_latencies(10)?;
@@ -165,7 +165,7 @@ impl TaskQueueAndBenchResults {
             system.run_backlog(WARM_UP_TASKS)?;
         }
         let backlogs = backlogs.iter().map(|tasks| (*tasks, Vec::new())).collect();
-        Ok(TaskQueueAndBenchResults { name, system, backlogs, latencies: BenchMetricSamples::default() })
+        Ok(BenchmarkedTaskQueue { name, system, backlogs, latencies: BenchMetricSamples::default() })
     }
 
     fn measure_latency(&mut self, tasks: usize) -> TestResult {

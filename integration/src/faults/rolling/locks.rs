@@ -18,7 +18,7 @@ const CONTENDERS: usize = 3;
 
 /// State shared by the lock clients.
 #[derive(Debug, Default)]
-struct RollingMigrationLockState {
+struct RollingMigrationLockClientState {
     stop: AtomicBool,
     holders: AtomicUsize,
     acquisitions: AtomicUsize,
@@ -28,14 +28,14 @@ struct RollingMigrationLockState {
 /// The running lock clients.
 #[derive(Debug)]
 pub struct RollingMigrationLockClients {
-    state: Arc<RollingMigrationLockState>,
+    state: Arc<RollingMigrationLockClientState>,
     tasks: JoinSet<()>,
 }
 
 impl RollingMigrationLockClients {
     /// Connects the clients and starts their tasks.
     pub async fn start(ensemble: &ProcessEnsemble) -> TestResult<Self> {
-        let state = Arc::new(RollingMigrationLockState::default());
+        let state = Arc::new(RollingMigrationLockClientState::default());
         let mut tasks = JoinSet::new();
         for number in 0..CONTENDERS {
             let client = ensemble.connect().await?;
@@ -89,13 +89,13 @@ impl RollingMigrationLockClients {
     }
 }
 
-impl RollingMigrationLockState {
+impl RollingMigrationLockClientState {
     fn report_violation(&self, message: String) {
         self.violations.lock().push(message);
     }
 }
 
-async fn contend(client: &Client, state: &RollingMigrationLockState) -> TestResult {
+async fn contend(client: &Client, state: &RollingMigrationLockClientState) -> TestResult {
     let session = client.session_id();
     while !state.stop.load(Ordering::Relaxed) {
         let guard = Lock::acquire("/lock").on(client).loss_policy(GuardLossPolicy::Expired).await?;

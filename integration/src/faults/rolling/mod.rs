@@ -33,7 +33,7 @@ pub struct RollingMigrationHarness {
 
 /// The replacement of one member, as measured by the clients.
 #[derive(Clone, Debug)]
-pub struct RollingReplacementStats {
+pub struct MemberReplacementStats {
     /// The id of the replaced member.
     pub id: i64,
     /// The member's mode before the replacement, such as `leader`.
@@ -70,7 +70,7 @@ impl RollingMigrationHarness {
     ///
     /// # Errors
     /// Fails if an acknowledged write, a session or a lock is lost, or if a member does not rejoin.
-    pub async fn migrate_to(&mut self, software: &ServerSoftware) -> TestResult<Vec<RollingReplacementStats>> {
+    pub async fn migrate_to(&mut self, software: &ServerSoftware) -> TestResult<Vec<MemberReplacementStats>> {
         let mut steps = Vec::new();
         for id in self.ensemble.ids_with_leader_last()? {
             if self.ensemble.member(id).software().name() != software.name() {
@@ -96,7 +96,7 @@ impl RollingMigrationHarness {
     }
 
     /// Restarts server `id` as `software` while the writers run, then checks the writes and the locks.
-    async fn replace(&mut self, id: i64, software: &ServerSoftware) -> TestResult<RollingReplacementStats> {
+    async fn replace(&mut self, id: i64, software: &ServerSoftware) -> TestResult<MemberReplacementStats> {
         for meter in &self.meters {
             meter.reset_pause();
         }
@@ -107,7 +107,7 @@ impl RollingMigrationHarness {
         self.check().await?;
         let longest_pause = self.meters.iter().map(|meter| meter.longest_pause()).max().unwrap_or_default();
         let (software, locks) = (software.name(), self.lock_workload.acquisitions());
-        Ok(RollingReplacementStats { id, previous_mode, software, longest_pause, downtime, acknowledged, locks })
+        Ok(MemberReplacementStats { id, previous_mode, software, longest_pause, downtime, acknowledged, locks })
     }
 
     /// Restarts member `id` as `software`, and returns its previous mode and its downtime. Waits for every writer to
@@ -154,10 +154,9 @@ impl RollingMigrationHarness {
     }
 }
 
-impl std::fmt::Display for RollingReplacementStats {
+impl std::fmt::Display for MemberReplacementStats {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let RollingReplacementStats { id, previous_mode, software, longest_pause, downtime, acknowledged, locks } =
-            self;
+        let MemberReplacementStats { id, previous_mode, software, longest_pause, downtime, acknowledged, locks } = self;
         write!(
             f,
             "member {id}, was {previous_mode:<8}, now {software:<9}: longest pause {:>6.1} ms; \

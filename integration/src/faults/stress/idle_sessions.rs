@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use crate::TestResult;
 use crate::harness::ensemble::{MemberProcess, ProcessEnsemble, WAIT_TIMEOUT};
 use crate::harness::process::KillOnDrop;
-use crate::harness::raw::{AsyncRawSession, EmptyBody, RawConnection, create_request};
+use crate::harness::raw::{AsyncRawSession, EmptyRequestBody, RawConnection, create_request};
 
 /// Maximum number of sessions per process. Each needs a socket, and many systems limit a process to about 20,000.
 const SESSIONS_PER_PROCESS: usize = 5_000;
@@ -63,7 +63,7 @@ impl IdleSessionProcesses {
         let mut connection = RawConnection::connect(ensemble.members()[0].spec().client_address(), WAIT_TIMEOUT)?;
         connection.open_session(sessions.timeout_ms)?;
         connection.request(1, OpCode::Create, &create_request(PARENT, ""))?;
-        connection.request(2, OpCode::CloseSession, &EmptyBody)?;
+        connection.request(2, OpCode::CloseSession, &EmptyRequestBody)?;
         let (mut processes, mut remaining) = (Vec::new(), sessions.count);
         while remaining > 0 {
             let count = remaining.min(SESSIONS_PER_PROCESS);
@@ -181,10 +181,10 @@ async fn open_session(server: SocketAddr, timeout_ms: i32, znodes: usize) -> Tes
 /// Pings until `close` changes, then closes the session.
 async fn keep_alive(mut session: AsyncRawSession, mut close: watch::Receiver<bool>, interval: Duration) -> TestResult {
     while tokio::time::timeout(interval, close.changed()).await.ok().transpose()?.is_none() {
-        session.send(xid::PING, OpCode::Ping, &EmptyBody).await?;
+        session.send(xid::PING, OpCode::Ping, &EmptyRequestBody).await?;
         expect_success(&mut session).await?;
     }
-    session.send(0, OpCode::CloseSession, &EmptyBody).await?;
+    session.send(0, OpCode::CloseSession, &EmptyRequestBody).await?;
     expect_success(&mut session).await
 }
 

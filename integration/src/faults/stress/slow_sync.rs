@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::disk::FreezableFilesystem;
 use super::{StressReport, StressedServerSoftware};
 use crate::TestResult;
-use crate::harness::raw::{AsyncRawSession, EmptyBody};
+use crate::harness::raw::{AsyncRawSession, EmptyRequestBody};
 
 const SESSIONS: usize = 300;
 /// The session timeout that the clients request. It is shorter than the disk hang.
@@ -88,7 +88,7 @@ async fn run_session(
                 }
             }
             () = tokio::time::sleep_until(ping_at) => {
-                session.send(xid::PING, OpCode::Ping, &EmptyBody).await?;
+                session.send(xid::PING, OpCode::Ping, &EmptyRequestBody).await?;
                 ping_at += PING_INTERVAL;
             }
             changed = end.changed() => {

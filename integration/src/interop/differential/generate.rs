@@ -11,8 +11,8 @@
 use fastrand::Rng;
 use menagerie_core::wire::{Acl, Perms};
 
-use self::FuzzClientConnectionState::{Connected, Disconnected, New};
-use self::FuzzWatchMode::{OneShot, Persistent, Recursive};
+use self::DifferentialClientState::{Connected, Disconnected, New};
+use self::DifferentialWatchMode::{OneShot, Persistent, Recursive};
 use super::step::DifferentialConnectPassword::{Empty, Null, Own, Wrong};
 use super::step::DifferentialRequestArg::{Byte, Data, Int, Long, Ops, Paths, Raw, Str, Zxid};
 use super::step::DifferentialScriptZxid::{After, Exactly, Seen};
@@ -52,11 +52,11 @@ pub struct DifferentialStepGenerator {
     root: String,
     /// Whether this episode may create znodes that are not world-readable.
     restricts_reads: bool,
-    clients: [FuzzClientConnectionState; CLIENTS.len()],
+    clients: [DifferentialClientState; CLIENTS.len()],
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum FuzzClientConnectionState {
+enum DifferentialClientState {
     New,
     Connected,
     /// The client has a session but no connection.
@@ -65,7 +65,7 @@ enum FuzzClientConnectionState {
 
 /// A kind of watch. Each client always uses the same kind on a given path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum FuzzWatchMode {
+enum DifferentialWatchMode {
     OneShot,
     Persistent,
     Recursive,
@@ -257,7 +257,7 @@ impl DifferentialStepGenerator {
     }
 
     fn set_watches(&mut self, client: usize) -> DifferentialScriptOp {
-        let mut list = |wanted: FuzzWatchMode| {
+        let mut list = |wanted: DifferentialWatchMode| {
             let count = self.rng.usize(0..4);
             let paths = (0..count).map(|_| self.pick_below_root(&PATHS)).filter(|path| kind(client, path) == wanted);
             Paths(Some(paths.map(Some).collect()))
@@ -375,7 +375,7 @@ fn auth(scheme: Option<&str>, credentials: Option<&str>) -> DifferentialScriptOp
     op("auth", vec![Int(0), Str(scheme.map(str::to_owned)), Data(credentials.map(Vec::from))])
 }
 
-fn kind(client: usize, path: &str) -> FuzzWatchMode {
+fn kind(client: usize, path: &str) -> DifferentialWatchMode {
     let sum = path.bytes().skip_while(|byte| *byte != b'z').map(usize::from).sum::<usize>();
     match (client + sum) % 4 {
         0 => Persistent,

@@ -8,20 +8,20 @@ use crate::sim::command::RunnableSimulation;
 
 /// The command-line entry point of the recipe simulation.
 #[derive(Debug)]
-pub struct RunnableRecipeSim {
+pub struct RecipeSimulation {
     /// The name of the scenario.
     pub name: &'static str,
     /// True if members draw new settings at each start.
     pub has_random_settings: bool,
 }
 
-impl RunnableRecipeSim {
+impl RecipeSimulation {
     fn options(&self, seed: u64, planted: Option<RecipeSimBug>) -> RecipeSimOptions {
         RecipeSimOptions { planted, has_random_settings: self.has_random_settings, ..RecipeSimOptions::for_seed(seed) }
     }
 }
 
-impl RunnableSimulation for RunnableRecipeSim {
+impl RunnableSimulation for RecipeSimulation {
     type Bug = RecipeSimBug;
     type Report = RecipeSimReport;
 

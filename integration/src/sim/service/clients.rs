@@ -13,7 +13,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, Zxid};
 use menagerie_core::zab::ZabRole;
 
 use super::extended::{SimPersistentWatchSet, check_read_only_reply};
-use super::host::SimConnection;
+use super::host::SimServerConnection;
 use super::oracle::violated;
 use super::{QUIET_MS, ServerSimBug, ServerSimEvent, ServerSimWorld, SimConnectionMessage, SimViolation};
 use crate::check::model_client::DecodedServerFrame;
@@ -348,7 +348,7 @@ impl ServerSimWorld {
         };
         if let Some(link) = link.filter(|link| !link.has_connect_request) {
             link.has_connect_request = true;
-            running.connections.insert(conn, SimConnection::new(conn, self.options.planted_bug));
+            running.connections.insert(conn, SimServerConnection::new(conn, self.options.planted_bug));
             let Ok(request) = ConnectRequest::from_bytes(&frame) else { return Ok(()) };
             link.requested_session = request.session_id;
             link.has_unguessable_password = request.password.as_deref() != Some(&password(request.session_id));
@@ -545,7 +545,7 @@ impl ServerSimWorld {
     pub(super) fn check_local_expiry(&mut self, at: SimMemberIndex, conn: ConnId) -> Result<(), SimViolation> {
         let running = self.members[at].running.as_ref().filter(|_| self.options.has_local_sessions());
         let Some(running) = running.filter(|it| it.replica.role() != ZabRole::Looking) else { return Ok(()) };
-        let session = running.connections.get(&conn).map(SimConnection::session);
+        let session = running.connections.get(&conn).map(SimServerConnection::session);
         let ended = session.filter(|id| !running.shared.has_session(*id));
         ended.map_or(Ok(()), |id| self.check_expiry(id))
     }

@@ -67,7 +67,7 @@ struct SimPipelineHost {
 }
 
 impl RequestPipelineHost for SimPipelineHost {
-    type Tag = ();
+    type RequestTag = ();
 
     fn caller(&self) -> ReadRequestCaller<'_> {
         ReadRequestCaller { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.auth }
@@ -105,18 +105,18 @@ impl RequestPipelineHost for SimPipelineHost {
 }
 
 /// The server side of a simulated client connection.
-pub struct SimConnection {
+pub struct SimServerConnection {
     pipeline: RequestPipeline<()>,
     host: SimPipelineHost,
     input: VecDeque<Bytes>,
     runs: u64,
     /// Replies that [`ServerSimBug::ReadOvertakesWrite`] computed on arrival, by xid. They replace the correct ones.
     early_replies: BTreeMap<i32, Bytes>,
-    /// True while the event queue holds an event that will call [`SimConnection::run`].
+    /// True while the event queue holds an event that will call [`SimServerConnection::run`].
     pub is_scheduled: bool,
 }
 
-/// The result of [`SimConnection::run`].
+/// The result of [`SimServerConnection::run`].
 #[derive(Debug)]
 pub struct SimConnectionOutput {
     /// Frames for the client, without length prefixes.
@@ -127,10 +127,10 @@ pub struct SimConnectionOutput {
     pub close: bool,
 }
 
-impl SimConnection {
+impl SimServerConnection {
     /// Creates a connection that has no session yet.
     pub fn new(conn: ConnId, bug: Option<ServerSimBug>) -> Self {
-        SimConnection {
+        SimServerConnection {
             pipeline: RequestPipeline::new(Arc::default()),
             host: SimPipelineHost { conn, bug, ..SimPipelineHost::default() },
             input: VecDeque::new(),

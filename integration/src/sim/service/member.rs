@@ -11,7 +11,7 @@ use menagerie_core::zab::{self, DiskWriteSeq, QuorumLinkId, ZabDiskWrite, ZabRol
 
 use super::ServerSimState;
 use super::file_damage::FileDamageKind;
-use super::host::{SimConnection, SimReplicaOutbox};
+use super::host::{SimReplicaOutbox, SimServerConnection};
 use super::options::{ServerSimBug, ServerSimOptions};
 use super::storage::{CrashRecoveryOutcome, SimMemberDataDir, replaces_history};
 use super::txns::{SimTreeSnapshot, last_config, last_zxid_of, replay_log};
@@ -26,7 +26,7 @@ pub type ServerSimMember = world::SimMember<ServerSimState>;
 
 /// The state of a member that survives a crash, besides its simulated disk.
 #[derive(Default)]
-pub struct SimMemberHostState {
+pub struct SimMemberPersistentState {
     /// The files of the real storage code, which receive the same writes as the simulated disk. `None` in runs without
     /// real storage.
     storage: Option<SimMemberDataDir>,
@@ -63,7 +63,7 @@ pub struct SimMemberVolatileState {
     /// Pending state rebuilds: the log to replay, by the sequence number of the write that it reflects.
     pub pending_rebuilds: BTreeMap<DiskWriteSeq, Vec<SimEncodedTxn>>,
     /// The open client connections.
-    pub connections: BTreeMap<ConnId, SimConnection>,
+    pub connections: BTreeMap<ConnId, SimServerConnection>,
     /// The sessions that were active since the last report to the replica, each with its last activity in monotonic
     /// milliseconds.
     pub touched: BTreeMap<i64, u64>,
@@ -73,13 +73,13 @@ pub struct SimMemberVolatileState {
     pub is_read_only: bool,
 }
 
-impl SimMemberHostState {
+impl SimMemberPersistentState {
     /// Creates the persistent state of a member that has never run, and completes its Zab configuration.
     pub fn new(id: i64, config: &mut zab::ZabConfig, options: &ServerSimOptions) -> Self {
         config.window_entries = RECENT_LOG_ENTRIES;
         config.parse_reconfig = Some(replica::decode_reconfig);
         let work_per_iteration = [1, 5, 50, 2_000][options.seed.wrapping_add_signed(id) as usize % 4];
-        SimMemberHostState {
+        SimMemberPersistentState {
             storage: options.has_real_storage().then(|| SimMemberDataDir::new(id, options)),
             work_per_iteration,
             has_local_sessions: options.has_local_sessions(),

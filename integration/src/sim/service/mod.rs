@@ -49,7 +49,7 @@ use crate::sim::network::SimMemberIndex;
 use crate::sim::world::{self, SimulatedSystem};
 use clients::SimClients;
 use damage::StorageFaultStep;
-use member::{ServerSimMember, SimMemberHostState, SimMemberVolatileState};
+use member::{ServerSimMember, SimMemberPersistentState, SimMemberVolatileState};
 use operator::SimReconfigClient;
 use oracle::{ServerSimOracle, violated};
 
@@ -130,7 +130,7 @@ pub enum ServerSimEvent {
 pub struct ServerSimState {
     pub(super) clients: SimClients,
     pub(super) operator: SimReconfigClient,
-    pub(super) trees: trees::SimSnapshotTransfersAndTreeFault,
+    pub(super) trees: trees::SimSnapshotAndCorruptionState,
     /// The statistics that are counted during the run. [`ServerSimWorld::report`] adds the others.
     stats: ServerSimReport,
     /// The leader at the end of the run, if the ensemble has recovered.
@@ -144,8 +144,8 @@ pub struct ServerSimState {
 impl SimulatedSystem for ServerSimState {
     type Bug = ServerSimBug;
     type Event = ServerSimEvent;
-    type Process = SimMemberVolatileState;
-    type Machine = SimMemberHostState;
+    type VolatileState = SimMemberVolatileState;
+    type PersistentState = SimMemberPersistentState;
     type Oracle = ServerSimOracle;
     type Report = ServerSimReport;
     /// The trace is long enough for a whole run, because client histories are only checked at the end.
@@ -155,8 +155,12 @@ impl SimulatedSystem for ServerSimState {
         (ServerSimState::default(), ServerSimOracle::new(QuorumVerifier::of(ensemble)))
     }
 
-    fn new_machine(id: i64, config: &mut ZabConfig, options: &ServerSimOptions) -> (SimDisk, SimMemberHostState) {
-        (SimDisk::new(None), SimMemberHostState::new(id, config, options))
+    fn new_persistent_state(
+        id: i64,
+        config: &mut ZabConfig,
+        options: &ServerSimOptions,
+    ) -> (SimDisk, SimMemberPersistentState) {
+        (SimDisk::new(None), SimMemberPersistentState::new(id, config, options))
     }
 
     fn target(event: &ServerSimEvent) -> Option<SimMemberIndex> {

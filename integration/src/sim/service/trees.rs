@@ -26,7 +26,7 @@ const CORRUPTED_PATH: &str = "/zookeeper";
 /// The snapshots in transit, and the state of the injected fault that corrupts one member's tree: whether it waits for
 /// the next snapshot, whether it has spread to all voters, and how often each member has discarded its tree.
 #[derive(Debug, Default)]
-pub struct SimSnapshotTransfersAndTreeFault {
+pub struct SimSnapshotAndCorruptionState {
     /// The snapshot transfer in progress on each link: the sender, a cursor at the start of its tree, and its session
     /// timeouts by session id. The cursor and the timeouts are captured when the transfer begins.
     sending: BTreeMap<QuorumLinkId, (SimMemberIndex, SnapshotCursor, BTreeMap<i64, i32>)>,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use menagerie_core::wire::OpCode;
 use menagerie_core::wire::proto::{CreateRequest, WatchableReadRequest};
 use menagerie_integration::harness::process;
-use menagerie_integration::harness::raw::{EmptyBody, RawConnection, create_request, set_data_request};
+use menagerie_integration::harness::raw::{EmptyRequestBody, RawConnection, create_request, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::{TestResult, workspace};
@@ -155,7 +155,7 @@ impl FourLetterFixture {
         first.request(4, OpCode::SetData, &set_data_request("/app", "longer data"))?;
         second.receive()?;
         first.request(5, OpCode::GetAcl, &path("/app", false))?;
-        first.request(-2, OpCode::Ping, &EmptyBody)?;
+        first.request(-2, OpCode::Ping, &EmptyRequestBody)?;
         for missing in ["/app", "/missing"] {
             second.request(3, OpCode::Exists, &path(missing, true))?;
         }

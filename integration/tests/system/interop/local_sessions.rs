@@ -14,7 +14,7 @@ use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, MixedEnsembleSoftware, letter};
 use menagerie_integration::harness::raw::{
-    EmptyBody, RawConnection, connect_request, create_request, ephemeral_request, request_frame,
+    EmptyRequestBody, RawConnection, connect_request, create_request, ephemeral_request, request_frame,
 };
 
 const SESSION_MS: i32 = 60_000;
@@ -65,7 +65,7 @@ fn check_every_member(ensemble: &mut ProcessEnsemble, upgrading: bool) -> TestRe
         scope.spawn(move || {
             while stopped.recv_timeout(Duration::from_millis(200)) == Err(RecvTimeoutError::Timeout) {
                 for connection in &mut pinging {
-                    drop(connection.request(xid::PING, OpCode::Ping, &EmptyBody));
+                    drop(connection.request(xid::PING, OpCode::Ping, &EmptyRequestBody));
                 }
             }
         });
@@ -104,7 +104,7 @@ fn check_session_life_cycles(ensemble: &mut ProcessEnsemble, upgrading: bool) ->
             let code = if is_false_expiry { ErrorCode::SessionExpired } else { ErrorCode::EphemeralOnLocalSession };
             assert_eq!(MultiResponse::from_bytes(&body)?.results, [MultiResult::Error { err: code.code() }]);
         }
-        connection.send_bytes(&request_frame(3, OpCode::CloseSession, &EmptyBody))?;
+        connection.send_bytes(&request_frame(3, OpCode::CloseSession, &EmptyRequestBody))?;
         connection.wait_for_hang_up()?;
         wait_for_ephemerals(ensemble, 0)?;
         assert!(resume(port, &session)?.is_none(), "a closed session resumed on member {id}");

@@ -10,7 +10,7 @@ use menagerie_integration::TestResult;
 use menagerie_integration::harness::offline;
 use menagerie_integration::harness::probe::{RequestReplyRecorder, compare};
 use menagerie_integration::harness::raw::{
-    EmptyBody, RawRequestBody, check_op, create_op, create_request, delete_op, ephemeral_request, read_request,
+    EmptyRequestBody, RawRequestBody, check_op, create_op, create_request, delete_op, ephemeral_request, read_request,
     set_data_request,
 };
 use menagerie_integration::harness::server::ServerProcess;
@@ -37,7 +37,7 @@ fn unsupported_requests_are_rejected_like_zookeeper() -> TestResult {
             }
             steps.create("/alive", "")?;
             for code in [0, 10, 23, 50, 99, 108, 1000, -1, -2, -12] {
-                steps.send_expecting_close(&format!("op {code}"), code, &EmptyBody)?;
+                steps.send_expecting_close(&format!("op {code}"), code, &EmptyRequestBody)?;
             }
             let auth = OpCode::Auth.code();
             steps.send_expecting_close("auth cut short", auth, &RawRequestBody(&[0, 0]))?;
@@ -299,7 +299,7 @@ fn transaction_logs_have_the_same_size_as_zookeepers() -> TestResult {
             steps.send("ephemeral", OpCode::Create, &ephemeral_request("/a/ephemeral"))?;
             steps.set("/none", "")?;
             steps.set("/a", "other data")?;
-            steps.send_expecting_close("close", OpCode::CloseSession.code(), &EmptyBody)?;
+            steps.send_expecting_close("close", OpCode::CloseSession.code(), &EmptyRequestBody)?;
             steps.delete("/a")?;
             server.kill()?;
             log_bytes(&server)

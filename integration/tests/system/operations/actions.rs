@@ -11,7 +11,7 @@ use menagerie_integration::harness::ensemble::{ProcessEnsemble, WAIT_TIMEOUT};
 use menagerie_integration::harness::http::{self, SUPER_USER};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::mixed::{MixedEnsembleLayout, MixedEnsembleSoftware};
-use menagerie_integration::harness::raw::{EmptyBody, RawConnection, read_request, request_frame};
+use menagerie_integration::harness::raw::{EmptyRequestBody, RawConnection, read_request, request_frame};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::{binary, process, wait};
 use tokio::time::timeout;
@@ -229,13 +229,13 @@ async fn pings_and_close_pass_a_limit() -> TestResult {
     let mut raw = RawConnection::with_session(server.port(), 30_000)?;
     let exists = read_request("/");
     let backlog: Vec<u8> = (1..=1_000).flat_map(|xid| request_frame(xid, OpCode::Exists, &exists)).collect();
-    raw.send_bytes(&[&backlog[..], &request_frame(xid::PING, OpCode::Ping, &EmptyBody)].concat())?;
+    raw.send_bytes(&[&backlog[..], &request_frame(xid::PING, OpCode::Ping, &EmptyRequestBody)].concat())?;
     let mut answered = 0;
     while raw.receive_reply()?.0.xid != xid::PING {
         answered += 1;
         assert!(answered < 100, "the ping waits behind the limited requests");
     }
-    raw.send_bytes(&request_frame(1_001, OpCode::CloseSession, &EmptyBody))?;
+    raw.send_bytes(&request_frame(1_001, OpCode::CloseSession, &EmptyRequestBody))?;
     let deadline = Instant::now() + WAIT_TIMEOUT;
     for xid in answered + 1..=1_001 {
         assert_eq!(raw.receive_reply()?.0.xid, xid);

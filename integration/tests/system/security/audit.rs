@@ -11,7 +11,7 @@ use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::jaas::TempJaasFile;
 use menagerie_integration::harness::probe::RequestReplyRecorder;
-use menagerie_integration::harness::raw::{EmptyBody, create_op, create_request, delete_op, ephemeral_request};
+use menagerie_integration::harness::raw::{EmptyRequestBody, create_op, create_request, delete_op, ephemeral_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsTestServer;
@@ -37,7 +37,7 @@ fn send_audited_requests(steps: &mut RequestReplyRecorder) -> TestResult {
     let made = || create_op("/made", "private data");
     steps.multi("multi", vec![made(), delete_op("/made")])?;
     steps.multi("failing multi", vec![made(), delete_op("/none")])?;
-    steps.send_expecting_close("close", OpCode::CloseSession.code(), &EmptyBody)
+    steps.send_expecting_close("close", OpCode::CloseSession.code(), &EmptyRequestBody)
 }
 
 /// Waits for an audit entry that contains `last`, then returns all entries without their timestamps and session ids.

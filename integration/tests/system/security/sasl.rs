@@ -14,7 +14,7 @@ use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, REQUIRE_SASL, SASL_P
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleSoftware};
 use menagerie_integration::harness::probe::{RequestReplyRecorder, compare};
 use menagerie_integration::harness::process::combined_output;
-use menagerie_integration::harness::raw::{EmptyBody, create_request, read_request};
+use menagerie_integration::harness::raw::{EmptyRequestBody, create_request, read_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::writer::WriteVerifyingClient;
@@ -72,7 +72,7 @@ fn required_sasl_rejects_unauthenticated_clients() -> TestResult {
         {
             steps.send_expecting_close(label, op.code(), &get)?;
         }
-        steps.send_expecting_close("ping", OpCode::Ping.code(), &EmptyBody)?;
+        steps.send_expecting_close("ping", OpCode::Ping.code(), &EmptyRequestBody)?;
         steps.sasl_login(BOB.0, "wrong")?;
         steps.sasl_login(BOB.0, BOB.1)?;
         steps.get("/")

@@ -10,7 +10,7 @@ use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::jaas::{REQUIRE_SASL, TempJaasFile};
 use menagerie_integration::harness::raw::{
-    EmptyBody, RawConnection, connect_request, create_request, ephemeral_request,
+    EmptyRequestBody, RawConnection, connect_request, create_request, ephemeral_request,
 };
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::tls_server::TlsTestServer;
@@ -61,7 +61,7 @@ fn assert_refuses_another_user(port: u16, session: i64, password: &[u8]) -> Test
 }
 
 pub(super) fn is_served(connection: &mut RawConnection) -> bool {
-    connection.request(xid::PING, OpCode::Ping, &EmptyBody).is_ok_and(|(header, _)| header.err == 0)
+    connection.request(xid::PING, OpCode::Ping, &EmptyRequestBody).is_ok_and(|(header, _)| header.err == 0)
 }
 
 /// Regression test: an attempt to resume closed the session's connection before the password was checked.

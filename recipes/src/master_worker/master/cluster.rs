@@ -24,8 +24,8 @@ use crate::master_worker::transition::{PreparedAssignmentEnd, TaskAssignment, is
 pub(super) struct MasterSchedulingState {
     paths: Arc<MasterWorkerPaths>,
     default_result_ttl: Duration,
-    pub(super) tasks: BTreeMap<TaskName, MasterTaskSchedulingState>,
-    pub(super) workers: BTreeMap<WorkerName, MasterWorkerSchedulingState>,
+    pub(super) tasks: BTreeMap<TaskName, PerTaskSchedulingState>,
+    pub(super) workers: BTreeMap<WorkerName, PerWorkerSchedulingState>,
     /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
     holders: BTreeMap<TaskName, Vec<WorkerName>>,
     /// The tasks that are suspected of crashing workers, so that their risk is not `Normal`. Usually empty.
@@ -48,7 +48,7 @@ pub(super) struct MasterSchedulingState {
 /// The master's record of one task: the attributes that decide when, in which order and on which workers it can run,
 /// and how long its result is kept.
 #[derive(Debug)]
-pub(super) struct MasterTaskSchedulingState {
+pub(super) struct PerTaskSchedulingState {
     kind: TaskKindName,
     rank: ReadyTaskSortKey,
     risk: PoisonTaskSuspicion,
@@ -63,7 +63,7 @@ pub(super) struct MasterTaskSchedulingState {
 /// The master's record of one worker: its registration, the tasks assigned to it, and the state that decides whether it
 /// gets the next task.
 #[derive(Debug, Default)]
-pub(super) struct MasterWorkerSchedulingState {
+pub(super) struct PerWorkerSchedulingState {
     pub(super) registration: Option<(WorkerRegistrationData, Stat)>,
     /// Whether the inbox exists and the master can read it.
     pub(super) has_inbox: bool,
@@ -276,7 +276,7 @@ impl MasterSchedulingState {
             Some(old) if server_ms.is_none() => old.ready_since,
             _ => now.checked_sub(age.saturating_sub(delay)).unwrap_or(now),
         };
-        let entry = MasterTaskSchedulingState {
+        let entry = PerTaskSchedulingState {
             kind: record.kind.as_str().into(),
             rank: ReadyTaskSortKey {
                 priority: Reverse(record.options.priority),

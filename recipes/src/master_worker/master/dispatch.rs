@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::cluster::{MasterSchedulingState, MasterWorkerSchedulingState};
+use super::cluster::{MasterSchedulingState, PerWorkerSchedulingState};
 use super::ready::{PoisonTaskSuspicion, TaskName, WorkerName};
 use crate::master_worker::record::WorkerRegistrationData;
 
@@ -125,7 +125,7 @@ impl<'a> TaskAssignmentBatch<'a> {
     /// Returns `true` if a suspect (a task whose earlier worker died) is ready and this worker has room for it.
     /// Suspects fill at most half of the slots, rounded up, so that a second death leaves fewer tasks to isolate.
     fn takes_suspects(&self, name: &WorkerName) -> bool {
-        let has_room = |worker: &MasterWorkerSchedulingState| {
+        let has_room = |worker: &PerWorkerSchedulingState| {
             self.available(name, worker)
                 .is_some_and(|record| self.count(worker, PoisonTaskSuspicion::Suspect) < record.slots.div_ceil(2))
         };
@@ -142,14 +142,14 @@ impl<'a> TaskAssignmentBatch<'a> {
     fn available<'w>(
         &self,
         name: &WorkerName,
-        worker: &'w MasterWorkerSchedulingState,
+        worker: &'w PerWorkerSchedulingState,
     ) -> Option<&'w WorkerRegistrationData> {
         let (record, _) = worker.registration.as_ref()?;
         let is_writable = worker.has_inbox && worker.backoff_until.is_none_or(|until| until <= self.now);
         (is_writable && record.slots > 0 && !self.cluster.stale_workers.contains(name)).then_some(record)
     }
 
-    fn count(&self, worker: &MasterWorkerSchedulingState, risk: PoisonTaskSuspicion) -> usize {
+    fn count(&self, worker: &PerWorkerSchedulingState, risk: PoisonTaskSuspicion) -> usize {
         if self.cluster.risks.is_empty() {
             return 0;
         }
@@ -167,16 +167,16 @@ impl<'a> TaskAssignmentBatch<'a> {
 }
 
 /// Returns `true` if a reserved worker still has no free slot after `RESERVATION_TIMEOUT`.
-fn is_stuck(worker: &MasterWorkerSchedulingState, now: Instant) -> bool {
+fn is_stuck(worker: &PerWorkerSchedulingState, now: Instant) -> bool {
     has_reservation_timed_out(worker, now) && !has_free_slot(worker)
 }
 
-fn has_reservation_timed_out(worker: &MasterWorkerSchedulingState, now: Instant) -> bool {
+fn has_reservation_timed_out(worker: &PerWorkerSchedulingState, now: Instant) -> bool {
     worker.reserved_since.is_some_and(|since| now.duration_since(since) >= RESERVATION_TIMEOUT)
 }
 
 /// Returns `true` if the worker would start another task at once. Room for a prefetched task does not count.
-fn has_free_slot(worker: &MasterWorkerSchedulingState) -> bool {
+fn has_free_slot(worker: &PerWorkerSchedulingState) -> bool {
     let concurrency =
         worker.registration.as_ref().map_or(0, |(record, _)| record.slots.saturating_sub(record.prefetch));
     worker.assigned.len() < concurrency

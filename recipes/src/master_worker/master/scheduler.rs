@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
 use super::cluster::{
-    FetchedTaskZnode, MasterSchedulingState, MasterWorkerSchedulingState, TaskAssignmentLiveness, TaskCleanupWrite,
+    FetchedTaskZnode, MasterSchedulingState, PerWorkerSchedulingState, TaskAssignmentLiveness, TaskCleanupWrite,
 };
 use super::dispatch::TaskAssignmentBatch;
 use super::feed::MasterWatchFeed;
@@ -542,7 +542,7 @@ impl<'a> MasterTaskScheduler<'a> {
     }
 }
 
-fn is_departed(worker: &MasterWorkerSchedulingState) -> bool {
+fn is_departed(worker: &PerWorkerSchedulingState) -> bool {
     worker.registration.is_none() && worker.has_inbox && worker.assigned.is_empty()
 }
 

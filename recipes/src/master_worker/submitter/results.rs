@@ -25,7 +25,7 @@ const MAX_BUFFERED_OUTCOMES: usize = 256;
 const MAX_PENDING_DELETIONS: usize = 1024;
 
 /// A finished task's status and watch, with the task's index.
-type IndexedTaskStatus = (usize, Result<(TaskOutcomeRecord, Option<OneshotWatch>), Error>);
+type TaskOutcomeWithIndex = (usize, Result<(TaskOutcomeRecord, Option<OneshotWatch>), Error>);
 
 /// The outcomes of many tasks in the order of their completion. Each item has the index of its task in the input.
 ///
@@ -55,7 +55,7 @@ pub struct TaskResultStream<O> {
     driver: Arc<TaskBatcherHandle>,
     names: Arc<[Option<String>]>,
     decode: TaskOutputDecodeFn<O>,
-    statuses: stream::Fuse<BoxStream<'static, IndexedTaskStatus>>,
+    statuses: stream::Fuse<BoxStream<'static, TaskOutcomeWithIndex>>,
     deletions: VecDeque<oneshot::Receiver<()>>,
     deletes_on_next_poll: bool,
     /// The index and the watch of the last yielded task, until its deletion starts.
@@ -71,7 +71,7 @@ impl<O> TaskResultStream<O> {
         decode: TaskOutputDecodeFn<O>,
         span: Option<Arc<TaskSubmitTracingSpan>>,
     ) -> Self {
-        let mut rejected: Vec<IndexedTaskStatus> = Vec::new();
+        let mut rejected: Vec<TaskOutcomeWithIndex> = Vec::new();
         let names = submitted.into_iter().enumerate();
         let names: Arc<[_]> =
             names.map(|(index, name)| name.map_err(|error| rejected.push((index, Err(error)))).ok()).collect();

@@ -14,7 +14,8 @@ use crate::guard::monitor::GuardLossSignal;
 use crate::master_worker::paths::MasterWorkerPaths;
 use crate::master_worker::transition::TaskAssignment;
 
-/// The value of [`TaskAttempt::progress`] while there is no new progress. It is a NaN, which handlers cannot report.
+/// The value of [`SharedTaskAttemptState::progress`] while there is no new progress. It is a NaN, which handlers cannot
+/// report.
 const NO_PROGRESS: u64 = u64::MAX;
 
 /// The second argument of a handler: it describes the current attempt, reports progress and fences writes.
@@ -32,7 +33,7 @@ const NO_PROGRESS: u64 = u64::MAX;
 /// # drop(worker);
 /// ```
 #[derive(Debug, Clone)]
-pub struct TaskContext(pub(super) Arc<TaskAttempt>);
+pub struct TaskContext(pub(super) Arc<SharedTaskAttemptState>);
 
 /// The state shared by all task attempts on one worker. It is replaced each time the worker registers.
 #[derive(Debug)]
@@ -68,7 +69,7 @@ impl LiveTaskFences {
 
 /// The state of one attempt, which its handler and the worker's loop share.
 #[derive(Debug)]
-pub(super) struct TaskAttempt {
+pub(super) struct SharedTaskAttemptState {
     pub(super) assignment: TaskAssignment,
     /// The czxid of the assignment znode.
     czxid: Zxid,
@@ -159,7 +160,7 @@ impl TaskContext {
     }
 }
 
-impl TaskAttempt {
+impl SharedTaskAttemptState {
     pub(super) fn new(
         assignment: TaskAssignment,
         czxid: Zxid,
@@ -168,7 +169,7 @@ impl TaskAttempt {
         fence: Arc<()>,
     ) -> Arc<Self> {
         let (is_claimed, is_over, progress) = (false.into(), false.into(), NO_PROGRESS.into());
-        Arc::new(TaskAttempt { assignment, czxid, registration, lost, is_claimed, is_over, progress, fence })
+        Arc::new(SharedTaskAttemptState { assignment, czxid, registration, lost, is_claimed, is_over, progress, fence })
     }
 
     /// Returns `true` for the first caller only. This decides the race between starting the handler and handing the

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
 use super::Worker;
-use super::context::{SharedWorkerState, TaskAttempt, TaskContext};
+use super::context::{SharedTaskAttemptState, SharedWorkerState, TaskContext};
 use super::handler::{TaskHandlerResult, execute};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::{Backoff, if_exists, until_answered, until_within_quota};
@@ -94,7 +94,7 @@ enum WorkerAssignmentPhase {
 
 /// An attempt whose handler is running or waiting for a permit. Dropping it cancels the handler.
 struct ActiveTaskAttempt {
-    attempt: Arc<TaskAttempt>,
+    attempt: Arc<SharedTaskAttemptState>,
     handler: AbortHandle,
     /// The operations that write the latest progress, until they are committed.
     progress: Option<Vec<MasterWorkerMultiOp>>,
@@ -114,7 +114,7 @@ impl AssignmentInboxEntry {
     }
 
     /// Returns the attempt, unless the assignment is ending.
-    fn attempt(&self) -> Option<&TaskAttempt> {
+    fn attempt(&self) -> Option<&SharedTaskAttemptState> {
         match &self.phase {
             WorkerAssignmentPhase::Active(active) => Some(&active.attempt),
             WorkerAssignmentPhase::Ending(_) => None,
@@ -164,7 +164,7 @@ impl DrainableJobConsumer for WorkerInboxLoop<'_> {
     fn stop_taking(&mut self) {
         self.is_draining = true;
         self.forget_request_in_flight();
-        self.hand_back(TaskAttempt::claim);
+        self.hand_back(SharedTaskAttemptState::claim);
     }
 
     fn has_started_jobs(&self) -> bool {
@@ -174,7 +174,7 @@ impl DrainableJobConsumer for WorkerInboxLoop<'_> {
     fn cancel_running(&mut self) {
         self.forget_request_in_flight();
         self.collect_outcomes();
-        self.hand_back(TaskAttempt::claim);
+        self.hand_back(SharedTaskAttemptState::claim);
         // The remaining attempts have started their handlers.
         let listener = &self.worker.listener;
         self.hand_back(|attempt| {
@@ -252,7 +252,7 @@ impl<'a> WorkerInboxLoop<'a> {
             self.reported.clear();
         }
         let mut attempts = self.entries.values().filter_map(AssignmentInboxEntry::attempt);
-        let progress_due = attempts.any(TaskAttempt::has_progress).then_some(self.next_progress);
+        let progress_due = attempts.any(SharedTaskAttemptState::has_progress).then_some(self.next_progress);
         let deadline = progress_due.into_iter().chain(self.retry_at).fold(self.hidden_assignments.due, Instant::min);
         let Some(watch) = &mut self.watch else { return };
         tokio::select! {
@@ -385,7 +385,8 @@ impl<'a> WorkerInboxLoop<'a> {
                 .insert(task, AssignmentInboxEntry::ending(czxid, assignment.hand_back(&self.registration.paths)));
             return;
         };
-        let attempt = TaskAttempt::new(assignment, czxid, Arc::clone(&self.registration), self.lost.clone(), fence);
+        let attempt =
+            SharedTaskAttemptState::new(assignment, czxid, Arc::clone(&self.registration), self.lost.clone(), fence);
         let (slot, context) = (self.slots.acquire(), TaskContext(Arc::clone(&attempt)));
         let run = async move {
             let slot = slot.await;
@@ -412,7 +413,7 @@ impl<'a> WorkerInboxLoop<'a> {
             self.on_joined(joined);
         }
         if self.is_draining {
-            self.hand_back(TaskAttempt::claim);
+            self.hand_back(SharedTaskAttemptState::claim);
         } else {
             self.hand_back_excess();
         }
@@ -468,7 +469,7 @@ impl<'a> WorkerInboxLoop<'a> {
     }
 
     /// Cancels the active attempts that `select` accepts, and queues their hand-back.
-    fn hand_back(&mut self, select: impl Fn(&TaskAttempt) -> bool) {
+    fn hand_back(&mut self, select: impl Fn(&SharedTaskAttemptState) -> bool) {
         for entry in self.entries.values_mut() {
             if let Some(attempt) = entry.attempt().filter(|attempt| select(attempt)) {
                 let transition = attempt.assignment.clone().hand_back(&self.registration.paths);

@@ -1,7 +1,7 @@
 //! Definitions of the commands that operate on a whole subtree.
 
 use super::super::args::{FlagSpec, ParsedShellArgs};
-use super::super::command::{ExportArgs, ImportArgs, ShellCommand, ShellDiffArgs};
+use super::super::command::{ShellCommand, ShellDiffArgs, ShellExportArgs, ShellImportArgs};
 use super::super::find::FindFilter;
 use super::{JSON, ShellCommandSpec};
 
@@ -107,7 +107,7 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
                 Clients cannot recognise container and TTL znodes, so these are exported as persistent.",
         parse: |args| {
             let path = args.path(false)?;
-            Ok(ShellCommand::Export(ExportArgs { path, file: args.next(), replace: args.has("f") }))
+            Ok(ShellCommand::Export(ShellExportArgs { path, file: args.next(), replace: args.has("f") }))
         },
     },
     ShellCommandSpec {
@@ -128,8 +128,8 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
     },
 ];
 
-fn import(args: &mut ParsedShellArgs) -> Result<ImportArgs, String> {
-    Ok(ImportArgs {
+fn import(args: &mut ParsedShellArgs) -> Result<ShellImportArgs, String> {
+    Ok(ShellImportArgs {
         file: args.require("the export file")?,
         to: args.optional_path()?,
         dry_run: args.has("n"),

@@ -4,11 +4,11 @@ use menagerie_core::wire::ErrorCode;
 use menagerie_core::wire::proto::{IdentityRateLimit, OperatorAction, OperatorActionResponse};
 use serde_json::json;
 
-use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult};
 use crate::shell::output::{ShellOutputWriter, write_json};
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn action(&self, action: &OperatorAction, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn action(&self, action: &OperatorAction, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let Some(OperatorActionResponse { err, message, limits }) = self.client.operator_action(action).await? else {
             let message = "this server has no operator actions: connect to a member that runs Menagerie";
             return Err(ShellExecutionError::Refused(message.to_owned()));

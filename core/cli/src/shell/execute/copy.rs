@@ -19,7 +19,7 @@ use super::super::contents::{
 use super::super::quota::quota_path;
 use super::super::record::counter;
 use super::counter::{SequenceCollisionFinder, advance, warn_not_restored};
-use super::{ExecutionResult, ShellExecutionError};
+use super::{ShellExecutionError, ShellExecutionResult};
 use crate::shell::error::{PERMISSION_HINT, ShellError, describe, is_session_gone};
 
 /// Maximum request size of one transaction, in bytes. Well below the default `jute.maxbuffer`. A larger znode is
@@ -36,7 +36,7 @@ const MAX_SUBTREE_BYTES: usize = 256 << 20;
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Copies the subtree at `from` to `to`, and deletes the source if `is_move` is set.
-pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) -> ExecutionResult {
+pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) -> ShellExecutionResult {
     let job = SubtreeCopyOrMove { client, from, to, is_move };
     // A lagging server would omit recent znodes, and the version checks of `cp` do not detect a new child.
     client.sync(from).await?;
@@ -88,7 +88,7 @@ enum ZnodeCopyOp<'a> {
 }
 
 impl SubtreeCopyOrMove<'_> {
-    async fn check_paths(&self) -> ExecutionResult {
+    async fn check_paths(&self) -> ShellExecutionResult {
         let Self { client, from, to, .. } = *self;
         let refusal = if path::ancestors(to).any(|ancestor| ancestor == from) {
             format!("{to} is {from} or lies below it")
@@ -104,7 +104,7 @@ impl SubtreeCopyOrMove<'_> {
         Err(self.refused(&refusal))
     }
 
-    async fn read(&self) -> ExecutionResult<Vec<ZnodeContents>> {
+    async fn read(&self) -> ShellExecutionResult<Vec<ZnodeContents>> {
         let (mut walk, mut znodes, mut bytes) = (ZnodeContentsWalk::new(self.client, self.from), Vec::new(), 0);
         while let Some(item) = walk.next().await? {
             let znode = match item {
@@ -130,7 +130,7 @@ impl SubtreeCopyOrMove<'_> {
         Ok(znodes)
     }
 
-    async fn write(&self, znodes: &[ZnodeContents]) -> ExecutionResult {
+    async fn write(&self, znodes: &[ZnodeContents]) -> ShellExecutionResult {
         let steps: Vec<ZnodeCopyOp<'_>> =
             znodes.iter().map(ZnodeCopyOp::Create).chain(znodes.iter().rev().map(ZnodeCopyOp::Finish)).collect();
         let mut done = 0;

@@ -4,7 +4,7 @@ use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::path;
 
 use super::super::command::ShellCommand;
-use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult};
 use crate::shell::error::ShellError;
 
 /// Maximum request size of one batch, in bytes. Well below the default `jute.maxbuffer`.
@@ -14,7 +14,7 @@ const DELETE_OVERHEAD_BYTES: usize = 17;
 
 impl ShellCommandRunner<'_> {
     /// Deletes the subtree bottom-up. Each batch is atomic, and the first failed batch stops the command.
-    pub(super) async fn delete_all(&self, command: &ShellCommand, root: &str, batch: usize) -> ExecutionResult {
+    pub(super) async fn delete_all(&self, command: &ShellCommand, root: &str, batch: usize) -> ShellExecutionResult {
         // Refuse the built-in znodes. Unlike `delete`, also refuse `/` under a chroot: in a script, `deleteall /$NAME`
         // with an unset variable would otherwise delete everything in the chroot.
         if [root, &self.client.complete_path(root)].iter().any(|path| path::UNDELETABLE.contains(path)) {

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::super::command::ShellDiffArgs;
 use super::super::connect::{connect_to, report_outages, wait_for_outage};
 use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest};
-use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError, sync_unless_read_only};
+use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult, sync_unless_read_only};
 use crate::shell::error::ShellError;
 use crate::shell::output::{ShellOutputWriter, write_json};
 
@@ -15,7 +15,7 @@ use crate::shell::output::{ShellOutputWriter, write_json};
 const TO_OPTION: &str = "-to";
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn diff(&self, diff: &ShellDiffArgs, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn diff(&self, diff: &ShellDiffArgs, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let other = match &diff.to {
             None => None,
             Some(hosts) => Some(connect_to(self.options, hosts, TO_OPTION).await?),
@@ -47,7 +47,12 @@ impl ShellCommandRunner<'_> {
         }
     }
 
-    async fn compare(&self, diff: &ShellDiffArgs, right: &Client, out: ShellOutputWriter<'_>) -> ExecutionResult<u64> {
+    async fn compare(
+        &self,
+        diff: &ShellDiffArgs,
+        right: &Client,
+        out: ShellOutputWriter<'_>,
+    ) -> ShellExecutionResult<u64> {
         tokio::try_join!(sync_unless_read_only(self.client, &diff.left), sync_unless_read_only(right, &diff.right))?;
         let mut left = SubtreeDiffCursor::new(self.client, &diff.left);
         let mut right = SubtreeDiffCursor::new(right, &diff.right);
@@ -72,7 +77,7 @@ impl ShellCommandRunner<'_> {
         }
     }
 
-    fn print_difference(&self, difference: &ZnodeDifference, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    fn print_difference(&self, difference: &ZnodeDifference, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let ZnodeDifference { sign, path, details } = difference;
         if self.format.json {
             let sides = match sign {
@@ -112,7 +117,7 @@ impl SubtreeDiffCursor {
     }
 
     /// Returns the relative path of the next znode without consuming it.
-    async fn peek(&mut self) -> ExecutionResult<Option<&str>> {
+    async fn peek(&mut self) -> ShellExecutionResult<Option<&str>> {
         if self.next.is_none() {
             self.next = self.contents.next().await?.map(|content| match content {
                 ZnodeWalkItem::Znode(znode) => {

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::super::command::ReconfigArgs;
 use super::super::json::StatJson;
-use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult};
 use crate::shell::error::ShellError;
 use crate::shell::output::{ShellOutputWriter, write_json};
 
@@ -25,7 +25,7 @@ impl ShellCommandRunner<'_> {
         watch: bool,
         stat: bool,
         out: ShellOutputWriter<'_>,
-    ) -> ExecutionResult {
+    ) -> ShellExecutionResult {
         let (data, node) = self.data(&self.client.whole_tree(), CONFIG_PATH, watch).await?;
         let text = String::from_utf8_lossy(&data);
         if self.format.json {
@@ -39,7 +39,7 @@ impl ShellCommandRunner<'_> {
         self.print_stat(stat, &node, out)
     }
 
-    pub(super) async fn reconfig(&self, args: &ReconfigArgs, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn reconfig(&self, args: &ReconfigArgs, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let members = match &args.file {
             Some(file) => Some(read_members_file(file)?),
             None => args.members.clone(),
@@ -62,7 +62,7 @@ fn config_json(
     stat: bool,
     node: &Stat,
     out: ShellOutputWriter<'_>,
-) -> ExecutionResult {
+) -> ShellExecutionResult {
     let ensemble = parse(text)?;
     let members = ensemble.members.iter().map(|(id, member)| (id.to_string(), member.to_string().into()));
     let members: serde_json::Map<_, _> = members.collect();
@@ -86,7 +86,7 @@ fn replace_wildcard_host(listed: String, server: Option<SocketAddr>) -> Option<S
     }
 }
 
-fn parse(text: &str) -> ExecutionResult<EnsembleConfig> {
+fn parse(text: &str) -> ShellExecutionResult<EnsembleConfig> {
     text.parse().map_err(|error| {
         ShellExecutionError::Refused(format!("cannot parse the ensemble's configuration: expected {error}"))
     })
@@ -94,7 +94,7 @@ fn parse(text: &str) -> ExecutionResult<EnsembleConfig> {
 
 /// Formats the configuration version and the client connect string as `config -c` does in `zkCli.sh`. Both are empty
 /// for a standalone server.
-fn client_config_line(text: &str) -> ExecutionResult<String> {
+fn client_config_line(text: &str) -> ShellExecutionResult<String> {
     let ensemble = parse(text)?;
     let version = if text.is_empty() { String::new() } else { format!("{:x}", ensemble.version) };
     let clients = ensemble.members.values().filter_map(|member| member.client.as_ref());

@@ -11,11 +11,11 @@ use rustix::fs::{AtFlags, CWD, linkat};
 use serde_json::json;
 use tempfile::{NamedTempFile, TempPath};
 
-use super::super::command::ExportArgs;
+use super::super::command::ShellExportArgs;
 use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest};
 use super::super::progress::{amount, show_totals};
 use super::super::record::{ExportEndMarker, ExportHeader, ExportedZnode};
-use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError, sync_unless_read_only};
+use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult, sync_unless_read_only};
 use crate::pipe::IgnoreBrokenPipe;
 use crate::shell::error::ShellError;
 use crate::shell::output::{ShellOutputWriter, write_json};
@@ -40,7 +40,7 @@ struct ExportFileWriter {
 }
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn export(&self, export: &ExportArgs, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn export(&self, export: &ShellExportArgs, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         sync_unless_read_only(self.client, &export.path).await?;
         let mut contents = ZnodeContentsWalk::new(self.client, &export.path);
         // Fetch the root first, so that no file is created if it does not exist.
@@ -84,7 +84,7 @@ impl ShellCommandRunner<'_> {
         }
     }
 
-    fn print_exported(&self, file: &str, totals: &ExportTotals, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    fn print_exported(&self, file: &str, totals: &ExportTotals, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         if self.format.json {
             let ExportTotals { znodes, bytes, ephemerals, denied, hidden } = totals;
             let totals = json!({ "file": file, "znodes": znodes, "bytes": bytes, "ephemerals": ephemerals,
@@ -183,7 +183,7 @@ async fn write_all(
     first: Option<ZnodeWalkItem>,
     mut contents: ZnodeContentsWalk,
     out: &mut (dyn Write + Send),
-) -> ExecutionResult<ExportTotals> {
+) -> ShellExecutionResult<ExportTotals> {
     let mut totals = ExportTotals::default();
     let progress = crate::progress::line();
     write_json(out, &ExportHeader::new(root))?;

@@ -6,7 +6,7 @@ use super::super::contents::{ZnodeContentsWalk, ZnodeWalkItem, next_readable};
 use super::super::find::FindFilter;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
-use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError, tree};
+use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult, tree};
 use crate::shell::output::ShellOutputWriter;
 use crate::text::java_time;
 
@@ -17,7 +17,7 @@ impl ShellCommandRunner<'_> {
         filter: &FindFilter,
         with_stat: bool,
         out: ShellOutputWriter<'_>,
-    ) -> ExecutionResult {
+    ) -> ShellExecutionResult {
         let matches = |path: &str, stat: &Stat| {
             filter.matches(path, stat, self.client.session_id(), jiff::Timestamp::now().as_millisecond())
         };
@@ -48,7 +48,13 @@ impl ShellCommandRunner<'_> {
         }
     }
 
-    fn print_found(&self, path: &str, stat: &Stat, with_stat: bool, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    fn print_found(
+        &self,
+        path: &str,
+        stat: &Stat,
+        with_stat: bool,
+        out: ShellOutputWriter<'_>,
+    ) -> ShellExecutionResult {
         if self.format.json {
             return print_json(ZnodeJson { path, ..ZnodeJson::default() }, with_stat, stat, out);
         }

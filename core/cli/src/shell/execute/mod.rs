@@ -54,7 +54,7 @@ enum ShellExecutionError {
 }
 
 /// The result of a command, or of one of its steps.
-type ExecutionResult<T = ()> = Result<T, ShellExecutionError>;
+type ShellExecutionResult<T = ()> = Result<T, ShellExecutionError>;
 
 impl ShellCommandRunner<'_> {
     /// Runs a command. Commands that need no server are ignored here; `Shell` handles them.
@@ -68,7 +68,7 @@ impl ShellCommandRunner<'_> {
         })
     }
 
-    async fn dispatch(&self, command: &ShellCommand, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    async fn dispatch(&self, command: &ShellCommand, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         match command {
             ShellCommand::Ls { path, recursive: true, watch, .. } => self.list_all(path, *watch, out).await,
             ShellCommand::Ls { path, stat, watch, .. } => self.list(path, *stat, *watch, out).await,

@@ -7,11 +7,11 @@ use menagerie_core::wire::{ErrorCode, path};
 
 use super::super::json::{QuotaJson, QuotaValuesJson};
 use super::super::quota::{self, QuotaLimitField, QuotaLimitUpdates, limited_path, quota_path};
-use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError, create_if_missing};
+use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult, create_if_missing};
 use crate::shell::output::{ShellOutputWriter, write_json};
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn list_quota(&self, path: &str, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn list_quota(&self, path: &str, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let (tree, quota_path) = self.locate_quota(path);
         let (limits, stats) =
             (tree.get_data(&path::join(&quota_path, LIMITS)), tree.get_data(&path::join(&quota_path, STATS)));
@@ -30,7 +30,7 @@ impl ShellCommandRunner<'_> {
         Ok(writeln!(out, "Output stat for {path} {used}")?)
     }
 
-    pub(super) async fn set_quota(&self, path: &str, requested: &QuotaLimitUpdates) -> ExecutionResult {
+    pub(super) async fn set_quota(&self, path: &str, requested: &QuotaLimitUpdates) -> ShellExecutionResult {
         let (tree, quota_path) = self.locate_quota(path);
         if limited_path(&quota_path).starts_with(ROOT) {
             return Err(ShellExecutionError::Refused(format!("cannot set a quota under the path: {ROOT}")));
@@ -59,7 +59,7 @@ impl ShellCommandRunner<'_> {
         Ok(())
     }
 
-    pub(super) async fn delete_quota(&self, path: &str, only: &[QuotaLimitField]) -> ExecutionResult {
+    pub(super) async fn delete_quota(&self, path: &str, only: &[QuotaLimitField]) -> ShellExecutionResult {
         let (tree, quota_path) = self.locate_quota(path);
         let limits_path = path::join(&quota_path, LIMITS);
         let missing = |error| refuse_if_no_node(error, format!("Quota does not exist for {path}"));
@@ -97,7 +97,7 @@ fn refuse_if_no_node(error: Error, message: String) -> ShellExecutionError {
 
 /// Fails if an ancestor or a descendant already has a quota. Quotas must not nest, because the server enforces only the
 /// nearest one.
-async fn check_not_nested(tree: &Client, quota_path: &str) -> ExecutionResult {
+async fn check_not_nested(tree: &Client, quota_path: &str) -> ShellExecutionResult {
     let path = limited_path(quota_path);
     let mut above = quota_path;
     while above != ROOT {
@@ -152,7 +152,7 @@ fn was_created<T>(created: Result<T, Error>) -> Result<bool, Error> {
 }
 
 /// Updates existing limits with a versioned write, and retries if another client changes them concurrently.
-async fn update_limits(tree: &Client, limits_path: &str, changes: &QuotaLimitUpdates) -> ExecutionResult<Quota> {
+async fn update_limits(tree: &Client, limits_path: &str, changes: &QuotaLimitUpdates) -> ShellExecutionResult<Quota> {
     loop {
         let (data, stat) = tree.get_data(limits_path).await?;
         let mut limits = parse(limits_path, &data)?;
@@ -164,7 +164,7 @@ async fn update_limits(tree: &Client, limits_path: &str, changes: &QuotaLimitUpd
     }
 }
 
-fn parse(path: &str, data: &[u8]) -> ExecutionResult<Quota> {
+fn parse(path: &str, data: &[u8]) -> ShellExecutionResult<Quota> {
     Quota::from_data(Some(data))
         .map_err(|error| ShellExecutionError::Refused(format!("cannot parse the quota of {path}: {error}")))
 }

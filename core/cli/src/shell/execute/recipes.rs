@@ -17,7 +17,7 @@ use serde_json::json;
 use super::super::contents::is_denied;
 use super::super::format;
 use super::super::json::ZnodeDataJson;
-use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult};
 use crate::shell::output::{ShellOutputWriter, write_json};
 use crate::text::{hex, java_time};
 
@@ -46,7 +46,7 @@ struct RecipeZnodeJson<'a> {
 }
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn recipes(&self, root: &str, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn recipes(&self, root: &str, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let now_ms = jiff::Timestamp::now().as_millisecond();
         let znodes = RecipeZnodeReader { client: self.client, denied: Mutex::default() };
         let scanner = RecipeScanner { znodes: &znodes, max_entries: MAX_ENTRIES, now_ms };
@@ -83,7 +83,7 @@ impl ShellCommandRunner<'_> {
         finding: &DetectedRecipe,
         addresses: &BTreeMap<i64, String>,
         out: ShellOutputWriter<'_>,
-    ) -> ExecutionResult {
+    ) -> ShellExecutionResult {
         let DetectedRecipe { path, recipe, entries, more } = finding;
         if let (RecipeKind::Counter(value), true) = (recipe, self.format.json) {
             return Ok(write_json(out, &json!({ "recipe": recipe.name(), "path": path, "value": value }))?);

@@ -6,7 +6,7 @@ use menagerie_core::wire::{Stat, path};
 use super::super::contents::next_readable;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
-use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult};
 use crate::shell::output::ShellOutputWriter;
 
 impl ShellCommandRunner<'_> {
@@ -16,7 +16,7 @@ impl ShellCommandRunner<'_> {
         depth: Option<usize>,
         with_stat: bool,
         out: ShellOutputWriter<'_>,
-    ) -> ExecutionResult {
+    ) -> ShellExecutionResult {
         let mut walk = self.client.walk(root).max_depth(depth.unwrap_or(usize::MAX));
         let mut drawing = TreeIndentBuilder::default();
         let mut denied: u64 = 0;

@@ -11,7 +11,7 @@ use super::super::command::ZnodeDataFormat;
 use super::super::format;
 use super::super::json::{self, StatJson, ZnodeDataJson, ZnodeJson};
 use super::super::watches::ShellWatchEventKind;
-use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult};
 use crate::shell::output::{ShellOutputWriter, write_json};
 
 impl ShellCommandRunner<'_> {
@@ -21,7 +21,7 @@ impl ShellCommandRunner<'_> {
         stat: bool,
         watch: bool,
         out: ShellOutputWriter<'_>,
-    ) -> ExecutionResult {
+    ) -> ShellExecutionResult {
         let (mut names, node) = self.children(path, watch).await?;
         if self.format.json {
             names.sort_unstable();
@@ -38,7 +38,7 @@ impl ShellCommandRunner<'_> {
         watch: bool,
         data_format: ZnodeDataFormat,
         out: ShellOutputWriter<'_>,
-    ) -> ExecutionResult {
+    ) -> ShellExecutionResult {
         let (data, node) = self.data(self.client, path, watch).await?;
         if self.format.json {
             let encode = if data_format == ZnodeDataFormat::Text { ZnodeDataJson::of } else { ZnodeDataJson::base64 };
@@ -48,7 +48,7 @@ impl ShellCommandRunner<'_> {
         self.print_stat(stat, &node, out)
     }
 
-    pub(super) async fn get_acl(&self, path: &str, stat: bool, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn get_acl(&self, path: &str, stat: bool, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let (acl, node) = self.client.get_acl(path).await?;
         if self.format.json {
             return print_json(
@@ -62,7 +62,7 @@ impl ShellCommandRunner<'_> {
         self.print_stat(stat, &node, out)
     }
 
-    pub(super) async fn get_ephemerals(&self, prefix: &str, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn get_ephemerals(&self, prefix: &str, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let mut paths = self.client.get_ephemerals(prefix).await?;
         if self.format.json {
             paths.sort_unstable();
@@ -71,7 +71,7 @@ impl ShellCommandRunner<'_> {
         Ok(out.write_all(format::names(paths).as_bytes())?)
     }
 
-    pub(super) async fn count_descendants(&self, path: &str, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn count_descendants(&self, path: &str, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let number = self.client.get_all_children_number(path).await?;
         if self.format.json {
             return Ok(write_json(out, &json!({ "path": path, "number": number }))?);
@@ -79,7 +79,7 @@ impl ShellCommandRunner<'_> {
         Ok(writeln!(out, "{number}")?)
     }
 
-    pub(super) async fn who_am_i(&self, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn who_am_i(&self, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let identities = self.client.who_am_i().await?;
         if self.format.json {
             let identities = identities.iter().map(|id| json!({ "scheme": id.auth_scheme, "user": id.user }));
@@ -109,7 +109,7 @@ impl ShellCommandRunner<'_> {
     }
 
     /// Runs `stat`. As in `zkCli.sh`, a missing znode is an error, but `-w` still sets a watch for its creation.
-    pub(super) async fn stat(&self, path: &str, watch: bool, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn stat(&self, path: &str, watch: bool, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let stat = if watch {
             let (stat, watch) = self.client.exists_and_watch(path).await?;
             self.watches.add(path, ShellWatchEventKind::Data, watch);
@@ -144,7 +144,7 @@ impl ShellCommandRunner<'_> {
         Ok(())
     }
 
-    pub(super) async fn list_all(&self, path: &str, watch: bool, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn list_all(&self, path: &str, watch: bool, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         if watch {
             self.watch_subtree(path).await?;
         }
@@ -160,7 +160,7 @@ impl ShellCommandRunner<'_> {
     }
 
     /// Prints `stat` if `requested` is set.
-    pub(super) fn print_stat(&self, requested: bool, stat: &Stat, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) fn print_stat(&self, requested: bool, stat: &Stat, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         if requested && self.format.for_terminal {
             let now = jiff::Timestamp::now().as_millisecond();
             let table = format::stat_table(stat, self.format.style, now, self.client.session_id());
@@ -177,7 +177,7 @@ impl ShellCommandRunner<'_> {
         data: Option<&[u8]>,
         options: CreateOptions,
         out: ShellOutputWriter<'_>,
-    ) -> ExecutionResult {
+    ) -> ShellExecutionResult {
         let created = self.client.create_nullable(path, data.map(Bytes::copy_from_slice), options).await?;
         if self.format.json {
             return print_json(ZnodeJson { path: &created.path, ..ZnodeJson::default() }, true, &created.stat, out);
@@ -192,14 +192,14 @@ impl ShellCommandRunner<'_> {
         requested: bool,
         stat: &Stat,
         out: ShellOutputWriter<'_>,
-    ) -> ExecutionResult {
+    ) -> ShellExecutionResult {
         if self.format.json {
             return print_json(ZnodeJson { path, ..ZnodeJson::default() }, true, stat, out);
         }
         self.print_stat(requested, stat, out)
     }
 
-    pub(super) async fn set_acls(&self, path: &str, acl: &[Acl], version: Version) -> ExecutionResult {
+    pub(super) async fn set_acls(&self, path: &str, acl: &[Acl], version: Version) -> ShellExecutionResult {
         // A lagging server would omit recent znodes, which would keep their ACLs.
         self.client.sync(path).await?;
         let mut walk = self.client.walk(path);
@@ -221,7 +221,7 @@ pub(super) fn print_json(
     with_stat: bool,
     stat: &Stat,
     out: ShellOutputWriter<'_>,
-) -> ExecutionResult {
+) -> ShellExecutionResult {
     znode.stat = with_stat.then(|| StatJson::from(stat));
     Ok(write_json(out, &znode)?)
 }

@@ -11,7 +11,7 @@ use super::super::{ClientSessionStateMachine, ClientSideConnectionPhase, Session
 use crate::client::error::ClientErrorCause;
 use crate::client::event::{WatchedEvent, WatchedEventKind};
 use crate::client::net::hosts::HostList;
-use crate::client::net::login::SaslExchange;
+use crate::client::net::login::ClientSaslExchange;
 use crate::client::net::probe::SrvrServingState;
 use crate::client::session::request::{
     ApplicationWatchSink, CallResponder, EmptyRecord, RawCallResult, SessionCommand, SessionControlRequestKind,
@@ -110,7 +110,7 @@ pub(super) struct ClientSessionHarness {
     pub(super) session: ClientSessionStateMachine<RecordingCallResponder, RecordingWatchSink>,
     pub(super) now: TimeSinceSessionStart,
     /// Creates the SASL exchange for each connection.
-    pub(super) new_sasl_exchange: fn() -> Option<Box<dyn SaslExchange>>,
+    pub(super) new_sasl_exchange: fn() -> Option<Box<dyn ClientSaslExchange>>,
     /// State changes, connects, disconnects and `isro` probes since the log was last taken.
     log: Vec<String>,
     /// Outage warnings, recoveries and `srvr` probes.

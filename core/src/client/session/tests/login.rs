@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::harness::ClientSessionHarness;
-use crate::client::net::login::SaslExchange;
+use crate::client::net::login::ClientSaslExchange;
 use crate::client::session::request::SessionCommand;
 use crate::client::{ConnectFailure, SessionState};
 use crate::wire::jute::{Decode, Encode};
@@ -14,7 +14,7 @@ use crate::wire::{ErrorCode, OpCode, Secret, Zxid};
 #[derive(Debug)]
 struct FakeSaslExchange;
 
-impl SaslExchange for FakeSaslExchange {
+impl ClientSaslExchange for FakeSaslExchange {
     fn step(&mut self, token: &[u8]) -> Result<Option<Secret>, String> {
         match token {
             b"" => Ok(Some("hello".into())),

@@ -15,7 +15,7 @@ use super::values::{
     words,
 };
 use crate::server::config::{
-    AuditFormat, FourLetterWhitelist, PurgeInterval, QuorumProtocolConfig, WatchLimitProxyAddresses,
+    AuditFormat, FourLetterWhitelist, KnownProxyAddresses, PurgeInterval, QuorumProtocolConfig,
 };
 use crate::state::auth::{DigestAlgorithm, UnknownDigestAlgorithm};
 use crate::storage::snapshot::SnapshotCompression;
@@ -305,8 +305,8 @@ fn bind_attempts(value: RawConfigValue<'_>) -> Result<u32, InvalidConfigValue> {
     if value.long()? < 0 { Ok(QuorumProtocolConfig::default().bind_attempts) } else { value.int(0, MAX_INT) }
 }
 
-fn proxy_addresses(value: RawConfigValue<'_>) -> Result<WatchLimitProxyAddresses, InvalidConfigValue> {
-    let mut proxies = WatchLimitProxyAddresses { local: false, listed: Vec::new() };
+fn proxy_addresses(value: RawConfigValue<'_>) -> Result<KnownProxyAddresses, InvalidConfigValue> {
+    let mut proxies = KnownProxyAddresses { local: false, listed: Vec::new() };
     for word in words(value) {
         match (word.as_str(), word.parse::<IpAddr>()) {
             ("none", _) => {}

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use quorum_auth_keys::QuorumAuthConfigDraft;
-use sasl_keys::SaslConfigDraft;
+use sasl_keys::ServerSaslConfigDraft;
 
 use super::{ConfigError, ConfigWarning, ServerConfig};
 use crate::security::sasl::JaasConfig;
@@ -165,7 +165,7 @@ struct ServerConfigDraft {
     digest_algorithm: DigestAlgorithm,
     enforce_auth: bool,
     admin: AdminConfigDraft,
-    sasl: SaslConfigDraft,
+    sasl: ServerSaslConfigDraft,
     quorum_auth: QuorumAuthConfigDraft,
     dynamic_config_file: Option<PathBuf>,
     /// The `server.N`, `group.N` and `weight.N` lines of the main file.

@@ -8,7 +8,7 @@ use super::values::{ConfigKeySetter, InvalidConfigValue, RawConfigValue, put, wo
 use crate::security::kerberos;
 use crate::security::sasl::{JaasConfig, JaasError, KerberosConfig, SaslUsers};
 use crate::server::config::ConfigError;
-use crate::server::config::sasl::{ParseAuthToLocalError, PrincipalMapping, SaslConfig};
+use crate::server::config::sasl::{ParseAuthToLocalError, PrincipalMapping, ServerSaslConfig};
 use crate::wire::Secret;
 
 /// The client SASL keys and their setters, in the format of [`super::keys`]. A trailing `*` matches any suffix.
@@ -37,7 +37,7 @@ const SUPER_USER: &str = "super";
 
 /// Values of the client SASL keys, before validation.
 #[derive(Default)]
-pub(super) struct SaslConfigDraft {
+pub(super) struct ServerSaslConfigDraft {
     /// Path of the JAAS file, from `java.security.auth.login.config`.
     pub(super) file: Option<PathBuf>,
     /// The parsed JAAS file.
@@ -133,7 +133,7 @@ impl ServerConfigDraft {
         self.kerberos(self.sasl.section.as_deref().unwrap_or(DEFAULT_SECTION))
     }
 
-    fn build_sasl_config(&self) -> Result<Option<SaslConfig>, ConfigError> {
+    fn build_sasl_config(&self) -> Result<Option<ServerSaslConfig>, ConfigError> {
         let draft = &self.sasl;
         let Some(file) = &draft.file else { return Ok(None) };
         let section = draft.section.as_deref().unwrap_or(DEFAULT_SECTION);
@@ -153,6 +153,6 @@ impl ServerConfigDraft {
         }
         let (super_users, allow_failed) = (draft.super_users.clone(), draft.allow_failed);
         let principal_mapping = draft.principal_mapping.clone();
-        Ok(Some(SaslConfig { users, kerberos, principal_mapping, super_users, allow_failed }))
+        Ok(Some(ServerSaslConfig { users, kerberos, principal_mapping, super_users, allow_failed }))
     }
 }

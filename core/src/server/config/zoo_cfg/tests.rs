@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::security::sasl::SaslUsers;
 use crate::security::tls::{CertificateStoreConfig, ClientAuth};
-use crate::server::config::sasl::SaslConfig;
+use crate::server::config::sasl::ServerSaslConfig;
 use crate::server::config::{CertificateIdField, FourLetterWhitelist, PurgeInterval};
 use crate::state::auth::DigestAlgorithm;
 use crate::storage::snapshot::SnapshotCompression;
@@ -451,7 +451,7 @@ fn jaas_file_can_be_named_as_in_java() {
 fn jaas_file_defines_sasl_users() {
     let users = |list: &[(&'static str, &'static str)]| list.iter().copied().collect::<SaslUsers>();
     let config = read_with_jaas(JAAS, SASL).unwrap();
-    let expected = SaslConfig { users: users(&[("super", "s"), ("bob", "b")]), ..SaslConfig::default() };
+    let expected = ServerSaslConfig { users: users(&[("super", "s"), ("bob", "b")]), ..ServerSaslConfig::default() };
     assert_eq!(config.sasl, Some(expected));
     assert!(config.auth.sasl && config.auth.enforced_schemes.is_empty() && config.warnings.is_empty());
     let lines = "superUser=bob\nsuperUser.2=ann\nSASLAuthenticationProvider.superPassword=t\n\

@@ -88,14 +88,14 @@ impl IdentityRateLimitTable {
 /// It caches the limiters of the connection's identities from the [`IdentityRateLimitTable`]. A request is admitted
 /// only when all of them allow it.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionRequestLimiter {
+pub(crate) struct ConnectionIdentityRateLimits {
     generation: u64,
     schedules: Vec<Arc<IdentityRateLimiter>>,
     /// The time of the slot that is reserved for the next request, in nanoseconds.
     reserved_ns: Option<u64>,
 }
 
-impl ConnectionRequestLimiter {
+impl ConnectionIdentityRateLimits {
     /// Reloads `table` from the tree if that is due, and selects this connection's limits again if they have changed.
     /// The caller must not hold the tree's lock.
     pub(crate) fn refresh(
@@ -164,7 +164,7 @@ impl ConnectionRequestLimiter {
     }
 }
 
-impl Drop for ConnectionRequestLimiter {
+impl Drop for ConnectionIdentityRateLimits {
     fn drop(&mut self) {
         self.release_slot();
     }
@@ -205,8 +205,8 @@ mod tests {
         table
     }
 
-    fn connection(table: &IdentityRateLimitTable, ids: &[(&str, &str)]) -> ConnectionRequestLimiter {
-        let mut limits = ConnectionRequestLimiter::default();
+    fn connection(table: &IdentityRateLimitTable, ids: &[(&str, &str)]) -> ConnectionIdentityRateLimits {
+        let mut limits = ConnectionIdentityRateLimits::default();
         limits.select(table, &ids.iter().map(|(scheme, id)| Id::new(*scheme, *id)).collect::<Vec<_>>());
         limits
     }

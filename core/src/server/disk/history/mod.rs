@@ -97,7 +97,7 @@ struct LearnerLogReader {
 }
 
 /// The reason a learner cannot be synced from the log.
-enum LogSyncUnavailableReason {
+enum DiffSyncUnavailableReason {
     /// The log does not contain the requested range.
     Unavailable(storage::Error),
     /// The range exceeds this many bytes, so a snapshot is cheaper.
@@ -106,9 +106,9 @@ enum LogSyncUnavailableReason {
     Cancelled,
 }
 
-impl From<storage::Error> for LogSyncUnavailableReason {
+impl From<storage::Error> for DiffSyncUnavailableReason {
     fn from(error: storage::Error) -> Self {
-        LogSyncUnavailableReason::Unavailable(error)
+        DiffSyncUnavailableReason::Unavailable(error)
     }
 }
 
@@ -121,13 +121,13 @@ impl LearnerLogReader {
                 self.open = None;
             }
             let input = match read {
-                Err(LogSyncUnavailableReason::Cancelled) => return,
+                Err(DiffSyncUnavailableReason::Cancelled) => return,
                 Ok(entries) => ZabInput::History { link, entries },
-                Err(LogSyncUnavailableReason::Unavailable(error)) => {
+                Err(DiffSyncUnavailableReason::Unavailable(error)) => {
                     tracing::info!(link, %error, "transaction log does not cover the range that the learner needs");
                     ZabInput::NoHistory { link }
                 }
-                Err(LogSyncUnavailableReason::TooLarge(limit)) => {
+                Err(DiffSyncUnavailableReason::TooLarge(limit)) => {
                     tracing::info!(link, limit, "learner too far behind to sync from the transaction log");
                     ZabInput::NoHistory { link }
                 }
@@ -148,7 +148,7 @@ impl LearnerLogReader {
         })
     }
 
-    fn read_chunk(&mut self, request: LogRangeRequest) -> Result<Vec<LogEntry>, LogSyncUnavailableReason> {
+    fn read_chunk(&mut self, request: LogRangeRequest) -> Result<Vec<LogEntry>, DiffSyncUnavailableReason> {
         if self.open.as_ref().is_none_or(|(_, through)| *through <= request.after) {
             if let Some(limit) = request.max_bytes {
                 self.check(request, limit)?;
@@ -180,15 +180,15 @@ impl LearnerLogReader {
 
     /// Scans the whole range before anything is sent, to verify that it is complete and within `limit` bytes. A partial
     /// sync followed by a snapshot would waste the learner's time, and an incomplete log cannot be trusted.
-    fn check(&self, request: LogRangeRequest, limit: u64) -> Result<(), LogSyncUnavailableReason> {
+    fn check(&self, request: LogRangeRequest, limit: u64) -> Result<(), DiffSyncUnavailableReason> {
         let (mut range, mut bytes) = (open(&self.location, request)?, 0);
         while let Some((_, payload)) = range.next_entry()? {
             if self.cancelled.is_cancelled() {
-                return Err(LogSyncUnavailableReason::Cancelled);
+                return Err(DiffSyncUnavailableReason::Cancelled);
             }
             bytes += payload.len() as u64;
             if bytes > limit {
-                return Err(LogSyncUnavailableReason::TooLarge(limit));
+                return Err(DiffSyncUnavailableReason::TooLarge(limit));
             }
         }
         Ok(())

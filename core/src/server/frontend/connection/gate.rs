@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use super::host::ConnectionPipelineHost;
 use super::{ClientConnection, LENGTH_BYTES};
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
-use crate::server::context::actions::limits::{ConnectionRequestLimiter, RELOAD_INTERVAL_MS};
+use crate::server::context::actions::limits::{ConnectionIdentityRateLimits, RELOAD_INTERVAL_MS};
 use crate::server::context::actions::{self, OperatorActionCaller, OperatorActionError};
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{OperatorAction, OperatorActionResponse, xid};
@@ -25,7 +25,7 @@ const RECORD_OFFSET: usize = LENGTH_BYTES + REQUEST_HEADER_BYTES;
 /// Holds back a connection's next request while it exceeds a rate limit, or while it runs as an operator action.
 #[derive(Debug, Default)]
 pub(super) struct NextRequestGate {
-    limits: ConnectionRequestLimiter,
+    limits: ConnectionIdentityRateLimits,
     /// Set while the first request in the input is held back. Gives the time until the gate must be checked again.
     recheck_after: Option<Duration>,
     /// The monotonic time at which the gate last answered a ping or let a request pass, in milliseconds.

@@ -5,14 +5,14 @@ use std::sync::atomic::Ordering;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::scheduler::{ConnectionFairnessThrottle, ConnectionThrottleArgs};
+use super::scheduler::{ConnectionFairnessThrottle, FairnessThrottleInputs};
 use super::{LENGTH_BYTES, buffers};
 use crate::replica::fairness::InflightWriteCostBudget;
 use crate::replica::pipeline::{
     PipelineRequest, REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, RequestPipelineHost, WriteThrottleDecision,
 };
 use crate::replica::read::ReadRequestCaller;
-use crate::replica::{ConnId, RequestHandlerKind, route};
+use crate::replica::{ConnId, RequestRoute, route};
 use crate::server::ServerContext;
 use crate::server::context::connection_stats::{CompletedRequestSample, OP_NONE, op_abbreviation};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
@@ -36,7 +36,7 @@ const REQUEST_PREFIX_BYTES: usize = LENGTH_BYTES + REQUEST_HEADER_BYTES;
 
 /// The server's state for one pending request.
 #[derive(Debug)]
-pub(super) struct PendingRequestContext {
+pub(super) struct ServerPendingRequestContext {
     /// Monotonic time at which the request was taken from the input, in milliseconds.
     received_ms: u64,
     /// The request's record, if activity tracking is enabled. Its path is read only if the request is sampled or slow.
@@ -160,9 +160,9 @@ impl ConnectionPipelineHost {
         }
     }
 
-    fn scheduler_and_client(&mut self) -> (&mut ConnectionFairnessThrottle, ConnectionThrottleArgs<'_>) {
+    fn scheduler_and_client(&mut self) -> (&mut ConnectionFairnessThrottle, FairnessThrottleInputs<'_>) {
         let ConnectionPipelineHost { context, handle, session, now_ms, scheduler, .. } = self;
-        (scheduler, ConnectionThrottleArgs { context, handle, session: *session, now_ms: *now_ms })
+        (scheduler, FairnessThrottleInputs { context, handle, session: *session, now_ms: *now_ms })
     }
 
     fn count_packet(&mut self) {
@@ -185,11 +185,10 @@ impl ConnectionPipelineHost {
         }
     }
 
-    fn count_reply(&mut self, request: &PipelineRequest<PendingRequestContext>, frame: &[u8]) {
+    fn count_reply(&mut self, request: &PipelineRequest<ServerPendingRequestContext>, frame: &[u8]) {
         let latency_ms = self.now_ms.saturating_sub(request.tag.received_ms);
         self.metrics.reply((frame.len() - LENGTH_BYTES) as u64, request.op == Some(OpCode::Ping));
-        let is_update =
-            request.op.is_none_or(|op| op != OpCode::Sync && route(op.code()).0 != RequestHandlerKind::Read);
+        let is_update = request.op.is_none_or(|op| op != OpCode::Sync && route(op.code()).0 != RequestRoute::Read);
         if is_update {
             self.metrics.update(&self.context.metrics, latency_ms);
         } else {
@@ -211,7 +210,7 @@ impl ConnectionPipelineHost {
     }
 
     /// Audits a forwarded write whose reply will never arrive. The write may still have been committed.
-    pub(super) fn audit_unanswered(&self, tag: &PendingRequestContext) {
+    pub(super) fn audit_unanswered(&self, tag: &ServerPendingRequestContext) {
         let Some(write) = &tag.audit else { return };
         for record in write.request.unanswered(|operation, result| self.audit_record(&write.ids, operation, result)) {
             self.context.audit.log(|| record);
@@ -240,7 +239,7 @@ impl ConnectionPipelineHost {
 }
 
 impl RequestPipelineHost for ConnectionPipelineHost {
-    type Tag = PendingRequestContext;
+    type RequestTag = ServerPendingRequestContext;
 
     fn caller(&self) -> ReadRequestCaller<'_> {
         ReadRequestCaller { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.context.auth }
@@ -270,7 +269,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         self.first_message.is_none() && self.handle.is_idle() && !self.handle.has_gap.load(Ordering::Relaxed)
     }
 
-    fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> PendingRequestContext {
+    fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> ServerPendingRequestContext {
         let audit = write
             .filter(|_| self.context.audit.is_enabled())
             .and_then(|op| AuditedRequest::parse(op, body))
@@ -282,7 +281,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
             *body = arena.pack(body.len(), |out| out.extend_from_slice(body));
         }
         let large_request = self.large_request.take();
-        PendingRequestContext {
+        ServerPendingRequestContext {
             received_ms: self.now_ms,
             body: if self.context.metrics.activity.is_enabled() { body.clone() } else { Bytes::new() },
             audit,
@@ -294,7 +293,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         }
     }
 
-    fn admit(&mut self, op: OpCode, bytes: usize, tag: &mut PendingRequestContext) -> WriteThrottleDecision {
+    fn admit(&mut self, op: OpCode, bytes: usize, tag: &mut ServerPendingRequestContext) -> WriteThrottleDecision {
         let (cost, was_waiting) =
             (InflightWriteCostBudget::estimate(op, bytes).max(tag.min_cost), self.permits.is_waiting());
         // A write passes the fairness scheduler first, and then acquires a write permit. A retry skips the scheduler
@@ -378,7 +377,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         self.count_packet();
     }
 
-    fn on_reply(&mut self, request: PipelineRequest<PendingRequestContext>, frame: &[u8]) {
+    fn on_reply(&mut self, request: PipelineRequest<ServerPendingRequestContext>, frame: &[u8]) {
         self.count_reply(&request, frame);
         if let Some(write) = &request.tag.audit {
             let reply = Bytes::copy_from_slice(frame.get(LENGTH_BYTES..).unwrap_or_default());
@@ -405,7 +404,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         body: &[u8],
         zxid: Zxid,
         frames: &[u8],
-        tag: Option<&PendingRequestContext>,
+        tag: Option<&ServerPendingRequestContext>,
     ) {
         let (mut packets, mut reply_bytes) = (0, 0);
         for frame in frame::split(frames) {
@@ -427,7 +426,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         });
     }
 
-    fn on_refused(&mut self, tag: &PendingRequestContext, code: ErrorCode) {
+    fn on_refused(&mut self, tag: &ServerPendingRequestContext, code: ErrorCode) {
         if let Some(write) = &tag.audit {
             let record = |operation, result| self.audit_record(&write.ids, operation, result);
             self.context.audit.log(|| write.request.refused(code, record));

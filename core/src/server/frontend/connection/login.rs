@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::ClientConnection;
 use crate::security::kerberos::{GssAcceptStep, GssAcceptor, KerberosError};
 use crate::security::sasl::{DigestMd5Challenge, DigestMd5Error, SaslServiceKind};
-use crate::server::config::sasl::{self, SaslConfig};
+use crate::server::config::sasl::{self, ServerSaslConfig};
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::SaslToken;
 use crate::wire::{ErrorCode, Id, Secret, Zxid};
@@ -118,7 +118,9 @@ impl ClientConnection {
             return;
         };
         let context = Arc::clone(&self.host.context);
-        let Some(SaslConfig { kerberos: Some(kerberos), principal_mapping, .. }) = &context.config.sasl else { return };
+        let Some(ServerSaslConfig { kerberos: Some(kerberos), principal_mapping, .. }) = &context.config.sasl else {
+            return;
+        };
         let checked = async {
             match acceptor {
                 Some(acceptor) => acceptor.process(token).await,

@@ -28,7 +28,7 @@ use crate::server::mailbox::EventLoopInput;
 use crate::wire::frame::FrameError;
 use crate::wire::{ErrorCode, Zxid, frame};
 use gate::NextRequestGate;
-use host::{ConnectionPipelineHost, PendingRequestContext};
+use host::{ConnectionPipelineHost, ServerPendingRequestContext};
 use login::ServerSaslLoginState;
 pub(super) use resume::{
     SessionResumeAuthDecision, catch_up_for_resume, check_client_is_waiting, check_resume, has_hung_up,
@@ -42,7 +42,7 @@ pub(super) const MAX_UNAUTHENTICATED_FRAME_BYTES: usize = 64 << 10;
 
 /// A client connection with an established session.
 pub(super) struct ClientConnection {
-    pipeline: RequestPipeline<PendingRequestContext>,
+    pipeline: RequestPipeline<ServerPendingRequestContext>,
     host: ConnectionPipelineHost,
     login: ServerSaslLoginState,
     gate: NextRequestGate,
@@ -360,7 +360,7 @@ impl ClientConnection {
             }
         }
         // Release the `largeRequestMaxBytes` reservation. A request that is still pending has already moved it into its
-        // `PendingRequestContext`.
+        // `ServerPendingRequestContext`.
         self.host.large_request = None;
     }
 

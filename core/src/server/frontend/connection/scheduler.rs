@@ -26,7 +26,7 @@ type ExpensiveReadPermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemapho
 
 /// The inputs that a [`ConnectionFairnessThrottle`] needs to decide whether to delay a request: the server, the
 /// connection, its session id, and the current monotonic time in milliseconds.
-pub(super) struct ConnectionThrottleArgs<'a> {
+pub(super) struct FairnessThrottleInputs<'a> {
     pub(super) context: &'a ServerContext,
     pub(super) handle: &'a ConnectionHandle,
     pub(super) session: i64,
@@ -110,7 +110,7 @@ impl ConnectionFairnessThrottle {
     }
 
     /// Returns true if a write of the estimated `cost`, which was received at `received_ms`, may be dispatched now.
-    pub(super) fn schedule_write(&mut self, client: &ConnectionThrottleArgs<'_>, cost: u64, received_ms: u64) -> bool {
+    pub(super) fn schedule_write(&mut self, client: &FairnessThrottleInputs<'_>, cost: u64, received_ms: u64) -> bool {
         if !client.context.config.throttle.heavy_clients {
             return true;
         }
@@ -128,7 +128,7 @@ impl ConnectionFairnessThrottle {
     }
 
     /// Returns true if the connection has the permit for an expensive read. Otherwise starts to wait for it.
-    pub(super) fn schedule_read(&mut self, client: &ConnectionThrottleArgs<'_>, cost: usize) -> bool {
+    pub(super) fn schedule_read(&mut self, client: &FairnessThrottleInputs<'_>, cost: usize) -> bool {
         match &mut self.wait {
             RequestWaitReason::Iteration { permit, .. } => {
                 self.used_permit = permit.take();
@@ -167,7 +167,7 @@ impl ConnectionFairnessThrottle {
 
     /// Returns `end_ms`, capped so that a pause that began at `since_ms` lasts at most a third of the session timeout.
     /// Logs the first pause.
-    fn limit_pause(&mut self, client: &ConnectionThrottleArgs<'_>, end_ms: u64, since_ms: u64) -> u64 {
+    fn limit_pause(&mut self, client: &FairnessThrottleInputs<'_>, end_ms: u64, since_ms: u64) -> u64 {
         let end_ms = end_ms.min(since_ms + client.handle.timeout_ms.load(Ordering::Relaxed) / TIMEOUT_PER_PAUSE);
         if end_ms > client.now_ms && !std::mem::replace(&mut self.has_logged_pause, true) {
             tracing::info!(

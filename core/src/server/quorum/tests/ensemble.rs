@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::member::{TestMember, TestPeerZabState};
+use super::member::{TestMember, TestMemberZabState};
 use super::*;
 use crate::zab::ZabRole;
 
@@ -12,11 +12,11 @@ const PAYLOADS: usize = 1000;
 async fn wait_for(
     members: &[TestMember],
     description: &str,
-    holds: impl Fn(&[TestPeerZabState]) -> bool,
-) -> Vec<TestPeerZabState> {
+    holds: impl Fn(&[TestMemberZabState]) -> bool,
+) -> Vec<TestMemberZabState> {
     let deadline = tokio::time::Instant::now() + TEST_TIMEOUT;
     loop {
-        let views: Vec<TestPeerZabState> = members.iter().map(TestMember::view).collect();
+        let views: Vec<TestMemberZabState> = members.iter().map(TestMember::view).collect();
         if holds(&views) {
             return views;
         }
@@ -26,11 +26,11 @@ async fn wait_for(
     }
 }
 
-fn all_serve(views: &[TestPeerZabState]) -> bool {
+fn all_serve(views: &[TestMemberZabState]) -> bool {
     leader(views).is_some() && views.iter().all(|view| view.role != ZabRole::Looking)
 }
 
-fn leader(views: &[TestPeerZabState]) -> Option<usize> {
+fn leader(views: &[TestMemberZabState]) -> Option<usize> {
     views.iter().position(|view| matches!(view.role, ZabRole::Leading { .. }))
 }
 

@@ -20,14 +20,14 @@ enum QuorumTestMemberInput {
 
 /// The member state that tests can inspect.
 #[derive(Clone, Debug)]
-pub(super) struct TestPeerZabState {
+pub(super) struct TestMemberZabState {
     pub(super) role: ZabRole,
     pub(super) committed: Vec<(Zxid, Bytes)>,
 }
 
 pub(super) struct TestMember {
     events: mpsc::Sender<QuorumTestMemberInput>,
-    view: Arc<Mutex<TestPeerZabState>>,
+    view: Arc<Mutex<TestMemberZabState>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -37,7 +37,7 @@ impl TestMember {
         let sender = events.clone();
         let inputs: PeerInputSink = Arc::new(move |batch| drop(sender.send(QuorumTestMemberInput::Inputs(batch))));
         let quorum = start_transport(settings(server_id, members), inputs, Arc::default()).await.unwrap();
-        let view = Arc::new(Mutex::new(TestPeerZabState { role: ZabRole::Looking, committed: Vec::new() }));
+        let view = Arc::new(Mutex::new(TestMemberZabState { role: ZabRole::Looking, committed: Vec::new() }));
         let config =
             ZabConfig { tick_ms: 500, init_limit: 60, sync_limit: 40, ..ZabConfig::new(server_id, members.clone()) };
         let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::<LogEntry>::new(), usize::MAX, usize::MAX);
@@ -49,7 +49,7 @@ impl TestMember {
         TestMember { events, view, thread: Some(thread) }
     }
 
-    pub(super) fn view(&self) -> TestPeerZabState {
+    pub(super) fn view(&self) -> TestMemberZabState {
         self.view.lock().unwrap().clone()
     }
 
@@ -72,7 +72,7 @@ struct TestPeerLoop {
     peer: ZabPeer,
     quorum: QuorumTransport,
     started: Instant,
-    view: Arc<Mutex<TestPeerZabState>>,
+    view: Arc<Mutex<TestMemberZabState>>,
     local: VecDeque<ZabInput>,
 }
 

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use super::effect::{self, NewZnodeContents, NodeWithPath, TreeOpEffect, TxnApplyTarget};
-use super::{DataTree, NodeRef, TreeChange, TxnApplyResult};
+use super::effect::{self, NewZnodeContents, NodeHandleWithPath, TreeOpEffect, TxnApplyTarget};
+use super::{DataTree, DataTreeChange, NodeRef, TxnApplyResult};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{Acl, ErrorCode, Stat, StatPersisted, Zxid};
 
@@ -14,7 +14,7 @@ impl DataTree {
     /// A transaction that does not match the tree (the parent is missing, or the znode already exists) yields
     /// [`TxnApplyResult::Failed`]. This is normal during replay and is not a caller error. An error transaction yields
     /// the same outcome, with its code.
-    pub fn apply(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<TreeChange>) -> TxnApplyResult {
+    pub fn apply(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<DataTreeChange>) -> TxnApplyResult {
         let outcome = match txn {
             Txn::Multi(txns) => self.multi(header, txns, changes),
             Txn::CreateSession { timeout_ms, .. } => {
@@ -34,16 +34,16 @@ impl DataTree {
     }
 
     /// Applies a transaction of a type that can also appear inside a multi.
-    fn apply_op(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<TreeChange>) -> TxnApplyResult {
+    fn apply_op(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<DataTreeChange>) -> TxnApplyResult {
         let effect = match effect::execute(self, header, txn) {
             Ok(effect) => effect,
             Err(code) => return TxnApplyResult::Failed(code),
         };
         match effect {
-            TreeOpEffect::Created { at: NodeWithPath { handle, path }, parent } => {
+            TreeOpEffect::Created { at: NodeHandleWithPath { handle, path }, parent } => {
                 let path = client_path(path);
                 let (acl, parent_acl) = (self.acl(handle), self.acl(parent));
-                changes.push(TreeChange::Created { path: path.clone(), acl, parent_acl });
+                changes.push(DataTreeChange::Created { path: path.clone(), acl, parent_acl });
                 // Creating a quota's stats znode immediately overwrites its data. The reply must report the length that
                 // the client sent.
                 let data_length = create_data_len(txn);
@@ -53,12 +53,12 @@ impl DataTree {
                 self.remove_and_record(at.handle, changes);
                 TxnApplyResult::Deleted
             }
-            TreeOpEffect::DataSet(NodeWithPath { handle, path }) => {
-                changes.push(TreeChange::DataChanged { path: client_path(path), acl: self.acl(handle) });
+            TreeOpEffect::DataSet(NodeHandleWithPath { handle, path }) => {
+                changes.push(DataTreeChange::DataChanged { path: client_path(path), acl: self.acl(handle) });
                 TxnApplyResult::DataSet { stat: self.stat(handle) }
             }
-            TreeOpEffect::AclSet(NodeWithPath { handle, path }) => {
-                changes.push(TreeChange::AclChanged { path: client_path(path) });
+            TreeOpEffect::AclSet(NodeHandleWithPath { handle, path }) => {
+                changes.push(DataTreeChange::AclChanged { path: client_path(path) });
                 TxnApplyResult::AclSet { stat: self.stat(handle) }
             }
             TreeOpEffect::Checked => TxnApplyResult::Checked,
@@ -69,7 +69,7 @@ impl DataTree {
     ///
     /// For the operations before the error, a ZooKeeper leader logs the original transaction, while Menagerie logs an
     /// error with code 0. Both yield `OK`. Operations after the error yield `RUNTIMEINCONSISTENCY`.
-    fn multi(&mut self, header: &TxnHeader, txns: &[Txn], changes: &mut Vec<TreeChange>) -> TxnApplyResult {
+    fn multi(&mut self, header: &TxnHeader, txns: &[Txn], changes: &mut Vec<DataTreeChange>) -> TxnApplyResult {
         let failure = txns.iter().position(|txn| matches!(txn, Txn::Error { .. }));
         let outcomes = txns.iter().enumerate().map(|(index, txn)| match (txn, failure) {
             (Txn::Error { err }, _) => TxnApplyResult::Failed(ErrorCode::from_i32(*err)),
@@ -82,7 +82,7 @@ impl DataTree {
 
     /// Deletes the `listed` paths and then any other znodes that the session owns. Transactions from ZooKeeper before
     /// 3.6 list no paths.
-    fn close_session(&mut self, header: &TxnHeader, listed: &[String], changes: &mut Vec<TreeChange>) {
+    fn close_session(&mut self, header: &TxnHeader, listed: &[String], changes: &mut Vec<DataTreeChange>) {
         for path in listed {
             self.delete(header.zxid, path, changes);
         }
@@ -93,15 +93,15 @@ impl DataTree {
     }
 
     /// Deletes the znode at `path`. During replay it may already be gone, which is ignored.
-    fn delete(&mut self, zxid: Zxid, path: &str, changes: &mut Vec<TreeChange>) {
+    fn delete(&mut self, zxid: Zxid, path: &str, changes: &mut Vec<DataTreeChange>) {
         if let Ok(at) = effect::delete(self, zxid, path) {
             self.remove_and_record(at.handle, changes);
         }
     }
 
-    fn remove_and_record(&mut self, slot: u32, changes: &mut Vec<TreeChange>) {
+    fn remove_and_record(&mut self, slot: u32, changes: &mut Vec<DataTreeChange>) {
         self.remove(slot, |path, acl, parent_acl| {
-            changes.push(TreeChange::Deleted { path: path.into(), acl, parent_acl });
+            changes.push(DataTreeChange::Deleted { path: path.into(), acl, parent_acl });
         });
     }
 
@@ -128,15 +128,20 @@ impl TxnApplyTarget for DataTree {
         self.insert(new)
     }
 
-    fn update_stat(&mut self, at: NodeWithPath<'_, u32>, change: impl FnOnce(&mut StatPersisted)) {
+    fn update_stat(&mut self, at: NodeHandleWithPath<'_, u32>, change: impl FnOnce(&mut StatPersisted)) {
         self.update_stat(at.handle, change);
     }
 
-    fn set_data(&mut self, at: NodeWithPath<'_, u32>, data: Option<&[u8]>, change: impl FnOnce(&mut StatPersisted)) {
+    fn set_data(
+        &mut self,
+        at: NodeHandleWithPath<'_, u32>,
+        data: Option<&[u8]>,
+        change: impl FnOnce(&mut StatPersisted),
+    ) {
         self.set_data(at, data, change);
     }
 
-    fn set_acl(&mut self, at: NodeWithPath<'_, u32>, acl: &[Acl]) {
+    fn set_acl(&mut self, at: NodeHandleWithPath<'_, u32>, acl: &[Acl]) {
         self.set_acl(at.handle, acl);
     }
 }

@@ -10,7 +10,7 @@ const ALICE: i64 = 0x0100_0000_0000_00a1;
 
 struct TestTree {
     tree: DataTree,
-    changes: Vec<TreeChange>,
+    changes: Vec<DataTreeChange>,
 }
 
 impl TestTree {
@@ -64,7 +64,7 @@ fn create_sets_zxids_and_times_and_updates_the_parent() {
     assert_eq!((stat.ctime, stat.mtime, stat.data_length), (1002, 1002, 2));
     let root = fixture.persisted("/");
     assert_eq!((root.cversion, root.pzxid, root.mzxid), (1, Zxid(2), Zxid(0)));
-    assert_eq!(fixture.changes, [TreeChange::Created { path: "/a".into(), acl: open(), parent_acl: open() }]);
+    assert_eq!(fixture.changes, [DataTreeChange::Created { path: "/a".into(), acl: open(), parent_acl: open() }]);
     // The `cversion` that clients see is 2 * creates - children. The root has had one create (`/zookeeper` does not
     // count) and has two children.
     assert_eq!(fixture.tree.node("/").unwrap().stat().cversion, 0);
@@ -157,7 +157,7 @@ fn a_delete_raises_the_parents_pzxid_even_when_the_node_is_gone() {
     let mut fixture = TestTree::new();
     fixture.apply(2, &create("/a", 1));
     assert_eq!(fixture.apply(5, &delete("/a")), TxnApplyResult::Deleted);
-    assert_eq!(fixture.changes, [TreeChange::Deleted { path: "/a".into(), acl: open(), parent_acl: open() }]);
+    assert_eq!(fixture.changes, [DataTreeChange::Deleted { path: "/a".into(), acl: open(), parent_acl: open() }]);
     assert_eq!((fixture.persisted("/").pzxid, fixture.persisted("/").cversion), (Zxid(5), 1));
     assert_eq!(fixture.apply(7, &delete("/a")), TxnApplyResult::Failed(ErrorCode::NoNode));
     assert_eq!(fixture.persisted("/").pzxid, Zxid(7));

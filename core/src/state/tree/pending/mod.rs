@@ -14,7 +14,7 @@ use hashbrown::HashTable;
 use slab::Slab;
 
 use super::acl_table::AclTableIndex;
-use super::effect::{self, NewZnodeContents, NodeWithPath, TreeOpEffect, TxnApplyTarget, internal_path};
+use super::effect::{self, NewZnodeContents, NodeHandleWithPath, TreeOpEffect, TxnApplyTarget, internal_path};
 use super::node::{NodeKind, StoredNode};
 use super::{DataTree, digest};
 use crate::wire::txn::{Txn, TxnHeader};
@@ -322,7 +322,7 @@ enum OverlayNodeRef {
 impl PendingTreeOverlayWriter<'_> {
     /// Returns the key of the overlay entry for a znode that is about to change, copying the znode from the tree if
     /// needed.
-    fn entry_for_update(&mut self, at: NodeWithPath<'_, OverlayNodeRef>) -> Option<usize> {
+    fn entry_for_update(&mut self, at: NodeHandleWithPath<'_, OverlayNodeRef>) -> Option<usize> {
         let found = match at.handle {
             OverlayNodeRef::Changed(key) => Some(key),
             OverlayNodeRef::Applied(_) => self.pending.find(at.path),
@@ -343,7 +343,7 @@ impl PendingTreeOverlayWriter<'_> {
         Some(key)
     }
 
-    fn change(&mut self, at: NodeWithPath<'_, OverlayNodeRef>, change: impl FnOnce(&mut PendingZnodeWithDigest)) {
+    fn change(&mut self, at: NodeHandleWithPath<'_, OverlayNodeRef>, change: impl FnOnce(&mut PendingZnodeWithDigest)) {
         let Some(entry) = self.entry_for_update(at).and_then(|key| self.pending.entries.get_mut(key)) else { return };
         let Some(node) = &mut entry.node else { return };
         let before = node.digest;
@@ -352,7 +352,7 @@ impl PendingTreeOverlayWriter<'_> {
         self.pending.digest = self.pending.digest.wrapping_sub(before).wrapping_add(node.digest);
     }
 
-    fn remove(&mut self, at: NodeWithPath<'_, OverlayNodeRef>) {
+    fn remove(&mut self, at: NodeHandleWithPath<'_, OverlayNodeRef>) {
         let Some(key) = self.entry_for_update(at) else { return };
         if let Some(node) = self.pending.put(key, None) {
             self.pending.digest = self.pending.digest.wrapping_sub(node.digest);
@@ -362,7 +362,7 @@ impl PendingTreeOverlayWriter<'_> {
         if let Some((path, _)) = path::split(at.path)
             && let Some(handle) = self.find(path)
         {
-            self.count_children(NodeWithPath { handle, path }, |children| children.saturating_sub(1));
+            self.count_children(NodeHandleWithPath { handle, path }, |children| children.saturating_sub(1));
         }
     }
 
@@ -377,7 +377,7 @@ impl PendingTreeOverlayWriter<'_> {
     }
 
     /// Updates a parent's child count. The count is not part of the digest.
-    fn count_children(&mut self, parent: NodeWithPath<'_, OverlayNodeRef>, count: impl FnOnce(u32) -> u32) {
+    fn count_children(&mut self, parent: NodeHandleWithPath<'_, OverlayNodeRef>, count: impl FnOnce(u32) -> u32) {
         if let Some(parent) = self.entry_for_update(parent)
             && let Some(PendingPathState { node: Some(parent), .. }) = self.pending.entries.get_mut(parent)
         {
@@ -399,7 +399,7 @@ impl TxnApplyTarget for PendingTreeOverlayWriter<'_> {
     fn insert(&mut self, new: NewZnodeContents<'_, OverlayNodeRef>) -> OverlayNodeRef {
         let NewZnodeContents { path, parent, data, acl, stat } = new;
         let parent_path = path::split(path).map_or("", |(parent, _)| parent);
-        self.count_children(NodeWithPath { handle: parent, path: parent_path }, |children| children + 1);
+        self.count_children(NodeHandleWithPath { handle: parent, path: parent_path }, |children| children + 1);
         let key = match self.pending.find(path) {
             Some(key) => {
                 self.pending.touch(key, self.zxid);
@@ -419,13 +419,13 @@ impl TxnApplyTarget for PendingTreeOverlayWriter<'_> {
         OverlayNodeRef::Changed(key)
     }
 
-    fn update_stat(&mut self, at: NodeWithPath<'_, OverlayNodeRef>, change: impl FnOnce(&mut StatPersisted)) {
+    fn update_stat(&mut self, at: NodeHandleWithPath<'_, OverlayNodeRef>, change: impl FnOnce(&mut StatPersisted)) {
         self.change(at, |node| change(&mut node.state.stat));
     }
 
     fn set_data(
         &mut self,
-        at: NodeWithPath<'_, OverlayNodeRef>,
+        at: NodeHandleWithPath<'_, OverlayNodeRef>,
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
@@ -440,7 +440,7 @@ impl TxnApplyTarget for PendingTreeOverlayWriter<'_> {
         self.count_data_change(at.path, before, data);
     }
 
-    fn set_acl(&mut self, at: NodeWithPath<'_, OverlayNodeRef>, acl: &[Acl]) {
+    fn set_acl(&mut self, at: NodeHandleWithPath<'_, OverlayNodeRef>, acl: &[Acl]) {
         self.change(at, |node| node.state.acl = acl.into());
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::DataTree;
-use super::effect::NodeWithPath;
+use super::effect::NodeHandleWithPath;
 use crate::wire::quota::{self, ParseQuotaError, Quota, QuotaNodeKind};
 
 /// The set of paths that have a quota. The root is stored as the empty path.
@@ -118,7 +118,7 @@ impl DataTree {
         match Quota::from_data(data) {
             Ok(mut used) => {
                 used.set_used(used.count().saturating_add(znodes), used.bytes().saturating_add(bytes));
-                self.put_stats(NodeWithPath { handle: slot, path: &path }, &used);
+                self.put_stats(NodeHandleWithPath { handle: slot, path: &path }, &used);
             }
             Err(error) => {
                 tracing::warn!(path = subject, %error, "cannot parse quota stats; recomputing usage");
@@ -134,7 +134,7 @@ impl DataTree {
             return;
         };
         let (znodes, bytes) = self.subtree_usage(subject);
-        self.put_stats(NodeWithPath { handle, path: &path }, &Quota::used(znodes, bytes));
+        self.put_stats(NodeHandleWithPath { handle, path: &path }, &Quota::used(znodes, bytes));
     }
 
     /// Returns the number of znodes and of data bytes in the subtree at `subject`.
@@ -149,7 +149,7 @@ impl DataTree {
         (znodes, bytes)
     }
 
-    fn put_stats(&mut self, at: NodeWithPath<'_, u32>, used: &Quota) {
+    fn put_stats(&mut self, at: NodeHandleWithPath<'_, u32>, used: &Quota) {
         self.set_data_without_quota(at, Some(used.to_string().as_bytes()), |_| {});
     }
 }

@@ -13,7 +13,7 @@ use super::super::super::contents::has_masked_digest;
 use super::super::super::progress::show_totals;
 use super::super::super::record::ExportedZnode;
 use super::super::diff::may_differ_only_in_masked_digests;
-use super::{ExecutionResult, SubtreeImport, ZnodeImportOutcome};
+use super::{ShellExecutionResult, SubtreeImport, ZnodeImportOutcome};
 use crate::shell::error::ShellError;
 
 /// Maximum number of requests in flight.
@@ -39,7 +39,7 @@ enum ZnodeImportCall {
 }
 
 impl SubtreeImport<'_> {
-    pub(super) async fn create_all(&mut self) -> ExecutionResult {
+    pub(super) async fn create_all(&mut self) -> ShellExecutionResult {
         if !self.options.ephemerals {
             self.totals.skipped = self.file.ephemerals;
         }
@@ -84,7 +84,7 @@ impl SubtreeImport<'_> {
     }
 
     /// Waits for the oldest request in flight. Returns the znode's data length, or 0 if a follow-up request was queued.
-    async fn complete_oldest(&mut self, inflight: &mut VecDeque<PendingZnodeImport>) -> ExecutionResult<usize> {
+    async fn complete_oldest(&mut self, inflight: &mut VecDeque<PendingZnodeImport>) -> ShellExecutionResult<usize> {
         let Some(PendingZnodeImport { index, path, data, acl, request }) = inflight.pop_front() else { return Ok(0) };
         let length = data.as_ref().map_or(0, Bytes::len);
         match request {
@@ -137,7 +137,7 @@ impl SubtreeImport<'_> {
         acl: &[Acl],
         existing: Option<Bytes>,
         stat: &Stat,
-    ) -> ExecutionResult {
+    ) -> ShellExecutionResult {
         if stat.ephemeral_owner != 0 {
             // This is not a conflict, because `-o` cannot make the znode persistent.
             self.fail(index, &format!("{path} already exists and is ephemeral; delete it, and import again"));
@@ -166,7 +166,7 @@ impl SubtreeImport<'_> {
         data: Option<Bytes>,
         wanted: &[Acl],
         version: i32,
-    ) -> ExecutionResult {
+    ) -> ShellExecutionResult {
         let mut replaced = None;
         match self.acl_with_other_readers(path, wanted).await {
             Ok(None) => {}

@@ -13,7 +13,7 @@ use super::super::super::progress::show_count;
 use super::super::super::record::{ExportedZnode, counter};
 use super::super::counter::{SequenceCollisionFinder, advance, warn_not_restored};
 use super::super::diff::{is_same_acl, may_differ_only_in_masked_digests};
-use super::{ExecutionResult, MAX_REPORTED, SubtreeImport, ZnodeImportOutcome, is_interruption};
+use super::{MAX_REPORTED, ShellExecutionResult, SubtreeImport, ZnodeImportOutcome, is_interruption};
 use crate::shell::error::{ShellError, describe};
 
 /// Maximum number of reads in flight, and of writes.
@@ -26,7 +26,7 @@ struct PendingAclRead {
     call: Call<(Vec<Acl>, Stat)>,
 }
 
-struct PendingAclWrite {
+struct InflightImportSetAcl {
     index: usize,
     path: String,
     /// Whether the ACLs differ only where the server showed a password hash as `x`.
@@ -35,14 +35,14 @@ struct PendingAclWrite {
 }
 
 impl SubtreeImport<'_> {
-    pub(super) async fn finish_all(&mut self) -> ExecutionResult {
+    pub(super) async fn finish_all(&mut self) -> ShellExecutionResult {
         if !self.options.counters {
             self.restore_counters_of_numbered_children().await?;
         }
         let mut writes = VecDeque::new();
         let outcome = self.finish_records(&mut writes).await;
         // After an error, count the changes that were already confirmed. Do not wait, because the server may be gone.
-        for PendingAclWrite { index, call, .. } in writes {
+        for InflightImportSetAcl { index, call, .. } in writes {
             if let Some(Ok(_)) = call.now_or_never() {
                 self.count(index, ZnodeImportOutcome::Updated);
             }
@@ -50,7 +50,7 @@ impl SubtreeImport<'_> {
         outcome
     }
 
-    async fn finish_records(&mut self, writes: &mut VecDeque<PendingAclWrite>) -> ExecutionResult {
+    async fn finish_records(&mut self, writes: &mut VecDeque<InflightImportSetAcl>) -> ShellExecutionResult {
         let (mut reader, progress) = (self.file.open()?, crate::progress::line());
         let (mut reads, mut index) = (VecDeque::new(), 0);
         while let Some((record, path)) = self.next_record(&mut reader)? {
@@ -73,9 +73,9 @@ impl SubtreeImport<'_> {
     async fn finish_one(
         &mut self,
         next: Option<PendingAclRead>,
-        writes: &mut VecDeque<PendingAclWrite>,
+        writes: &mut VecDeque<InflightImportSetAcl>,
         progress: &ProgressBar,
-    ) -> ExecutionResult {
+    ) -> ShellExecutionResult {
         let Some(PendingAclRead { index, record, path, call }) = next else { return Ok(()) };
         let (existing, stat) = match call.await {
             Ok(answer) => answer,
@@ -132,18 +132,18 @@ impl SubtreeImport<'_> {
             return Ok(());
         }
         let call = self.client.set_acl(&path, wanted, stat.aversion);
-        writes.push_back(PendingAclWrite { index, path, may_match, call });
+        writes.push_back(InflightImportSetAcl { index, path, may_match, call });
         self.complete_acl_writes(writes, MAX_INFLIGHT).await
     }
 
     /// Counts the results of the oldest `writes`, until at most `remaining` are left.
     async fn complete_acl_writes(
         &mut self,
-        writes: &mut VecDeque<PendingAclWrite>,
+        writes: &mut VecDeque<InflightImportSetAcl>,
         remaining: usize,
-    ) -> ExecutionResult {
+    ) -> ShellExecutionResult {
         while writes.len() > remaining
-            && let Some(PendingAclWrite { index, path, may_match, call }) = writes.pop_front()
+            && let Some(InflightImportSetAcl { index, path, may_match, call }) = writes.pop_front()
         {
             match call.await {
                 Ok(_) => self.count(index, ZnodeImportOutcome::Updated),
@@ -158,7 +158,7 @@ impl SubtreeImport<'_> {
 
     /// Restores the sequence counter of each znode that has a numbered child. This must precede the final ACLs, which
     /// may not let this session create and delete children.
-    async fn restore_counters_of_numbered_children(&mut self) -> ExecutionResult {
+    async fn restore_counters_of_numbered_children(&mut self) -> ShellExecutionResult {
         let (mut reader, mut collisions, mut failures) = (self.file.open()?, SequenceCollisionFinder::default(), 0);
         let progress = crate::progress::line();
         while let Some((record, path)) = self.next_record(&mut reader)? {

@@ -19,12 +19,12 @@ use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::{Acl, ErrorCode, Perms, path};
 use serde_json::json;
 
-use super::super::command::ImportArgs;
+use super::super::command::ShellImportArgs;
 use super::super::contents::is_denied;
 use super::super::progress::amount;
 use super::super::record::{ExportedZnode, ExportedZnodeKind};
 use super::counter::scratch_child;
-use super::{ExecutionResult, ShellCommandRunner, ShellExecutionError, create_if_missing, sync_unless_read_only};
+use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult, create_if_missing, sync_unless_read_only};
 use crate::shell::error::{PERMISSION_HINT, describe, is_session_gone};
 use crate::shell::output::{ShellOutputWriter, write_json};
 use file::{ExportFileReader, ValidatedExportFile};
@@ -35,7 +35,7 @@ const MAX_REPORTED: u64 = 20;
 /// State of one running import.
 struct SubtreeImport<'a> {
     client: &'a Client,
-    options: &'a ImportArgs,
+    options: &'a ShellImportArgs,
     file: ValidatedExportFile,
     /// Temporary ACL for znodes that have a non-default ACL. If `None`, they are created with their final ACL.
     interim_acl: Option<Vec<Acl>>,
@@ -85,7 +85,7 @@ impl ImportTotals {
 }
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn import(&self, import: &ImportArgs, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    pub(super) async fn import(&self, import: &ShellImportArgs, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let file = ValidatedExportFile::check(&import.file)?;
         if file.unreadable > 0 {
             note!(
@@ -132,7 +132,7 @@ impl ShellCommandRunner<'_> {
         }
     }
 
-    fn print_imported(&self, job: &SubtreeImport<'_>, out: ShellOutputWriter<'_>) -> ExecutionResult {
+    fn print_imported(&self, job: &SubtreeImport<'_>, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let ImportTotals { created, updated, unchanged, skipped, conflicts, failed, bytes } = &job.totals;
         if self.format.json {
             let totals = json!({ "file": job.options.file, "dryRun": job.options.dry_run, "created": created,
@@ -158,7 +158,7 @@ impl ShellCommandRunner<'_> {
 }
 
 impl SubtreeImport<'_> {
-    async fn run(&mut self) -> ExecutionResult {
+    async fn run(&mut self) -> ShellExecutionResult {
         sync_unless_read_only(self.client, &self.target(&self.file.root)).await?;
         if !self.options.parents {
             self.check_parent_exists().await?;
@@ -173,7 +173,7 @@ impl SubtreeImport<'_> {
         self.finish_all().await
     }
 
-    async fn check_parent_exists(&self) -> ExecutionResult {
+    async fn check_parent_exists(&self) -> ShellExecutionResult {
         let root = self.target(&self.file.root);
         let parent = path::parent(&root);
         match self.client.exists(parent).await? {
@@ -184,7 +184,7 @@ impl SubtreeImport<'_> {
         }
     }
 
-    async fn create_parents(&self) -> ExecutionResult {
+    async fn create_parents(&self) -> ShellExecutionResult {
         let root = self.target(&self.file.root);
         let ends: Vec<_> = root.match_indices('/').map(|(at, _)| at).skip(1).collect();
         for end in ends {
@@ -194,7 +194,7 @@ impl SubtreeImport<'_> {
     }
 
     /// Returns the next record to import and its destination path. Skips ephemeral znodes unless `-e` is set.
-    fn next_record(&self, reader: &mut ExportFileReader) -> ExecutionResult<Option<(ExportedZnode, String)>> {
+    fn next_record(&self, reader: &mut ExportFileReader) -> ShellExecutionResult<Option<(ExportedZnode, String)>> {
         while let Some(record) = reader.next_znode()? {
             if record.kind != ExportedZnodeKind::Ephemeral || self.options.ephemerals {
                 let path = self.target(&record.path);
@@ -235,7 +235,7 @@ impl SubtreeImport<'_> {
     }
 
     /// Counts and reports a znode that could not be imported. Returns the error instead if it aborts the import.
-    fn record_failure(&mut self, index: usize, path: &str, error: Error) -> ExecutionResult {
+    fn record_failure(&mut self, index: usize, path: &str, error: Error) -> ShellExecutionResult {
         if is_interruption(&error) {
             return Err(error.into());
         }
@@ -274,7 +274,7 @@ impl SubtreeImport<'_> {
 
 /// Returns a temporary ACL that grants access only to this session's IP address, because no ACL scheme identifies a
 /// session. Returns `None` if the server does not report the address or, outside a dry run, rejects it in an ACL.
-async fn interim_acl(client: &Client, is_dry_run: bool) -> ExecutionResult<Option<Vec<Acl>>> {
+async fn interim_acl(client: &Client, is_dry_run: bool) -> ShellExecutionResult<Option<Vec<Acl>>> {
     let identities = match client.who_am_i().await {
         // Servers before 3.7 do not implement `whoAmI`.
         Err(error) if error.code() == Some(ErrorCode::Unimplemented) => return Ok(None),
