@@ -3,7 +3,7 @@
 use std::assert_matches;
 use std::time::Duration;
 
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::queue::{Queue, QueueDelivery, QueueLayout};
@@ -15,7 +15,8 @@ use crate::support::{
     FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, assert_loss, create_znode,
     during_partition, eventually, expire_while_partitioned, lost_messages, poll_at_most, skip_time, soon, spawn,
     start_with_client, start_with_follower, start_with_proxy, start_with_proxy_and_other, start_with_two_clients,
-    wait_for_children, wait_for_fault, wait_for_requests, waits_for_catch_up, with_fault, world_acl,
+    wait_for_children, wait_for_disconnect, wait_for_fault, wait_for_requests, waits_for_catch_up, with_fault,
+    world_acl,
 };
 
 /// Spawns a task that waits for the next item.
@@ -530,8 +531,9 @@ async fn recreated_queue_keeps_its_item_if_a_take_is_interrupted() -> TestResult
         client.sync(&path).await?;
         let numbers = Queue::<u32>::at(&path).on(&client).layout(QueueLayout::ZooKeeper);
         proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
-        let recreate = async || recreate_queue(&other, &path, &["2"]).await;
-        assert_eq!(*during_partition(&proxy, &client, numbers.take(), recreate).await?.0?.payload(), 2);
+        let recreate = async || recreate_queue(&other, &path, &["2", "3"]).await;
+        let taken = during_partition(&proxy, &client, numbers.take(), recreate).await?.0?;
+        assert_eq!(*taken.payload(), 2, "the new items must keep their order");
     }
     Ok(())
 }
@@ -547,6 +549,30 @@ async fn recreated_queue_keeps_its_item_if_the_old_one_was_prefetched() -> TestR
     wait_for_children(&service, &format!("{path}-locks"), 2).await?;
     recreate_queue(&client, &path, &["new 0", "new 1"]).await?;
     skip_time(Duration::from_secs(2)).await?;
+    let second = soon("an item is delivered", deliveries.next()).await?.ok_or("the stream ended")??;
+    assert_eq!(second.payload(), "new 1");
+    Ok(())
+}
+
+/// Regression test: the write that counts a prefetched item's delivery waited for a reconnect without a check, and then
+/// overwrote the new item of the same name.
+#[tokio::test]
+async fn recreated_queue_keeps_its_item_if_a_prefetched_delivery_waits_for_a_reconnect() -> TestResult {
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let path = service.path("queue");
+    let jobs = queue(&client, &path, QueueLayout::ZooKeeper).loss_policy(GuardLossPolicy::Expired);
+    put(&jobs, &["old 0", "old 1"]).await?;
+    let mut deliveries = jobs.prefetch(1).into_stream();
+    let _first = soon("an item is delivered", deliveries.next()).await?.ok_or("the stream ended")??;
+    wait_for_children(&service, &format!("{path}-locks"), 2).await?;
+    // The stream receives the result of the prefetch before it yields the second item.
+    client.sync(&path).await?;
+    proxy.partition().await;
+    wait_for_disconnect(&client).await?;
+    assert!(deliveries.next().now_or_never().is_none());
+    recreate_queue(&other, &path, &["new 0", "new 1"]).await?;
+    skip_time(Duration::from_secs(2)).await?;
+    proxy.heal();
     let second = soon("an item is delivered", deliveries.next()).await?.ok_or("the stream ended")??;
     assert_eq!(second.payload(), "new 1");
     Ok(())

@@ -44,6 +44,8 @@ pub(super) enum ItemClaimFailure {
     Contended,
     /// The item no longer exists.
     Deleted,
+    /// The item was deleted, replaced or made unreadable since it was read, so it must be read again.
+    ObsoleteRead,
 }
 
 /// The outcome of one claiming multi.
@@ -106,7 +108,7 @@ impl QueueItemClaimAttempt<'_> {
         let mut backoff = Backoff::new();
         loop {
             if self.read.is_obsolete(self.client, item, !backoff.is_initial()).await? {
-                return Ok(Err(ItemClaimFailure::Deleted));
+                return Ok(Err(ItemClaimFailure::ObsoleteRead));
             }
             let multi = self.client.multi();
             let multi = multi.create(lock, owner.clone(), CreateMode::Ephemeral).set_data(lock, owner.clone(), 0);

@@ -165,14 +165,15 @@ impl<'a> PendingDeadLetter<'a> {
 
 /// Moves an item to the dead letters, unless another consumer has locked it or it has changed since it was read.
 ///
-/// One multi locks, moves and unlocks the item, so an existing lock makes the whole multi fail.
+/// One multi locks, moves and unlocks the item, so an existing lock makes the whole multi fail. Returns `false` if
+/// `read` [is obsolete](QueueItemRead::is_obsolete).
 pub(super) async fn move_to_dead_letters(
     client: &Client,
     config: &QueueConfig,
     name: &str,
     reason: &DeadLetterReason,
     read: &QueueItemRead,
-) -> Result<(), Error> {
+) -> Result<bool, Error> {
     let (lock, item) = (path::join(&config.locks(), name), path::join(&config.items(), name));
     let acl = AclForZnodeCopy::read(client, &item).await?;
     let (data, version) = (read.data.clone().unwrap_or_default(), read.version);
@@ -181,7 +182,7 @@ pub(super) async fn move_to_dead_letters(
     loop {
         // Reading the ACL may have waited for a reconnect or a lagging server, so check before the first attempt too.
         if read.is_obsolete(client, &item, true).await? {
-            return Ok(());
+            return Ok(false);
         }
         let locked = client.multi().create(&lock, "", CreateMode::Ephemeral);
         // Delete first, so that a quota needs no room for a second copy of the item.
@@ -189,14 +190,14 @@ pub(super) async fn move_to_dead_letters(
         let moved = deleted.create(&pending.dead_path, pending.data.clone(), acl.options(CreateMode::Persistent));
         let Err(error) = moved.commit().await else {
             warn!(item, dead_letter = pending.dead_path, %reason, "queue item moved to dead letters");
-            return Ok(());
+            return Ok(true);
         };
         match error.multi_failure() {
             Some((0, ErrorCode::NoNode)) => config.create_missing_dir(client, &config.locks(), error).await?,
             // The dead letters directory is missing, or an older dead letter has the name.
             Some((3, ErrorCode::NoNode | ErrorCode::NodeExists)) => pending.prepare_retry(client, error).await?,
             Some((3, ErrorCode::InvalidAcl)) => return Err(invalid_acl_error(&item)),
-            Some((_, ErrorCode::NodeExists | ErrorCode::NoNode | ErrorCode::BadVersion)) => return Ok(()),
+            Some((_, ErrorCode::NodeExists | ErrorCode::NoNode | ErrorCode::BadVersion)) => return Ok(true),
             _ if error.is_retryable() => {
                 request_size::probe(client, &error).await?;
                 backoff.pause().await;

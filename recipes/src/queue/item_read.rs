@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, Error};
+use menagerie_core::client::{Client, Error, SessionState};
 use menagerie_core::nonpoison::Mutex;
 use menagerie_core::wire::{ErrorCode, Zxid};
 use tokio::time::Instant;
@@ -33,8 +33,8 @@ pub(super) struct QueueItemRead {
 impl QueueItemRead {
     /// Reads the item at the path `item`.
     pub(super) async fn new(client: &Client, item: &str) -> Result<Self, Error> {
-        let started_at = Instant::now();
         sync_unless_recent(client, item).await?;
+        let started_at = Instant::now();
         let (data, stat) = until_answered(|| client.get_nullable_data(item)).await?;
         Ok(QueueItemRead { data, version: stat.version, czxid: stat.czxid, started_at })
     }
@@ -46,16 +46,27 @@ impl QueueItemRead {
 
     /// Returns `true` if the item was deleted, replaced or made unreadable. Call this before each attempt to write it.
     ///
-    /// After a recent read, returns `false` without a request, unless `must_check` is set, as it is for a retry.
+    /// After a recent read, returns `false` without a request, unless `must_check` is set, as it is for a retry, or the
+    /// write would have to wait for a reconnect.
     pub(super) async fn is_obsolete(&self, client: &Client, item: &str, must_check: bool) -> Result<bool, Error> {
-        if !must_check && self.started_at.elapsed() < MAX_AGE {
+        if !must_check && self.started_at.elapsed() < MAX_AGE && client.state() == SessionState::Connected {
             return Ok(false);
         }
-        sync_unless_recent(client, item).await?;
-        match until_answered(|| client.exists(item)).await {
-            Err(error) if error.code() == Some(ErrorCode::NoAuth) => Ok(true),
-            stat => Ok(stat?.is_none_or(|stat| stat.czxid != self.czxid)),
+        // The reply can be old too, after an outage or if the caller has stopped polling. Repeat the check only once,
+        // so that a slow link makes progress.
+        for _ in 0..2 {
+            sync_unless_recent(client, item).await?;
+            let sent_at = Instant::now();
+            match until_answered(|| client.exists(item)).await {
+                Ok(Some(stat)) if stat.czxid == self.czxid => {}
+                Err(error) if error.code() != Some(ErrorCode::NoAuth) => return Err(error),
+                _ => return Ok(true),
+            }
+            if sent_at.elapsed() < MAX_AGE {
+                break;
+            }
         }
+        Ok(false)
     }
 }
 

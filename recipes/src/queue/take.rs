@@ -144,28 +144,43 @@ impl<T> QueueItemTaker<T> {
         reserved: QueueItemReservation,
         is_prefetch: bool,
     ) -> Result<QueueTakeOutcome<T>, Error> {
+        loop {
+            if let Some(outcome) = self.read_and_claim(client, &reserved, is_prefetch).await? {
+                return Ok(outcome);
+            }
+        }
+    }
+
+    /// Returns `None` if the item must be read again. Counting that as a miss would let later items overtake an item
+    /// that has replaced this one.
+    async fn read_and_claim(
+        &self,
+        client: &Client,
+        reserved: &QueueItemReservation,
+        is_prefetch: bool,
+    ) -> Result<Option<QueueTakeOutcome<T>>, Error> {
         let path = path::join(&self.config.items(), &reserved.name);
         let read = match QueueItemRead::new(client, &path).await {
             Err(error) if error.is_no_node() => {
                 reserved.record_miss();
-                return Ok(QueueTakeOutcome::Missed);
+                return Ok(Some(QueueTakeOutcome::Missed));
             }
             Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
                 reserved.backlog.skip_denied(&reserved.name, &error);
-                return Ok(QueueTakeOutcome::Missed);
+                return Ok(Some(QueueTakeOutcome::Missed));
             }
             read => read?,
         };
         let version_and_len = read.version_and_len();
         if reserved.skip_if_oversized(version_and_len) {
-            return Ok(QueueTakeOutcome::Missed);
+            return Ok(Some(QueueTakeOutcome::Missed));
         }
-        match self.try_claim(client, &reserved, read, is_prefetch).await {
+        match self.try_claim(client, reserved, read, is_prefetch).await {
             // The claim exceeds the request size limit, though the smaller put did not. Skip the item so that it does
             // not block the queue.
             Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
                 reserved.backlog.mark_oversized(&self.config, &reserved.name, version_and_len, &error);
-                Ok(QueueTakeOutcome::Missed)
+                Ok(Some(QueueTakeOutcome::Missed))
             }
             // The item's ACL cannot be copied to its dead letter.
             Err(error @ Error::Invalid(_)) => {
@@ -175,11 +190,11 @@ impl<T> QueueItemTaker<T> {
                     "cannot copy the queue item's ACL to its dead letter; skipping the item. Change its ACL, or delete it"
                 );
                 reserved.backlog.skip(&reserved.name, Instant::now() + MAX_WAIT);
-                Ok(QueueTakeOutcome::Missed)
+                Ok(Some(QueueTakeOutcome::Missed))
             }
-            Ok(QueueTakeOutcome::Missed) => {
+            Ok(Some(QueueTakeOutcome::Missed)) => {
                 reserved.record_miss();
-                Ok(QueueTakeOutcome::Missed)
+                Ok(Some(QueueTakeOutcome::Missed))
             }
             attempt => attempt,
         }
@@ -191,13 +206,13 @@ impl<T> QueueItemTaker<T> {
         reserved: &QueueItemReservation,
         read: QueueItemRead,
         is_prefetch: bool,
-    ) -> Result<QueueTakeOutcome<T>, Error> {
+    ) -> Result<Option<QueueTakeOutcome<T>>, Error> {
         let (config, name) = (&self.config, reserved.name.as_str());
         let payloads = match self.decode_item(&read) {
             Ok(payloads) => payloads,
             Err(reason) => {
-                move_to_dead_letters(client, config, name, &reason, &read).await?;
-                return Ok(QueueTakeOutcome::Missed);
+                let is_current = move_to_dead_letters(client, config, name, &reason, &read).await?;
+                return Ok(is_current.then_some(QueueTakeOutcome::Missed));
             }
         };
         let attempt = QueueItemClaimAttempt { client, config, name, read: &read, is_prefetch };
@@ -205,16 +220,17 @@ impl<T> QueueItemTaker<T> {
             Ok(Ok(claimed)) => claimed,
             Ok(Err(ItemClaimFailure::Contended)) => {
                 reserved.record_lost_race();
-                return Ok(QueueTakeOutcome::Missed);
+                return Ok(Some(QueueTakeOutcome::Missed));
             }
-            Ok(Err(ItemClaimFailure::Deleted)) => return Ok(QueueTakeOutcome::Missed),
+            Ok(Err(ItemClaimFailure::Deleted)) => return Ok(Some(QueueTakeOutcome::Missed)),
+            Ok(Err(ItemClaimFailure::ObsoleteRead)) => return Ok(None),
             Err(Error::Client(error)) if is_item_denied(&error) => {
                 reserved.backlog.skip_denied(name, &error);
-                return Ok(QueueTakeOutcome::Missed);
+                return Ok(Some(QueueTakeOutcome::Missed));
             }
             Err(error) => return Err(error),
         };
-        Ok(QueueTakeOutcome::Taken(Box::new(QueueDelivery::new(claimed, Arc::clone(config), read, payloads))))
+        Ok(Some(QueueTakeOutcome::Taken(Box::new(QueueDelivery::new(claimed, Arc::clone(config), read, payloads)))))
     }
 
     /// Decodes an item's payloads, or returns the reason to move the item to the dead letters.
