@@ -44,9 +44,9 @@ struct PartitionerTestMember {
 }
 
 /// Removes an item from the held set when its work finishes or is cancelled.
-struct HeldPartitionItemGuard(Arc<Mutex<PartitionItemFencingTokens>>, String);
+struct RemoveFromHeldSetOnDrop(Arc<Mutex<PartitionItemFencingTokens>>, String);
 
-impl Drop for HeldPartitionItemGuard {
+impl Drop for RemoveFromHeldSetOnDrop {
     fn drop(&mut self) {
         self.0.lock().remove(&self.1);
     }
@@ -64,7 +64,7 @@ impl PartitionerTestMember {
                 ever.lock().push((item.clone(), token));
                 let previous = now.lock().insert(item.clone(), token);
                 assert!(previous.is_none(), "{item} is held twice by one member");
-                let held_guard = HeldPartitionItemGuard(Arc::clone(&now), item);
+                let held_guard = RemoveFromHeldSetOnDrop(Arc::clone(&now), item);
                 async move {
                     let _held_guard = held_guard;
                     share.recalled().await;

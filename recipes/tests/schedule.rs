@@ -35,7 +35,7 @@ pub(crate) fn at(seconds: i64) -> Timestamp {
     Timestamp::constant(START + seconds, 0)
 }
 
-type ScheduleRunnerTasks = JoinSet<Result<(), Error>>;
+type SpawnedScheduleRunners = JoinSet<Result<(), Error>>;
 
 /// A run that ends when the test sends its result.
 pub(crate) type TestControlledScheduleRun = (ScheduleTick, oneshot::Sender<Result<(), HandlerError>>);
@@ -45,7 +45,7 @@ pub(crate) struct HourlyScheduleFixture {
     schedule: Schedule,
     pub(crate) clock: watch::Sender<Timestamp>,
     pub(crate) started: (mpsc::Sender<TestControlledScheduleRun>, mpsc::Receiver<TestControlledScheduleRun>),
-    runners: ScheduleRunnerTasks,
+    runners: SpawnedScheduleRunners,
 }
 
 impl HourlyScheduleFixture {
@@ -468,7 +468,7 @@ struct ScheduleTestProcesses {
     service: TestService,
     schedule: Schedule,
     clocks: [watch::Sender<Timestamp>; 3],
-    processes: [Option<(Client, ScheduleRunnerTasks)>; 3],
+    processes: [Option<(Client, SpawnedScheduleRunners)>; 3],
     /// The tick and the fencing token of every call of a handler.
     calls: Arc<Mutex<Vec<(Timestamp, i64)>>>,
 }

@@ -112,8 +112,8 @@ pub fn run() -> ExitCode {
         error!("audit log unavailable; exiting: {error}");
         return match error {
             // The cause may be temporary, such as a full disk, so let systemd restart the server.
-            logging::AuditFileError::Create { .. } => EXIT_UNEXPECTED.into(),
-            logging::AuditFileError::Occupied(_) => EXIT_CONFIGURATION.into(),
+            logging::AuditFileOpenError::Create { .. } => EXIT_UNEXPECTED.into(),
+            logging::AuditFileOpenError::Occupied(_) => EXIT_CONFIGURATION.into(),
         };
     }
     let kerberos_setup = match (&command, &config) {

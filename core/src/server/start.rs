@@ -46,7 +46,7 @@ use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError
 use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, ServerTaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
-use crate::storage::{self, DataDirMarkerKind, LogRollOrSnapshotAction, SnapshotPolicy, SnapshotTrigger};
+use crate::storage::{self, LogRollOrSnapshotAction, MemberMarkerFileKind, SnapshotPolicy, SnapshotTrigger};
 use crate::wire::HostPort;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 use crate::zab;
@@ -104,7 +104,7 @@ pub(super) async fn start(mut config: ServerConfig, kept: StateKeptAcrossRestart
         None => None,
     };
     let resources =
-        ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
+        ServerRuntimeHandles { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
     // `assemble` may write a snapshot, which blocks.
     let mut server = blocking(move || assemble(config, member, resources, recovered, peers, write_throttle)).await?;
     // Without a plaintext port, `address` returns the TLS port.
@@ -134,7 +134,7 @@ fn recover_and_check_members(
     config: &ServerConfig,
     member: Option<&zab::ZabConfig>,
 ) -> Result<RecoveredServerState, ServerError> {
-    let (marker, directory) = (DataDirMarkerKind::EnsembleMember, version_dir(&config.data_dir));
+    let (marker, directory) = (MemberMarkerFileKind::EnsembleMember, version_dir(&config.data_dir));
     let has_other_voters = member.is_some_and(|member| member.ensemble.has_other_participant(member.server_id));
     // Check the marker file before recovery, which may change the files.
     let is_former_member = !has_other_voters && marker.exists(disk().as_ref(), &directory)?;
@@ -153,7 +153,7 @@ fn recover_and_check_members(
     } else {
         // A standalone run makes the member list in `/zookeeper/config` outdated, so remove the marker file that
         // declares it current.
-        DataDirMarkerKind::DynamicMembership.set(disk().as_ref(), &directory, false)?;
+        MemberMarkerFileKind::DynamicMembership.set(disk().as_ref(), &directory, false)?;
     }
     if has_other_voters {
         create_marker(marker, &directory)?;
@@ -175,7 +175,7 @@ fn has_voters_in_data(member: &zab::ZabConfig, tree: &DataTree, directory: &Path
     // had `reconfigEnabled`. Otherwise the stored list may be outdated.
     let is_same_reconfig =
         stored.version == member.ensemble.version && EnsembleConfig::is_reconfig_version(stored.version);
-    Ok(is_same_reconfig && DataDirMarkerKind::DynamicMembership.exists(disk().as_ref(), directory)?)
+    Ok(is_same_reconfig && MemberMarkerFileKind::DynamicMembership.exists(disk().as_ref(), directory)?)
 }
 
 /// Fails if `reconfigEnabled` was removed since the last start, and the data holds a reconfig with other quorums than
@@ -192,7 +192,7 @@ fn check_reconfig(
     own: &EnsembleConfig,
     recovered: &RecoveredServerState,
 ) -> Result<(), ServerError> {
-    let (marker, directory) = (DataDirMarkerKind::DynamicMembership, version_dir(&config.data_dir));
+    let (marker, directory) = (MemberMarkerFileKind::DynamicMembership, version_dir(&config.data_dir));
     if config.reconfig_enabled {
         // Check only a configured list without a version. After a migration from ZooKeeper the marker file is missing
         // too, but the list has a version, and may legitimately be older than the stored one while a reconfig is
@@ -235,7 +235,7 @@ fn has_same_voters(left: &EnsembleConfig, right: &EnsembleConfig) -> bool {
 
 /// Creates `marker` in `directory`, unless the disk is full. A server must be able to start then, so that it can purge.
 /// An existing marker stays.
-fn create_marker(marker: DataDirMarkerKind, directory: &Path) -> Result<(), storage::Error> {
+fn create_marker(marker: MemberMarkerFileKind, directory: &Path) -> Result<(), storage::Error> {
     match marker.set(disk().as_ref(), directory, true) {
         Err(storage::Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => Ok(()),
         written => written,
@@ -274,7 +274,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// The resources that startup creates independently of the recovered state.
-struct ServerStartupResources {
+struct ServerRuntimeHandles {
     executor: ServerTaskExecutor,
     address: Option<watch::Receiver<SocketAddr>>,
     secure_address: Option<SocketAddr>,
@@ -319,12 +319,12 @@ async fn open_quorum(
 fn assemble(
     config: ServerConfig,
     member: Option<ZabAndTransportSettings>,
-    resources: ServerStartupResources,
+    resources: ServerRuntimeHandles,
     recovered: RecoveredServerState,
     peers: Option<ZabNetworkDriver>,
     write_throttle: WriteThrottle,
 ) -> Result<Server, ServerError> {
-    let ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
+    let ServerRuntimeHandles { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
         resources;
     let (reporter, damage) = DataLossStatusPublisher::new(recovered.loss.clone());
     let (registry, failed) = (Arc::new(ConnectionRegistry::default()), CancellationToken::new());
@@ -518,7 +518,7 @@ fn make_replica(
     let Some((member, history)) = member else { return Ok(Replica::new(settings, Arc::clone(shared), now)) };
     let mut zab = ensemble_settings(member.zab, config, shared);
     zab.is_unconfirmed_copy =
-        DataDirMarkerKind::UnconfirmedCopy.exists(disk().as_ref(), &version_dir(&config.data_dir))?;
+        MemberMarkerFileKind::UnconfirmedCopy.exists(disk().as_ref(), &version_dir(&config.data_dir))?;
     Ok(Replica::new_member(settings, zab, history, Arc::clone(shared), now)?)
 }
 
@@ -678,7 +678,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let snapshot_dir = version_dir(directory.path());
         disk().create_dir_all(&snapshot_dir).unwrap();
-        let marker = DataDirMarkerKind::EnsembleMember.path(&snapshot_dir);
+        let marker = MemberMarkerFileKind::EnsembleMember.path(&snapshot_dir);
         std::os::unix::fs::symlink(&marker, &marker).unwrap();
         let config = ServerConfig { server_id: Some(1), ..ServerConfig::for_tests(directory.path()) };
         assert!(matches!(recover_and_check_members(&config, None), Err(ServerError::Storage(_))));

@@ -16,7 +16,7 @@ pub fn write_my_id(disk: &dyn Disk, path: &Path, id: i64) -> Result<(), Error> {
 
 /// An empty file in a member's snapshot directory whose existence records one fact across restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DataDirMarkerKind {
+pub enum MemberMarkerFileKind {
     /// The tree comes from a leader's snapshot and has not been compared with other members' trees, so it is no
     /// independent evidence about the leader's tree.
     UnconfirmedCopy,
@@ -26,16 +26,16 @@ pub enum DataDirMarkerKind {
     EnsembleMember,
 }
 
-impl DataDirMarkerKind {
+impl MemberMarkerFileKind {
     /// All marker files.
     pub const ALL: [Self; 3] = [Self::UnconfirmedCopy, Self::DynamicMembership, Self::EnsembleMember];
 
     /// Returns the path of the file in `snap_dir`.
     pub fn path(self, snap_dir: &Path) -> PathBuf {
         snap_dir.join(match self {
-            DataDirMarkerKind::UnconfirmedCopy => "unconfirmedCopy",
-            DataDirMarkerKind::DynamicMembership => "dynamicMembership",
-            DataDirMarkerKind::EnsembleMember => "ensembleMember",
+            MemberMarkerFileKind::UnconfirmedCopy => "unconfirmedCopy",
+            MemberMarkerFileKind::DynamicMembership => "dynamicMembership",
+            MemberMarkerFileKind::EnsembleMember => "ensembleMember",
         })
     }
 

@@ -77,7 +77,7 @@ pub use initialize_marker::{has_initialize_marker, remove_initialize_marker};
 pub use install::{ReceivedSnapshot, receive_snapshot};
 pub use log_iterator::{LogGap, LogIterator};
 pub use log_reader::{LogFileEndState, LogFileTxn, LogReader, RepeatedTxnDetector, logs_to_truncate};
-pub use member_markers::{DataDirMarkerKind, write_my_id};
+pub use member_markers::{MemberMarkerFileKind, write_my_id};
 pub use recent::{LogRangeIterator, RecentTxnLogEntries, log_range, recent_entries};
 pub use recovery::{
     RecoveredData, SalvagedState, check_file_locations, recover, recover_from_snapshot, salvage, state_at,

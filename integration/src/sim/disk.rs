@@ -31,7 +31,7 @@ impl SimDiskDurableState {
     }
 
     /// Returns true if this state has the same epochs and last zxid as `found`.
-    fn matches(&self, found: RecoveredEpochsAndZxid) -> bool {
+    fn matches(&self, found: SimRecoveredEpochsAndZxid) -> bool {
         let found = (found.accepted.unwrap_or(0), found.current.unwrap_or(0), found.last);
         !self.is_lost && found == (self.accepted, self.current, self.last())
     }
@@ -48,7 +48,7 @@ impl SimDiskDurableState {
 
 /// The epochs and last zxid that the real storage code recovers from a member's files after a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RecoveredEpochsAndZxid {
+pub struct SimRecoveredEpochsAndZxid {
     /// The epoch in the `acceptedEpoch` file, if it exists.
     pub accepted: Option<u32>,
     /// The epoch in the `currentEpoch` file, if it exists.
@@ -132,14 +132,14 @@ impl SimDisk {
 
     /// Makes this disk match the files that the real storage code recovered after a crash, by keeping the shortest
     /// prefix of the unsynced writes that results in `found`. Returns false if no prefix does.
-    pub fn crash_to(&mut self, found: RecoveredEpochsAndZxid) -> bool {
+    pub fn crash_to(&mut self, found: SimRecoveredEpochsAndZxid) -> bool {
         if let Some(state) = self.before_loss.take_if(|state| state.matches(found)) {
             (self.durable, self.has_forgotten) = (state, false);
         }
         while !self.durable.matches(found) {
             let Some(next) = self.queue.pop_front() else { return false };
             if let Some(ZabDiskWrite::Truncate { to }) = next.write
-                && self.durable.matches(RecoveredEpochsAndZxid { last: self.durable.last(), ..found })
+                && self.durable.matches(SimRecoveredEpochsAndZxid { last: self.durable.last(), ..found })
                 && (to..self.durable.last()).contains(&found.last)
             {
                 // The crash interrupted the truncation, so the log ends later than requested.

@@ -145,7 +145,7 @@ impl PartitionShareRecallSignal {
     }
 }
 
-/// A share that is queued for the application. It can be withdrawn until the application receives it.
+/// The guard for one item, queued for the application. It can be withdrawn until the application receives it.
 #[derive(Debug, Clone)]
 pub(super) struct UndeliveredPartitionShare(Arc<Mutex<Option<PartitionShareGuard>>>);
 

@@ -79,7 +79,7 @@ type QueueBacklogCacheKey = (String, String, String, usize);
 /// A session's cache of one queue's items and their locks, from which concurrent `take` calls pick different items.
 #[derive(Debug, Default)]
 pub(super) struct QueueBacklogItemCache {
-    state: Mutex<QueueItemCacheState>,
+    state: Mutex<QueueListingAndClaims>,
     notifier: Arc<WaitingQueueTakesWaker>,
     /// The path of the items directory, including the chroot.
     directory: String,
@@ -101,7 +101,7 @@ struct OversizedQueueItem {
 }
 
 #[derive(Debug, Default)]
-struct QueueItemCacheState {
+struct QueueListingAndClaims {
     /// The cached items and locks. `None` before the first listing, after an invalidation, and while a take is
     /// refreshing the view.
     view: Option<Box<CachedQueueView>>,
@@ -336,7 +336,7 @@ impl QueueBacklogItemCache {
         })))
     }
 
-    fn state(&self) -> MutexGuard<'_, QueueItemCacheState> {
+    fn state(&self) -> MutexGuard<'_, QueueListingAndClaims> {
         self.state.lock()
     }
 }
@@ -359,7 +359,7 @@ impl Drop for QueueViewRefreshGuard<'_> {
     }
 }
 
-impl QueueItemCacheState {
+impl QueueListingAndClaims {
     /// Makes other takes wait while the caller refreshes `view`.
     fn start_refresh(&mut self, view: Box<CachedQueueView>) -> QueueStateToFetch {
         self.refresh_deadline = Some(Instant::now() + REFRESH_TIMEOUT);
@@ -438,7 +438,7 @@ impl CachedQueueView {
 
     /// Applies the pending watch events for locks. A missed item that no event explains is treated as locked.
     /// Returns `false` if the directory must be listed again.
-    fn apply_lock_events(&mut self, context: &mut Context<'_>, state: &mut QueueItemCacheState) -> bool {
+    fn apply_lock_events(&mut self, context: &mut Context<'_>, state: &mut QueueListingAndClaims) -> bool {
         if self.hidden.recheck_in() == Some(Duration::ZERO) {
             self.locks.invalidate();
         }

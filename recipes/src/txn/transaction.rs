@@ -89,7 +89,7 @@ impl OptimisticTxnContext {
     /// Returns [`Error::Client`] if the server rejects the read, for example with `NOAUTH`.
     pub async fn read(&self, path: &str) -> Result<Option<Bytes>, Error> {
         check_path(path)?;
-        if let Some(OptimisticTxnZnodeView(data)) = self.active_state()?.rw_set.cached(path) {
+        if let Some(OptimisticTxnCachedData(data)) = self.active_state()?.rw_set.cached(path) {
             return Ok(data);
         }
         if self.is_retry {
@@ -178,16 +178,16 @@ impl OptimisticTxnContext {
 }
 
 /// The transaction's view of a path: its data, or `None` if the znode is absent.
-struct OptimisticTxnZnodeView(Option<Bytes>);
+struct OptimisticTxnCachedData(Option<Bytes>);
 
 impl ReadWriteSet {
     /// Returns the buffered write or the earlier read of `path`, if there is one.
-    fn cached(&self, path: &str) -> Option<OptimisticTxnZnodeView> {
+    fn cached(&self, path: &str) -> Option<OptimisticTxnCachedData> {
         let written = self.writes.get(path).map(|write| match write {
             OptimisticTxnBufferedWrite::Put(data) => Some(data.clone()),
             OptimisticTxnBufferedWrite::Delete => None,
         });
-        written.or_else(|| self.reads.get(path).map(ReadSetEntry::data)).map(OptimisticTxnZnodeView)
+        written.or_else(|| self.reads.get(path).map(ReadSetEntry::data)).map(OptimisticTxnCachedData)
     }
 }
 

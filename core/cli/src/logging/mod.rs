@@ -41,7 +41,7 @@ pub enum LogFormat {
 ///
 /// The log is written to one file per day, and the configured path is a symbolic link to the current one.
 #[derive(Debug, thiserror::Error)]
-pub enum AuditFileError {
+pub enum AuditFileOpenError {
     /// The daily file or the link to it could not be created.
     #[error("audit.file={file}: {source}: choose a file in a directory that this user can write to")]
     Create {
@@ -63,11 +63,11 @@ type BoxedTracingLayer = Box<dyn Layer<Registry> + Send + Sync>;
 /// not subject to that filter. It goes to its configured file, or to standard error if there is none.
 ///
 /// # Errors
-/// Returns [`AuditFileError`] if the audit log file cannot be opened. The regular log is still set up.
+/// Returns [`AuditFileOpenError`] if the audit log file cannot be opened. The regular log is still set up.
 ///
 /// # Panics
 /// Panics if a global subscriber is already installed.
-pub fn set_up(format: LogFormat, default_filter: &str, audit: Option<&AuditConfig>) -> Result<(), AuditFileError> {
+pub fn set_up(format: LogFormat, default_filter: &str, audit: Option<&AuditConfig>) -> Result<(), AuditFileOpenError> {
     let (audit, failed) = match audit.map(|audit| open_audit_layer(audit, format)).transpose() {
         Ok(audit) => (audit, Ok(())),
         Err(error) => (None, Err(error)),
@@ -109,7 +109,7 @@ fn stderr_layer(format: LogFormat, filter: Targets) -> BoxedTracingLayer {
     }
 }
 
-fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedTracingLayer, AuditFileError> {
+fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedTracingLayer, AuditFileOpenError> {
     let Some(file) = &audit.file else {
         // The audit log shares standard error with the regular log, so it must be JSON if the regular log is.
         let format = if log == LogFormat::Json { AuditFormat::Json } else { audit.format };
@@ -120,7 +120,7 @@ fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedTracingL
     umask(inherited | Mode::RWXO);
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     if is_occupied(file, &name) {
-        return Err(AuditFileError::Occupied(file.display().to_string()));
+        return Err(AuditFileOpenError::Occupied(file.display().to_string()));
     }
     let builder = RollingFileAppender::builder().rotation(Rotation::DAILY);
     let builder = builder.filename_prefix(&*name).latest_symlink(&*name);
@@ -129,7 +129,7 @@ fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedTracingL
     let absolute = std::path::absolute(file).unwrap_or_else(|_| file.clone());
     let directory = absolute.parent().unwrap_or(&absolute);
     let opened = builder.build(directory);
-    let opened = opened.map_err(|source| AuditFileError::Create { file: file.display().to_string(), source })?;
+    let opened = opened.map_err(|source| AuditFileOpenError::Create { file: file.display().to_string(), source })?;
     let appender = PruningDailyFileAppender::new(opened, directory.to_owned(), name, audit.max_files);
     Ok(audit_layer(audit.format, ErrorReportingAuditFile::new(appender, log)))
 }

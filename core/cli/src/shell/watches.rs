@@ -52,7 +52,8 @@ impl ShellWatches {
         let (requests, receiver) = mpsc::unbounded_channel();
         let mut tasks = JoinSet::new();
         tasks.spawn(
-            ShellWatchTask { watches: SelectAll::new(), persistent_count: 0, output: output.clone() }.run(receiver),
+            ShellWatchMultiplexer { watches: SelectAll::new(), persistent_count: 0, output: output.clone() }
+                .run(receiver),
         );
         Self { output, requests, tasks, is_used: AtomicBool::new(false) }
     }
@@ -135,14 +136,14 @@ enum ShellWatchTaskMessage {
 ///
 /// `SelectAll` polls them in the order in which they were woken, so one-shot watches print their events in order of
 /// arrival. A persistent watch with a backlog takes turns with the others, one event at a time.
-struct ShellWatchTask {
+struct ShellWatchMultiplexer {
     watches: SelectAll<ShellWatch>,
     /// The number of persistent watches in `watches`.
     persistent_count: usize,
     output: WatchEventPrintSettings,
 }
 
-impl ShellWatchTask {
+impl ShellWatchMultiplexer {
     async fn run(mut self, mut requests: mpsc::UnboundedReceiver<ShellWatchTaskMessage>) {
         loop {
             tokio::select! {
@@ -296,7 +297,7 @@ mod tests {
             printing: Arc::new(AtomicBool::new(true)),
             json: false,
         };
-        let mut task = ShellWatchTask { watches: SelectAll::new(), persistent_count: 0, output };
+        let mut task = ShellWatchMultiplexer { watches: SelectAll::new(), persistent_count: 0, output };
         for _ in 0..2 {
             // These streams never run out, so the test also checks that the flush ends.
             let events = stream::repeat(data_changed()).boxed();

@@ -32,17 +32,17 @@ pub struct MultiReadBuilder {
 }
 
 /// The operations added so far, or the error of the first invalid one.
-type MultiOpsOrError = Result<MultiOpsToSend, Error>;
+type MultiOpsOrError = Result<MultiOpsWithHiddenIndices, Error>;
 
 /// The operations to send, including any that the client adds itself.
 #[derive(Debug, Default)]
-struct MultiOpsToSend {
+struct MultiOpsWithHiddenIndices {
     ops: Vec<MultiOp>,
     /// Indices of the operations that the client added itself and hides from the caller.
     hidden: Vec<usize>,
 }
 
-impl MultiOpsToSend {
+impl MultiOpsWithHiddenIndices {
     fn push(&mut self, steps: impl IntoIterator<Item = MultiOp>) {
         let first = self.ops.len();
         self.ops.extend(steps);
@@ -94,7 +94,7 @@ pub enum MultiReadOutcome {
 impl Client {
     /// Starts a transaction. Its operations are applied atomically, and each sees the effects of the earlier ones.
     pub fn multi(&self) -> MultiBuilder {
-        MultiBuilder { client: self.clone(), operations: Ok(MultiOpsToSend::default()) }
+        MultiBuilder { client: self.clone(), operations: Ok(MultiOpsWithHiddenIndices::default()) }
     }
 
     /// Starts a transaction that is applied only if all of the given znodes exist.
@@ -107,7 +107,7 @@ impl Client {
 
     /// Starts a batch of reads, each of which can fail independently. Requires ZooKeeper 3.6 or later.
     pub fn multi_read(&self) -> MultiReadBuilder {
-        MultiReadBuilder { client: self.clone(), operations: Ok(MultiOpsToSend::default()) }
+        MultiReadBuilder { client: self.clone(), operations: Ok(MultiOpsWithHiddenIndices::default()) }
     }
 }
 
@@ -185,7 +185,7 @@ impl MultiBuilder {
     /// Adds a hidden existence check. Must be called before any operation is added.
     fn require_exists(self, path: &str) -> Self {
         let mut multi = self.check(path, Version::Any);
-        if let Ok(MultiOpsToSend { ops, hidden }) = &mut multi.operations {
+        if let Ok(MultiOpsWithHiddenIndices { ops, hidden }) = &mut multi.operations {
             hidden.push(ops.len() - 1);
         }
         multi
@@ -221,7 +221,7 @@ impl MultiReadBuilder {
 
 /// Queues the operations with `submit`, or returns a failed call if one of them was invalid.
 fn send<T>(operations: MultiOpsOrError, submit: impl FnOnce(&MultiRequest) -> Call<T>) -> Call<T> {
-    let MultiOpsToSend { ops, hidden } = match operations {
+    let MultiOpsWithHiddenIndices { ops, hidden } = match operations {
         Ok(operations) => operations,
         Err(error) => return Call::failed(error),
     };
@@ -401,7 +401,7 @@ mod tests {
     /// check for that version, and they must be invisible to the caller.
     #[test]
     fn hidden_operations_do_not_appear_in_results() {
-        let mut steps = MultiOpsToSend::default();
+        let mut steps = MultiOpsWithHiddenIndices::default();
         steps.push(set("/a".into(), None, Version::Is(3)));
         steps.push(set("/b".into(), None, WRAPPED_VERSION));
         steps.push(delete("/c".into(), WRAPPED_VERSION));

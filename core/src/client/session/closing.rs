@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use super::request::{
     ApplicationWatchSink, CallResponder, EmptyRecord, SessionControlRequestKind, TimeSinceSessionStart, UnsentRequest,
 };
-use super::{ClientSessionStateMachine, ClientSideConnectionPhase, NewOrResumedSession};
+use super::{ClientSessionStateMachine, ClientSideConnectionPhase, CreatedOrAdoptedSession};
 use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
 use crate::client::error::unavailable::format_failures;
@@ -131,7 +131,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
 
     /// Returns whether the client is resuming a session and has not connected yet.
     fn is_resume_pending(&self) -> bool {
-        self.origin == NewOrResumedSession::Resumed && self.connections == 0
+        self.origin == CreatedOrAdoptedSession::Resumed && self.connections == 0
     }
 
     /// Returns whether the ensemble may still hold the session. A session created on a read-only server ends with its

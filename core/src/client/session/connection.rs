@@ -11,7 +11,7 @@ use super::request::{ApplicationWatchSink, CallResponder, SessionControlRequestK
 use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchRegistrationOutcome;
 use super::{
-    ClientSessionStateMachine, ClientSideConnectionPhase, MAX_BACKOFF, MIN_BACKOFF, NewOrResumedSession,
+    ClientSessionStateMachine, ClientSideConnectionPhase, CreatedOrAdoptedSession, MAX_BACKOFF, MIN_BACKOFF,
     PendingPingAuthAndRewatchRequests, SessionOutput, backoff, rewatch,
 };
 use crate::client::error::ClientErrorCause;
@@ -271,7 +271,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         self.set_state(if read_only { SessionState::ConnectedReadOnly } else { SessionState::Connected });
         // A server that requires authentication answers the handshake of a reconnect or a resume at once, but renews
         // the session only once it has the owner's credentials. So only a later reply extends `valid_until`.
-        let is_new = !is_reconnect && self.origin == NewOrResumedSession::New;
+        let is_new = !is_reconnect && self.origin == CreatedOrAdoptedSession::New;
         if self.can_extend_validity() && is_new {
             self.valid_until = Some(sent_at + self.timeout);
         }

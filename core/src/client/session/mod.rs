@@ -179,7 +179,7 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     /// The session ID, or 0 until a server assigns one.
     id: i64,
     password: [u8; PASSWORD_LENGTH],
-    origin: NewOrResumedSession,
+    origin: CreatedOrAdoptedSession,
     /// Whether the whole ensemble knows the session. False until a new session is established, and for a session
     /// created on a read-only server.
     is_global: bool,
@@ -230,7 +230,7 @@ pub(super) struct ClientSessionStateMachine<T, W> {
 
 /// Whether this client creates the session, or resumes the session of another client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum NewOrResumedSession {
+enum CreatedOrAdoptedSession {
     New,
     Resumed,
 }
@@ -304,7 +304,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             connection_state: ClientSideConnectionPhase::Waiting { until: now + delay },
             id: resume.map_or(0, |resume| resume.id),
             password: resume.map_or([0; PASSWORD_LENGTH], |resume| resume.password),
-            origin: if resume.is_some() { NewOrResumedSession::Resumed } else { NewOrResumedSession::New },
+            origin: if resume.is_some() { CreatedOrAdoptedSession::Resumed } else { CreatedOrAdoptedSession::New },
             is_global: resume.is_some(),
             timeout: session_timeout,
             requested_timeout: session_timeout,

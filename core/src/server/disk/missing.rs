@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use crate::nonpoison::Mutex;
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
-use crate::storage::{self, DataDirMarkerKind, DirLock, Error, LogAndSnapshotStore};
+use crate::storage::{self, DirLock, Error, LogAndSnapshotStore, MemberMarkerFileKind};
 use crate::wire::Zxid;
 
 /// The interval between two periodic checks.
@@ -37,7 +37,7 @@ pub(crate) struct MissingDataFileCheckState {
     /// Set by a graceful stop, to have the disk thread check the files once more before it exits.
     pub(crate) wants_final_check: AtomicBool,
     /// The marker files that should exist. The lock is held while one of them is written or removed.
-    markers: Mutex<Vec<DataDirMarkerKind>>,
+    markers: Mutex<Vec<MemberMarkerFileKind>>,
     /// File locks on data directories that were recreated or replaced after startup. They keep other servers out, so
     /// shutdown releases them only once no snapshot, purge or scrub can change a file.
     pub(super) locks: Mutex<BTreeMap<DirDeviceAndInode, DirLock>>,
@@ -49,8 +49,13 @@ impl MissingDataFileCheckState {
         self.found.load(Ordering::Acquire) > self.scrubbed.load(Ordering::Acquire)
     }
 
-    /// Calls [`DataDirMarkerKind::set`], and has the disk thread recreate the file for as long as it is set.
-    pub(crate) fn set_marker(&self, marker: DataDirMarkerKind, snapshot_dir: &Path, is_set: bool) -> Result<(), Error> {
+    /// Calls [`MemberMarkerFileKind::set`], and has the disk thread recreate the file for as long as it is set.
+    pub(crate) fn set_marker(
+        &self,
+        marker: MemberMarkerFileKind,
+        snapshot_dir: &Path,
+        is_set: bool,
+    ) -> Result<(), Error> {
         let mut markers = self.markers.lock();
         markers.retain(|other| *other != marker);
         markers.extend(is_set.then_some(marker));
@@ -87,7 +92,7 @@ impl MissingDataFileCheck {
         let parents = [config.data_dir.clone(), config.data_log_dir.clone()];
         let original = with_version_dirs(&parents).map(|dir| id_of(&dir).ok());
         let (snapshot_dir, id_file) = (version_dir(&config.data_dir), config.data_dir.join("myid"));
-        let existing = DataDirMarkerKind::ALL.into_iter().filter(|marker| marker.path(&snapshot_dir).exists());
+        let existing = MemberMarkerFileKind::ALL.into_iter().filter(|marker| marker.path(&snapshot_dir).exists());
         status.markers.lock().extend(existing);
         let my_id = config.server_id.filter(|_| config.is_distributed() && id_file.exists()).map(|id| (id_file, id));
         let next_check = Instant::now() + CHECK_INTERVAL;

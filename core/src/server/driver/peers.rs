@@ -131,7 +131,7 @@ impl ZabNetworkDriver {
                 self.quorum.links.disconnect(link);
             }
             zab::ZabOutput::UnconfirmedCopy(is_copy) => {
-                let marker = storage::DataDirMarkerKind::UnconfirmedCopy;
+                let marker = storage::MemberMarkerFileKind::UnconfirmedCopy;
                 if let Err(error) = missing.set_marker(marker, &self.received.snapshot_dir, is_copy) {
                     tracing::error!(
                         %error,
@@ -153,7 +153,7 @@ impl ZabNetworkDriver {
                 tracing::info!(version, members = list.join(" "), "ensemble configuration activated");
                 self.update_config_files(|files| files.activate(&members))?;
                 let has_other_voters = self.own.id.is_some_and(|id| members.has_other_participant(id));
-                let marker = storage::DataDirMarkerKind::EnsembleMember;
+                let marker = storage::MemberMarkerFileKind::EnsembleMember;
                 if let Err(error) = missing.set_marker(marker, &self.received.snapshot_dir, has_other_voters) {
                     tracing::warn!(
                         %error,

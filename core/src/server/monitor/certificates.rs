@@ -96,7 +96,7 @@ impl ServerConfig {
     }
 }
 
-/// Returns the TLS settings with which the server accepts connections, each with the prefix of its keys.
+/// Returns the TLS settings with which the server accepts connections, each with a label for error messages.
 fn configs_in_use(config: &ServerConfig) -> Vec<(&'static str, TlsConfig)> {
     let (tls, admin) = (&config.tls, &config.admin);
     let mut configs = Vec::new();

@@ -68,7 +68,7 @@ impl SparseFileContent {
         count
     }
 
-    /// Returns `offset` if it is before the trailing hole, and otherwise the end of the file.
+    /// Returns the end of the file if `offset` is in the trailing hole, and otherwise `offset`.
     pub(super) fn next_data_offset(&self, offset: u64) -> u64 {
         if offset < self.bytes.len() as u64 { offset } else { self.len.max(offset) }
     }

@@ -51,7 +51,7 @@ pub fn recent_entries(
         if first > through {
             continue;
         }
-        let mut file = LogFileLastEntries::default();
+        let mut file = DiffSyncLogFileTail::default();
         let read = file.read(disk, &path, through, &collector, max_entry_bytes);
         match read {
             Err(error) if error.is_corruption() => break,
@@ -99,7 +99,7 @@ impl LogGapBoundaries {
 
 /// The last contiguous entries of one log file.
 #[derive(Debug, Default)]
-struct LogFileLastEntries {
+struct DiffSyncLogFileTail {
     /// The zxid that precedes the first of `entries`, if that predecessor was read from this file.
     before: Option<Zxid>,
     /// Whether `entries` starts at the first transaction of the file.
@@ -108,7 +108,7 @@ struct LogFileLastEntries {
     bytes: usize,
 }
 
-impl LogFileLastEntries {
+impl DiffSyncLogFileTail {
     fn read(
         &mut self,
         disk: &Arc<dyn Disk>,
@@ -125,7 +125,7 @@ impl LogFileLastEntries {
                 break;
             }
             if last.is_some_and(|last| !collector.known_zxids.is_contiguous(last, entry.zxid)) {
-                *self = LogFileLastEntries::default();
+                *self = DiffSyncLogFileTail::default();
             }
             // The real transaction with this zxid may be at the end of the previous file.
             if last.replace(entry.zxid).is_none() && may_reuse_zxid(&entry.bytes) {
@@ -162,7 +162,7 @@ struct LogTailCollector {
 impl LogTailCollector {
     /// Prepends the tail of an older file if it is contiguous with the collected entries. Returns whether to continue
     /// with the next older file.
-    fn prepend(&mut self, file: LogFileLastEntries, through: Zxid) -> bool {
+    fn prepend(&mut self, file: DiffSyncLogFileTail, through: Zxid) -> bool {
         let Some(last) = file.last() else {
             // The file contributes no entries. Continue only if it is empty.
             return file.covers_whole_file;

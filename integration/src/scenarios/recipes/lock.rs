@@ -19,7 +19,7 @@ pub struct LockScenario;
 enum ActorLockOwnershipCertainty {
     /// An acquire or release was cancelled, or its outcome is unknown.
     Possible,
-    /// The session ended while the actor held the lock.
+    /// The actor still owns the lock: it held the lock when its session ended, and a durable lock outlives a session.
     Certain,
 }
 

@@ -333,7 +333,7 @@ async fn clear_dead_letters(actor: &RecipeScenarioActor) -> ScenarioStepResult {
     Ok(())
 }
 
-/// Awaits a task through two handles at once, which must return the same outcome.
+/// Awaits a task through two handles at once. At least one must find the task, and two results must be equal.
 async fn await_twice(actor: &RecipeScenarioActor, task: TaskHandle<Bytes>) -> ScenarioStepResult {
     actor.journal.record(AWAIT, RecipeHistoryEvent::Invoked { id: task_number(task.name()), value: 0 });
     let other = require(tasks(actor).attach_raw(task.name()).await)?;

@@ -22,7 +22,7 @@ use super::file_damage::{self, FileDamageKind};
 use super::options::{ServerSimBug, ServerSimOptions};
 use super::txns::{last_zxid_of, replay_log};
 use crate::TestResult;
-use crate::sim::disk::{RecoveredEpochsAndZxid, SimEncodedTxn};
+use crate::sim::disk::{SimEncodedTxn, SimRecoveredEpochsAndZxid};
 
 const DIR: &str = "/data/version-2";
 /// The log directory of the members that have a separate one.
@@ -34,7 +34,7 @@ const RETAINED_SNAPSHOTS: usize = 3;
 #[derive(Debug, PartialEq, Eq)]
 pub enum CrashRecoveryOutcome {
     /// Recovery finds nothing missing.
-    Recovered(RecoveredEpochsAndZxid),
+    Recovered(SimRecoveredEpochsAndZxid),
     /// Recovery reports a loss, for this reason.
     Lost(String),
     /// All files are gone, which recovery cannot tell from a first start.
@@ -273,7 +273,7 @@ impl SimMemberDataDir {
             LocalHistoryIntegrity::Unconfirmed if damage == Some(FileDamageKind::EmptyDataDirectory) => {
                 CrashRecoveryOutcome::Wiped
             }
-            _ => CrashRecoveryOutcome::Recovered(RecoveredEpochsAndZxid { accepted, current, last }),
+            _ => CrashRecoveryOutcome::Recovered(SimRecoveredEpochsAndZxid { accepted, current, last }),
         })
     }
 

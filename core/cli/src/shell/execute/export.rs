@@ -32,7 +32,7 @@ struct ExportTotals {
 }
 
 /// The file that an export is written to.
-struct ExportFileWriter {
+struct ExportDestinationFile {
     writer: BufWriter<File>,
     /// If a regular file is being replaced: the name of the temporary file behind `writer`, if it has one, and the path
     /// to rename it to.
@@ -118,7 +118,7 @@ impl ExportTotals {
     }
 }
 
-impl ExportFileWriter {
+impl ExportDestinationFile {
     /// Creates a temporary file, with mode 0600, next to the file that `name` resolves to.
     fn replacing(name: &str) -> io::Result<Self> {
         let target = Path::new(name).canonicalize()?;
@@ -131,7 +131,7 @@ impl ExportFileWriter {
         // Keep the owner, because no other user can read the new file. This succeeds only for root or for the owner.
         let previous = target.metadata()?;
         let _ = fchown(&file, Some(previous.uid()), Some(previous.gid()));
-        Ok(ExportFileWriter { writer: BufWriter::new(file), replacement: Some((temporary, target)) })
+        Ok(ExportDestinationFile { writer: BufWriter::new(file), replacement: Some((temporary, target)) })
     }
 
     /// Flushes the complete export, and replaces the previous file if there is one.
@@ -214,7 +214,7 @@ async fn write_all(
 }
 
 #[expect(clippy::disallowed_methods, reason = "writes a user's file, not server storage")]
-fn create(name: &str, replace: bool) -> Result<ExportFileWriter, ShellError> {
+fn create(name: &str, replace: bool) -> Result<ExportDestinationFile, ShellError> {
     let is_replacing = replace && Path::new(name).exists();
     let mut options = std::fs::OpenOptions::new();
     // Like a backup, an export holds ACL-protected data and the password hashes in ACLs.
@@ -227,11 +227,11 @@ fn create(name: &str, replace: bool) -> Result<ExportFileWriter, ShellError> {
     })?;
     // Devices and pipes are written directly.
     if is_replacing && file.metadata().is_ok_and(|metadata| metadata.is_file()) {
-        return ExportFileWriter::replacing(name).map_err(|error| {
+        return ExportDestinationFile::replacing(name).map_err(|error| {
             ShellError::usage(format_args!("cannot create a temporary file next to {name}: {error}"))
         });
     }
-    Ok(ExportFileWriter { writer: BufWriter::new(file), replacement: None })
+    Ok(ExportDestinationFile { writer: BufWriter::new(file), replacement: None })
 }
 
 fn with_file_name(name: &str, failure: ShellExecutionError) -> ShellExecutionError {

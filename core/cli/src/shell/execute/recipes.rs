@@ -48,7 +48,7 @@ struct RecipeZnodeJson<'a> {
 impl ShellCommandRunner<'_> {
     pub(super) async fn recipes(&self, root: &str, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let now_ms = jiff::Timestamp::now().as_millisecond();
-        let znodes = RecipeZnodeReader { client: self.client, denied: Mutex::default() };
+        let znodes = RecipeScanZnodeFetcher { client: self.client, denied: Mutex::default() };
         let scanner = RecipeScanner { znodes: &znodes, max_entries: MAX_ENTRIES, now_ms };
         let findings = match scanner.scan(root).await? {
             Some(finding) => vec![finding],
@@ -125,13 +125,13 @@ impl ShellCommandRunner<'_> {
 }
 
 /// Reads the znodes of a recipe through a client.
-struct RecipeZnodeReader<'a> {
+struct RecipeScanZnodeFetcher<'a> {
     client: &'a Client,
     /// The znodes that the session may not read. The scanner sees them as missing.
     denied: Mutex<BTreeSet<String>>,
 }
 
-impl RecipeScanZnodeSource for RecipeZnodeReader<'_> {
+impl RecipeScanZnodeSource for RecipeScanZnodeFetcher<'_> {
     type Error = Error;
 
     async fn children(&self, path: &str) -> Result<Vec<String>, Error> {
@@ -148,7 +148,7 @@ impl RecipeScanZnodeSource for RecipeZnodeReader<'_> {
     }
 }
 
-impl RecipeZnodeReader<'_> {
+impl RecipeScanZnodeFetcher<'_> {
     /// Converts the result of a read to `None` if `path` is missing or its ACL denies the read, and records a denial.
     fn skip_unreadable<T>(&self, path: &str, read: Result<T, Error>) -> Result<Option<T>, Error> {
         match read {
@@ -165,7 +165,7 @@ impl RecipeZnodeReader<'_> {
 /// Treats `root` as a service registry, and returns the services among its first `MAX_ENTRIES` children by name. If
 /// there are more children, a last element for `root` counts them.
 async fn services(
-    scanner: &RecipeScanner<'_, RecipeZnodeReader<'_>>,
+    scanner: &RecipeScanner<'_, RecipeScanZnodeFetcher<'_>>,
     root: &str,
 ) -> Result<Vec<DetectedRecipe>, Error> {
     let mut names = scanner.znodes.client.get_children(root).await?;
