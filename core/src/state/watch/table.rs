@@ -333,7 +333,7 @@ impl WatchTable {
         let key = self.key(path);
         let shard = &mut self.paths[shard(key)];
         let Some((_, watchers)) = shard.get_mut(key) else { return Vec::new() };
-        let notified = watchers.with_mode(mask).collect();
+        let notified = watchers.collect_with_mode(mask);
         let fired = mask & ONE_SHOT;
         watchers.clear_all(fired, |watcher, left| {
             self.len -= watch_count(left | fired) - watch_count(left);

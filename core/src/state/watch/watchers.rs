@@ -95,6 +95,17 @@ impl PathWatchers {
             Some(lowest)
         }))
     }
+
+    /// Collects [`PathWatchers::with_mode`], without the merge if only one set has watchers. That is the usual case.
+    pub(super) fn collect_with_mode(&self, mask: u8) -> Vec<WatcherId> {
+        if let PathWatchers::Many(sets) = self {
+            let mut used = select(sets.iter(), mask).filter(|set| !set.is_empty());
+            if let (Some(only), None) = (used.next(), used.next()) {
+                return only.iter().copied().collect();
+            }
+        }
+        self.with_mode(mask).collect()
+    }
 }
 
 /// Returns the sets of the modes in `mask`. `sets` is in the order of `MODE_BITS`.
@@ -115,6 +126,7 @@ mod tests {
         watchers.add(8, 4);
         watchers.add(6, 8);
         assert_eq!(watchers.with_mode(u8::MAX).collect::<Vec<_>>(), [6, 7, 8]);
+        assert_eq!([1, 9].map(|mask| watchers.collect_with_mode(mask)), [vec![7, 8], vec![6, 7, 8]]);
         let mut visited = Vec::new();
         watchers.clear_all(1, |watcher, left| visited.push((watcher, left)));
         assert_eq!((visited, watchers.clear(6, u8::MAX)), (vec![(7, 2), (8, 4)], 8));
