@@ -25,7 +25,8 @@
 //! - Consumers keep waiting across reconnects and session expiry, and when the queue's directories are deleted. By
 //!   default they recreate the directories, so stop the consumers before deleting a queue. A recreated queue reuses
 //!   its item names. A consumer can overwrite a new item that replaces an old one after the consumer's last `sync`,
-//!   which is normally less than two seconds before its claim.
+//!   which is normally less than two seconds before its claim. So call
+//!   [`Client::sync`](menagerie_core::client::Client::sync) before taking from it with an existing session.
 //! - Items that cannot be decoded, or that reach the [delivery limit](Queue::max_deliveries), are moved to the dead
 //!   letters.
 //! - Servers send no events for a lock whose ACL does not let this consumer read it. The consumer notices the release
