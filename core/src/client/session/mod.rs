@@ -444,7 +444,13 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
                 self.drop_connection(now, "no data from the server for two thirds of the session timeout");
             }
             ClientSideConnectionPhase::Up { last_sent, last_received } if now >= last_sent + self.ping_interval() => {
-                self.control.extend_from_slice(&encode_frame(xid::PING, OpCode::Ping, &EmptyRecord));
+                let ping = encode_frame(xid::PING, OpCode::Ping, &EmptyRecord);
+                if self.control.ends_with(&ping) {
+                    // The socket is blocked. The previous ping is still unsent, so it can take the later time.
+                    self.pending_control.pings.pop_back();
+                } else {
+                    self.control.extend_from_slice(&ping);
+                }
                 self.pending_control.pings.push_back(now);
                 self.connection_state = ClientSideConnectionPhase::Up { last_sent: now, last_received };
             }

@@ -42,6 +42,19 @@ fn a_ping_goes_out_after_a_third_of_the_timeout_without_requests() {
     assert_eq!(harness.ops(), []);
 }
 
+/// Regression test: while a server kept sending but did not read, unsent pings accumulated without limit.
+#[test]
+fn blocked_socket_holds_one_ping_with_the_latest_time() {
+    let mut harness = ClientSessionHarness::connected(1);
+    for _ in 0..10 {
+        harness.notify(3, "/a", 1);
+        harness.advance(TIMEOUT / 3);
+    }
+    assert_eq!(harness.ops(), [OpCode::Ping]);
+    harness.reply(xid::PING, 1, 0);
+    assert_eq!(harness.valid_until(), Some(harness.now + TIMEOUT));
+}
+
 /// Regression test: a client that kept sending never pinged. If a rate limit delayed its requests by a session timeout,
 /// no reply proved that the session was alive, so its locks were reported as lost.
 #[test]
