@@ -154,6 +154,7 @@ impl ClientConnection {
         let (mut message, mut has_waited, mut has_more_input) = (None, false, false);
         loop {
             if self.host.is_backlog_expired() {
+                self.log_dropped_backlog();
                 return Some(ConnectionCloseInitiator::Client);
             }
             self.iterate(message.take());
@@ -411,6 +412,18 @@ impl ClientConnection {
         self.login.is_waiting() || self.gate.is_holding() || self.pipeline.is_backpressured(&self.host)
     }
 
+    fn log_dropped_backlog(&self) {
+        let (queued_writes, unparsed_bytes) = (self.pipeline.queued_writes(), self.host.input.len());
+        if queued_writes > 0 || unparsed_bytes > 0 {
+            tracing::warn!(
+                remote = %self.host.handle.remote,
+                queued_writes,
+                unparsed_bytes,
+                "client disconnected more than a session timeout ago; dropping its remaining requests"
+            );
+        }
+    }
+
     /// Sends a reply that has no body, ahead of the replies to pending requests.
     fn reply_with_code(&mut self, xid: i32, code: ErrorCode) {
         self.pipeline.reply(&mut self.host, xid, Zxid::ZERO, code, |_| {});
@@ -420,8 +433,8 @@ impl ClientConnection {
 impl Drop for ClientConnection {
     fn drop(&mut self) {
         self.pipeline.in_flight().for_each(|tag| self.host.audit_unanswered(tag));
-        // Writes that were still waiting for a permit are never executed, so count them as dropped stale requests.
-        if self.host.permits.is_waiting() {
+        // In both cases the queued writes are never executed, so count them as dropped stale requests.
+        if self.host.permits.is_waiting() || self.host.is_backlog_expired() {
             let stale = self.pipeline.queued_writes() as u64;
             self.host.context.metrics.stale_requests.add(stale);
             self.host.context.metrics.stale_requests_dropped.add(stale);

@@ -882,6 +882,20 @@ async fn writes_of_a_disconnected_client_stop_after_its_session_timeout() {
     assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Client);
 }
 
+/// Regression test: the writes dropped from a disconnected client's backlog were missing from the metrics.
+#[test]
+fn expired_backlog_counts_as_dropped_stale_requests() {
+    let (mut connection, handle, _events) = default_connection();
+    let metrics = Arc::clone(&connection.host.context.metrics);
+    // The writes wait for `whoAmI`, which waits for the first write. None of them waits for a permit.
+    connection.feed([write_request(1), request(2, OpCode::WhoAmI, &[]), write_request(3), write_request(4)]);
+    handle.timeout_ms.store(1, Ordering::Relaxed);
+    connection.host.disconnected_ms = Some(connection.host.context.clock.monotonic_ms());
+    std::thread::sleep(Duration::from_millis(5));
+    drop(connection);
+    assert_eq!(metrics.stale_requests_dropped.get(), 2);
+}
+
 /// Regression test: a small write kept its whole 1 MiB receive buffer alive, so a thousand of them used 1 GiB.
 #[test]
 fn pending_request_does_not_retain_the_input_buffer() {
