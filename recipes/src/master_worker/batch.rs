@@ -114,7 +114,7 @@ pub(super) struct SizeLimitedMultiWriter {
     lowered: Option<(usize, Instant)>,
     /// The largest encoded size of the operations of one multi that the server is known to accept.
     largest_accepted: usize,
-    /// The number of requests larger than `largest_accepted` whose reply was lost since the last definite outcome.
+    /// The number of requests larger than `largest_accepted` whose reply was lost since one had a definite outcome.
     losses: u32,
 }
 
@@ -176,7 +176,8 @@ impl SizeLimitedMultiWriter {
         }
         let multi = items.iter().copied().fold(add_ops(client.multi(), prefix), add_ops);
         let result = multi.commit().await;
-        if !result.as_ref().is_err_and(Error::may_have_applied) {
+        // The outcome of a small request says nothing about the size of the lost ones.
+        if bytes > self.largest_accepted && !result.as_ref().is_err_and(Error::may_have_applied) {
             self.losses = 0;
         }
         let error = match result {
@@ -349,6 +350,22 @@ mod tests {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Regression test: a small write between two tries of an oversized output prevented the size probe, so a busy
+    /// worker kept resending the output and losing its connection.
+    #[tokio::test]
+    async fn oversized_item_is_detected_between_small_writes() -> Result<(), Box<dyn std::error::Error>> {
+        let server = Server::builder().max_request_bytes(10_000).start().await?;
+        let client = Client::connect(server.connect_string()).await?;
+        let create = |path: &str, bytes| [MasterWorkerMultiOp::Create(path.to_owned(), vec![0; bytes].into())];
+        let (large, small) = (create("/large", 20_000), create("/small", 0));
+        let mut writer = SizeLimitedMultiWriter::new();
+        assert_matches!(writer.commit(&client, &[], &[&large]).await?, MasterWorkerMultiOutcome::Unknown(_));
+        until_answered(|| client.sync("/")).await?;
+        assert_matches!(writer.commit(&client, &[], &[&small]).await?, MasterWorkerMultiOutcome::Committed(_));
+        assert_matches!(writer.commit(&client, &[], &[&large]).await?, MasterWorkerMultiOutcome::TooLarge(_));
         Ok(())
     }
 
