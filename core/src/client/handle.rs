@@ -241,11 +241,16 @@ impl Client {
     /// [bound](Client::bind_session) handle that created the znodes. A resumed session reports `None` until the
     /// server has answered its first request or ping. An idle client sends that ping within a third of the timeout.
     ///
-    /// A standalone server keeps the session at least until this time. An ensemble can expire it earlier in one case. A
-    /// server that is partitioned from the leader keeps answering pings until it notices, for up to `syncLimit` ×
-    /// `tickTime`, and the leader sees none of them. The last ping that the leader saw can be older still by one ping
-    /// interval, a third of the session timeout. To be safe, subtract both durations, or make the protected resource
-    /// reject stale fencing tokens (a czxid, for example).
+    /// The session can end earlier in these cases. To be safe in all of them, make the protected resource reject stale
+    /// fencing tokens (a czxid, for example).
+    ///
+    /// - The server is partitioned from the leader. It keeps answering pings until it notices, for up to `syncLimit` ×
+    ///   `tickTime`, and the leader sees none of them. The last ping that the leader saw can be older still by one ping
+    ///   interval, a third of the session timeout. Subtract both durations to allow for this case.
+    /// - The server applies a long backlog of writes ahead of a `reconfig`, and reports no sessions meanwhile.
+    /// - The session was resumed with a longer timeout than it was created with. A new leader or a restarted server
+    ///   uses the first timeout until the client has reconnected.
+    /// - An operator ends the session.
     ///
     /// On Linux and Android, the returned instant moves earlier by the time the machine has slept, because the
     /// monotonic clock stops during sleep.

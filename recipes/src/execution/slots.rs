@@ -67,7 +67,7 @@ impl TaskHandlerPermit {
     ) -> Result<T, HandlerError> {
         let (slot, span) = (Arc::new(self), Span::current());
         let abandon_on_drop = DropGuard::new(Arc::clone(&slot), |slot| {
-            warn!("blocking handler cannot be stopped if it has started; its slot stays occupied until it returns");
+            warn!("cannot stop a running blocking handler; it counts against the concurrency limit until it returns");
             slot.is_abandoned.store(true, Ordering::Relaxed);
             slot.abandoned.send_modify(|count| *count += 1);
         });

@@ -73,7 +73,7 @@ pub(crate) fn run(
     }
 }
 
-/// I/O driver that connects a `ClientSessionStateMachine` to its stream, buffers and clock.
+/// The state of the session task: connects a `ClientSessionStateMachine` to its stream, buffers and clock.
 struct SessionDriver {
     session: ClientSessionStateMachine<CallResultSender, Arc<WatchEventQueue>>,
     shared: Arc<SharedSessionState>,

@@ -296,7 +296,7 @@ const MEMBER_ENVIRONMENT: [(&str, &str); 5] = [
     ("ZOO_LISTEN_ALLIPS_ENABLED", "true"),
 ];
 
-/// A builder for a [`DockerEnsemble`](super::DockerEnsemble).
+/// A builder for a [`DockerEnsemble`].
 ///
 /// ```no_run
 /// # async fn test() -> menagerie_recipes::testing::Result {
