@@ -3,10 +3,10 @@
 //! Alternating makes background noise on the machine affect all servers. Each round yields one ratio b/a per metric,
 //! and the spread of the ratios shows how reliable the result is.
 
-mod loads;
 mod server;
 mod table;
 mod target;
+mod workloads;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use menagerie::bench::{BenchError, BenchOptions, ShutdownSignalCounter, exit_code, measure};
 
-use loads::NamedBenchWorkload;
 use server::BenchServerProcesses;
 use table::{BenchComparisonTable, BenchWorkloadResult, SIDES};
 use target::BenchComparisonServer;
+use workloads::NamedBenchWorkload;
 
 /// The arguments of `harness compare`.
 #[derive(Debug, Clone, clap::Args)]
@@ -43,7 +43,7 @@ pub struct BenchCompareOptions {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
     members: u16,
 
-    /// Number of times each load runs on each server
+    /// Number of times each workload runs on each server
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
 
@@ -57,14 +57,14 @@ pub struct BenchCompareOptions {
     #[arg(long)]
     json: bool,
 
-    /// Loads to run, each with the syntax of `menagerie bench`; options before the first load apply to every load that
-    /// accepts them
-    #[arg(last = true, required = true, value_name = "LOAD")]
-    loads: Vec<String>,
+    /// Workloads to run, each with the syntax of `menagerie bench`; options before the first workload apply to every
+    /// workload that accepts them
+    #[arg(last = true, required = true, value_name = "WORKLOAD")]
+    workloads: Vec<String>,
 }
 
 const AFTER_HELP: &str = "\
-Each load gets a new server with an empty directory, which is killed afterwards. Only one server runs at a time.
+Each workload gets a new server with an empty directory, which is killed afterwards. Only one server runs at a time.
 With --znodes, the server is also killed and restarted, and the time until it accepts a session is reported.
 
   harness compare --a 'old/menagerie server {port} {data}' --b 'new/menagerie server {port} {data}' \\
@@ -99,25 +99,25 @@ async fn compare(
     options: &BenchCompareOptions,
     interrupt: &mut ShutdownSignalCounter,
 ) -> Result<BenchComparisonTable, BenchError> {
-    let loads = loads::parse(&options.loads)?;
+    let workloads = workloads::parse(&options.workloads)?;
     let target_args: Vec<&String> = [&options.a, &options.b].into_iter().chain(&options.c).collect();
     let parse =
         |(text, side): (&&String, &str)| BenchComparisonServer::parse(text, &format!("--{side}"), options.members);
     let targets = target_args.iter().zip(SIDES).map(parse).collect::<Result<Vec<_>, _>>()?;
     let directory = options.dir.clone().unwrap_or_else(std::env::temp_dir);
-    let mut table = BenchComparisonTable::new(&target_args, &loads);
+    let mut table = BenchComparisonTable::new(&target_args, &workloads);
     for round in 0..options.rounds {
-        for (number, load) in loads.iter().enumerate() {
+        for (number, workload) in workloads.iter().enumerate() {
             let mut measurements = BTreeMap::new();
             // Reverse the order in every other round, so that no server benefits from running first.
             for side in (0..targets.len()).map(|nth| if round % 2 == 0 { nth } else { targets.len() - 1 - nth }) {
-                match run_load(&targets[side], options.members, load, &directory, interrupt).await {
+                match run_workload(&targets[side], options.members, workload, &directory, interrupt).await {
                     Ok(measurement) if !interrupt.is_interrupted() => {
                         eprintln!(
                             "round {} {} {}: {:.0} operations/s",
                             round + 1,
                             SIDES[side],
-                            load.name,
+                            workload.name,
                             measurement.rate
                         );
                         measurements.insert(side, measurement);
@@ -134,21 +134,21 @@ async fn compare(
 }
 
 /// Runs one workload against one server.
-async fn run_load(
+async fn run_workload(
     target: &BenchComparisonServer,
     members: u16,
-    load: &NamedBenchWorkload,
+    workload: &NamedBenchWorkload,
     directory: &Path,
     interrupt: &mut ShutdownSignalCounter,
 ) -> Result<BenchWorkloadResult, BenchError> {
     let command = match target {
-        BenchComparisonServer::Running(hosts) if load.kill_leader => {
+        BenchComparisonServer::Running(hosts) if workload.kill_leader => {
             let message =
                 format!("--kill-leader: {hosts} is already running; only members that `compare` starts can be killed");
             return Err(BenchError::Usage(message));
         }
         BenchComparisonServer::Running(hosts) => {
-            let options = BenchOptions { connect: hosts.clone(), ..load.options.clone() };
+            let options = BenchOptions { connect: hosts.clone(), ..workload.options.clone() };
             return measure(&options, interrupt).await.map(BenchWorkloadResult::from);
         }
         BenchComparisonServer::Command(command) => command,
@@ -159,9 +159,9 @@ async fn run_load(
         server_pid: server.pids(),
         skip_cleanup: true,
         measurement_started: Arc::default(),
-        ..load.options.clone()
+        ..workload.options.clone()
     };
-    if load.kill_leader {
+    if workload.kill_leader {
         let measurement = measure_failover(&mut server, &options, interrupt).await?;
         if !interrupt.is_interrupted() {
             interrupt.run_until_interrupted(server.wait_until_recovered()).await?;

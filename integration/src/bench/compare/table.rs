@@ -5,7 +5,7 @@ use std::fmt::Write;
 use menagerie::bench::BenchReport;
 use serde_json::{Value, json};
 
-use super::loads::NamedBenchWorkload;
+use super::workloads::NamedBenchWorkload;
 use crate::bench::stats::median;
 
 /// Labels of the compared servers. The third server is optional.
@@ -29,13 +29,13 @@ impl From<BenchReport> for BenchWorkloadResult {
 /// The results of a comparison, by workload and metric.
 pub(super) struct BenchComparisonTable {
     targets: Vec<String>,
-    loads: Vec<BenchComparisonTableSection>,
+    workloads: Vec<BenchComparisonTableSection>,
     /// Number of failed requests per server, summed over all rounds.
     errors: Vec<u64>,
 }
 
 struct BenchComparisonTableSection {
-    load: String,
+    workload: String,
     rows: Vec<BenchMetricComparisonRow>,
 }
 
@@ -49,20 +49,23 @@ struct BenchMetricComparisonRow {
 
 impl BenchComparisonTable {
     /// Creates a table for the given servers and workloads, without any results.
-    pub(super) fn new(targets: &[&String], loads: &[NamedBenchWorkload]) -> Self {
-        let section = |load: &NamedBenchWorkload| BenchComparisonTableSection { load: load.name.clone(), rows: vec![] };
-        let loads = loads.iter().map(section).collect();
-        Self { targets: targets.iter().copied().cloned().collect(), loads, errors: vec![0; targets.len()] }
+    pub(super) fn new(targets: &[&String], workloads: &[NamedBenchWorkload]) -> Self {
+        let section = |workload: &NamedBenchWorkload| BenchComparisonTableSection {
+            workload: workload.name.clone(),
+            rows: vec![],
+        };
+        let workloads = workloads.iter().map(section).collect();
+        Self { targets: targets.iter().copied().cloned().collect(), workloads, errors: vec![0; targets.len()] }
     }
 
-    /// Adds one round of results for the workload at index `load`. `measurements` has one entry per server. Skips a
+    /// Adds one round of results for the workload at index `workload`. `measurements` has one entry per server. Skips a
     /// metric unless both servers a and b reported it.
-    pub(super) fn add(&mut self, load: usize, measurements: &[BenchWorkloadResult]) {
+    pub(super) fn add(&mut self, workload: usize, measurements: &[BenchWorkloadResult]) {
         for (errors, measurement) in self.errors.iter_mut().zip(measurements) {
             *errors += measurement.errors;
         }
         let [a, b, c] = [0, 1, 2].map(|side| measurements.get(side).map_or_default(|it| it.metrics.clone()));
-        let rows = &mut self.loads[load].rows;
+        let rows = &mut self.workloads[workload].rows;
         for (name, a) in a {
             let find = |metrics: &[(&str, f64)]| metrics.iter().find(|it| it.0 == name).map(|it| it.1);
             let Some(b) = find(&b) else { continue };
@@ -76,7 +79,7 @@ impl BenchComparisonTable {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.loads.iter().all(|load| load.rows.is_empty())
+        self.workloads.iter().all(|workload| workload.rows.is_empty())
     }
 
     pub(super) fn has_errors(&self) -> bool {
@@ -90,8 +93,10 @@ impl BenchComparisonTable {
             let _ = writeln!(out, "{side}  {target}");
         }
         let _ = writeln!(out, "\n{:<34}{:>13}{:>13}{:>8}   min – max", "medians", "a", "b", "b/a");
-        for BenchComparisonTableSection { load, rows } in self.loads.iter().filter(|load| !load.rows.is_empty()) {
-            let _ = writeln!(out, "{load}");
+        for BenchComparisonTableSection { workload, rows } in
+            self.workloads.iter().filter(|workload| !workload.rows.is_empty())
+        {
+            let _ = writeln!(out, "{workload}");
             for row in rows {
                 let [a, b] = row.medians().map(format_value);
                 let [min, ratio, max] = row.ratios();
@@ -100,7 +105,8 @@ impl BenchComparisonTable {
                 let _ = writeln!(out, "  {name:<32}{a:>13}{b:>13}{ratio:>8.2}   {min:.2} – {max:.2}{c}");
             }
         }
-        let rounds = self.loads.iter().flat_map(|load| &load.rows).map(|row| row.pairs.len()).max().unwrap_or(0);
+        let rounds =
+            self.workloads.iter().flat_map(|workload| &workload.rows).map(|row| row.pairs.len()).max().unwrap_or(0);
         let errors: Vec<_> = SIDES.iter().zip(&self.errors).map(|(side, errors)| format!("{side} {errors}")).collect();
         let _ =
             write!(out, "{rounds} rounds; b/a is the median per-round ratio. Failed requests: {}", errors.join(", "));
@@ -117,11 +123,10 @@ impl BenchComparisonTable {
                 "ratio": ratio, "min_ratio": min, "max_ratio": max, "c": row.third, "median_c": row.third(),
             })
         };
-        let loads = self
-            .loads
-            .iter()
-            .map(|load| json!({ "load": load.load, "metrics": load.rows.iter().map(row).collect::<Vec<_>>() }));
-        let mut all = json!({ "loads": loads.collect::<Vec<_>>(), "errors": {} });
+        let workloads = self.workloads.iter().map(|BenchComparisonTableSection { workload, rows }| {
+            json!({ "workload": workload, "metrics": rows.iter().map(row).collect::<Vec<_>>() })
+        });
+        let mut all = json!({ "workloads": workloads.collect::<Vec<_>>(), "errors": {} });
         for ((side, target), errors) in SIDES.iter().zip(&self.targets).zip(&self.errors) {
             all[side] = json!(target);
             all["errors"][side] = json!(errors);

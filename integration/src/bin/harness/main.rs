@@ -38,7 +38,7 @@ enum HarnessCommand {
     BareResponder { port: u16, directory: std::path::PathBuf },
     /// Kill, pause and partition servers under load, then check the clients' histories (needs network namespaces)
     Chaos(chaos::ChaosArgs),
-    /// Run the same loads on two servers alternately and compare the results
+    /// Run the same workloads on two servers alternately and compare the results
     Compare(compare::BenchCompareOptions),
     /// Send the same requests to ZooKeeper and Menagerie and compare the replies
     #[command(subcommand)]

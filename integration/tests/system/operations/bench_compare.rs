@@ -50,11 +50,11 @@ fn assert_fails(command: &mut Command, code: i32, messages: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_started_and_a_running_server_are_compared() {
     let (running, directory) = (Server::start().await.unwrap(), TempDir::new().unwrap());
-    // Both loads have a fixed number of operations. A timed load has no metrics if a stall covers its measurement.
-    let loads = ["--json", "--", "--connections 1", "--sessions 3", "--znodes", "70"];
+    // Both workloads have a fixed number of operations. A timed one has no metrics if a stall covers its measurement.
+    let workloads = ["--json", "--", "--connections 1", "--sessions 3", "--znodes", "70"];
     let mut command = compare(&menagerie_command(), &running.connect_string(), &directory);
-    let table = run_json(command.args(["--c", &menagerie_command()]).args(loads));
-    let [sessions, fill] = [0, 1].map(|load| table["loads"][load]["metrics"].as_array().unwrap());
+    let table = run_json(command.args(["--c", &menagerie_command()]).args(workloads));
+    let [sessions, fill] = [0, 1].map(|workload| table["workloads"][workload]["metrics"].as_array().unwrap());
     let names: Vec<&str> = sessions.iter().map(|row| row["metric"].as_str().unwrap()).collect();
     // Process metrics (memory, CPU time) are omitted, because `compare` did not start server `b` and knows only its
     // address.
@@ -75,9 +75,9 @@ async fn a_started_and_a_running_server_are_compared() {
 fn ensembles_are_started_and_restarted() {
     let directory = TempDir::new().unwrap();
     let ensemble = format!("{MENAGERIE} server {{config}}");
-    let loads = ["--members", "3", "--json", "--", "--connections 6 --znodes 300"];
-    let table = run_json(compare(&ensemble, &ensemble, &directory).args(loads));
-    let metrics = table["loads"][0]["metrics"].as_array().unwrap();
+    let workloads = ["--members", "3", "--json", "--", "--connections 6 --znodes 300"];
+    let table = run_json(compare(&ensemble, &ensemble, &directory).args(workloads));
+    let metrics = table["workloads"][0]["metrics"].as_array().unwrap();
     assert!(metrics.iter().any(|row| row["metric"] == "restart_seconds"), "{table}");
     assert!(is_empty(directory.path()), "data directories were left behind");
     let mut command = compare(&menagerie_command(), &ensemble, &directory);
@@ -91,12 +91,12 @@ fn ensembles_are_started_and_restarted() {
 fn kill_leader_measures_the_failover_pause() {
     let directory = TempDir::new().unwrap();
     let ensemble = format!("{MENAGERIE} server {{config}}");
-    let load =
+    let workload =
         ["--rounds", "1", "--members", "3", "--json", "--", "set --connections 3 --depth 1 --kill-leader --seconds 6"];
     let mut command = Command::new(HARNESS);
-    command.args(["compare", "--a", &ensemble, "--b", &ensemble, "--dir"]).arg(directory.path()).args(load);
+    command.args(["compare", "--a", &ensemble, "--b", &ensemble, "--dir"]).arg(directory.path()).args(workload);
     let table = run_json(&mut command);
-    let metrics = table["loads"][0]["metrics"].as_array().unwrap();
+    let metrics = table["workloads"][0]["metrics"].as_array().unwrap();
     assert!(metrics.iter().any(|row| row["metric"] == "failover_pause_ms"), "{table}");
     let mut command = compare(&menagerie_command(), &menagerie_command(), &directory);
     assert_fails(command.args(["--", "set --kill-leader --seconds 1"]), 2, &["no member is the leader"]);
@@ -137,9 +137,9 @@ fn has_keys(port: &str) -> bool {
     four_letter::SrvrStatus::parse(&srvr).is_some_and(|status| status.znodes > 100)
 }
 
-/// Runs `harness compare` with `load`, and sends it SIGTERM once `is_ready` returns true for the server's port. Checks
-/// that the server exits and that its data directories are removed.
-fn interrupt(load: &str, is_ready: fn(&str) -> bool) {
+/// Runs `harness compare` with `workload`, and sends it SIGTERM once `is_ready` returns true for the server's port.
+/// Checks that the server exits and that its data directories are removed.
+fn interrupt(workload: &str, is_ready: fn(&str) -> bool) {
     let (directory, pid_dir) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let pid_file = pid_dir.path().join("pid");
     let wrapped = format!(
@@ -148,7 +148,7 @@ fn interrupt(load: &str, is_ready: fn(&str) -> bool) {
         pid_file = pid_file.display()
     );
     let mut command = compare(&wrapped, &wrapped, &directory);
-    let bench = command.args(["--", load]).stderr(Stdio::piped()).spawn().unwrap();
+    let bench = command.args(["--", workload]).stderr(Stdio::piped()).spawn().unwrap();
     assert!(wait::until(WAIT_TIMEOUT, || pid_file.exists()));
     let pid_and_port = fs::read_to_string(&pid_file).unwrap();
     let (server, port) = pid_and_port.trim().split_once(' ').unwrap();

@@ -26,34 +26,34 @@ struct BenchWorkloadArgs {
 /// Parses the workloads. Arguments are split at whitespace, so shell quoting makes no difference.
 pub(super) fn parse(arguments: &[String]) -> Result<Vec<NamedBenchWorkload>, BenchError> {
     let mut common: Vec<Vec<&str>> = Vec::new();
-    let mut loads: Vec<Vec<&str>> = Vec::new();
+    let mut workloads: Vec<Vec<&str>> = Vec::new();
     for word in arguments.iter().flat_map(|argument| argument.split_whitespace()) {
         reject_reserved_option(word)?;
-        match (loads.last_mut(), common.last_mut()) {
-            _ if starts_load(word) => loads.push(vec![word]),
-            (Some(load), _) => load.push(word),
+        match (workloads.last_mut(), common.last_mut()) {
+            _ if starts_workload(word) => workloads.push(vec![word]),
+            (Some(workload), _) => workload.push(word),
             (None, Some(option)) if !word.starts_with('-') => option.push(word),
             _ => common.push(vec![word]),
         }
     }
-    if loads.is_empty() {
-        return Err(BenchError::Usage("expected a load after `--`, such as `get` or `set --depth 1`".to_owned()));
+    if workloads.is_empty() {
+        return Err(BenchError::Usage("expected a workload after `--`, such as `get` or `set --depth 1`".to_owned()));
     }
     for option in &common {
         // A common option that no workload accepts is an error. Report it against the first workload.
-        if !loads.iter().any(|load| accepts_option(load, option)) {
-            parse_load(&loads[0], option)?;
+        if !workloads.iter().any(|workload| accepts_option(workload, option)) {
+            parse_workload(&workloads[0], option)?;
         }
     }
-    let load = |words: &Vec<&str>| {
+    let workload = |words: &Vec<&str>| {
         let common: Vec<&str> =
             common.iter().filter(|option| accepts_option(words, option)).flatten().copied().collect();
-        parse_load(words, &common)
+        parse_workload(words, &common)
     };
-    loads.iter().map(load).collect()
+    workloads.iter().map(workload).collect()
 }
 
-fn starts_load(word: &str) -> bool {
+fn starts_workload(word: &str) -> bool {
     BenchWorkload::from_str(word, false).is_ok() || matches!(option(word), "--znodes" | "--sessions")
 }
 
@@ -66,27 +66,28 @@ fn option(word: &str) -> &str {
 fn reject_reserved_option(word: &str) -> Result<(), BenchError> {
     match option(word) {
         "--connect" | "--server-pid" | "--json" => {
-            Err(BenchError::Usage(format!("`{word}` is not allowed in a load: `compare` sets this option itself")))
+            Err(BenchError::Usage(format!("`{word}` is not allowed in a workload: `compare` sets this option itself")))
         }
         _ => Ok(()),
     }
 }
 
-/// Returns whether `load` accepts `option`, which was given before the first workload. Also true if the workload is
+/// Returns whether `workload` accepts `option`, which was given before the first workload. Also true if the workload is
 /// invalid by itself, so that its own error is reported.
-fn accepts_option(load: &[&str], option: &[&str]) -> bool {
-    parse_load(load, option).is_ok() || parse_load(load, &[]).is_err()
+fn accepts_option(workload: &[&str], option: &[&str]) -> bool {
+    parse_workload(workload, option).is_ok() || parse_workload(workload, &[]).is_err()
 }
 
-fn parse_load(load: &[&str], common: &[&str]) -> Result<NamedBenchWorkload, BenchError> {
-    let parsed_load = BenchWorkloadArgs::try_parse_from([common, load].concat());
-    let usage_error = |error| BenchError::Usage(format!("in the load `{}`: {}", load.join(" "), error_text(&error)));
-    let BenchWorkloadArgs { options, kill_leader } = parsed_load.map_err(usage_error)?;
+fn parse_workload(workload: &[&str], common: &[&str]) -> Result<NamedBenchWorkload, BenchError> {
+    let parsed_workload = BenchWorkloadArgs::try_parse_from([common, workload].concat());
+    let usage_error =
+        |error| BenchError::Usage(format!("in the workload `{}`: {}", workload.join(" "), error_text(&error)));
+    let BenchWorkloadArgs { options, kill_leader } = parsed_workload.map_err(usage_error)?;
     options.check()?;
     if kill_leader && options.workload == Some(BenchWorkload::Watch) {
         return Err(BenchError::Usage("--kill-leader applies to the other workloads, not to `watch`".to_owned()));
     }
-    Ok(NamedBenchWorkload { name: load.join(" "), options, kill_leader })
+    Ok(NamedBenchWorkload { name: workload.join(" "), options, kill_leader })
 }
 
 /// Returns clap's error message without the `error: ` prefix.
@@ -102,12 +103,15 @@ mod tests {
 
     fn names_and_depths(arguments: &[&str]) -> Vec<(String, u32, u64)> {
         let arguments: Vec<String> = arguments.iter().map(|argument| (*argument).to_owned()).collect();
-        let loads = parse(&arguments).unwrap();
-        loads.into_iter().map(|load| (load.name, load.options.depth(), load.options.seconds)).collect()
+        let workloads = parse(&arguments).unwrap();
+        workloads
+            .into_iter()
+            .map(|workload| (workload.name, workload.options.depth(), workload.options.seconds))
+            .collect()
     }
 
     #[test]
-    fn loads_are_split_by_name_and_inherit_common_options() {
+    fn workloads_are_split_by_name_and_inherit_common_options() {
         let expected =
             [("get".to_owned(), 2, 3), ("set --depth 1".to_owned(), 1, 3), ("mixed --ratio 5:5".to_owned(), 2, 3)];
         let words = ["--seconds", "3", "--depth", "2", "get", "set", "--depth", "1", "mixed", "--ratio", "5:5"];
@@ -117,21 +121,23 @@ mod tests {
     }
 
     #[test]
-    fn common_option_applies_only_to_loads_that_accept_it() {
+    fn common_option_applies_only_to_workloads_that_accept_it() {
         let arguments = ["--seconds 5 --ratio 9:1 --depth 3 get mixed watch --znodes 10".to_owned()];
-        let loads = parse(&arguments).unwrap();
-        let parsed = loads.iter().map(|load| (load.options.read_fraction(), load.options.depth, load.options.seconds));
+        let workloads = parse(&arguments).unwrap();
+        let parsed = workloads
+            .iter()
+            .map(|workload| (workload.options.read_fraction(), workload.options.depth, workload.options.seconds));
         let expected = [((80, 100), Some(3), 5), ((9, 10), Some(3), 5), ((80, 100), None, 5), ((80, 100), Some(3), 10)];
         assert_eq!(parsed.collect::<Vec<_>>(), expected);
     }
 
     #[test]
-    fn invalid_loads_are_reported() {
+    fn invalid_workloads_are_reported() {
         let cases = [
-            ("", "expected a load"),
-            ("--depth 3", "expected a load"),
-            ("get --connect h:1", "not allowed in a load"),
-            ("get --depth many", "in the load `get --depth many`"),
+            ("", "expected a workload"),
+            ("--depth 3", "expected a workload"),
+            ("get --connect h:1", "not allowed in a workload"),
+            ("get --depth many", "in the workload `get --depth many`"),
             ("get --ratio 1:1", "--ratio applies to mixed"),
             ("--ratio 1:1 get set", "--ratio applies to mixed"),
             ("watch --kill-leader", "--kill-leader applies to the other workloads"),
