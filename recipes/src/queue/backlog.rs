@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use menagerie_core::client::{self, Client};
 use menagerie_core::nonpoison::Mutex;
-use menagerie_core::wire::path;
+use menagerie_core::wire::{Zxid, path};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::time::Instant;
@@ -19,6 +19,7 @@ use super::config::QueueConfig;
 use super::hidden_locks::UnwatchableQueueItemLocks;
 use super::item_index::QueueItemIndex;
 use super::item_name::QueueItemSortKey;
+use super::skipped_items::SkippedQueueItems;
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::optional;
@@ -36,8 +37,6 @@ const CONTENDED_TAKES: usize = 64;
 /// How long items are skipped as too large. Network failures can make a healthy item seem too large, but each retry of
 /// an item above the server's limit closes the connection.
 const OVERSIZED_TIMEOUT: Duration = Duration::from_mins(10);
-/// How long an item is skipped after `NOAUTH`. No watch event reports a change of its ACL.
-const DENIED_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long takes wait for another take to refresh the view, before one of them builds its own. The wait is limited
 /// because the refreshing future may no longer be polled.
@@ -63,7 +62,9 @@ impl QueueBacklogKeepAlive {
             oversized,
             ..QueueBacklogItemCache::default()
         };
-        client.extension(QueueBacklogCacheRegistry::new).get_or_create(key, create)
+        let backlog = client.extension(QueueBacklogCacheRegistry::new).get_or_create(key, create);
+        backlog.state().skipped.end_scan();
+        backlog
     }
 
     /// Keeps `backlog` and its watches alive for the next take.
@@ -111,10 +112,7 @@ struct QueueListingAndClaims {
     claimed: BTreeSet<String>,
     /// The items in `claimed` whose lock has been written since they were picked.
     lock_written: BTreeSet<String>,
-    /// The items that are skipped until the next listing, because they can be neither claimed nor moved.
-    skipped: BTreeSet<String>,
-    /// The time from which the next pick clears `skipped` and lists the items again.
-    skipped_until: Option<Instant>,
+    skipped: SkippedQueueItems,
     /// The items that seemed free but could not be claimed. The next pick treats them as locked, unless a watch event
     /// explains the failure.
     missed: BTreeSet<String>,
@@ -129,8 +127,13 @@ struct QueueListingAndClaims {
 struct CachedQueueView {
     items: ChildChangeWatch,
     locks: ChildChangeWatch,
+    /// Picks remove skipped items from the index, and the next listing adds them again.
     index: QueueItemIndex,
     hidden: UnwatchableQueueItemLocks,
+    /// The czxid of the items directory in the last listing.
+    directory: Zxid,
+    /// The [generation](SkippedQueueItems::generation) of the skips that `index` reflects.
+    skip_generation: u64,
 }
 
 /// The result of searching the backlog for a free item.
@@ -166,15 +169,15 @@ impl QueueItemReservation {
         }
     }
 
-    /// Returns `true`, and skips the item until the next listing, if it was too large with this version and length.
+    /// Returns `true`, and skips the item, if it was too large with this version and length.
     pub(super) fn skip_if_oversized(&self, version_and_len: (i32, usize)) -> bool {
         let path = path::join(&self.backlog.directory, &self.name);
-        let retry_at = match self.backlog.oversized().get(&path) {
-            Some(item) if item.version_and_len == version_and_len => item.retry_at,
-            _ => return false,
-        };
-        self.backlog.skip(&self.name, retry_at);
-        true
+        let is_oversized =
+            self.backlog.oversized().get(&path).is_some_and(|item| item.version_and_len == version_and_len);
+        if is_oversized {
+            self.backlog.skip(&self.name);
+        }
+        is_oversized
     }
 }
 
@@ -229,7 +232,7 @@ impl QueueBacklogItemCache {
         );
         let retry_at = Instant::now() + OVERSIZED_TIMEOUT;
         self.oversized().insert(path::join(&self.directory, name), OversizedQueueItem { version_and_len, retry_at });
-        self.skip(name, retry_at);
+        self.skip(name);
     }
 
     /// Skips an item whose ACL does not let this client read or claim it, so that it does not block the queue.
@@ -239,14 +242,12 @@ impl QueueBacklogItemCache {
             %error,
             "the queue item's ACL does not let this consumer claim it; skipping the item. Change its ACL, or delete it"
         );
-        self.skip(name, Instant::now() + DENIED_TIMEOUT);
+        self.skip(name);
     }
 
-    /// Skips an item until the next listing, and at most until `retry_at`.
-    pub(super) fn skip(&self, name: &str, retry_at: Instant) {
-        let mut state = self.state();
-        state.skipped.insert(name.to_owned());
-        state.skipped_until = Some(state.skipped_until.unwrap_or(retry_at).min(retry_at));
+    /// Skips an item until all skipped items are retried.
+    pub(super) fn skip(&self, name: &str) {
+        self.state().skipped.insert(name);
     }
 
     /// Returns the session's oversized items, after removing the expired records.
@@ -302,18 +303,19 @@ impl QueueBacklogItemCache {
             return Ok(Err(QueueStateToFetch::SharedLists(deadline)));
         }
         let mut view = state.view.take().unwrap_or_else(|| Box::new(CachedQueueView::new(config)));
-        if state.clear_expired_skips() {
-            // Servers send no event for the deletion of an unreadable item, so only a listing removes it.
+        state.skipped.clear_if_expired();
+        if view.skip_generation != state.skipped.generation() {
+            // The listing restores the skipped items, except for the deleted ones. Servers send no event for the
+            // deletion of an unreadable item.
+            view.skip_generation = state.skipped.generation();
             view.items.invalidate();
         }
         let waker = Waker::from(Arc::clone(&self.notifier));
         let mut context = Context::from_waker(&waker);
-        if !view.apply_item_events(config, &mut context)? {
-            // The directory may have been recreated, which restarts its sequence numbers. A skipped name could then
-            // belong to a new item.
-            state.skipped.clear();
+        if !view.apply_item_events(config, &mut context, &mut state.skipped)? {
             return Ok(Err(state.start_refresh(view)));
         }
+        state.skipped.clear_if_recreated(view.directory);
         if view.index.has_delayed() && now_ms.is_none() {
             state.view = Some(view);
             return Ok(Err(QueueStateToFetch::Time));
@@ -328,7 +330,10 @@ impl QueueBacklogItemCache {
         }
         state.missed.clear();
         let due_in = due_in.into_iter().chain(recheck_in).min();
-        let choice = state.choose(&view.index, tried);
+        let choice = state.choose(&mut view.index, tried);
+        if choice.is_none() {
+            state.skipped.end_scan();
+        }
         state.view = Some(view);
         let backlog = Arc::clone(self);
         Ok(Ok(choice.map_or(QueueItemSearchResult::Nothing(due_in), |name| {
@@ -378,24 +383,24 @@ impl QueueListingAndClaims {
         }
     }
 
-    /// Clears `skipped` if its time is up, and returns whether it was.
-    fn clear_expired_skips(&mut self) -> bool {
-        let is_expired = self.skipped_until.take_if(|until| *until <= Instant::now()).is_some();
-        if is_expired {
-            self.skipped.clear();
-        }
-        is_expired
-    }
-
-    fn choose(&mut self, index: &QueueItemIndex, tried: &BTreeSet<String>) -> Option<String> {
-        let excluded = [&self.claimed, &self.skipped, tried];
-        let is_allowed = |name: &str| excluded.iter().all(|names| !names.contains(name));
+    fn choose(&mut self, index: &mut QueueItemIndex, tried: &BTreeSet<String>) -> Option<String> {
+        let mut seen_skipped = Vec::new();
+        let mut is_allowed = |name: &str| {
+            let is_skipped = self.skipped.contains(name);
+            seen_skipped.extend(is_skipped.then(|| name.to_owned()));
+            !is_skipped && !self.claimed.contains(name) && !tried.contains(name)
+        };
         let preferred = self.preferred.take().filter(|name| index.is_free(name) && is_allowed(name));
         let name = preferred.or_else(|| {
             let mut free = index.free().filter(|key| is_allowed(key.name()));
             let first = free.next()?;
             Some(if self.contended_takes == 0 { first } else { pick_random(first, free) }.name().to_owned())
-        })?;
+        });
+        // Remove the skipped items, so that later picks do not iterate over them again.
+        for name in &seen_skipped {
+            index.remove(name);
+        }
+        let name = name?;
         self.contended_takes = self.contended_takes.saturating_sub(1);
         self.claimed.insert(name.clone());
         Some(name)
@@ -416,11 +421,17 @@ impl CachedQueueView {
     fn new(config: &QueueConfig) -> Self {
         let (items, locks) = (ChildChangeWatch::new(config.items()), ChildChangeWatch::new(config.locks()));
         let index = QueueItemIndex::new(config.layout);
-        CachedQueueView { items, locks, index, hidden: UnwatchableQueueItemLocks::default() }
+        let hidden = UnwatchableQueueItemLocks::default();
+        CachedQueueView { items, locks, index, hidden, directory: Zxid::default(), skip_generation: 0 }
     }
 
     /// Applies the pending watch events for items. Returns `false` if the directory must be listed again.
-    fn apply_item_events(&mut self, config: &QueueConfig, context: &mut Context<'_>) -> Result<bool, Error> {
+    fn apply_item_events(
+        &mut self,
+        config: &QueueConfig,
+        context: &mut Context<'_>,
+        skipped: &mut SkippedQueueItems,
+    ) -> Result<bool, Error> {
         while !self.items.is_stale()
             && let Poll::Ready(change) = self.items.poll(context)
         {
@@ -429,7 +440,10 @@ impl CachedQueueView {
                     config.check_layout(std::slice::from_ref(&name))?;
                     self.index.add(&name);
                 }
-                Some(ChildChange::Deleted(name)) => self.index.remove(&name),
+                Some(ChildChange::Deleted(name)) => {
+                    self.index.remove(&name);
+                    skipped.remove(&name);
+                }
                 None => {}
             }
         }
@@ -472,7 +486,7 @@ impl CachedQueueView {
     /// Lists the stale directories. The locks directory is listed only if some item is due.
     async fn refresh(&mut self, config: &QueueConfig, client: &Client, is_waiting: bool) -> Result<(), Error> {
         while self.items.is_stale() {
-            match self.items.list(client).await {
+            match self.items.list_with_stat(client).await {
                 // The directory was deleted while empty, or was never created.
                 Err(error) if error.is_no_node() && is_waiting => {
                     config.create_missing_dir(client, &config.items(), error).await?;
@@ -481,11 +495,12 @@ impl CachedQueueView {
                     self.index.clear();
                     return Ok(());
                 }
-                names => {
-                    let names = names?;
+                listed => {
+                    let (names, stat) = listed?;
                     // If the layout check fails, `names` is not added to the index. Force a new listing, or other
                     // `take` calls that share this view would treat the outdated index as current.
                     config.check_layout(&names).inspect_err(|_| self.items.invalidate())?;
+                    self.directory = stat.czxid;
                     self.index.clear();
                     for name in &names {
                         self.index.add(name);
@@ -515,6 +530,8 @@ impl Wake for WaitingQueueTakesWaker {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use menagerie_core::embedded::Server;
+
     use super::*;
     use crate::queue::layout::QueueLayout;
 
@@ -525,12 +542,53 @@ mod tests {
         index.add(name);
         let error = Client::builder().hosts("host:invalid-port").connect_lazily().unwrap_err();
         backlog.mark_oversized(&QueueConfig::default(), name, (0, 5000), &error);
-        assert_eq!(backlog.state().choose(&index, &BTreeSet::new()), None);
+        assert_eq!(backlog.state().choose(&mut index, &BTreeSet::new()), None);
         tokio::time::advance(Duration::from_hours(1)).await;
-        assert!(backlog.state().clear_expired_skips());
-        let name = backlog.state().choose(&index, &BTreeSet::new()).unwrap();
+        assert!(backlog.state().skipped.clear_if_expired());
+        index.add(name);
+        let name = backlog.state().choose(&mut index, &BTreeSet::new()).unwrap();
         let reserved = QueueItemReservation { name, backlog };
         assert!(!reserved.skip_if_oversized((0, 5000)));
+    }
+
+    /// Regression test: the skips expired during a scan that took more than a minute, so the scan restarted forever.
+    /// Each pick also iterated over all skipped items.
+    #[tokio::test(start_paused = true)]
+    async fn slow_scan_gets_past_denied_items() {
+        let (backlog, mut index) = (QueueBacklogItemCache::default(), QueueItemIndex::new(QueueLayout::ZooKeeper));
+        let names: Vec<_> = (0..200).map(|number| format!("qn-{number:010}")).collect();
+        for name in &names {
+            index.add(name);
+        }
+        let error = Client::builder().hosts("host:invalid-port").connect_lazily().unwrap_err();
+        for name in &names {
+            assert!(!backlog.state().skipped.clear_if_expired(), "the scan restarted at {name}");
+            assert_eq!(backlog.state().choose(&mut index, &BTreeSet::new()).as_ref(), Some(name));
+            tokio::time::advance(Duration::from_secs(1)).await;
+            backlog.skip_denied(name, &error);
+        }
+        assert_eq!(index.free().count(), 1, "skipped items must leave the index");
+        tokio::time::advance(Duration::from_secs(400)).await;
+        assert!(!backlog.state().skipped.clear_if_expired(), "rescans must not take most of the time");
+        tokio::time::advance(Duration::from_secs(400)).await;
+        assert!(backlog.state().skipped.clear_if_expired());
+    }
+
+    /// Regression test: every listing restarted the scan. Before ZooKeeper 3.6, every put causes a listing.
+    #[tokio::test]
+    async fn listing_does_not_restart_the_scan_of_denied_items() {
+        let server = Server::start().await.unwrap();
+        let client = Client::connect(server.connect_string()).await.unwrap();
+        crate::Queue::with_codec(crate::codec::TextCodec, "/q").on(&client).put(&String::new()).await.unwrap();
+        let config = QueueConfig { root: "/q".to_owned(), ..QueueConfig::default() };
+        let (backlog, tried) = (Arc::new(QueueBacklogItemCache::default()), BTreeSet::new());
+        let pick = async || backlog.pick(&config, &client, &tried, false).await.unwrap();
+        assert!(matches!(pick().await, QueueItemSearchResult::Item(_)));
+        backlog.skip_denied("queue-0000000000", &client.get_data("/missing").await.unwrap_err());
+        let skipped_at = Instant::now();
+        backlog.invalidate();
+        // On a very slow machine, the skip may have expired.
+        assert!(matches!(pick().await, QueueItemSearchResult::Nothing(_)) || skipped_at.elapsed().as_secs() > 30);
     }
 
     /// With prefetching, a pick can apply the lock's event while the claim of that item is still in flight.
@@ -541,7 +599,7 @@ mod tests {
         index.add(name);
         for (is_written, is_missed) in [(true, false), (false, true), (true, true)] {
             backlog.state().missed.clear();
-            let name = backlog.state().choose(&index, &BTreeSet::new()).unwrap();
+            let name = backlog.state().choose(&mut index, &BTreeSet::new()).unwrap();
             let reserved = QueueItemReservation { name, backlog: Arc::clone(&backlog) };
             if is_written {
                 backlog.state().on_lock_written(&reserved.name);

@@ -36,7 +36,8 @@
 //! # Access control
 //!
 //! A consumer needs the read and write permissions on an item. It skips other items with a warning, and tries them
-//! again a minute or two later.
+//! again a minute or two later. After a long run of such items it waits longer, so that retries use at most a quarter
+//! of its time.
 //!
 //! An item keeps its ACL when it is delayed, handed back, moved to the dead letters or put back. Copying an ACL with
 //! `digest` entries needs admin permission on the item. Without it, the item gets the moving client's default ACL.
@@ -82,6 +83,7 @@ mod item_read;
 mod layout;
 mod prefetch;
 mod put;
+mod skipped_items;
 mod take;
 
 pub use consume::{QueueConsumerBuilder, QueueHandlerContext};

@@ -8,7 +8,6 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use menagerie_core::wire::{ErrorCode, path};
 use tokio::sync::futures::Notified;
-use tokio::time::Instant;
 use tracing::{Instrument, debug_span, warn};
 
 use super::backlog::{QueueBacklogItemCache, QueueBacklogKeepAlive, QueueItemReservation, QueueItemSearchResult};
@@ -189,7 +188,7 @@ impl<T> QueueItemTaker<T> {
                     %error,
                     "cannot copy the queue item's ACL to its dead letter; skipping the item. Change its ACL, or delete it"
                 );
-                reserved.backlog.skip(&reserved.name, Instant::now() + MAX_WAIT);
+                reserved.backlog.skip(&reserved.name);
                 Ok(Some(QueueTakeOutcome::Missed))
             }
             Ok(Some(QueueTakeOutcome::Missed)) => {
