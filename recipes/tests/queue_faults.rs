@@ -577,3 +577,77 @@ async fn recreated_queue_keeps_its_item_if_a_prefetched_delivery_waits_for_a_rec
     assert_eq!(second.payload(), "new 1");
     Ok(())
 }
+
+/// Deletes `lock`, recreates the queue at `path`, and claims its new item. The new lock and item have the same paths
+/// and versions as in the old item's first delivery.
+async fn recreate_and_take(client: &Client, path: &str, lock: &str) -> TestResult<QueueDelivery<String>> {
+    client.delete(lock, Version::Any).await?;
+    recreate_queue(client, path, &["new"]).await?;
+    take(&queue(client, path, QueueLayout::ZooKeeper)).await
+}
+
+/// Regression test: a late `ack` or `reject` of an item from a deleted queue removed the new item of the same name.
+#[tokio::test]
+async fn stale_delivery_keeps_the_new_item_if_it_is_settled_late() -> TestResult {
+    for rejects in [false, true] {
+        let (service, slow, fast) = start_with_two_clients().await?;
+        let path = service.path("queue");
+        let jobs = queue(&slow, &path, QueueLayout::ZooKeeper);
+        put(&jobs, &["old"]).await?;
+        let late = take(&jobs).await?;
+        let current = recreate_and_take(&fast, &path, late.path()).await?;
+        soon("the consumer sees the loss", late.lost()).await?;
+        assert_loss(if rejects { late.reject("no").await } else { late.ack().await }, GuardLossReason::NodeDeleted);
+        current.ack().await?;
+    }
+    Ok(())
+}
+
+/// Regression test: an `ack` that was retried after a reconnect, or had waited for one, removed the new item of the
+/// same name.
+#[tokio::test]
+async fn stale_delivery_keeps_the_new_item_if_its_ack_is_interrupted() -> TestResult {
+    for is_retry in [true, false] {
+        let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+        let path = service.path("queue");
+        let jobs = queue(&client, &path, QueueLayout::ZooKeeper).loss_policy(GuardLossPolicy::Expired);
+        put(&jobs, &["old"]).await?;
+        let late = take(&jobs).await?;
+        let lock = late.path().to_owned();
+        if is_retry {
+            proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+        } else {
+            proxy.partition().await;
+            wait_for_disconnect(&client).await?;
+        }
+        let recreate = async || recreate_and_take(&other, &path, &lock).await;
+        let (acknowledged, current) = during_partition(&proxy, &client, late.ack(), recreate).await?;
+        assert_loss(acknowledged, GuardLossReason::NodeDeleted);
+        current.ack().await?;
+    }
+    Ok(())
+}
+
+/// Regression test: after a disconnect, `consume` handed its item back and so replaced the new item of the same name.
+#[tokio::test]
+async fn stale_delivery_keeps_the_new_item_if_it_is_handed_back() -> TestResult {
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let path = service.path("queue");
+    let jobs = queue(&client, &path, QueueLayout::ZooKeeper);
+    put(&jobs, &["old"]).await?;
+    let (started, mut has_started) = tokio::sync::mpsc::unbounded_channel();
+    let consumer = jobs.consume(1, async move |payload, _| {
+        started.send(payload)?;
+        std::future::pending().await
+    });
+    let _consumer = spawn(consumer.run());
+    soon("the handler starts", has_started.recv()).await?;
+    proxy.partition().await;
+    let _current = recreate_and_take(&other, &path, &format!("{path}-locks/qn-0000000000")).await?;
+    put(&queue(&other, &path, QueueLayout::ZooKeeper), &["next"]).await?;
+    proxy.heal();
+    // The consumer has one slot, so it takes another item only after it has handed back the first.
+    assert_eq!(soon("the handler starts again", has_started.recv()).await?.as_deref(), Some("next"));
+    assert_eq!(other.get_data(&format!("{path}/qn-0000000000")).await?.0, "new");
+    Ok(())
+}

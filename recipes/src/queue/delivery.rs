@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Client, MultiBuilder, Version};
+use menagerie_core::client::{self, Client, MultiBuilder, SessionState, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::{debug, warn};
 
@@ -291,6 +291,9 @@ impl<T> QueueDelivery<T> {
     /// Deletes the lock, and recreates the item with its previous delivery count.
     async fn undo_delivery(&self, client: &Client) -> Result<(), Error> {
         let acl = AclForZnodeCopy::read(client, &self.item).await?;
+        if self.is_lock_gone(client, false).await? {
+            return Err(self.lock_deleted());
+        }
         let (mut lock_version, mut backoff) = (self.lock_version, Backoff::new());
         loop {
             let multi = client.multi().delete(self.held.path(), lock_version).delete(&self.item, self.version);
@@ -390,33 +393,28 @@ impl<T> QueueDelivery<T> {
         client: &Client,
         and_then: impl Fn(MultiBuilder) -> MultiBuilder,
     ) -> Result<(), Error> {
-        let lost = || Err(Error::lost(self.held.path(), GuardLossReason::NodeDeleted));
         let mut backoff = Backoff::new();
         let mut may_have_applied = false;
         let mut lock_version = self.lock_version;
         loop {
+            match self.is_lock_gone(client, !backoff.is_initial()).await {
+                Ok(false) => {}
+                Ok(true) => break,
+                Err(error) if may_have_applied => return Err(self.indeterminate(error)),
+                Err(error) => return Err(error.into()),
+            }
             let multi = client.multi().delete(self.held.path(), Version::Is(lock_version));
             let multi = multi.delete(&self.item, Version::Is(self.version));
             let Err(error) = and_then(multi).commit().await else { return Ok(()) };
-            // An attempt with a lost reply may have deleted both. The session is still alive, so the item cannot have
-            // passed to another consumer through an expiry.
-            if may_have_applied && error.multi_failure() == Some((0, ErrorCode::NoNode)) {
-                return match self.is_gone(client).await {
-                    Ok(true) => Ok(()),
-                    Ok(false) => lost(),
-                    // The session ended, so the outcome of the earlier attempt cannot be determined.
-                    Err(error) if is_session_over(&error) => Err(self.indeterminate(error)),
-                    Err(error) => Err(error.into()),
-                };
-            }
             match error.multi_failure() {
+                Some((0, ErrorCode::NoNode)) => break,
                 Some((0, ErrorCode::BadVersion)) => match self.lock_version(client).await? {
                     Some(version) => lock_version = version,
-                    None => return lost(),
+                    None => return Err(self.lock_deleted()),
                 },
                 Some((_, ErrorCode::InvalidAcl)) => return Err(invalid_acl_error(&self.item)),
                 Some((DELETE_OPS.., _)) => return Err(error.into()),
-                Some((_, ErrorCode::NoNode | ErrorCode::BadVersion)) => return lost(),
+                Some((_, ErrorCode::NoNode | ErrorCode::BadVersion)) => return Err(self.lock_deleted()),
                 _ if error.may_have_applied() => {
                     request_size::check_retry(client, &error).await?;
                     may_have_applied = true;
@@ -427,6 +425,40 @@ impl<T> QueueDelivery<T> {
             }
             backoff.pause().await;
         }
+        if !may_have_applied {
+            return Err(self.lock_deleted());
+        }
+        // An attempt with a lost reply may have deleted both. The session is still alive, so the item cannot have
+        // passed to another consumer through an expiry.
+        match self.is_gone(client).await {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(self.lock_deleted()),
+            // The session ended, so the outcome of the earlier attempt cannot be determined.
+            Err(error) if is_session_over(&error) => Err(self.indeterminate(error)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns `true` if this delivery's lock was deleted or replaced. Call this before a multi that deletes the item:
+    /// in a recreated queue, another delivery can have the same paths and versions.
+    ///
+    /// Sends no request while the guard's watch would report a deletion, unless `is_retry` is set.
+    async fn is_lock_gone(&self, client: &Client, is_retry: bool) -> Result<bool, client::Error> {
+        match self.held.lost().loss() {
+            Some(GuardLossReason::NodeDeleted) => return Ok(true),
+            None if !is_retry && client.state() == SessionState::Connected => return Ok(false),
+            _ => {}
+        }
+        until_answered(|| client.sync(self.held.path())).await?;
+        match until_answered(|| client.exists(self.held.path())).await {
+            // An unreadable lock may be this delivery's, so rely on the multi's version checks.
+            Err(error) if error.code() == Some(ErrorCode::NoAuth) => Ok(false),
+            lock => Ok(lock?.is_none_or(|stat| self.held.token() != stat.czxid.into())),
+        }
+    }
+
+    fn lock_deleted(&self) -> Error {
+        Error::lost(self.held.path(), GuardLossReason::NodeDeleted)
     }
 
     fn indeterminate(&self, source: client::Error) -> Error {

@@ -27,6 +27,8 @@
 //!   its item names. A consumer can overwrite a new item that replaces an old one after the consumer's last `sync`,
 //!   which is normally less than two seconds before its claim. So call
 //!   [`Client::sync`](menagerie_core::client::Client::sync) before taking from it with an existing session.
+//! - A delivery from a deleted queue can remove or replace a new item with the same name, if that item is claimed
+//!   before the consumer learns that its own lock was deleted, or if the consumer may not read the locks.
 //! - Items that cannot be decoded, or that reach the [delivery limit](Queue::max_deliveries), are moved to the dead
 //!   letters.
 //! - Servers send no events for a lock whose ACL does not let this consumer read it. The consumer notices the release
