@@ -545,6 +545,11 @@ async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize, accepts_
         } else if frame[4..8] == OpCode::GetData.code().to_be_bytes() && frame[12..].starts_with(b"/limit") {
             // A reply: xid, zxid, error code, the data `7`, and a `Stat`.
             [&frame[..4], &[0; 8], &[0; 4], &1_i32.to_be_bytes(), b"7", &[0; 68]].concat()
+        } else if frame[4..8] == OpCode::GetChildren2.code().to_be_bytes() && frame[12..].starts_with(b"/denied\0") {
+            // A reply: xid, zxid, error code, one name, and a `Stat`.
+            [&frame[..4], &[0; 12], &1_i32.to_be_bytes(), &16_i32.to_be_bytes(), b"queue-0000000000", &[0; 68]].concat()
+        } else if frame[4..8] == OpCode::GetData.code().to_be_bytes() && frame[12..].starts_with(b"/denied/") {
+            [&frame[..4], &[0; 8], &ErrorCode::NoAuth.code().to_be_bytes()].concat()
         } else {
             let is = |op: &OpCode| frame[4..8] == op.code().to_be_bytes();
             let is_read = [OpCode::Exists, OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2].iter().any(is);
@@ -621,6 +626,17 @@ async fn existing_shared_value_opens_on_a_read_only_server() -> TestResult {
         Ok(())
     };
     on_read_only_server(true, work).await.map(drop)
+}
+
+/// Regression test: `try_take` waited for a writable server although it could not read the queue's only item.
+#[tokio::test]
+async fn try_take_skips_an_unreadable_item_on_a_read_only_server() -> TestResult {
+    let work = async |builder: ClientBuilder| {
+        let queue = Queue::<u32>::at("/denied").on(&builder.connect().await?);
+        assert!(soon("`try_take` returns", queue.try_take()).await??.is_none());
+        Ok(())
+    };
+    on_read_only_server(false, work).await.map(drop)
 }
 
 /// Regression test: a holder that could not read its own znode reported that its client was closed.

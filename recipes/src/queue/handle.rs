@@ -251,7 +251,10 @@ impl<T: Send + Sync + 'static> Queue<T> {
         self.consumer.take().await
     }
 
-    /// Claims an item without waiting. Returns `None` if the connected server has no free item.
+    /// Claims an item if the connected server has a free one, and returns `None` otherwise.
+    ///
+    /// This does not wait for an item, but it does wait for a connection. A claim is a write, so on a read-only server
+    /// it waits for a writable one if there is a free item that this client can read.
     ///
     /// # Errors
     /// Same as [`Queue::take`].

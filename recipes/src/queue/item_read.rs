@@ -33,6 +33,10 @@ pub(super) struct QueueItemRead {
 impl QueueItemRead {
     /// Reads the item at the path `item`.
     pub(super) async fn new(client: &Client, item: &str) -> Result<Self, Error> {
+        if client.state() == SessionState::ConnectedReadOnly {
+            // This server refuses the `sync`. Do not wait for a writable one if the item is unreadable or missing.
+            until_answered(|| client.get_data(item)).await?;
+        }
         sync_unless_recent(client, item).await?;
         let started_at = Instant::now();
         let (data, stat) = until_answered(|| client.get_nullable_data(item)).await?;
