@@ -123,7 +123,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// limit, except that `consume` uses 3. With a `count` of 0, operations fail with [`Error::Invalid`].
     ///
     /// A delayed retry stores a delivery count of at most 1,000. For items that are retried with a delay, a `count`
-    /// above 1,001 therefore means no limit.
+    /// above 1,000 therefore means no limit. The exception is `consume`, which still enforces a `count` of 1,001.
     #[must_use]
     pub fn max_deliveries(mut self, count: u32) -> Self {
         self.config_mut().max_deliveries = Some(count);

@@ -22,10 +22,12 @@
 //!
 //! - An item is redelivered if its consumer dies, loses its session or drops the [`QueueDelivery`]. A late
 //!   acknowledgement fails and removes nothing.
-//! - Consumers keep waiting across reconnects and session expiry, and when the queue's directories are deleted. By
-//!   default they recreate the directories, so stop the consumers before deleting a queue. A recreated queue reuses
-//!   its item names. A consumer can overwrite a new item that replaces an old one after the consumer's last `sync`,
-//!   which is normally less than two seconds before its claim. So call
+//! - Consumers keep waiting across reconnects and session expiry. If the queue's directories are deleted, consumers
+//!   recreate them, so stop the consumers before deleting a queue. With
+//!   [`MissingParentPolicy::Require`](crate::MissingParentPolicy::Require), or without the create permission, they fail
+//!   instead.
+//! - A recreated queue reuses its item names. A consumer can overwrite a new item that replaces an old one after the
+//!   consumer's last `sync`, which is normally less than two seconds before its claim. So call
 //!   [`Client::sync`](menagerie_core::client::Client::sync) before taking from it with an existing session.
 //! - A delivery from a deleted queue can remove or replace a new item with the same name, if that item is claimed
 //!   before the consumer learns that its own lock was deleted, or if the consumer may not read the locks.
