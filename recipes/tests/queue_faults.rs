@@ -470,7 +470,8 @@ async fn reject_on_a_lagging_server_keeps_the_current_acl() -> TestResult {
     Ok(())
 }
 
-/// Regression test: counting a delivery, or delaying the item, turned its null data into empty data.
+/// Regression test: counting a delivery, delaying the item, or putting back its dead letter turned its null data into
+/// empty data.
 #[tokio::test]
 async fn item_keeps_null_data() -> TestResult {
     let (_service, client, path, jobs) = start_with_queue(QueueLayout::Native).await?;
@@ -482,6 +483,13 @@ async fn item_keeps_null_data() -> TestResult {
     };
     for item in items().await? {
         client.set_nullable_data(&item, None, Version::Any).await?;
+    }
+    // The first item is rejected, and the second one reaches the delivery limit.
+    take(&jobs).await?.reject("no").await?;
+    take(&jobs).await?.nack().await?;
+    assert!(jobs.clone().max_deliveries(1).try_take().await?.is_none());
+    for letter in jobs.dead_letters().await? {
+        assert!(jobs.put_back(&letter).await?);
     }
     let mut deliveries = jobs.prefetch(1).into_stream();
     for _ in 0..2 {

@@ -80,12 +80,19 @@ pub struct DeadLetter<T> {
     pub payloads: Vec<T>,
     /// Distinguishes this dead letter from a later one with the same path.
     pub(super) czxid: Zxid,
+    /// Whether the item's data was null, which `data` shows as empty.
+    is_null: bool,
 }
 
 impl<T> DeadLetter<T> {
     /// Returns the first payload, or `None` if the data cannot be decoded.
     pub fn payload(&self) -> Option<&T> {
         self.payloads.first()
+    }
+
+    /// Returns the data for the item that replaces this dead letter, or `None` for null data.
+    pub(super) fn item_data(&self) -> Option<&Bytes> {
+        (!self.is_null || !self.data.is_empty()).then_some(&self.data)
     }
 }
 
@@ -102,20 +109,21 @@ pub(super) fn truncate_reason(mut reason: String) -> String {
 const HEADER_PREFIX: &str = "dead letter: ";
 
 /// Encodes a dead letter: a header line `dead letter: <attempts> <kind> <reason length>`, the reason text, a newline,
-/// and the item's data.
-fn encode(reason: &DeadLetterReason, attempts: u32, data: &Bytes) -> Bytes {
+/// and the item's data. If the data is null, the header line has the fourth word `null`.
+fn encode(reason: &DeadLetterReason, attempts: u32, data: Option<&Bytes>) -> Bytes {
     let (kind, reason_text) = match reason {
         DeadLetterReason::Rejected(reason_text) => ("rejected", reason_text.as_str()),
         DeadLetterReason::Unreadable(reason_text) => ("unreadable", reason_text.as_str()),
         DeadLetterReason::TooManyDeliveries => ("worn", ""),
         DeadLetterReason::Unknown => ("unknown", ""),
     };
-    let header = format!("{HEADER_PREFIX}{attempts} {kind} {}\n{reason_text}\n", reason_text.len());
+    let (null, data) = data.map_or((" null", &[][..]), |data| ("", data));
+    let header = format!("{HEADER_PREFIX}{attempts} {kind} {}{null}\n{reason_text}\n", reason_text.len());
     [header.as_bytes(), data].concat().into()
 }
 
 /// Decodes the output of [`encode`]. Returns `None` if `data` is not in that format.
-fn decode(data: &Bytes) -> Option<(DeadLetterReason, u32, Bytes)> {
+fn decode(data: &Bytes) -> Option<(DeadLetterReason, u32, Option<Bytes>)> {
     let rest = data.strip_prefix(HEADER_PREFIX.as_bytes())?;
     let end = rest.iter().position(|byte| *byte == b'\n')?;
     let (line, rest) = rest.split_at_checked(end)?;
@@ -129,7 +137,8 @@ fn decode(data: &Bytes) -> Option<(DeadLetterReason, u32, Bytes)> {
         "worn" => DeadLetterReason::TooManyDeliveries,
         _ => DeadLetterReason::Unknown,
     };
-    Some((reason, attempts, data.slice_ref(item.strip_prefix(b"\n")?)))
+    let item = data.slice_ref(item.strip_prefix(b"\n")?);
+    Some((reason, attempts, (words.next() != Some("null")).then_some(item)))
 }
 
 /// The path and data of a dead letter that is about to be created.
@@ -146,7 +155,7 @@ impl<'a> PendingDeadLetter<'a> {
         name: &'a str,
         reason: &DeadLetterReason,
         attempts: u32,
-        data: &Bytes,
+        data: Option<&Bytes>,
     ) -> Self {
         let dead_path = path::join(&config.dead_letters(), name);
         PendingDeadLetter { config, dead_path, data: encode(reason, attempts, data), name }
@@ -176,8 +185,8 @@ pub(super) async fn move_to_dead_letters(
 ) -> Result<bool, Error> {
     let (lock, item) = (path::join(&config.locks(), name), path::join(&config.items(), name));
     let acl = AclForZnodeCopy::read(client, &item).await?;
-    let (data, version) = (read.data.clone().unwrap_or_default(), read.version);
-    let mut pending = PendingDeadLetter::new(config, name, reason, version.unsigned_abs(), &data);
+    let version = read.version;
+    let mut pending = PendingDeadLetter::new(config, name, reason, version.unsigned_abs(), read.data.as_ref());
     let mut backoff = Backoff::new();
     loop {
         // Reading the ACL may have waited for a reconnect or a lagging server, so check before the first attempt too.
@@ -221,9 +230,11 @@ pub(super) async fn list<T>(
     while let Some((path, result)) = reads.next(read).await {
         match result {
             Ok((encoded, stat)) => {
-                let (reason, attempts, data) = decode(&encoded).unwrap_or((DeadLetterReason::Unknown, 0, encoded));
+                let (reason, attempts, data) =
+                    decode(&encoded).unwrap_or((DeadLetterReason::Unknown, 0, Some(encoded)));
+                let (is_null, data) = (data.is_none(), data.unwrap_or_default());
                 let payloads = config.layout.read(codec, &data).unwrap_or_default();
-                letters.push(DeadLetter { path, data, reason, attempts, payloads, czxid: stat.czxid });
+                letters.push(DeadLetter { path, data, reason, attempts, payloads, czxid: stat.czxid, is_null });
             }
             Err(error) if error.is_no_node() => {}
             Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
@@ -242,7 +253,7 @@ pub(super) async fn put_back(
     config: &QueueConfig,
     dead_path: &str,
     czxid: Zxid,
-    data: &Bytes,
+    data: Option<&Bytes>,
 ) -> Result<bool, Error> {
     let stem = config.layout.stem(path::name(dead_path)).filter(|_| path::parent(dead_path) == config.dead_letters());
     let stem = stem.ok_or_else(|| foreign_letter_error(config, dead_path))?;
@@ -365,8 +376,8 @@ mod tests {
         ];
         for reason in reasons {
             for data in [&b""[..], b"\n\n", b"dead letter: 1 worn 0\n\n", &[0, 1, 0, 1, 0xff]] {
-                let data = Bytes::copy_from_slice(data);
-                let encoded = encode(&reason, 7, &data);
+                let data = Some(Bytes::copy_from_slice(data));
+                let encoded = encode(&reason, 7, data.as_ref());
                 assert_eq!(decode(&encoded), Some((reason.clone(), 7, data)));
                 assert_eq!(decode(&encoded.slice(1..)), None);
             }
@@ -375,7 +386,7 @@ mod tests {
 
     #[test]
     fn truncated_dead_letter_is_rejected() {
-        let encoded = encode(&DeadLetterReason::Rejected("why".to_owned()), 3, &Bytes::new());
+        let encoded = encode(&DeadLetterReason::Rejected("why".to_owned()), 3, None);
         for length in 0..encoded.len() {
             assert_eq!(decode(&encoded.slice(..length)), None, "{length}");
         }

@@ -337,8 +337,8 @@ impl<T> QueueDelivery<T> {
         let client = self.held.client().clone();
         let reason = DeadLetterReason::Rejected(truncate_reason(reason.into()));
         let acl = self.read_acl(&client).await?;
-        let data = self.read.data.clone().unwrap_or_default();
-        let mut pending = PendingDeadLetter::new(&self.config, path::name(&self.item), &reason, self.attempt(), &data);
+        let data = self.read.data.as_ref();
+        let mut pending = PendingDeadLetter::new(&self.config, path::name(&self.item), &reason, self.attempt(), data);
         loop {
             let moved = |multi: MultiBuilder| {
                 multi.create(&pending.dead_path, pending.data.clone(), acl.options(CreateMode::Persistent))

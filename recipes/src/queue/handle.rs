@@ -409,7 +409,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// - [`Error::Client`] if the item is [too large](Error#oversized-writes).
     pub async fn put_back(&self, letter: &DeadLetter<T>) -> Result<bool, Error> {
         let put_back = |session| async move {
-            dead_letter::put_back(&session, self.config(), &letter.path, letter.czxid, &letter.data).await
+            dead_letter::put_back(&session, self.config(), &letter.path, letter.czxid, letter.item_data()).await
         };
         across_sessions(&self.config().client().await?, put_back).await
     }

@@ -165,7 +165,7 @@ impl PreparedQueuePut {
                     // Write the data back unchanged, because it may belong to the application.
                     multi = multi.set_nullable_data(&directory, data.clone(), Version::Is(*version));
                 }
-                series.append(multi, &name, items, tail.as_ref())
+                series.append(multi, &name, items.iter().map(Some), tail.as_ref())
             });
             match put.await {
                 Err(Error::Client(error)) if error.is_bad_version() => {

@@ -42,7 +42,7 @@ pub(crate) struct OverflowedSequenceParent {
 }
 
 impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
-    /// Adds one create per item of `data` to `multi`.
+    /// Adds one create per item of `data` to `multi`. `None` stands for null data.
     ///
     /// Without `tail`, the server assigns the numbers. With `tail`, the znodes get synthetic numbers, and the multi
     /// fails with `BADVERSION` if another client has appended since `tail` was read.
@@ -50,17 +50,17 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         &self,
         multi: MultiBuilder,
         stem: &str,
-        data: impl IntoIterator<Item = &'d Bytes>,
+        data: impl IntoIterator<Item = Option<&'d Bytes>>,
         tail: Option<&OverflowedSequenceParent>,
     ) -> MultiBuilder {
         let creates = data.into_iter().enumerate();
         let Some(tail) = tail else {
             let options = self.options(CreateMode::PersistentSequential, &self.acl);
-            return creates.fold(multi, |multi, (_, data)| multi.create(stem, data.clone(), options.clone()));
+            return creates.fold(multi, |multi, (_, data)| multi.create_nullable(stem, data.cloned(), options.clone()));
         };
         creates.fold(self.claim_tail(multi, tail), |multi, (index, data)| {
             let path = format!("{stem}{}", synthetic_number(tail.last_zxid, index));
-            multi.create(&path, data.clone(), self.options(CreateMode::Persistent, &self.acl))
+            multi.create_nullable(&path, data.cloned(), self.options(CreateMode::Persistent, &self.acl))
         })
     }
 

@@ -193,7 +193,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
         let mut once = ExactlyOnceWrite::new(&client, &receipts);
         let mut tail = None;
         loop {
-            match once.commit(&description, |multi| series.append(multi, &name, [payload], tail.as_ref())).await {
+            match once.commit(&description, |multi| series.append(multi, &name, [Some(payload)], tail.as_ref())).await {
                 Err(Error::Client(error)) if error.is_node_exists() => {
                     tail = series.tail_after_collision(tail.is_some(), 1).await?;
                 }
