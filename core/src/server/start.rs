@@ -411,6 +411,7 @@ fn open_replica(
     let shared = build_shared_state(config, tree, sessions, sink);
     let replica = make_replica(config, member.zip(history), &shared, clock.now())?;
     let snapshotter = Arc::new(Snapshotter::new(config, purge, Arc::clone(&shared), Arc::clone(metrics)));
+    snapshotter.mark_corrupt(recovered.skipped_snapshots);
     finish_recovery(config, &snapshotter, needs_snapshot)?;
     let space = DiskSpaceBudget::new(config, Arc::clone(metrics));
     let mut writer = DiskWriter {

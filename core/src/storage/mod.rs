@@ -85,7 +85,7 @@ pub use recovery::{
 pub use report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport};
 pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopurge_marker};
 pub use scrub::{ScrubDamageReport, ScrubDirectories, ScrubPacer};
-pub use startup::{LocalHistoryIntegrity, RecoveredStorage, StorageStartOptions, start};
+pub use startup::{LocalHistoryIntegrity, RecoveredStorage, StorageStartOptions, TRANSFER_DIR, start};
 pub use store::{LogAndSnapshotStore, LogAndSnapshotStoreOptions};
 pub use trigger::{LogRollOrSnapshotAction, SnapshotPolicy, SnapshotTrigger};
 pub use txn_log::{TxnLog, TxnLogOptions};

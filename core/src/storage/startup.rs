@@ -27,6 +27,9 @@ const EPOCHS_SKIPPED: u32 = 10_000;
 /// The subdirectory in which the snapshot of the readable data is written.
 const SALVAGE_DIR: &str = "salvage";
 
+/// The scratch subdirectory for a backup that is being written or uploaded. [`start`] deletes its files.
+pub const TRANSFER_DIR: &str = "transfer";
+
 /// Options for [`start`].
 #[derive(Debug, Clone, Default)]
 pub struct StorageStartOptions {
@@ -92,6 +95,10 @@ pub fn start(
     for name in [RESTORE_DIR, STAGING_DIR, SALVAGE_DIR] {
         // These files only waste space, so an error must not prevent the start.
         let _ = recovery::remove_temporary_files(disk.as_ref(), &snap_dir.join(name));
+    }
+    let transfer_dir = snap_dir.join(TRANSFER_DIR);
+    for name in disk.list(&transfer_dir).unwrap_or_default() {
+        let _ = disk.remove(&transfer_dir.join(name));
     }
     // Delete any snapshot left by an interrupted `salvage` (the recovery after `menagerie accept-loss`). This is safe:
     // the old files are replaced only after the snapshot has left this directory, and a retry writes a new one.

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, CreateOptions, Version};
+use menagerie_core::server::config::PurgeInterval;
 use menagerie_core::server::{Server, ServerConfig, ServerError};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotCompression, SnapshotWriteOptions};
@@ -96,6 +97,46 @@ async fn check_orphan_cleanup(compression: Option<SnapshotCompression>) {
     let (server, client) = start(config(directory.path())).await;
     assert_eq!(client.get_data("/master").await.unwrap().0, "mine");
     close_and_stop(&client, server).await;
+}
+
+/// Regression test: a crash during a backup or a restore upload left a file of the size of a snapshot, which neither a
+/// start nor a purge removed.
+#[tokio::test]
+async fn start_removes_the_files_of_an_interrupted_transfer() {
+    let directory = tempfile::tempdir().unwrap();
+    let transfer = directory.path().join("version-2/transfer");
+    std::fs::create_dir_all(&transfer).unwrap();
+    for name in ["upload", "tmp.snapshot.5", "snapshot.5"] {
+        std::fs::write(transfer.join(name), "partial").unwrap();
+    }
+    Server::start(config(directory.path())).await.unwrap().stop().await;
+    assert_eq!(RealDisk.list(&transfer).unwrap(), Vec::<String>::new());
+}
+
+/// Regression test: the purge at startup counted the corrupt snapshots that recovery had just skipped. It kept those,
+/// and deleted the snapshot that recovery had loaded.
+#[tokio::test]
+async fn purge_does_not_count_the_snapshots_that_recovery_skipped() {
+    let directory = tempfile::tempdir().unwrap();
+    Server::start(config(directory.path())).await.unwrap().stop().await;
+    let snapshot = |epoch: u64| directory.path().join(format!("version-2/snapshot.{:x}", epoch << 32));
+    let intact = std::fs::read(snapshot(0)).unwrap();
+    let mut corrupt = intact.clone();
+    // The database id in the header is covered only by the checksum.
+    corrupt[15] ^= 1;
+    for epoch in 1..=6 {
+        std::fs::write(snapshot(epoch), if epoch <= 3 { &intact } else { &corrupt }).unwrap();
+    }
+    let autopurge_purge_interval = PurgeInterval::Every(Duration::from_hours(1));
+    let server = Server::start(ServerConfig { autopurge_purge_interval, ..config(directory.path()) }).await.unwrap();
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while snapshot(0).exists() {
+        assert!(Instant::now() < deadline, "no purge has run");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    // Stopping waits for the purge.
+    server.stop().await;
+    assert_eq!([1, 2, 3].map(|epoch| snapshot(epoch).exists()), [true; 3]);
 }
 
 /// Regression test: the count of transactions since the last snapshot was reset on every start. A server that always

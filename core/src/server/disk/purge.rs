@@ -20,22 +20,30 @@ pub(crate) struct PurgeSchedule {
     pub(crate) interval: Duration,
 }
 
-/// Finds damaged compressed snapshots, which [`storage::purge`] counts as complete. ZooKeeper leaves one behind if it
-/// stops while writing. A check decompresses the whole file, so its result is cached.
-pub(super) struct CompressedSnapshotChecker {
+/// Tracks the damaged snapshots that [`storage::purge`] counts as complete: the ones that recovery skipped, and
+/// truncated compressed ones, which ZooKeeper leaves behind if it stops while writing. Checking a compressed snapshot
+/// reads the whole file, so the result is cached.
+pub(super) struct SnapshotIntegrityChecker {
     max_entry_bytes: usize,
     /// Whether a file is intact, by its path and its length in bytes.
     results: Mutex<BTreeMap<(PathBuf, u64), bool>>,
 }
 
-impl CompressedSnapshotChecker {
+impl SnapshotIntegrityChecker {
     pub(super) fn new(config: &ServerConfig) -> Self {
-        CompressedSnapshotChecker { max_entry_bytes: config.max_entry_bytes(), results: Mutex::default() }
+        SnapshotIntegrityChecker { max_entry_bytes: config.max_entry_bytes(), results: Mutex::default() }
     }
 
     /// Records a snapshot that this server has just written, so that it is never read for a check.
     pub(super) fn mark_intact(&self, path: PathBuf, bytes: u64) {
         self.results.lock().insert((path, bytes), true);
+    }
+
+    /// Records a snapshot that recovery found corrupt. Blocks on file I/O.
+    pub(super) fn mark_corrupt(&self, path: PathBuf) {
+        if let Ok(bytes) = disk().len(&path) {
+            self.results.lock().insert((path, bytes), false);
+        }
     }
 
     /// Returns the count with which [`storage::purge`] keeps `wanted` usable snapshots in `dir`. Blocks on file I/O.
@@ -44,13 +52,13 @@ impl CompressedSnapshotChecker {
         let disk = disk();
         self.results.lock().retain(|(path, _), _| disk.len(path).is_ok());
         let files = storage::snapshot_files(disk.as_ref(), dir)?;
-        if files.len() <= wanted || files.iter().all(|file| file.compression.is_none()) {
+        if files.len() <= wanted {
             return Ok(wanted);
         }
         let (mut usable, mut damaged) = (0, 0);
         for file in files.iter().rev() {
             if usable < wanted && appears_complete(disk.as_ref(), file)? {
-                if file.compression.is_none() || self.is_intact(file, may_read)? {
+                if self.is_intact(file, may_read)? {
                     usable += 1;
                 } else {
                     damaged += 1;
@@ -64,6 +72,9 @@ impl CompressedSnapshotChecker {
         let key = (file.path.clone(), disk().len(&file.path).map_err(storage::Error::io("read", &file.path))?);
         if let Some(is_intact) = self.results.lock().get(&key) {
             return Ok(*is_intact);
+        }
+        if file.compression.is_none() {
+            return Ok(true);
         }
         if !may_read {
             return Ok(false);

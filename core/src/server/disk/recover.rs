@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::commits::CommittedZxidFileWriter;
 use super::purge::{self, PurgeSchedule};
@@ -30,6 +30,8 @@ pub(crate) struct RecoveredServerState {
     pub(crate) loss: Option<String>,
     /// Whether data may have been lost, or recovery has worked around damage such as an unreadable snapshot.
     pub(crate) has_found_damage: bool,
+    /// The corrupt snapshots that recovery skipped.
+    pub(crate) skipped_snapshots: Vec<PathBuf>,
     /// Exclusive locks on the data directories.
     pub(crate) locks: Vec<DirLock>,
     pub(crate) store: LogAndSnapshotStore,
@@ -103,6 +105,7 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
         needs_snapshot,
         history,
         has_found_damage: loss.is_some() || recovered.report.has_warnings(),
+        skipped_snapshots: recovered.report.skipped_snapshots.into_iter().map(|(path, _)| path).collect(),
         loss,
         locks,
         store,

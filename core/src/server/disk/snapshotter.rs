@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::missing::MissingDataFileCheckState;
-use super::purge::{CompressedSnapshotChecker, PurgeSchedule};
+use super::purge::{PurgeSchedule, SnapshotIntegrityChecker};
 use crate::nonpoison::Mutex;
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
@@ -33,7 +33,7 @@ pub(crate) struct Snapshotter {
     snapshot_dir: PathBuf,
     log_dir: PathBuf,
     retain: usize,
-    checker: CompressedSnapshotChecker,
+    checker: SnapshotIntegrityChecker,
     options: SnapshotWriteOptions,
     purge: Option<PurgeSchedule>,
     busy: AtomicBool,
@@ -86,7 +86,7 @@ impl Snapshotter {
             snapshot_dir: version_dir(&config.data_dir),
             log_dir: version_dir(&config.data_log_dir),
             retain: config.autopurge_snap_retain_count as usize,
-            checker: CompressedSnapshotChecker::new(config),
+            checker: SnapshotIntegrityChecker::new(config),
             options: SnapshotWriteOptions {
                 digest: config.digest_enabled,
                 last_zxid: config.serialize_last_zxid,
@@ -360,6 +360,13 @@ impl Snapshotter {
             self.checker.mark_intact(written.path, written.bytes);
         }
         Ok(())
+    }
+
+    /// Keeps purges from counting the corrupt snapshots at `paths` as retained. Blocks on file I/O.
+    pub(crate) fn mark_corrupt(&self, paths: Vec<PathBuf>) {
+        for path in paths {
+            self.checker.mark_corrupt(path);
+        }
     }
 
     /// Purges old snapshots and logs now, if purging is enabled. Decompressing a snapshot would stall the disk thread,

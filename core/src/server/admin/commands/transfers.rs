@@ -12,6 +12,7 @@ use crate::server::ServerContext;
 use crate::server::admin::request::HttpRequest;
 use crate::server::config::directories::disk;
 use crate::server::disk::space::backup_fits;
+use crate::storage::TRANSFER_DIR;
 
 /// The locks that keep the admin server's `snapshot` and `restore` commands from using the same memory and directories
 /// at once. A command that finds a lock taken fails instead of waiting.
@@ -68,13 +69,13 @@ fn try_lock<T>(lock: &Arc<Mutex<T>>, context: &ServerContext) -> Result<OwnedMut
     guard.ok_or_else(|| AdminError::new(StatusCode::TOO_MANY_REQUESTS, "another snapshot or restore is under way"))
 }
 
-/// Temporary directory for one transfer, removed on drop. The next transfer removes any files left by a crash.
+/// Temporary directory for one transfer, removed on drop. The next start removes any files left by a crash.
 pub(super) struct BackupRestoreTempDir(pub(super) PathBuf);
 
 impl BackupRestoreTempDir {
     /// Creates the empty scratch directory, removing any leftover one. Blocks on file I/O.
     pub(super) fn new(context: &ServerContext) -> Result<Self, AdminError> {
-        let dir = context.snapshot_dir.join("transfer");
+        let dir = context.snapshot_dir.join(TRANSFER_DIR);
         remove(&dir).and_then(|()| disk().create_dir_all(&dir)).map_err(failed_at(&dir))?;
         Ok(BackupRestoreTempDir(dir))
     }
