@@ -211,6 +211,9 @@ impl ClientBuilder {
     /// ([`ConnectFailure::NoTicket`](super::ConnectFailure::NoTicket)). If the server rejects the ticket, the client
     /// ends in [`SessionState::AuthFailed`](super::SessionState::AuthFailed).
     ///
+    /// The ticket is for a name in [`hosts`](Self::hosts), not for one of its addresses. List each server under its own
+    /// name, unless the servers share a principal.
+    ///
     /// ```
     /// # use menagerie_core::client::{Client, Error};
     /// use menagerie_core::security::sasl::KerberosConfig;
