@@ -38,6 +38,12 @@ impl ServerConfigDraft {
                 property.key
             )));
         }
+        if self.config.ensemble.is_none() && !self.config.standalone_enabled {
+            return Err(self.contradiction(
+                "standaloneEnabled=false, but no server is listed: add the server.N lines or dynamicConfigFile, or \
+                 remove standaloneEnabled to run standalone",
+            ));
+        }
         let Some(ensemble) = &self.config.ensemble else { return Ok(()) };
         let (participants, observers) = (ensemble.participant_count(), ensemble.observer_count());
         if participants == 0 {

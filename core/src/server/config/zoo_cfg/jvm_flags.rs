@@ -68,6 +68,11 @@ pub(super) fn settings(flags: &str) -> Vec<PropertyEntry> {
     settings
 }
 
+/// Returns whether ZooKeeper reads `key` only as a flag. It prefixes unknown keys in `zoo.cfg` with `zookeeper.`.
+pub(super) fn is_flag_only(key: &str) -> bool {
+    has_prefix(&UNPREFIXED_KEYS, key) && key != "jute.maxbuffer.extrasize"
+}
+
 fn has_prefix(names: &[&str], key: &str) -> bool {
     names.iter().any(|name| key.starts_with(name))
 }

@@ -193,9 +193,17 @@ impl ServerConfigDraft {
         let blank = ServerConfig { client_address: None, data_dir: PathBuf::new(), ..ServerConfig::default() };
         let mut draft = Self { file: file.to_owned(), config: blank, digest_auth_enabled: true, ..Self::default() };
         let mut properties = parse_properties(file, bytes)?;
-        let in_flags = jvm_flags::settings(flags).into_iter();
-        let not_in_file = in_flags.filter(|setting| properties.iter().all(|property| property.key != setting.key));
-        let not_in_file: Vec<PropertyEntry> = not_in_file.collect();
+        let mut not_in_file = Vec::new();
+        for flag in jvm_flags::settings(flags) {
+            match properties.iter().rfind(|property| property.key == flag.key) {
+                None => not_in_file.push(flag),
+                Some(line) if line.value != flag.value && jvm_flags::is_flag_only(&flag.key) => {
+                    let flag = format!("-D{}={}", flag.key, flag.value);
+                    draft.warn(line, format!("overrides {flag}, although ZooKeeper uses only the flag: remove one"));
+                }
+                Some(_) => {}
+            }
+        }
         // The flags come first, so that the file also takes precedence if it uses another name for the same setting.
         properties.splice(..0, not_in_file);
         draft.disabled_prefixes = keys::disabled_prefixes(&properties);

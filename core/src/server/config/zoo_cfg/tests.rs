@@ -155,7 +155,6 @@ fn every_key_sets_its_own_field() {
         ("autopurge.snapRetainCount=4", |c| c.autopurge_snap_retain_count = 4),
         ("autopurge.purgeInterval=1", |c| c.autopurge_purge_interval = PurgeInterval::Every(Duration::from_hours(1))),
         ("autopurge.purgeInterval=0", |c| c.autopurge_purge_interval = PurgeInterval::Never),
-        ("standaloneEnabled=False", |c| c.standalone_enabled = false),
         ("reconfigEnabled=TRUE", |c| c.reconfig_enabled = true),
         ("globalOutstandingLimit=7", |c| c.global_outstanding_limit = 7),
         ("preAllocSize=64", |c| c.pre_alloc_kb = 64),
@@ -567,7 +566,7 @@ fn distributed_mode_depends_on_participants_and_standalone_enabled() {
     let table = [
         ("", false),
         ("server.1=a:1:2", false),
-        ("server.1=a:1:2\nstandaloneEnabled=false", true),
+        ("server.1=a:1:2\nstandaloneEnabled=False", true),
         ("server.1=a:1:2\nserver.2=b:1:2", true),
         ("server.1=a:1:2\nserver.2=b:1:2:observer\nstandaloneEnabled=false", true),
     ];
@@ -668,6 +667,26 @@ fn file_overrides_a_jvm_flag_with_another_name() {
     let flags = "-Dzookeeper.admin.rateLimiterIntervalInMS=300000";
     let draft = ServerConfigDraft::parse("zoo.cfg", b"dataDir=/d\nadmin.snapshot.minIntervalSeconds=10", flags);
     assert_eq!(draft.unwrap().finish(None, None).unwrap().admin.snapshot_interval_s, 10);
+}
+
+/// Regression test: a line that ZooKeeper ignores silently replaced the JVM flag that ZooKeeper had been using.
+#[test]
+fn overriding_a_flag_that_zookeeper_prefers_causes_a_warning() {
+    let warnings = |line: &str, flags| {
+        let draft = ServerConfigDraft::parse("zoo.cfg", format!("dataDir=/d\n{line}").as_bytes(), flags);
+        logged_warnings(&draft.unwrap().finish(None, None).unwrap())
+    };
+    let different = warnings("jute.maxbuffer=2097152", "-Djute.maxbuffer=4194304");
+    assert!(different.len() == 1 && different[0].contains("-Djute.maxbuffer=4194304"), "{different:?}");
+    assert_eq!(warnings("jute.maxbuffer=2097152", "-Djute.maxbuffer=2097152"), Vec::<String>::new());
+    assert_eq!(warnings("snapCount=7", "-Dzookeeper.snapCount=8"), Vec::<String>::new());
+}
+
+/// Regression test: if a template rendered no `server.N` lines, each member started as a separate standalone server.
+#[test]
+fn standalone_disabled_without_servers_is_refused() {
+    let error = read_as(1, &format!("dataDir=/d\n{LIMITS}standaloneEnabled=false")).unwrap_err();
+    assert!(error.to_string().contains("no server is listed"), "{error}");
 }
 
 /// Regression test: a `server.N` line that a script had appended twice stopped the server.
