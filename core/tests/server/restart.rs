@@ -113,7 +113,7 @@ async fn start_removes_the_files_of_an_interrupted_transfer() {
     assert_eq!(RealDisk.list(&transfer).unwrap(), Vec::<String>::new());
 }
 
-/// Regression test: the purge at startup counted the corrupt snapshots that recovery had just skipped. It kept those,
+/// Regression test: the purge at startup counted the corrupt snapshots that recovery had just skipped. It kept them,
 /// and deleted the snapshot that recovery had loaded.
 #[tokio::test]
 async fn purge_does_not_count_the_snapshots_that_recovery_skipped() {
