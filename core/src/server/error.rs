@@ -29,8 +29,8 @@ pub enum ServerError {
     },
     /// `datadir.autocreate=false`, and a directory is missing.
     #[error(
-        "{} does not exist, and datadir.autocreate=false: mount or create it, or correct dataDir and \
-         dataLogDir", directory.display()
+        "{} does not exist, and datadir.autocreate=false: mount its disk, or correct dataDir and dataLogDir; \
+         create it only for a new server", directory.display()
     )]
     NoDirectory {
         /// The missing directory.

@@ -287,7 +287,12 @@ async fn missing_directory_is_created_unless_autocreate_is_off() {
     let forbidden = ServerConfig { datadir_autocreate: false, ..config(&missing) };
     let refused = Server::start(forbidden.clone()).await.unwrap_err();
     assert!(matches!(refused, ServerError::NoDirectory { .. }) && !missing.exists(), "{refused}");
+    // Regression cases: the mount point of a disk that is not mounted exists, and was accepted.
     std::fs::create_dir_all(&missing).unwrap();
+    assert_matches!(Server::start(forbidden.clone()).await.err(), Some(ServerError::NoDirectory { .. }));
+    std::fs::create_dir(missing.join("version-2")).unwrap();
+    let log_unmounted = ServerConfig { data_log_dir: directory.path().to_owned(), ..forbidden.clone() };
+    assert_matches!(Server::start(log_unmounted).await.err(), Some(ServerError::NoDirectory { .. }));
     Server::start(forbidden).await.unwrap().stop().await;
     std::fs::remove_dir_all(&missing).unwrap();
     Server::start(config(&missing)).await.unwrap().stop().await;

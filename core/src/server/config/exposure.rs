@@ -69,8 +69,9 @@ fn addresses_without_client_auth(config: &ServerConfig, plain: Option<SocketAddr
 
 fn is_open(config: &ServerConfig, address: SocketAddr, tree: &DataTree) -> bool {
     let auth = &config.auth;
-    // One of the schemes is enough, and every client has an `ip` identity.
-    let requires_auth = !auth.enforced_schemes.is_empty() && auth.enforced_schemes.iter().all(|scheme| scheme != "ip");
+    // One of the schemes is enough, and neither `ip` nor `digest` has a list of users.
+    let has_users = |scheme: &String| !matches!(scheme.as_str(), "ip" | "digest");
+    let requires_auth = !auth.enforced_schemes.is_empty() && auth.enforced_schemes.iter().all(has_users);
     !address.ip().is_loopback()
         && !requires_auth
         && tree.node("/").is_some_and(|root| auth::permits(auth, root.acl(), &[], MODIFY_PERMS))
@@ -108,13 +109,14 @@ mod tests {
         assert!(!is_open(&config, everywhere, &tree));
     }
 
-    /// Regression test: `enforce.auth.schemes=digest,ip` suppressed the warning about an open port, although a client
-    /// needs only one of the schemes and every client has an `ip` identity.
+    /// Regression test: enforcing a scheme that has no list of users suppressed the warning about an open port.
     #[test]
-    fn port_is_open_if_ip_is_among_the_enforced_schemes() {
-        let mut config = ServerConfig::default();
-        config.auth.enforced_schemes = vec!["digest".to_owned(), "ip".to_owned()];
-        assert!(is_open(&config, SocketAddr::from(([0, 0, 0, 0], 1)), &DataTree::new()));
+    fn port_is_open_if_an_enforced_scheme_admits_everyone() {
+        for schemes in [&["sasl", "ip"][..], &["sasl", "digest"], &["digest"]] {
+            let mut config = ServerConfig::default();
+            config.auth.enforced_schemes = schemes.iter().map(|&scheme| scheme.to_owned()).collect();
+            assert!(is_open(&config, SocketAddr::from(([0, 0, 0, 0], 1)), &DataTree::new()), "{schemes:?}");
+        }
     }
 
     /// Regression test: the warning advised setting an ACL on `/`, which has no effect with `skipACL=yes`.

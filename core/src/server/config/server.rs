@@ -82,7 +82,7 @@ pub struct ServerConfig {
     /// `snapshot.compression.method`: compression for new snapshots. All formats can be read regardless of this
     /// setting.
     pub snapshot_compression: Option<SnapshotCompression>,
-    /// `datadir.autocreate`: create missing data directories. If off, a missing directory is a startup error.
+    /// `datadir.autocreate`: create missing data directories. If off, a missing `version-2` is a startup error.
     pub datadir_autocreate: bool,
     /// `db.autocreate`: start with an empty tree if there is no data.
     ///

@@ -192,11 +192,12 @@ pub(crate) fn directories(config: &ServerConfig) -> [&Path; 2] {
     [&config.data_dir, &config.data_log_dir]
 }
 
-/// Checks that `dataDir` and `dataLogDir` exist, for `datadir.autocreate=false`. Subdirectories are still created.
+/// Checks that `version-2` exists in `dataDir` and `dataLogDir`, for `datadir.autocreate=false`. Checking the parents
+/// would not do, because a mount point exists even if its disk is not mounted.
 fn require_directories(config: &ServerConfig) -> Result<(), ServerError> {
-    for directory in directories(config) {
-        if disk().list(directory).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
-            return Err(ServerError::NoDirectory { directory: directory.to_owned() });
+    for directory in directories(config).map(version_dir) {
+        if disk().list(&directory).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+            return Err(ServerError::NoDirectory { directory });
         }
     }
     Ok(())

@@ -25,8 +25,8 @@ pub(super) const SASL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("ensembleAuthName", |d, v| put(&mut d.sasl.ensemble_names, Ok(words(v)))),
     ("sessionRequireClientSASLAuth", |d, v| put(&mut d.sasl.required, v.boolean())),
     ("java.security.krb5.conf", |d, v| put(&mut d.sasl.krb5_conf, v.text().map(|file| Some(PathBuf::from(file))))),
-    ("kerberos.removeHostFromPrincipal", |d, v| put(&mut d.sasl.principal_mapping.remove_host, v.boolean())),
-    ("kerberos.removeRealmFromPrincipal", |d, v| put(&mut d.sasl.principal_mapping.remove_realm, v.boolean())),
+    ("kerberos.removeHostFromPrincipal", |d, v| put(&mut d.sasl.principal_mapping.remove_host, v.exact_boolean())),
+    ("kerberos.removeRealmFromPrincipal", |d, v| put(&mut d.sasl.principal_mapping.remove_realm, v.exact_boolean())),
     ("security.auth_to_local", |d, v| put(&mut d.sasl.principal_mapping.rules, v.0.parse().map_err(|bad: ParseAuthToLocalError| InvalidConfigValue::new(bad.to_string())))),
 ];
 

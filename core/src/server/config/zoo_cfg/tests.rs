@@ -682,6 +682,18 @@ fn overriding_a_flag_that_zookeeper_prefers_causes_a_warning() {
     assert_eq!(warnings("snapCount=7", "-Dzookeeper.snapCount=8"), Vec::<String>::new());
 }
 
+/// Regression test: ZooKeeper reads `True` as false for these keys, so a migration changed the clients' identities.
+#[test]
+fn principal_mapping_is_enabled_only_by_lower_case_true() {
+    for key in ["kerberos.removeHostFromPrincipal", "kerberos.removeRealmFromPrincipal"] {
+        let error = read_lines(&format!("{key}=True")).unwrap_err().to_string();
+        assert!(error.contains("in lower case"), "{error}");
+        for value in ["true", "False"] {
+            read_lines(&format!("{key}={value}")).unwrap();
+        }
+    }
+}
+
 /// Regression test: if a template rendered no `server.N` lines, each member started as a separate standalone server.
 #[test]
 fn standalone_disabled_without_servers_is_refused() {

@@ -51,6 +51,14 @@ impl RawConfigValue<'_> {
         self.keyword(&[("true", true), ("false", false)])
     }
 
+    /// Parses `true` or `false` for a key of which ZooKeeper reads only the lower-case `true` as true.
+    pub(super) fn exact_boolean(self) -> Result<bool, InvalidConfigValue> {
+        match self.boolean() {
+            Ok(value) if !value || self.0 == "true" => Ok(value),
+            _ => Err(InvalidConfigValue("true or false, in lower case".to_owned())),
+        }
+    }
+
     /// Parses `yes` or `no`. ZooKeeper changes the key's `default` only for the exact lower-case word, so other
     /// spellings, such as `YES` or `true`, are accepted only if they mean that default.
     pub(super) fn yes_no(self, default: bool) -> Result<bool, InvalidConfigValue> {
