@@ -1,16 +1,12 @@
 //! Selects the snapshot from which the state is rebuilt after a log truncation, and the snapshots that must be removed.
 
-use std::collections::HashSet;
-use std::hash::BuildHasher;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use foldhash::fast::FixedState;
-
 use super::file_names::snapshot_files;
-use super::snapshot::{self, SnapshotItem, SnapshotReader};
+use super::snapshot::{self, SnapshotItem};
 use super::{Disk, Error, LogIterator, SnapshotFile};
-use crate::state::tree::{CONFIG_PATH, TreeLoadError};
+use crate::state::tree::CONFIG_PATH;
 use crate::wire::Zxid;
 
 /// The snapshot to recover from after a truncation, and the snapshots that the truncation must remove.
@@ -63,27 +59,15 @@ pub fn base_snapshot(
 }
 
 /// Returns whether the snapshot in `file` shows a transaction after `to`. Fails if recovery would reject the file.
-///
-/// Does not build the snapshot's tree, because a running server may lack the memory for a second one.
 fn has_later_changes(disk: &dyn Disk, file: &SnapshotFile, to: Zxid, limit: usize) -> Result<bool, Error> {
-    let mut reader = SnapshotReader::open(disk, file, limit)?;
-    let hash = |path: &str| FixedState::default().hash_one(path);
-    let (mut path_hashes, mut has_later_znode) = (HashSet::with_hasher(FixedState::default()), false);
-    while let Some(item) = reader.next_item()? {
-        let SnapshotItem::Node { path, stat, .. } = item else { continue };
-        // The root has an empty path.
-        if !path.is_empty() && !path.rsplit_once('/').is_some_and(|(parent, _)| path_hashes.contains(&hash(parent))) {
-            return Err(Error::corrupt(&file.path, reader.offset(), TreeLoadError::NoParent { path }.to_string()));
+    let mut has_later_znode = false;
+    let reader = snapshot::verify_and_visit(disk, file, limit, |item| {
+        if let SnapshotItem::Node { path, stat, .. } = item {
+            // The `mzxid` of the config znode is a config version, which a leader may set without a transaction.
+            has_later_znode |= path != CONFIG_PATH && stat.mzxid.max(stat.pzxid) > to;
         }
-        path_hashes.insert(hash(&path));
-        // The `mzxid` of the config znode is a config version, which a leader may set without a transaction.
-        has_later_znode |= path != CONFIG_PATH && stat.mzxid.max(stat.pzxid) > to;
-    }
-    if path_hashes.is_empty() {
-        return Err(Error::corrupt(&file.path, reader.offset(), "it has no znodes"));
-    }
+    })?;
     let digest_zxid = reader.digest().map(|digest| digest.zxid);
-    snapshot::check_name(file, digest_zxid)?;
     // ZooKeeper's digest can be one transaction behind the znodes, so a digest at exactly `to` is not conclusive.
     Ok(digest_zxid.filter(|zxid| *zxid != to).map_or(has_later_znode, |zxid| zxid > to))
 }

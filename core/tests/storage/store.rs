@@ -411,7 +411,8 @@ fn snapshot_with_a_missing_parent_is_not_a_truncation_base() {
     let name = bytes.windows(9).position(|name| name == b"zookeeper").unwrap();
     bytes[name..name + 9].copy_from_slice(b"zpmleeper");
     disk.insert_file(&path, &bytes);
-    snapshot::verify(&disk, &snapshot_files(&disk, dir).unwrap()[1], 1 << 20).unwrap();
+    let mut reader = snapshot::SnapshotReader::open(&disk, &snapshot_files(&disk, dir).unwrap()[1], 1 << 20).unwrap();
+    while reader.next_item().expect("the checksums must be valid").is_some() {}
     assert_eq!(base(), Zxid::ZERO);
 }
 

@@ -182,7 +182,7 @@ fn newest_snapshot(disk: &dyn Disk, directory: &Path, max_length: usize) -> Resu
     Ok(None)
 }
 
-/// Returns whether a snapshot is complete, and has valid checksums and a matching name. Reads the whole file.
+/// Returns whether a snapshot is complete, and has valid checksums, structure and name. Reads the whole file.
 pub(super) fn is_intact_snapshot(
     disk: &dyn Disk,
     file: &SnapshotFile,

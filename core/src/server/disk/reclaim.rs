@@ -335,7 +335,7 @@ impl DiskSpaceReclaimJob {
         first_error.map_or(Ok(None), Err)
     }
 
-    /// Reads `file` to its end, which verifies its checksums and name, and records how well it is compressed.
+    /// Verifies the checksums, structure and name of `file`, and records how well it is compressed.
     fn verify(&self, file: &SnapshotFile) -> Result<(), storage::Error> {
         let uncompressed = storage::snapshot::verify(disk().as_ref(), file, self.max_entry_bytes)?;
         if file.compression.is_some()
@@ -497,20 +497,26 @@ mod tests {
     }
 
     /// Regression test: a damaged newest snapshot made every early purge fail, so a full disk stayed full. If the
-    /// newest snapshot held an earlier state than the zxid in its name, the purge deleted the only one that recovery
-    /// accepts.
+    /// newest snapshot held an earlier state than the zxid in its name, or a znode without a parent, the purge deleted
+    /// the only one that recovery accepts.
     #[test]
     fn purge_keeps_the_newest_snapshot_that_recovery_accepts() {
-        for damage in ["older than its name", "truncated", "flipped bit"] {
+        for damage in ["older than its name", "truncated", "flipped bit", "missing parent"] {
             let server = LowSpaceServer::new(TreeIntegrityStatus::Exact, None);
             server.copy_snapshot("snapshot.0");
             let mut bytes = std::fs::read(server.dir.join("snapshot.1")).unwrap();
             match damage {
                 "truncated" => bytes.truncate(1000),
                 "flipped bit" => bytes[100_000] ^= 1,
+                "missing parent" => {
+                    // Adding 1, -2 and 1 to consecutive bytes keeps the Adler-32 checksum.
+                    let name = bytes.windows(9).position(|name| name == b"zookeeper").unwrap();
+                    bytes[name..name + 9].copy_from_slice(b"zpmleeper");
+                }
                 _ => {}
             }
-            std::fs::write(server.dir.join("snapshot.9"), bytes).unwrap();
+            let name = if damage == "older than its name" { "snapshot.9" } else { "snapshot.2" };
+            std::fs::write(server.dir.join(name), bytes).unwrap();
             for log in ["log.2", "log.5"] {
                 std::fs::write(server.dir.join(log), "transactions").unwrap();
             }

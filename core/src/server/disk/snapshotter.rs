@@ -356,7 +356,7 @@ impl Snapshotter {
         let _ = self.unsaved_changes.compare_exchange(unsaved, 0, Ordering::AcqRel, Ordering::Acquire);
         self.metrics.snapshot_time.add(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
         tracing::info!(file = %written.path.display(), "snapshot written");
-        if self.purge.is_some() && self.options.compression.is_some() {
+        if self.purge.is_some() {
             self.checker.mark_intact(written.path, written.bytes);
         }
         Ok(())

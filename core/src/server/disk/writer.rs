@@ -511,6 +511,7 @@ impl DiskWriter {
     fn reload(&mut self) -> Result<TreeAndSessions, Error> {
         let recovered = self.store.reload()?;
         tracing::info!("{}", recovered.report);
+        self.snapshotter.mark_corrupt(recovered.report.skipped_snapshots.into_iter().map(|(path, _)| path).collect());
         Ok((recovered.tree, recovered.sessions))
     }
 
@@ -687,6 +688,22 @@ mod tests {
         let sender = DiskTaskSender(Arc::clone(&writer.queue));
         sender.send(&mut vec![DiskTask::Append(batch)]).unwrap();
         sender
+    }
+
+    /// Regression test: a purge counted the corrupt snapshots that a reload had skipped, and deleted the loaded one.
+    #[test]
+    fn purge_keeps_the_snapshot_that_a_reload_used() {
+        let (home, _received, mut writer) = new_writer(None);
+        writer.snapshotter.write().unwrap();
+        let path = |epoch: u64| home.path().join(format!("version-2/snapshot.{:x}", epoch << 32));
+        let mut corrupt = std::fs::read(path(0)).unwrap();
+        corrupt[15] ^= 1;
+        for epoch in 1..=3 {
+            std::fs::write(path(epoch), &corrupt).unwrap();
+        }
+        writer.reload().unwrap();
+        writer.snapshotter.purge();
+        assert!(path(0).exists());
     }
 
     /// Regression test: only a timer made inline writes wake the disk thread to check for low space. A single fast

@@ -17,8 +17,8 @@ pub use image::{LoadedSnapshotImage, appears_complete, detect_compression, read,
 pub use items::SnapshotItem;
 pub use reader::{SnapshotDigest, SnapshotReader};
 pub(super) use receive::save_stream;
-pub(super) use verify::check_name;
 pub use verify::verify;
+pub(super) use verify::{check_name, verify_and_visit};
 pub use write::{
     SnapshotWriteOptions, WrittenSnapshot, sizes_with_compression, write, write_once_logged, write_stream,
 };
