@@ -1,6 +1,6 @@
 //! The items that a consumer skips because it can neither claim nor move them, and the time at which it retries them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use menagerie_core::wire::Zxid;
@@ -18,7 +18,8 @@ const SCAN_TIME_FACTOR: u32 = 4;
 /// A *scan* is a series of skips during which no take starts or runs out of items.
 #[derive(Debug, Default)]
 pub(super) struct SkippedQueueItems {
-    names: BTreeSet<String>,
+    /// Each name, and the time by which its skip postponed the retry.
+    names: BTreeMap<String, Duration>,
     retry_at: Option<Instant>,
     /// The time of the current scan's latest skip.
     last_skip: Option<Instant>,
@@ -32,16 +33,20 @@ impl SkippedQueueItems {
         let now = Instant::now();
         let scan_time = self.last_skip.replace(now).map_or(Duration::ZERO, |last_skip| now - last_skip);
         // Limit each step, because it can include an outage, or a time in which the take was not polled.
-        *self.retry_at.get_or_insert(now + MIN_RETRY_DELAY) += (scan_time * SCAN_TIME_FACTOR).min(MIN_RETRY_DELAY);
-        self.names.insert(name.to_owned());
+        let delay = (scan_time * SCAN_TIME_FACTOR).min(MIN_RETRY_DELAY);
+        *self.retry_at.get_or_insert(now + MIN_RETRY_DELAY) += delay;
+        *self.names.entry(name.to_owned()).or_default() += delay;
     }
 
+    /// Removes a deleted item. A rescan will not read it, so it no longer postpones the retry.
     pub(super) fn remove(&mut self, name: &str) {
-        self.names.remove(name);
+        if let Some((delay, retry_at)) = self.names.remove(name).zip(self.retry_at.as_mut()) {
+            *retry_at -= delay;
+        }
     }
 
     pub(super) fn contains(&self, name: &str) -> bool {
-        self.names.contains(name)
+        self.names.contains_key(name)
     }
 
     /// Ends the current scan, so that the time until the next skip does not postpone the retry.
@@ -78,6 +83,18 @@ impl SkippedQueueItems {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn deleted_items_do_not_postpone_the_retry() {
+        let mut skipped = SkippedQueueItems::default();
+        skipped.insert("remains");
+        for number in 0..61 {
+            tokio::time::advance(MIN_RETRY_DELAY / 60).await;
+            skipped.insert(&number.to_string());
+            skipped.remove(&number.to_string());
+        }
+        assert!(skipped.clear_if_expired());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn skips_in_separate_scans_do_not_postpone_the_retry() {
