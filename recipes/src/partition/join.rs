@@ -1,4 +1,4 @@
-//! The builder for joining a partition.
+//! The builder for joining the group of members that divide a `Partitioner`'s items.
 
 use std::pin::Pin;
 use std::sync::Arc;

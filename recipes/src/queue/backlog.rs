@@ -25,7 +25,7 @@ use crate::common::random;
 use crate::common::retry::optional;
 use crate::common::weak_value_map::WeakValueMap;
 use crate::reliable_write::cleanup;
-use crate::watch::child_tracker::{ChildChange, ChildChangeWatch};
+use crate::watch::child_tracker::{ChildChangeWatch, ChildCreatedOrDeleted};
 
 /// Under contention, a consumer picks at random from this many of the first free items, so that consumers do not all
 /// compete for the same one.
@@ -436,11 +436,11 @@ impl CachedQueueView {
             && let Poll::Ready(change) = self.items.poll(context)
         {
             match change {
-                Some(ChildChange::Created(name)) => {
+                Some(ChildCreatedOrDeleted::Created(name)) => {
                     config.check_layout(std::slice::from_ref(&name))?;
                     self.index.add(&name);
                 }
-                Some(ChildChange::Deleted(name)) => {
+                Some(ChildCreatedOrDeleted::Deleted(name)) => {
                     self.index.remove(&name);
                     skipped.remove(&name);
                 }
@@ -461,11 +461,11 @@ impl CachedQueueView {
             && let Poll::Ready(change) = self.locks.poll_with_writes(context, |name| state.on_lock_written(name))
         {
             match &change {
-                Some(ChildChange::Created(name)) => self.index.lock(name),
-                Some(ChildChange::Deleted(name)) => self.index.unlock(name),
+                Some(ChildCreatedOrDeleted::Created(name)) => self.index.lock(name),
+                Some(ChildCreatedOrDeleted::Deleted(name)) => self.index.unlock(name),
                 None => {}
             }
-            if let Some(ChildChange::Created(name) | ChildChange::Deleted(name)) = change {
+            if let Some(ChildCreatedOrDeleted::Created(name) | ChildCreatedOrDeleted::Deleted(name)) = change {
                 self.hidden.remove(&name);
                 explained.extend(state.missed.get(&name).cloned());
             }

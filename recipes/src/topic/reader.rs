@@ -23,7 +23,7 @@ use crate::common::pipeline::PipelinedReads;
 use crate::common::retry::until_answered;
 use crate::common::server_clock::created_at;
 use crate::reliable_write::parents::{self, MissingParentPolicy};
-use crate::watch::child_tracker::{ChildChange, ChildChangeWatch};
+use crate::watch::child_tracker::{ChildChangeWatch, ChildCreatedOrDeleted};
 
 /// The number of message reads that are normally pipelined ahead of the subscriber.
 const READ_AHEAD: usize = 32;
@@ -272,8 +272,8 @@ impl<T: Send + 'static> TopicReader<T> {
             && let Poll::Ready(change) = self.names.poll(context)
         {
             match change {
-                Some(ChildChange::Created(name)) => self.on_created(name),
-                Some(ChildChange::Deleted(name)) => {
+                Some(ChildCreatedOrDeleted::Created(name)) => self.on_created(name),
+                Some(ChildCreatedOrDeleted::Deleted(name)) => {
                     sequence_number(&name).and_then(|sequence| self.listed.remove(&sequence));
                 }
                 None => {}

@@ -22,7 +22,7 @@ pub(crate) struct ChildChangeWatch {
 
 /// The creation or deletion of one child.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum ChildChange {
+pub(crate) enum ChildCreatedOrDeleted {
     Created(String),
     Deleted(String),
 }
@@ -62,7 +62,7 @@ impl ChildChangeWatch {
     /// Polls for the next change since the last listing or poll.
     ///
     /// Returns `Ready(None)` if the change is unknown and the children must be listed again.
-    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<ChildChange>> {
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<ChildCreatedOrDeleted>> {
         self.poll_with_writes(context, |_| {})
     }
 
@@ -72,7 +72,7 @@ impl ChildChangeWatch {
         &mut self,
         context: &mut Context<'_>,
         mut on_write: impl FnMut(&str),
-    ) -> Poll<Option<ChildChange>> {
+    ) -> Poll<Option<ChildCreatedOrDeleted>> {
         let change = loop {
             let event = match &mut self.watch {
                 ChildChangeWatchState::Persistent(watch) => ready!(pin!(watch.next()).poll(context)),
@@ -203,11 +203,11 @@ impl ChildChangeWatch {
     }
 }
 
-fn child_change(event: &WatchedEvent) -> Option<ChildChange> {
+fn child_change(event: &WatchedEvent) -> Option<ChildCreatedOrDeleted> {
     let name = path::name(&event.path).to_owned();
     match event.kind {
-        WatchedEventKind::NodeCreated => Some(ChildChange::Created(name)),
-        WatchedEventKind::NodeDeleted => Some(ChildChange::Deleted(name)),
+        WatchedEventKind::NodeCreated => Some(ChildCreatedOrDeleted::Created(name)),
+        WatchedEventKind::NodeDeleted => Some(ChildCreatedOrDeleted::Deleted(name)),
         _ => None,
     }
 }
@@ -236,8 +236,8 @@ mod tests {
             }
             match names.poll(&mut context) {
                 Poll::Pending => return Ok(observed),
-                Poll::Ready(Some(ChildChange::Created(name))) => observed.push(format!("+{name}")),
-                Poll::Ready(Some(ChildChange::Deleted(name))) => observed.push(format!("-{name}")),
+                Poll::Ready(Some(ChildCreatedOrDeleted::Created(name))) => observed.push(format!("+{name}")),
+                Poll::Ready(Some(ChildCreatedOrDeleted::Deleted(name))) => observed.push(format!("-{name}")),
                 Poll::Ready(None) => {}
             }
         }

@@ -11,7 +11,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use menagerie_core::client::Client;
 use menagerie_core::wire::{Stat, path};
 
-use super::child_tracker::{ChildChange, ChildChangeWatch};
+use super::child_tracker::{ChildChangeWatch, ChildCreatedOrDeleted};
 use crate::common::error::Error;
 use crate::common::paths::is_system_znode;
 use crate::common::pipeline::PipelinedReads;
@@ -116,7 +116,7 @@ impl WatchedChildrenCache {
             && let Poll::Ready(change) = self.names.poll(context)
         {
             // A cached child's own watch reports its deletion.
-            if let Some(ChildChange::Created(name)) = change {
+            if let Some(ChildCreatedOrDeleted::Created(name)) = change {
                 self.unread.insert(name);
             }
         }

@@ -19,7 +19,7 @@ pub(super) struct ZnodeContentsWalk {
     walk: TreeWalk,
     /// Whether to skip the `/zookeeper` subtree, which holds server metadata.
     skips_system: bool,
-    inflight: VecDeque<PendingContentsWalkItem>,
+    inflight: VecDeque<InflightZnodeWalkItem>,
     inflight_bytes: usize,
     is_exhausted: bool,
 }
@@ -54,7 +54,7 @@ struct PendingZnodeRead {
     acl: Call<(Vec<Acl>, Stat)>,
 }
 
-enum PendingContentsWalkItem {
+enum InflightZnodeWalkItem {
     Znode(Box<PendingZnodeRead>),
     Denied(String),
 }
@@ -76,8 +76,8 @@ impl ZnodeContentsWalk {
             self.prefetch().await?;
             let PendingZnodeRead { node, data, acl } = match self.inflight.pop_front() {
                 None => return Ok(None),
-                Some(PendingContentsWalkItem::Denied(path)) => return Ok(Some(ZnodeWalkItem::Denied(path))),
-                Some(PendingContentsWalkItem::Znode(fetch)) => *fetch,
+                Some(InflightZnodeWalkItem::Denied(path)) => return Ok(Some(ZnodeWalkItem::Denied(path))),
+                Some(InflightZnodeWalkItem::Znode(fetch)) => *fetch,
             };
             self.inflight_bytes -= node.stat.data_length.max(0) as usize;
             let (data, acl) = (data.await, acl.await);
@@ -104,12 +104,12 @@ impl ZnodeContentsWalk {
                     self.inflight_bytes += node.stat.data_length.max(0) as usize;
                     let (data, acl) = (self.client.get_nullable_data(&node.path), self.client.get_acl(&node.path));
                     let read = Box::new(PendingZnodeRead { node, data, acl });
-                    self.inflight.push_back(PendingContentsWalkItem::Znode(read));
+                    self.inflight.push_back(InflightZnodeWalkItem::Znode(read));
                 }
                 Some(Err(error)) => {
                     let path = denied_path(error)?;
                     if !(self.skips_system && is_system(&self.client, &path)) {
-                        self.inflight.push_back(PendingContentsWalkItem::Denied(path));
+                        self.inflight.push_back(InflightZnodeWalkItem::Denied(path));
                     }
                 }
             }

@@ -42,8 +42,8 @@ const NAMES_PER_ZXID: usize = 100_000;
 
 /// The task size above which the submit request must have [`HEADROOM_BYTES`] to spare.
 const LARGE_TASK_BYTES: usize = 32 << 10;
-/// The space that a task's later multis need for error messages. The submit multi includes it as padding, so that a
-/// task that could not be retried is rejected at once, even if the limit is the server's.
+/// The space that a task's later multis need for error messages. A submit multi with a large task includes it as
+/// padding, so that a task that could not be retried is rejected at once, even if the limit is the server's.
 const HEADROOM_BYTES: usize = 16 << 10;
 
 pub(super) struct TaskCreateRequest {

@@ -154,8 +154,7 @@ impl ClientConnection {
         let (mut message, mut has_waited, mut has_more_input) = (None, false, false);
         loop {
             if self.host.is_backlog_expired() {
-                self.log_dropped_backlog();
-                return Some(ConnectionCloseInitiator::Client);
+                return Some(self.abandon_backlog());
             }
             self.iterate(message.take());
             if self.login.is_waiting() {
@@ -412,7 +411,8 @@ impl ClientConnection {
         self.login.is_waiting() || self.gate.is_holding() || self.pipeline.is_backpressured(&self.host)
     }
 
-    fn log_dropped_backlog(&self) {
+    /// Logs the requests that closing the connection will drop, and attributes the close to the client.
+    fn abandon_backlog(&self) -> ConnectionCloseInitiator {
         let (queued_writes, unparsed_bytes) = (self.pipeline.queued_writes(), self.host.input.len());
         if queued_writes > 0 || unparsed_bytes > 0 {
             tracing::warn!(
@@ -422,6 +422,7 @@ impl ClientConnection {
                 "client disconnected more than a session timeout ago; dropping its remaining requests"
             );
         }
+        ConnectionCloseInitiator::Client
     }
 
     /// Sends a reply that has no body, ahead of the replies to pending requests.
