@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::support::task_cluster::{MasterWorkerFixture, completed, start_cluster, start_with_tasks};
-use crate::support::{TestResult, capture_logs, skip_time, wait_for_log_line};
+use crate::support::{TestResult, TestService, capture_logs, skip_time, wait_for_log_line};
 use menagerie_core::wire::CreateMode;
 
 /// Regression test: the master got no event for the deletion of an unreadable assignment. It tried to delete that znode
@@ -87,4 +87,27 @@ async fn task_is_retried_after_its_assignment_became_unreadable() -> TestResult 
     cluster.set_permissions(&format!("assign/w1/{}", task.name()), "cdwa").await?;
     cluster.allow_completions(1);
     worker.started().await.map(drop)
+}
+
+/// Regression test: the master tried to delete every departed worker's inbox before it assigned a task. If that took
+/// longer than the backoff of the first inbox, it never assigned one.
+#[tokio::test]
+async fn undeletable_inboxes_do_not_hold_back_assignments() -> TestResult {
+    const INBOXES: i64 = 100;
+    let cluster = MasterWorkerFixture::on(TestService::server().await?);
+    let (operator, mut worker) = (cluster.service.client().await?, cluster.worker("w1").await?);
+    cluster.wait_for_children("assign", 1).await?;
+    for number in 0..INBOXES {
+        operator.create(&cluster.path(&format!("assign/gone-{number}")), "", CreateMode::Persistent).await?;
+    }
+    cluster.set_permissions("assign", "crwa").await?;
+    let tasks = cluster.tasks().await?;
+    let task = tasks.submit_raw("hang", "").await?;
+    let submitted = operator.get_data(&cluster.task_path(&task)).await?.1.czxid.0;
+    let _master = cluster.master("m1").await?;
+    // The token is the zxid of the assignment, and a rejected multi uses a zxid too.
+    let writes = worker.started().await?.token().number() - submitted;
+    assert!(writes < INBOXES / 2, "{writes} writes preceded the assignment");
+    cluster.set_permissions("assign", "cdrwa").await?;
+    cluster.wait_for_children("assign", 1).await.map(drop)
 }

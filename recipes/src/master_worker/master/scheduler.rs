@@ -70,6 +70,9 @@ pub(super) struct MasterTaskScheduler<'a> {
     /// Whether the last multi failed because an ACL or a quota denied a repair, which is a write that ends an
     /// assignment or deletes an expired task. If so, the next multi prefers other work.
     was_repair_denied: bool,
+    /// Whether the removal of an inbox was denied, and none has succeeded since. The delete permission belongs to
+    /// `/assign`, so the other removals would fail their multis too. They are then sent only if there is no other work.
+    is_inbox_removal_denied: bool,
     /// How often each task's repair has conflicted with the znodes. Each tick removes the settled tasks.
     repair_conflicts: BTreeMap<TaskName, u32>,
     unhandled: TaskKindsWithoutWorker,
@@ -107,6 +110,7 @@ impl<'a> MasterTaskScheduler<'a> {
             retried: BTreeSet::new(),
             unreadable_workers: BTreeSet::new(),
             was_repair_denied: false,
+            is_inbox_removal_denied: false,
             repair_conflicts: BTreeMap::new(),
             unhandled: TaskKindsWithoutWorker::default(),
             next_tick: Instant::now() + TICK,
@@ -404,20 +408,17 @@ impl<'a> MasterTaskScheduler<'a> {
                 return changes;
             }
         }
-        self.plan_with_repairs(self.writer.max_items().div_ceil(2))
+        let changes = self.plan_with_repairs(self.writer.max_items().div_ceil(2));
+        if changes.is_empty() && self.is_inbox_removal_denied { self.plan_inbox_removals() } else { changes }
     }
 
     fn plan_with_repairs(&mut self, max_repairs: usize) -> Vec<PlannedMasterWrite> {
         let (paths, now, limit) = (&self.term.paths, Instant::now(), self.writer.max_items());
         let repairs = self.cluster.repairs.keys().take(max_repairs);
         let mut changes: Vec<_> = repairs.cloned().map(PlannedMasterWrite::Repair).collect();
-        let departed = self.cluster.workers.iter().filter(|(name, worker)| {
-            is_departed(worker) && worker.backoff_until.is_none() && !self.cluster.stale_workers.contains(*name)
-        });
-        changes.extend(departed.take(limit.div_ceil(4)).map(|(worker, _)| PlannedMasterWrite::RemoveInbox {
-            worker: Arc::clone(worker),
-            ops: [MasterWorkerMultiOp::Delete(paths.inbox(worker))],
-        }));
+        if !self.is_inbox_removal_denied {
+            changes.extend(self.plan_inbox_removals());
+        }
         let limit = limit.saturating_sub(changes.len());
         for (worker, task) in TaskAssignmentBatch::plan(&mut self.cluster, &mut self.turn, now, limit) {
             let registration = self.cluster.workers.get(&worker).and_then(|entry| entry.registration.as_ref());
@@ -431,6 +432,17 @@ impl<'a> MasterTaskScheduler<'a> {
             changes.push(PlannedMasterWrite::Assign { worker, task, ops });
         }
         changes
+    }
+
+    fn plan_inbox_removals(&self) -> Vec<PlannedMasterWrite> {
+        let departed = self.cluster.workers.iter().filter(|(name, worker)| {
+            is_departed(worker) && worker.backoff_until.is_none() && !self.cluster.stale_workers.contains(*name)
+        });
+        let removals = departed.map(|(worker, _)| PlannedMasterWrite::RemoveInbox {
+            worker: Arc::clone(worker),
+            ops: [MasterWorkerMultiOp::Delete(self.term.paths.inbox(worker))],
+        });
+        removals.take(self.writer.max_items().div_ceil(4)).collect()
     }
 
     async fn write(&mut self, changes: Vec<PlannedMasterWrite>) -> Result<Option<MasterDeposed>, Error> {
@@ -460,6 +472,7 @@ impl<'a> MasterTaskScheduler<'a> {
                     }
                 }
                 PlannedMasterWrite::RemoveInbox { worker, .. } if index < sent => {
+                    self.is_inbox_removal_denied &= index >= committed;
                     self.cluster.stale_workers.extend([Arc::clone(worker)]);
                 }
                 _ => {}
@@ -538,6 +551,7 @@ impl<'a> MasterTaskScheduler<'a> {
         {
             warn!(%worker, %error, "cannot write the worker's inbox; backing off");
             entry.backoff_until = Some(Instant::now() + TICK);
+            self.is_inbox_removal_denied |= matches!(change, PlannedMasterWrite::RemoveInbox { .. });
         }
     }
 }
