@@ -65,3 +65,4 @@ mod topic;
 mod topic_gaps;
 mod two_phase;
 mod txn;
+mod worker_retries;

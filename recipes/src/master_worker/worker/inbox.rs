@@ -67,6 +67,9 @@ pub(super) struct WorkerInboxLoop<'a> {
     is_registration_deferred: bool,
     /// The number of denied updates of the registration since the last successful one. Only the first is logged.
     registration_denials: u64,
+    /// The tasks that had a pending write when a retry was requested, and have not been written or deferred since.
+    /// `retry_at` is set only once none are left, so that slow retries cannot starve the writes of later tasks.
+    before_retry: Option<BTreeSet<String>>,
     retry_at: Option<Instant>,
     backoff: Backoff,
     handlers: JoinSet<Option<TaskHandlerResult>>,
@@ -146,7 +149,9 @@ impl DrainableJobConsumer for WorkerInboxLoop<'_> {
             self.read_stale().await?;
             self.collect_outcomes();
             self.mark_inbox_shared().await;
-            if self.write().await? {
+            let has_written = self.write().await?;
+            self.start_retry_timer();
+            if has_written {
                 continue;
             }
             if self.is_draining && self.entries.is_empty() {
@@ -210,6 +215,7 @@ impl<'a> WorkerInboxLoop<'a> {
             reported: BTreeSet::new(),
             is_registration_deferred: false,
             registration_denials: 0,
+            before_retry: None,
             retry_at: None,
             backoff: Backoff::new(),
             handlers: JoinSet::new(),
@@ -512,8 +518,10 @@ impl<'a> WorkerInboxLoop<'a> {
         if pending.is_empty() && prefix.is_empty() {
             return Ok(false);
         }
-        // Progress goes last. It is reported again and again, so it could otherwise fill every multi.
-        pending.sort_by_key(|(_, entry, _)| entry.attempt().is_some());
+        // The writes in `before_retry` go first, so that newer writes cannot postpone the retry. Within each group,
+        // progress goes last. It is reported again and again, so it could otherwise fill every multi.
+        let delays_retry = |task: &str| self.before_retry.as_ref().is_some_and(|tasks| tasks.contains(task));
+        pending.sort_by_key(|(task, entry, _)| (!delays_retry(task), entry.attempt().is_some()));
         let batch = self.writer.fit(pending.iter().map(|(_, _, ops)| *ops));
         let mut tasks: Vec<String> = pending.iter().take(batch.len()).map(|(task, ..)| (*task).clone()).collect();
         match self.writer.commit(client, &prefix, &batch).await? {
@@ -600,7 +608,20 @@ impl<'a> WorkerInboxLoop<'a> {
     }
 
     fn schedule_retry(&mut self) {
-        if self.retry_at.is_none() {
+        if self.retry_at.is_none() && self.before_retry.is_none() {
+            let pending = self.entries.iter().filter(|(_, entry)| entry.pending_ops().is_some());
+            self.before_retry = Some(pending.map(|(task, _)| task.clone()).collect());
+        }
+    }
+
+    /// Starts the timer of a scheduled retry, once all writes in `before_retry` have been tried.
+    fn start_retry_timer(&mut self) {
+        let Some(tasks) = &mut self.before_retry else { return };
+        tasks.retain(|task| {
+            !self.deferred.contains(task) && self.entries.get(task).is_some_and(|entry| entry.pending_ops().is_some())
+        });
+        if tasks.is_empty() {
+            self.before_retry = None;
             self.retry_at = Some(Instant::now() + self.backoff.next_delay());
         }
     }
