@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::support::{
     TestResult, create_znodes, eventually, expire_while_partitioned, lost_messages, soon, start_with_client,
-    start_with_proxy_and_other, with_fault,
+    start_with_proxy, start_with_proxy_and_other, wait_for_children, with_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
@@ -207,5 +207,30 @@ async fn publish_fails_if_the_counter_is_behind_the_messages() -> TestResult {
     create_znodes(&service, ["topic", "topic/messages", "topic/messages/message-0000000001"]).await?;
     let published = Topic::<i32>::at(service.path("topic")).on(&client).publish(&1).await;
     assert_matches!(published, Err(Error::Malformed { .. }));
+    Ok(())
+}
+
+/// Regression test: a publisher without delete permission listed the topic and sent a delete for every expired message
+/// each time it trimmed.
+#[tokio::test]
+async fn denied_trim_costs_one_delete() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(TopicRetentionPolicy::Forever);
+    publish_all(&topic, 0..50).await?;
+    service.set_permissions(&service.path("topic/messages"), "crwa").await?;
+    let topic = topic.retention(TopicRetentionPolicy::Last(1));
+    // Only the first trim lists the messages.
+    for listings in [1, 0] {
+        let counts = || [OpCode::Delete, OpCode::GetChildren].map(|op| proxy.request_count(op));
+        // Each publish also deletes its receipt, in the background.
+        wait_for_children(&service, &service.path("topic/receipts"), 0).await?;
+        let before = counts();
+        topic.publish(&50).await?;
+        wait_for_children(&service, &service.path("topic/receipts"), 0).await?;
+        assert_eq!(counts(), [before[0] + 2, before[1] + listings]);
+    }
+    service.set_permissions(&service.path("topic/messages"), "cdrwa").await?;
+    topic.publish(&51).await?;
+    assert_eq!(topic.len().await?, 1);
     Ok(())
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{self, Client, MultiOpOutcome, Version};
-use menagerie_core::wire::path;
+use menagerie_core::wire::{ErrorCode, path};
 use tracing::{Instrument, debug, debug_span, warn};
 
 use super::TopicStartPosition;
@@ -178,7 +178,8 @@ impl<T: Send + Sync + 'static> Topic<T> {
             };
             if let TopicRetentionPolicy::Last(count) = self.retention {
                 let sequence = created.iter().flatten().find_map(created_number);
-                self.report_trim(trim(&session, messages, count, sequence).await);
+                let was_refused = self.is_trim_refused.load(Ordering::Relaxed);
+                self.report_trim(trim(&session, messages, count, sequence, was_refused).await);
             }
             Ok(())
         };
@@ -288,17 +289,19 @@ fn created_number(outcome: &MultiOpOutcome) -> Option<SequenceNumber> {
 ///
 /// The names of the expired messages are usually computed from `newest`. The directory is listed instead if `newest` is
 /// unknown or many messages have expired. Every `count`th publish also lists it, to find the messages that an
-/// interrupted publisher left behind.
+/// interrupted publisher left behind. If the previous trim `was_refused`, the listing is skipped while deletes still
+/// fail, because the directory grows with every publish.
 async fn trim(
     client: &Client,
     messages: &str,
     count: usize,
     newest: Option<SequenceNumber>,
+    was_refused: bool,
 ) -> Result<(), client::Error> {
     let kept = count as SequenceNumber;
+    let path_of = |number: SequenceNumber| format!("{messages}/{MESSAGE_PREFIX}{number:010}");
     if let Some(newest) = newest.filter(|newest| newest.checked_rem(kept).is_some_and(|rest| rest != 0)) {
         let Some(mut expired) = newest.checked_sub(kept) else { return Ok(()) };
-        let path_of = |number: SequenceNumber| format!("{messages}/{MESSAGE_PREFIX}{number:010}");
         for _ in 0..MAX_TRIM_STEPS {
             let removal = client.delete(&path_of(expired), Version::Any);
             expired = expired.saturating_sub(1);
@@ -309,6 +312,12 @@ async fn trim(
                 _ => {}
             }
         }
+    } else if was_refused
+        && let Some(expired) = newest.and_then(|newest| newest.checked_sub(kept))
+        && let Err(error) = client.delete(&path_of(expired), Version::Any).await
+        && !error.is_no_node()
+    {
+        return Err(error);
     }
     let mut old = sorted_messages(until_answered(|| client.get_children(messages)).await?);
     old.truncate(old.len().saturating_sub(count));
@@ -339,6 +348,8 @@ async fn delete_until_missing(client: &Client, mut paths: impl Iterator<Item = S
             is_done = removed.as_ref().is_err_and(client::Error::is_no_node);
             match removed {
                 Err(error) if error.is_retryable() || is_session_over(&error) => return Err(error),
+                // The delete permission belongs to the directory, so the other deletes would be denied too.
+                Err(error) if error.code() == Some(ErrorCode::NoAuth) => return Err(error),
                 // Continue with the other messages, and report the first refusal at the end.
                 Err(error) if !error.is_no_node() => outcome = outcome.and(Err(error)),
                 _ => {}
