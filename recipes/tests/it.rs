@@ -30,6 +30,7 @@ mod lock_options;
 mod mass_cancellation;
 mod master_repairs;
 mod master_worker;
+mod master_worker_handles;
 mod migration;
 mod observability;
 mod outage_warnings;

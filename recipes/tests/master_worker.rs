@@ -18,7 +18,7 @@ use menagerie_recipes::master_worker::{MasterEvent, TaskContext, TaskStatus, Wor
 const WAITING: TaskStatus = TaskStatus::Waiting { attempts: 0, last_error: None };
 
 /// Deletes a subtree in one transaction, like the shell's `deleteall`.
-async fn delete_all(cluster: &MasterWorkerFixture, relative_path: &str) -> TestResult {
+pub(crate) async fn delete_all(cluster: &MasterWorkerFixture, relative_path: &str) -> TestResult {
     let operator = cluster.service.client().await?;
     loop {
         let mut paths = vec![cluster.path(relative_path)];

@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use super::receipt::ObsoleteTaskSubmitReceipts;
+use super::task_ref::TaskRef;
 use crate::common::request_channel::DrainOnDropReceiver;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
@@ -17,8 +18,7 @@ use crate::master_worker::batch::{
 use crate::master_worker::paths::MasterWorkerPaths;
 
 pub(super) struct TaskOutcomeReadRequest {
-    /// The path of the status znode.
-    pub(super) path: String,
+    pub(super) task: TaskRef,
     pub(super) reply: oneshot::Sender<Result<Option<Bytes>, client::Error>>,
 }
 
@@ -31,15 +31,27 @@ pub(super) struct TaskDeleteRequest {
 }
 
 /// Reads the requested status znodes in batches, until all senders are gone.
-pub(super) async fn read_statuses(client: &Client, mut requests: DrainOnDropReceiver<TaskOutcomeReadRequest>) {
+pub(super) async fn read_statuses(
+    client: &Client,
+    paths: &MasterWorkerPaths,
+    mut requests: DrainOnDropReceiver<TaskOutcomeReadRequest>,
+) {
     let (mut reader, mut batch) = (ZnodeBatchReader::new(), Vec::new());
-    while requests.recv_many(&mut batch, MAX_READ_ITEMS).await > 0 {
+    while requests.recv_many(&mut batch, MAX_READ_ITEMS - 1).await > 0 {
         // A caller that has timed out may be retrying further back in the channel.
         batch.retain(|request| !request.reply.is_closed());
-        let (paths, replies): (Vec<_>, Vec<_>) = batch.drain(..).map(|request| (request.path, request.reply)).unzip();
-        let reads = reader.read_all(client, &paths).await.unwrap_or_else(|error| vec![Err(error); paths.len()]);
-        for (reply, read) in replies.into_iter().zip(reads) {
-            drop(reply.send(read.map(|status| status.map(|(data, _)| data))));
+        if batch.is_empty() {
+            continue;
+        }
+        // A task may have been replaced since its watch was set. Read `/tasks` after the statuses to detect that,
+        // because reading each task's own `Stat` in this request would also fetch its input.
+        let statuses = batch.iter().map(|request| paths.status(&request.task.name));
+        let znodes: Vec<_> = statuses.chain([paths.tasks.clone()]).collect();
+        let mut reads = reader.read_all(client, &znodes).await.unwrap_or_else(|error| vec![Err(error); znodes.len()]);
+        let directory = reads.pop().and_then(Result::ok).flatten();
+        for (TaskOutcomeReadRequest { task, reply }, read) in batch.drain(..).zip(reads) {
+            let is_replaced = directory.as_ref().is_some_and(|(_, stat)| task.predates(stat));
+            drop(reply.send(if is_replaced { Ok(None) } else { read.map(|status| status.map(|(data, _)| data)) }));
         }
     }
 }
@@ -123,8 +135,9 @@ mod tests {
     async fn outcome_is_not_read_for_a_cancelled_caller() {
         let client = Client::builder().hosts("127.0.0.1:1").connect_lazily().unwrap();
         let (sender, requests) = request_channel();
-        sender.send(TaskOutcomeReadRequest { path: "/status/a".to_owned(), reply: oneshot::channel().0 }).unwrap();
+        let (paths, task) = (MasterWorkerPaths::new("/"), TaskRef::new("a".to_owned(), &client));
+        sender.send(TaskOutcomeReadRequest { task, reply: oneshot::channel().0 }).unwrap();
         drop(sender);
-        assert!(read_statuses(&client, requests).now_or_never().is_some(), "a read is waiting for a server");
+        assert!(read_statuses(&client, &paths, requests).now_or_never().is_some(), "a read is waiting for a server");
     }
 }

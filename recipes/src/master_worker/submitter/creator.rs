@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::receipt::{self, ObsoleteTaskSubmitReceipts, UnconfirmedSubmitOutcome};
+use super::task_ref::TaskRef;
 use crate::common::error::{Error, GuardLossReason, is_session_over};
 use crate::common::number::{SequenceNumber, children_created, synthetic_number};
 use crate::common::request_channel::DrainOnDropReceiver;
@@ -53,7 +54,7 @@ pub(super) struct TaskCreateRequest {
     /// The znodes of a dead letter to delete in the same multi.
     pub(super) replaces: Vec<String>,
     pub(super) acl: AclForZnodeCopy,
-    pub(super) reply: oneshot::Sender<Result<String, Error>>,
+    pub(super) reply: oneshot::Sender<Result<TaskRef, Error>>,
 }
 
 /// Creates the znodes of submitted tasks in batches, with one multi for all submits that arrived during the previous
@@ -222,7 +223,7 @@ impl<'a> TaskZnodeCreator<'a> {
             // both cases, because tasks are ordered by czxid.
             self.has_overflowed = true;
         } else if let Some(request) = self.queue.remove(item) {
-            let existing = request.name.filter(|_| error.is_node_exists());
+            let existing = request.name.filter(|_| error.is_node_exists()).map(|name| TaskRef::new(name, self.client));
             drop(request.reply.send(existing.ok_or_else(|| error.into())));
         }
     }
@@ -343,7 +344,7 @@ impl<'a> TaskZnodeCreator<'a> {
 
     fn reply(&mut self, count: usize, mut answer: impl FnMut(&TaskCreateRequest) -> Result<String, Error>) {
         for request in self.queue.drain(..count) {
-            let answer = answer(&request);
+            let answer = answer(&request).map(|name| TaskRef::new(name, self.client));
             drop(request.reply.send(answer));
         }
     }

@@ -4,11 +4,13 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, ClientCloseDelayGuard, OneshotWatch, WatchedEventKind};
+use menagerie_core::wire::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
 
 use super::collector::{TaskDeleteRequest, TaskOutcomeReadRequest, delete_tasks, read_statuses};
 use super::creator::{TaskCreateRequest, TaskZnodeCreator};
 use super::receipt::ObsoleteTaskSubmitReceipts;
+use super::task_ref::TaskRef;
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_channel::request_channel;
 use crate::common::retry::{Backoff, if_exists, is_watch_limit, until_answered};
@@ -82,7 +84,7 @@ impl TaskBatcherHandle {
             let receipts = ObsoleteTaskSubmitReceipts::default();
             let serve = futures_util::future::join3(
                 TaskZnodeCreator::new(&client, &paths, &receipts).run(create_requests),
-                read_statuses(&client, read_requests),
+                read_statuses(&client, &paths, read_requests),
                 delete_tasks(&client, &paths, &receipts, delete_requests),
             );
             tokio::select! {
@@ -95,15 +97,14 @@ impl TaskBatcherHandle {
         driver
     }
 
-    /// Queues the creation of a task. The future returns its name. Dropping the future withdraws the request, unless
-    /// it is already part of a batch.
+    /// Queues the creation of a task. Dropping the future withdraws the request, unless it is already part of a batch.
     pub(super) fn create(
         self: &Arc<Self>,
         data: Bytes,
         name: Option<String>,
         replaces: Vec<String>,
         acl: AclForZnodeCopy,
-    ) -> impl Future<Output = Result<String, Error>> + Send + use<> {
+    ) -> impl Future<Output = Result<TaskRef, Error>> + Send + use<> {
         let (reply, replied) = oneshot::channel();
         // If the background task has ended, the send fails and drops `reply`, so the future returns an error.
         drop(self.creates.send(TaskCreateRequest { data, name, replaces, acl, reply }));
@@ -114,22 +115,25 @@ impl TaskBatcherHandle {
     /// Waits until the task has a status. Returns the child watch on the task if one is still set.
     ///
     /// One child watch reports both the status and the deletion of the task, and no other task's changes.
-    pub(super) async fn wait(&self, task: &str) -> Result<Option<OneshotWatch>, Error> {
-        let (path, mut backoff) = (self.paths.task(task), Backoff::new());
+    pub(super) async fn wait(&self, task: &TaskRef) -> Result<Option<OneshotWatch>, Error> {
+        let (path, mut backoff) = (self.paths.task(&task.name), Backoff::new());
+        let not_found = || Error::TaskNotFound { task: task.name.clone() };
         let has_status = |children: &[String]| children.iter().any(|child| child == STATUS);
         loop {
             match until_answered(|| self.client.get_children_and_watch(&path)).await {
+                Ok((_, stat, _)) if task.predates(&stat) => return Err(not_found()),
                 Ok((children, _, watch)) if has_status(&children) => return Ok(Some(watch)),
                 Ok((_, _, watch)) => {
                     if watch.changed().await.kind == WatchedEventKind::NodeChildrenChanged {
                         return Ok(None);
                     }
                 }
-                Err(error) if error.is_no_node() => return Err(Error::TaskNotFound { task: task.to_owned() }),
+                Err(error) if error.is_no_node() => return Err(not_found()),
                 // The server's limit on watches is reached, so poll.
                 Err(error) if is_watch_limit(&error) => {
-                    let children = if_exists(|| self.client.get_children(&path)).await?;
-                    if children.is_none_or(|children| has_status(&children)) {
+                    let read = if_exists(|| self.client.get_children_with_stat(&path)).await?;
+                    let (children, _) = read.filter(|(_, stat)| !task.predates(stat)).ok_or_else(not_found)?;
+                    if has_status(&children) {
                         return Ok(None);
                     }
                     backoff.pause().await;
@@ -139,13 +143,26 @@ impl TaskBatcherHandle {
         }
     }
 
+    /// Returns `true` if a task without an idempotency key has been deleted, even if a later task has its name. Returns
+    /// `false` if the client may not read the znode.
+    pub(super) async fn is_stale(&self, task: &TaskRef) -> Result<bool, Error> {
+        if is_keyed(&task.name) {
+            return Ok(false);
+        }
+        let path = self.paths.task(&task.name);
+        match until_answered(|| self.client.exists(&path)).await {
+            Err(error) if error.code() == Some(ErrorCode::NoAuth) => Ok(false),
+            stat => Ok(stat?.is_none_or(|stat| task.predates(&stat))),
+        }
+    }
+
     /// Reads the status of a finished task.
-    pub(super) async fn read_status(&self, task: &str) -> Result<TaskOutcomeRecord, Error> {
-        let (path, (reply, replied)) = (self.paths.status(task), oneshot::channel());
-        drop(self.reads.send(TaskOutcomeReadRequest { path: path.clone(), reply }));
+    pub(super) async fn read_status(&self, task: &TaskRef) -> Result<TaskOutcomeRecord, Error> {
+        let (path, (reply, replied)) = (self.paths.status(&task.name), oneshot::channel());
+        drop(self.reads.send(TaskOutcomeReadRequest { task: task.clone(), reply }));
         match replied.await.map_err(|_| self.ended())?? {
             Some(data) => TaskOutcomeRecord::decode(&data, &path),
-            None => Err(Error::TaskNotFound { task: task.to_owned() }),
+            None => Err(Error::TaskNotFound { task: task.name.clone() }),
         }
     }
 

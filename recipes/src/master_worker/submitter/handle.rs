@@ -9,9 +9,10 @@ use menagerie_core::wire::CreateMode;
 
 use super::driver::TaskBatcherHandle;
 use super::status::{self, TaskStatus};
+use super::task_ref::TaskRef;
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
-use crate::common::retry::{if_exists, until_answered};
+use crate::common::retry::{if_exists, pause_after};
 use crate::master_worker::record::TaskOutcomeRecord;
 use crate::master_worker::span::TaskSubmitTracingSpan;
 
@@ -25,8 +26,14 @@ pub(super) const DECODE_RAW: TaskOutputDecodeFn<Bytes> = |output| Ok(output.clon
 /// Dropping the handle does not cancel the task. Its outcome stays available through
 /// [`TaskClient::attach`](super::TaskClient::attach) until [`TaskHandle::result`] deletes it or it expires.
 ///
-/// Until [`TaskHandle::result`] has read the outcome, the handle refers to its task by name. If the task expires before
-/// then and its [idempotency key](super::SubmitTaskBuilder::key) is reused, the handle refers to the new task.
+/// If a task expires before [`TaskHandle::result`] has read its outcome, and its
+/// [idempotency key](super::SubmitTaskBuilder::key) is reused, the handle refers to the new task.
+///
+/// The names of tasks without a key restart if `/tasks` is deleted. The handle treats a znode that was created after
+/// the submit or the attach as another task, and reports its own task as missing. ZooKeeper cannot make a write depend
+/// on that check. If the name is reused between the check and the write, [`TaskHandle::cancel`] can still cancel the
+/// new task, and [`TaskHandle::result`] can delete it if it has finished. A client that may not read the new task
+/// cancels it without the check.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |_| {
@@ -41,7 +48,7 @@ pub(super) const DECODE_RAW: TaskOutputDecodeFn<Bytes> = |output| Ok(output.clon
 /// ```
 pub struct TaskHandle<O> {
     driver: Arc<TaskBatcherHandle>,
-    name: String,
+    task: TaskRef,
     decode: TaskOutputDecodeFn<O>,
     /// The outcome, which is stored here before the task is deleted. All clones share it.
     outcome: Arc<OnceLock<TaskOutcomeRecord>>,
@@ -75,16 +82,16 @@ pub struct CompletedTask<O> {
 impl<O> TaskHandle<O> {
     pub(super) fn new(
         driver: Arc<TaskBatcherHandle>,
-        name: String,
+        task: TaskRef,
         decode: TaskOutputDecodeFn<O>,
         span: Option<Arc<TaskSubmitTracingSpan>>,
     ) -> Self {
-        TaskHandle { driver, name, decode, outcome: Arc::default(), span }
+        TaskHandle { driver, task, decode, outcome: Arc::default(), span }
     }
 
     /// Returns the task's name, such as `task-0000000000`.
     pub fn name(&self) -> &str {
-        &self.name
+        &self.task.name
     }
 
     /// Waits for the task to finish, *collects* it by deleting its znodes, and returns its output.
@@ -95,7 +102,7 @@ impl<O> TaskHandle<O> {
     ///
     /// # Errors
     /// - [`Error::TaskFailed`] or [`Error::TaskCancelled`] if that is the task's outcome.
-    /// - [`Error::TaskNotFound`] if the task was collected through another handle or has expired.
+    /// - [`Error::TaskNotFound`] if the task was collected through another handle, has expired or was deleted.
     /// - [`Error::Payload`] if the output cannot be decoded.
     ///
     /// # Cancel safety
@@ -107,11 +114,11 @@ impl<O> TaskHandle<O> {
     /// Like [`TaskHandle::result`], but also returns the worker and the number of attempts.
     pub async fn completed(&self) -> Result<CompletedTask<O>, Error> {
         if let Some(record) = self.outcome.get() {
-            return decode_outcome(&self.driver, &self.name, record.clone(), self.decode);
+            return decode_outcome(&self.driver, &self.task.name, record.clone(), self.decode);
         }
         let read = async {
-            let watch = self.driver.wait(&self.name).await?;
-            Ok::<_, Error>((self.driver.read_status(&self.name).await?, watch))
+            let watch = self.driver.wait(&self.task).await?;
+            Ok::<_, Error>((self.driver.read_status(&self.task).await?, watch))
         };
         let (record, watch) = match read.await {
             Ok(read) => read,
@@ -119,9 +126,9 @@ impl<O> TaskHandle<O> {
             Err(error) => (self.outcome.get().ok_or(error)?.clone(), None),
         };
         let is_first = self.outcome.set(record.clone()).is_ok();
-        let outcome = decode_outcome(&self.driver, &self.name, record, self.decode);
+        let outcome = decode_outcome(&self.driver, &self.task.name, record, self.decode);
         if is_first && is_delivered(&outcome) {
-            let _finished = self.driver.collect(&self.name, watch).await;
+            let _finished = self.driver.collect(&self.task.name, watch).await;
         }
         outcome
     }
@@ -142,14 +149,21 @@ impl<O> TaskHandle<O> {
         if let Some(outcome) = self.outcome.get() {
             return Ok(*outcome == TaskOutcomeRecord::Cancelled);
         }
-        let (client, path) = (&self.driver.client, self.driver.paths.status(&self.name));
+        let (client, path) = (&self.driver.client, self.driver.paths.status(&self.task.name));
         let cancelled = TaskOutcomeRecord::Cancelled.encode();
-        let status = match until_answered(|| client.create(&path, cancelled.clone(), CreateMode::Persistent)).await {
-            Ok(_) => return Ok(true),
-            // This call may have created the status itself, in a request whose reply was lost.
-            Err(error) if error.is_node_exists() => if_exists(|| client.get_data(&path)).await?,
-            Err(error) if error.is_no_node() => None,
-            Err(error) => return Err(error.into()),
+        let status = loop {
+            // Check before every attempt, because the name may have been reused during an outage.
+            if self.driver.is_stale(&self.task).await? {
+                break None;
+            }
+            match client.create(&path, cancelled.clone(), CreateMode::Persistent).await {
+                Ok(_) => return Ok(true),
+                // This call may have created the status itself, in a request whose reply was lost.
+                Err(error) if error.is_node_exists() => break if_exists(|| client.get_data(&path)).await?,
+                Err(error) if error.is_no_node() => break None,
+                Err(error) if error.is_retryable() => pause_after(&error).await,
+                Err(error) => return Err(error.into()),
+            }
         };
         Ok(status.is_some_and(|(data, _)| data == cancelled)
             || self.outcome.get() == Some(&TaskOutcomeRecord::Cancelled))
@@ -163,20 +177,20 @@ impl<O> TaskHandle<O> {
     /// At the server's limit on watches, the stream of an unfinished task ends with `BADARGUMENTS`, whereas `result`
     /// falls back to polling.
     pub fn status(&self) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + Unpin + use<O> {
-        status::watch(Arc::clone(&self.driver), self.name.clone(), Arc::clone(&self.outcome))
+        status::watch(Arc::clone(&self.driver), self.task.clone(), Arc::clone(&self.outcome))
     }
 }
 
 impl<O> Clone for TaskHandle<O> {
     fn clone(&self) -> Self {
         let (driver, outcome) = (Arc::clone(&self.driver), Arc::clone(&self.outcome));
-        TaskHandle { driver, name: self.name.clone(), decode: self.decode, outcome, span: self.span.clone() }
+        TaskHandle { driver, task: self.task.clone(), decode: self.decode, outcome, span: self.span.clone() }
     }
 }
 
 impl<O> fmt::Debug for TaskHandle<O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TaskHandle").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("TaskHandle").field("name", &self.task.name).finish_non_exhaustive()
     }
 }
 

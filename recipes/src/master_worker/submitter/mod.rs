@@ -9,6 +9,7 @@ mod receipt;
 mod results;
 mod status;
 mod submit;
+mod task_ref;
 
 use std::sync::Arc;
 
@@ -25,6 +26,7 @@ pub use self::results::TaskResultStream;
 pub use self::status::TaskStatus;
 use self::submit::SharedTaskSubmitSettings;
 pub use self::submit::{SubmitAllTasksBuilder, SubmitTaskBuilder};
+use self::task_ref::TaskRef;
 #[cfg(feature = "json")]
 use super::kind::{self, TaskKind};
 use super::record::{TaskAttemptHistory, TaskRecord};
@@ -112,6 +114,7 @@ impl TaskClient {
     ///
     /// `name` is the value of [`TaskHandle::name`]. This method does not check that the task exists. It waits until
     /// the client's server has caught up with the leader, so on a read-only server it waits for a quorum.
+    /// Unless the name has an idempotency key, the handle does not refer to a task that is created after this call.
     #[cfg(feature = "json")]
     pub async fn attach<T: TaskKind>(&self, name: impl Into<String>) -> Result<TaskHandle<T::Output>, Error> {
         self.attach_with(name.into(), kind::decode).await
@@ -123,8 +126,7 @@ impl TaskClient {
         &self,
         names: impl IntoIterator<Item: Into<String>>,
     ) -> Result<TaskResultStream<T::Output>, Error> {
-        let names = check_names(names);
-        Ok(TaskResultStream::new(self.synced_driver().await?, names, kind::decode, None))
+        self.attach_all_with(names.into_iter().map(Into::into).collect(), kind::decode).await
     }
 
     /// Like [`TaskClient::attach`], but the output is bytes.
@@ -137,8 +139,7 @@ impl TaskClient {
         &self,
         names: impl IntoIterator<Item: Into<String>>,
     ) -> Result<TaskResultStream<Bytes>, Error> {
-        let names = check_names(names);
-        Ok(TaskResultStream::new(self.synced_driver().await?, names, DECODE_RAW, None))
+        self.attach_all_with(names.into_iter().map(Into::into).collect(), DECODE_RAW).await
     }
 
     /// Returns the name and status of every task that has not been deleted, in submission order. Reads every task.
@@ -235,17 +236,30 @@ impl TaskClient {
         if let Some(expected) = kind {
             dead_letter::check_kind(task, &record.kind, expected)?;
         }
-        let name = match driver.create(record.encode(), None, znodes, acl).await {
+        let requeued = match driver.create(record.encode(), None, znodes, acl).await {
             // The dead letter was removed or replaced after the read.
             Err(Error::Client(error)) if error.is_no_node() => return Err(not_found()),
             created => created?,
         };
-        Ok(TaskHandle::new(driver, name, decode, None))
+        Ok(TaskHandle::new(driver, requeued, decode, None))
     }
 
     async fn attach_with<O>(&self, name: String, decode: TaskOutputDecodeFn<O>) -> Result<TaskHandle<O>, Error> {
         check_name(&name)?;
-        Ok(TaskHandle::new(self.synced_driver().await?, name, decode, None))
+        let driver = self.synced_driver().await?;
+        let task = TaskRef::new(name, &driver.client);
+        Ok(TaskHandle::new(driver, task, decode, None))
+    }
+
+    async fn attach_all_with<O>(
+        &self,
+        names: Vec<String>,
+        decode: TaskOutputDecodeFn<O>,
+    ) -> Result<TaskResultStream<O>, Error> {
+        let driver = self.synced_driver().await?;
+        let tasks =
+            names.into_iter().map(|name| check_name(&name).map(|()| TaskRef::new(name, &driver.client))).collect();
+        Ok(TaskResultStream::new(driver, tasks, decode, None))
     }
 
     /// Returns the driver after a `sync`, for calls that take a task's name. The name may come from a client whose
@@ -268,8 +282,4 @@ impl Default for TaskClient {
     fn default() -> Self {
         TaskClient::new()
     }
-}
-
-fn check_names(names: impl IntoIterator<Item: Into<String>>) -> Vec<Result<String, Error>> {
-    names.into_iter().map(Into::into).map(|name: String| check_name(&name).map(|()| name)).collect()
 }

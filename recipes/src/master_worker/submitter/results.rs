@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 
 use super::driver::TaskBatcherHandle;
 use super::handle::{TaskOutputDecodeFn, decode_outcome, is_delivered};
+use super::task_ref::TaskRef;
 use crate::common::error::Error;
 use crate::master_worker::record::TaskOutcomeRecord;
 use crate::master_worker::span::TaskSubmitTracingSpan;
@@ -37,6 +38,10 @@ type TaskOutcomeWithIndex = (usize, Result<(TaskOutcomeRecord, Option<OneshotWat
 /// was yielded. The stream ends once all deletions are done. If it is dropped earlier, the remaining tasks still run,
 /// and [`TaskClient::attach_all`](super::TaskClient::attach_all) can collect them.
 ///
+/// Like a [`TaskHandle`](super::TaskHandle), the stream ignores later tasks that reuse a name after `/tasks` was
+/// deleted. It reads up to 256 outcomes ahead, though. If the name of such a task is reused before its outcome is
+/// yielded, the stream yields the correct outcome, but deletes the new task if that has finished.
+///
 /// ```
 /// # use menagerie_recipes::master_worker::{Master, TaskClient, Worker};
 /// # menagerie_recipes::testing::doc_example(async |_| {
@@ -53,7 +58,7 @@ type TaskOutcomeWithIndex = (usize, Result<(TaskOutcomeRecord, Option<OneshotWat
 #[must_use = "the tasks are not collected unless the stream is polled"]
 pub struct TaskResultStream<O> {
     driver: Arc<TaskBatcherHandle>,
-    names: Arc<[Option<String>]>,
+    tasks: Arc<[Option<TaskRef>]>,
     decode: TaskOutputDecodeFn<O>,
     statuses: stream::Fuse<BoxStream<'static, TaskOutcomeWithIndex>>,
     deletions: VecDeque<oneshot::Receiver<()>>,
@@ -64,20 +69,20 @@ pub struct TaskResultStream<O> {
 }
 
 impl<O> TaskResultStream<O> {
-    /// Creates the stream from each task's name, or the reason why it was not submitted.
+    /// Creates the stream from each task, or the reason why it was not submitted.
     pub(super) fn new(
         driver: Arc<TaskBatcherHandle>,
-        submitted: Vec<Result<String, Error>>,
+        submitted: Vec<Result<TaskRef, Error>>,
         decode: TaskOutputDecodeFn<O>,
         span: Option<Arc<TaskSubmitTracingSpan>>,
     ) -> Self {
         let mut rejected: Vec<TaskOutcomeWithIndex> = Vec::new();
-        let names = submitted.into_iter().enumerate();
-        let names: Arc<[_]> =
-            names.map(|(index, name)| name.map_err(|error| rejected.push((index, Err(error)))).ok()).collect();
-        let (source, all_names) = (Arc::clone(&driver), Arc::clone(&names));
-        let waits = (0..names.len()).filter_map(move |index| {
-            let (driver, task) = (Arc::clone(&source), all_names[index].clone()?);
+        let tasks = submitted.into_iter().enumerate();
+        let tasks: Arc<[_]> =
+            tasks.map(|(index, task)| task.map_err(|error| rejected.push((index, Err(error)))).ok()).collect();
+        let (source, all_tasks) = (Arc::clone(&driver), Arc::clone(&tasks));
+        let waits = (0..tasks.len()).filter_map(move |index| {
+            let (driver, task) = (Arc::clone(&source), all_tasks[index].clone()?);
             Some(async move {
                 let finished = driver.wait(&task).await;
                 (index, driver, task, finished)
@@ -93,7 +98,7 @@ impl<O> TaskResultStream<O> {
         let statuses = stream::iter(rejected).chain(reads.buffer_unordered(MAX_BUFFERED_OUTCOMES)).boxed().fuse();
         TaskResultStream {
             driver,
-            names,
+            tasks,
             decode,
             statuses,
             deletions: VecDeque::new(),
@@ -106,7 +111,7 @@ impl<O> TaskResultStream<O> {
     /// Returns the name of the task at `index` of the input, or `None` if its submission returned an error. The stream
     /// yields that error. After [`Error::Indeterminate`], the task may exist nevertheless.
     pub fn name(&self, index: usize) -> Option<&str> {
-        self.names.get(index)?.as_deref()
+        Some(&self.tasks.get(index)?.as_ref()?.name)
     }
 
     /// Delays the deletion of each yielded task until the stream is polled again. A consumer that fails to store an
@@ -118,7 +123,7 @@ impl<O> TaskResultStream<O> {
 
     fn delete_yielded(&mut self) {
         if let Some((index, watch)) = self.yielded.take() {
-            let task = self.names[index].as_deref().unwrap_or_default();
+            let task = self.name(index).unwrap_or_default();
             self.deletions.push_back(self.driver.collect(task, watch));
         }
     }
@@ -146,7 +151,7 @@ impl<O> Stream for TaskResultStream<O> {
             return this.poll_deletions(context, 0).map(|()| None);
         };
         let output = status.and_then(|(record, watch)| {
-            let task = this.names[index].as_deref().unwrap_or_default();
+            let task = this.name(index).unwrap_or_default();
             let outcome = decode_outcome(&this.driver, task, record, this.decode);
             if is_delivered(&outcome) {
                 this.yielded = Some((index, watch));
@@ -168,6 +173,6 @@ impl<O> FusedStream for TaskResultStream<O> {
 
 impl<O> fmt::Debug for TaskResultStream<O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TaskResultStream").field("tasks", &self.names.len()).finish_non_exhaustive()
+        f.debug_struct("TaskResultStream").field("tasks", &self.tasks.len()).finish_non_exhaustive()
     }
 }

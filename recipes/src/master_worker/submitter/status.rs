@@ -12,6 +12,7 @@ use menagerie_core::wire::{ErrorCode, Zxid};
 use tracing::warn;
 
 use super::driver::TaskBatcherHandle;
+use super::task_ref::TaskRef;
 use crate::common::error::Error;
 use crate::common::pipeline::PipelinedReads;
 use crate::common::pipeline::pipelined;
@@ -213,7 +214,7 @@ async fn read_inbox(
 /// the task's handle, which stores the task's outcome there before the task is deleted.
 pub(super) fn watch(
     driver: Arc<TaskBatcherHandle>,
-    task: String,
+    task: TaskRef,
     outcome: Arc<OnceLock<TaskOutcomeRecord>>,
 ) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + Unpin + use<> {
     let watcher = TaskStatusWatcher { driver, task, outcome, last: None, history: None, watches: Vec::new() };
@@ -229,7 +230,7 @@ pub(super) fn watch(
 /// The state of a stream that yields one task's status whenever it changes.
 struct TaskStatusWatcher {
     driver: Arc<TaskBatcherHandle>,
-    task: String,
+    task: TaskRef,
     outcome: Arc<OnceLock<TaskOutcomeRecord>>,
     last: Option<TaskStatus>,
     /// The task's history and the `mzxid` at which it was read. This avoids reading the payload for every change.
@@ -257,7 +258,7 @@ impl TaskStatusWatcher {
                 Some(status) => status,
                 None => match self.outcome.get() {
                     Some(record) => TaskStatus::finished(record.clone()),
-                    None => return Err(Error::TaskNotFound { task: self.task.clone() }),
+                    None => return Err(Error::TaskNotFound { task: self.task.name.clone() }),
                 },
             };
             if self.last.as_ref() != Some(&status) {
@@ -276,7 +277,11 @@ impl TaskStatusWatcher {
                 Ok(Some(TaskStatus::Assigned { .. })) if self.history.as_ref().map(|(mzxid, _)| *mzxid) != known => {}
                 // A final status needs neither a watch nor permission to read the assignments.
                 Err(Error::Client(error)) if is_watch_limit(&error) || error.code() == Some(ErrorCode::NoAuth) => {
-                    return read_final_status(&self.driver, &self.task).await?.map(Some).ok_or(Error::Client(error));
+                    let status = read_final_status(&self.driver, &self.task.name).await?;
+                    if self.driver.is_stale(&self.task).await? {
+                        return Ok(None);
+                    }
+                    return status.map(Some).ok_or(Error::Client(error));
                 }
                 read => return read,
             }
@@ -287,18 +292,19 @@ impl TaskStatusWatcher {
         // Read the task last, so that a task that finishes in the meantime is seen as done, not waiting.
         let placement = self.find_placement().await?;
         let (client, paths) = (&self.driver.client, &self.driver.paths);
-        let path = paths.task(&self.task);
+        let path = paths.task(&self.task.name);
         if placement.is_none() {
             // Watch the task's data too. If the task is assigned and fails while this client is disconnected, the
             // assignment znode is gone by the reconnect, and only the task's data shows the attempt.
             self.watches.push(until_answered(|| client.exists_and_watch(&path)).await?.1);
         }
-        let Some((children, stat, watch)) = if_exists(|| client.get_children_and_watch(&path)).await? else {
+        let read = if_exists(|| client.get_children_and_watch(&path)).await?;
+        let Some((children, stat, watch)) = read.filter(|(_, stat, _)| !self.task.predates(stat)) else {
             return Ok(None);
         };
         self.watches.push(watch);
         if is_finished(&stat, children.iter().any(|child| child.starts_with(ID_PREFIX))) {
-            return read_final_status(&self.driver, &self.task).await;
+            return read_final_status(&self.driver, &self.task.name).await;
         }
         if self.history.as_ref().is_none_or(|(mzxid, _)| *mzxid != stat.mzxid) {
             let task = if_exists(|| client.get_data(&path)).await?;
@@ -320,7 +326,7 @@ impl TaskStatusWatcher {
             return Ok(None);
         };
         self.watches.push(watch);
-        let read = |worker: &String| client.exists_and_watch(&paths.assignment(worker, &self.task));
+        let read = |worker: &String| client.exists_and_watch(&paths.assignment(worker, &self.task.name));
         let mut reads = PipelinedReads::send(workers, read);
         let mut holder = None;
         while let Some((worker, result)) = reads.next(read).await {
@@ -335,7 +341,7 @@ impl TaskStatusWatcher {
     }
 
     async fn read_assignment(&mut self, worker: String) -> Result<Option<TaskWorkerAndProgress>, client::Error> {
-        let (client, path) = (&self.driver.client, self.driver.paths.assignment(&worker, &self.task));
+        let (client, path) = (&self.driver.client, self.driver.paths.assignment(&worker, &self.task.name));
         let read = if_exists(|| client.get_data_and_watch(&path)).await?;
         Ok(read.map(|(data, _, watch)| {
             self.watches.push(watch);

@@ -213,11 +213,11 @@ impl<O: 'static> IntoFuture for SubmitTaskBuilder<O> {
             let (driver, span) = settings.begin().await?;
             settings.record.id = key.is_some().then(random::guid);
             let name = key.map(|key| keyed_name(&settings.record.kind, &key));
-            let name = driver.create(settings.encode(payload), name, Vec::new(), AclForZnodeCopy::default()).await?;
+            let task = driver.create(settings.encode(payload), name, Vec::new(), AclForZnodeCopy::default()).await?;
             if let Some(span) = &span {
-                span.record_task(&name);
+                span.record_task(&task.name);
             }
-            Ok(TaskHandle::new(driver, name, settings.decode, span))
+            Ok(TaskHandle::new(driver, task, settings.decode, span))
         })
     }
 }
