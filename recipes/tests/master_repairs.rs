@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::support::task_cluster::{MasterWorkerFixture, completed, start_cluster, start_with_tasks};
 use crate::support::{TestResult, TestService, capture_logs, skip_time, wait_for_log_line};
+use menagerie_core::client::Version;
 use menagerie_core::wire::CreateMode;
 
 /// Regression test: the master got no event for the deletion of an unreadable assignment. It tried to delete that znode
@@ -104,10 +105,16 @@ async fn undeletable_inboxes_do_not_hold_back_assignments() -> TestResult {
     let tasks = cluster.tasks().await?;
     let task = tasks.submit_raw("hang", "").await?;
     let submitted = operator.get_data(&cluster.task_path(&task)).await?.1.czxid.0;
+    let began = std::time::Instant::now();
     let _master = cluster.master("m1").await?;
     // The token is the zxid of the assignment, and a rejected multi uses a zxid too.
     let writes = worker.started().await?.token().number() - submitted;
     assert!(writes < INBOXES / 2, "{writes} writes preceded the assignment");
+    // The idle master must not try each inbox either. A slow machine can only hide such tries.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    let writes = operator.set_data(&cluster.path("assign/gone-0"), "", Version::Any).await?.mzxid.0 - submitted;
+    let allowed = INBOXES / 2 + i64::try_from(began.elapsed().as_secs())?;
+    assert!(writes < allowed, "{writes} writes, although the master is idle");
     cluster.set_permissions("assign", "cdrwa").await?;
     cluster.wait_for_children("assign", 1).await.map(drop)
 }

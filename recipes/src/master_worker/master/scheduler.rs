@@ -71,7 +71,7 @@ pub(super) struct MasterTaskScheduler<'a> {
     /// assignment or deletes an expired task. If so, the next multi prefers other work.
     was_repair_denied: bool,
     /// Whether the removal of an inbox was denied, and none has succeeded since. The delete permission belongs to
-    /// `/assign`, so the other removals would fail their multis too. They are then sent only if there is no other work.
+    /// `/assign`, so the other removals would fail too. They then back off together, and other work goes first.
     is_inbox_removal_denied: bool,
     /// How often each task's repair has conflicted with the znodes. Each tick removes the settled tasks.
     repair_conflicts: BTreeMap<TaskName, u32>,
@@ -551,7 +551,12 @@ impl<'a> MasterTaskScheduler<'a> {
         {
             warn!(%worker, %error, "cannot write the worker's inbox; backing off");
             entry.backoff_until = Some(Instant::now() + TICK);
-            self.is_inbox_removal_denied |= matches!(change, PlannedMasterWrite::RemoveInbox { .. });
+            if matches!(change, PlannedMasterWrite::RemoveInbox { .. }) {
+                self.is_inbox_removal_denied = true;
+                for departed in self.cluster.workers.values_mut().filter(|worker| is_departed(worker)) {
+                    departed.backoff_until = Some(Instant::now() + TICK);
+                }
+            }
         }
     }
 }
