@@ -10,8 +10,8 @@ use menagerie_recipes::master_worker::{TaskHandle, TaskStatus};
 use crate::master_worker::delete_all;
 use crate::support::task_cluster::{MasterWorkerFixture, completed, start_with_tasks};
 use crate::support::{
-    ProxyFault, TestResult, expire_and_wait, soon, spawn, start_ensemble, wait_for_fault, wait_for_requests,
-    waits_for_catch_up,
+    ProxyFault, TestResult, TestService, expire_and_wait, soon, spawn, start_ensemble, wait_for_fault,
+    wait_for_requests, waits_for_catch_up,
 };
 
 const FIRST_TASK: &str = "task-0000000000";
@@ -37,6 +37,8 @@ async fn stale_handle_does_not_cancel_a_new_task() -> TestResult {
     let (cluster, tasks) = start_with_tasks().await?;
     let (old, attached) = (tasks.submit_raw("echo", "old").await?, tasks.attach_raw(FIRST_TASK).await?);
     let new = reuse_first_name(&cluster).await?;
+    // Attaching syncs the client, whose server may lag in an ensemble.
+    drop(tasks.attach_raw(FIRST_TASK).await?);
     assert!(!old.cancel().await? && !attached.cancel().await?);
     assert_matches!(soon("the result fails", old.result()).await?, Err(Error::TaskNotFound { .. }));
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
@@ -47,7 +49,8 @@ async fn stale_handle_does_not_cancel_a_new_task() -> TestResult {
 /// Regression test: `cancel` was retried after an outage, and cancelled the task that had the name by then.
 #[tokio::test]
 async fn stale_handle_does_not_cancel_a_new_task_in_a_retry() -> TestResult {
-    let cluster = MasterWorkerFixture::start().await?;
+    // In an ensemble, the retry could read from a server that still has the old task.
+    let cluster = MasterWorkerFixture::on(TestService::server().await?);
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     let old = cluster.tasks_on(&client).submit_raw("echo", "old").await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Create2));
@@ -102,6 +105,8 @@ async fn stale_handle_does_not_report_the_status_of_a_new_task() -> TestResult {
     let (cluster, tasks) = start_with_tasks().await?;
     let old = tasks.submit_raw("echo", "old").await?;
     let new = reuse_first_name(&cluster).await?;
+    // Attaching syncs the client, whose server may lag in an ensemble.
+    drop(tasks.attach_raw(FIRST_TASK).await?);
     assert_matches!(old.status().try_next().await, Err(Error::TaskNotFound { .. }));
     // Without permission to list the assignments, the stream reads only the final status.
     finish(&cluster, &new).await?;
