@@ -495,7 +495,8 @@ fn report_watch_limit(caller: ReadRequestCaller<'_>, error: WatchLimitExceeded) 
         tracing::warn!(
             session,
             limit_bytes = error.limit,
-            "refusing watches: the client's address reached its limit; raise clientWatchLimitInKb to allow more"
+            "refusing watches: the client's address, or its connection behind a proxy, reached its limit; raise \
+             clientWatchLimitInKb to allow more"
         );
     }
     ErrorCode::BadArguments

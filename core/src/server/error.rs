@@ -30,7 +30,7 @@ pub enum ServerError {
     /// `datadir.autocreate=false`, and a directory is missing.
     #[error(
         "{} does not exist, and datadir.autocreate=false: mount its disk, or correct dataDir and dataLogDir; \
-         create it only for a new server", directory.display()
+         create it only for a new server, or for a member that must sync from the leader", directory.display()
     )]
     NoDirectory {
         /// The missing directory.

@@ -148,7 +148,8 @@ pub(super) fn keep_damaged_files(disk: &dyn Disk, snap_dir: &Path, log_dir: &Pat
         for directory in directories {
             tracing::warn!(
                 directory = %directory.display(),
-                "moved damaged data aside; it may hold the only copy of some transactions, and stays until deleted"
+                "moved damaged or unreliable data aside; it may hold the only copy of some transactions, and stays \
+                 until deleted"
             );
         }
     }

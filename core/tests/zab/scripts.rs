@@ -137,7 +137,7 @@ scenarios! {
     window_keeps_commits_that_the_leader_has_not_written
 }
 
-/// Regression test: a member with intact files logged only `moved damaged data aside`, which suggests a faulty disk.
+/// Regression test: a member with intact files logged only that damaged data was moved, which suggests a faulty disk.
 #[test]
 fn older_snapshot_logs_why_the_files_are_moved_aside() {
     let log = LogCapture::default();

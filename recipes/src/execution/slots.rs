@@ -67,7 +67,7 @@ impl TaskHandlerPermit {
     ) -> Result<T, HandlerError> {
         let (slot, span) = (Arc::new(self), Span::current());
         let abandon_on_drop = DropGuard::new(Arc::clone(&slot), |slot| {
-            warn!("cannot stop a running blocking handler; it counts against the concurrency limit until it returns");
+            warn!("abandoning a blocking handler; if started, it counts against the concurrency limit until it ends");
             slot.is_abandoned.store(true, Ordering::Relaxed);
             slot.abandoned.send_modify(|count| *count += 1);
         });

@@ -110,6 +110,7 @@ impl EvictingConnectionLimiter {
                 port,
                 %remote,
                 evicted_total,
+                limit = if address.is_some() { "per address" } else { "per port" },
                 "too many connections; evicting connections that have not finished the handshake or a required login"
             );
         }
