@@ -105,7 +105,7 @@ async fn undeletable_inboxes_do_not_hold_back_assignments() -> TestResult {
     let tasks = cluster.tasks().await?;
     let task = tasks.submit_raw("hang", "").await?;
     let submitted = operator.get_data(&cluster.task_path(&task)).await?.1.czxid.0;
-    let began = std::time::Instant::now();
+    let began = tokio::time::Instant::now();
     let _master = cluster.master("m1").await?;
     // The token is the zxid of the assignment, and a rejected multi uses a zxid too.
     let writes = worker.started().await?.token().number() - submitted;
