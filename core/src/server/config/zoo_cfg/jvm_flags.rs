@@ -68,7 +68,8 @@ pub(super) fn settings(flags: &str) -> Vec<PropertyEntry> {
     settings
 }
 
-/// Returns whether ZooKeeper reads `key` only as a flag. It prefixes unknown keys in `zoo.cfg` with `zookeeper.`.
+/// Returns whether ZooKeeper reads `key` only as a JVM flag. ZooKeeper turns an unknown key in `zoo.cfg` into the
+/// system property `zookeeper.KEY`, so the file cannot set a property that lacks this prefix.
 pub(super) fn is_flag_only(key: &str) -> bool {
     has_prefix(&UNPREFIXED_KEYS, key) && key != "jute.maxbuffer.extrasize"
 }
