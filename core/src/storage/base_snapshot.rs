@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::file_names::snapshot_files;
-use super::snapshot::{self, SnapshotItem};
+use super::snapshot::{self, SnapshotItem, SnapshotVerifier};
 use super::{Disk, Error, LogIterator, SnapshotFile};
 use crate::state::tree::CONFIG_PATH;
 use crate::wire::Zxid;
@@ -61,13 +61,14 @@ pub fn base_snapshot(
 /// Returns whether the snapshot in `file` shows a transaction after `to`. Fails if recovery would reject the file.
 fn has_later_changes(disk: &dyn Disk, file: &SnapshotFile, to: Zxid, limit: usize) -> Result<bool, Error> {
     let mut has_later_znode = false;
-    let reader = snapshot::verify_and_visit(disk, file, limit, |item| {
+    let mut verifier = SnapshotVerifier::open(disk, file, limit)?;
+    while let Some(item) = verifier.next_item()? {
         if let SnapshotItem::Node { path, stat, .. } = item {
             // The `mzxid` of the config znode is a config version, which a leader may set without a transaction.
             has_later_znode |= path != CONFIG_PATH && stat.mzxid.max(stat.pzxid) > to;
         }
-    })?;
-    let digest_zxid = reader.digest().map(|digest| digest.zxid);
+    }
+    let digest_zxid = verifier.reader().digest().map(|digest| digest.zxid);
     // ZooKeeper's digest can be one transaction behind the znodes, so a digest at exactly `to` is not conclusive.
     Ok(digest_zxid.filter(|zxid| *zxid != to).map_or(has_later_znode, |zxid| zxid > to))
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::aside::move_aside_in_order;
 use super::disk::exists;
 use super::file_names::{log_files, snapshot_files};
-use super::snapshot::{self, SnapshotCompression, SnapshotReader};
+use super::snapshot::{SnapshotCompression, SnapshotVerifier};
 use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, LogIterator, SnapshotFile, move_aside};
 use crate::wire::Zxid;
@@ -78,8 +78,8 @@ impl ScrubDirectories {
         }
     }
 
-    /// Verifies the checksums of the newest snapshot up to the zxid `applied`, which a repair has just written with
-    /// `compression`. Returns the file, or `None` if `pacer` ended the scrub.
+    /// Verifies the newest snapshot up to the zxid `applied`, which a repair has just written with `compression`.
+    /// Returns the file, or `None` if `pacer` ended the scrub.
     ///
     /// If the compression setting has changed, the damaged snapshot may have the same zxid under another file name. The
     /// file with `compression` is then the one that is verified.
@@ -108,14 +108,14 @@ impl ScrubDirectories {
             newest.map_err(|error| Box::new(ScrubDamageReport { snapshot: None, is_log_damaged: true, error }))?;
         pacer.before_file(&file.path);
         let mut read = || -> Result<Option<SnapshotFile>, Error> {
-            let (mut reader, mut offset) = (SnapshotReader::open(self.disk.as_ref(), &file, self.max_entry_bytes)?, 0);
-            while reader.next_item()?.is_some() {
-                if !pacer.after_read(reader.offset() - offset) {
+            let mut verifier = SnapshotVerifier::open(self.disk.as_ref(), &file, self.max_entry_bytes)?;
+            let mut offset = 0;
+            while verifier.next_item()?.is_some() {
+                if !pacer.after_read(verifier.reader().offset() - offset) {
                     return Ok(None);
                 }
-                offset = reader.offset();
+                offset = verifier.reader().offset();
             }
-            snapshot::check_name(&file, reader.digest().map(|digest| digest.zxid))?;
             Ok(Some(file.clone()))
         };
         read()
@@ -289,6 +289,19 @@ mod tests {
         disk.insert_file(Path::new("/d/snapshot.200000003"), &older);
         let damage = scrub(&files).unwrap();
         assert_eq!(damage.snapshot.map(|file| file.zxid), Some(DURABLE[1]));
+    }
+
+    /// Regression test: the scrub verified only the checksums, and Adler-32 misses some changes of a few bytes.
+    #[test]
+    fn snapshot_with_valid_checksums_but_a_missing_parent_is_found() {
+        let ((disk, files), path) = (fixture(), Path::new("/d/snapshot.100000002"));
+        let mut bytes = disk.contents(path).unwrap();
+        // Adding 1, -2 and 1 to consecutive bytes keeps the checksum.
+        let name = bytes.windows(9).position(|name| name == b"zookeeper").unwrap();
+        bytes[name..name + 9].copy_from_slice(b"zpmleeper");
+        disk.insert_file(path, &bytes);
+        let damage = scrub(&files).unwrap();
+        assert!(damage.snapshot.is_some() && damage.error.to_string().contains("parent"), "{damage:?}");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::nonpoison::Mutex;
 use crate::server::config::directories::disk;
 use crate::server::config::{PurgeInterval, ServerConfig};
-use crate::storage::snapshot::{SnapshotReader, appears_complete};
+use crate::storage::snapshot::{self, appears_complete};
 use crate::storage::{self, SnapshotFile};
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -79,10 +79,7 @@ impl SnapshotIntegrityChecker {
         if !may_read {
             return Ok(false);
         }
-        let read = SnapshotReader::open(disk().as_ref(), file, self.max_entry_bytes).and_then(|mut reader| {
-            while reader.next_item()?.is_some() {}
-            Ok(())
-        });
+        let read = snapshot::verify(disk().as_ref(), file, self.max_entry_bytes);
         if let Err(error) = &read {
             tracing::warn!(%error, "cannot read a snapshot; it does not count towards autopurge.snapRetainCount");
         }

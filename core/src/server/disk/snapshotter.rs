@@ -497,6 +497,8 @@ impl SnapshotPacer {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read;
+
     use super::*;
     use crate::storage::snapshot::SnapshotCompression;
 
@@ -529,6 +531,27 @@ mod tests {
             snapshotter.purge_unless(|| false);
             assert_eq!([0, 1, 2, 3].map(|zxid| path(zxid).exists()), [false, true, true, true], "{format:?}");
         }
+    }
+
+    /// Regression test: the purge verified only the checksums of a compressed snapshot, and not what recovery checks.
+    #[test]
+    fn compressed_snapshots_that_recovery_rejects_do_not_count_as_retained() {
+        let (home, format) = (tempfile::tempdir().unwrap(), SnapshotCompression::Gzip);
+        let config = ServerConfig { snapshot_compression: Some(format), ..ServerConfig::for_tests(home.path()) };
+        let schedule = PurgeSchedule { delay: Duration::ZERO, interval: Duration::MAX };
+        let (snapshotter, dir) = with_first_snapshot(&config, Some(schedule));
+        let path = |zxid: i64| dir.join(format!("snapshot.{zxid}.gz"));
+        let mut bytes = Vec::new();
+        flate2::read::GzDecoder::new(std::fs::File::open(path(0)).unwrap()).read_to_end(&mut bytes).unwrap();
+        // Adding 1, -2 and 1 to consecutive bytes keeps the Adler-32 checksum.
+        let name = bytes.windows(9).position(|name| name == b"zookeeper").unwrap();
+        bytes[name..name + 9].copy_from_slice(b"zpmleeper");
+        for zxid in 1..=3 {
+            let mut encoder = flate2::read::GzEncoder::new(&bytes[..], flate2::Compression::fast());
+            std::io::copy(&mut encoder, &mut std::fs::File::create(path(zxid)).unwrap()).unwrap();
+        }
+        snapshotter.purge_unless(|| false);
+        assert!(path(0).exists());
     }
 
     /// Regression test: the periodic purge deleted the log that a learner needed after its snapshot, so the whole

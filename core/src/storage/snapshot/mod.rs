@@ -18,7 +18,7 @@ pub use items::SnapshotItem;
 pub use reader::{SnapshotDigest, SnapshotReader};
 pub(super) use receive::save_stream;
 pub use verify::verify;
-pub(super) use verify::{check_name, verify_and_visit};
+pub(super) use verify::{SnapshotVerifier, check_name};
 pub use write::{
     SnapshotWriteOptions, WrittenSnapshot, sizes_with_compression, write, write_once_logged, write_stream,
 };

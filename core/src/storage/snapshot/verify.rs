@@ -19,33 +19,48 @@ use crate::wire::Zxid;
 /// # Errors
 /// Returns [`Error::Corrupt`] if a check fails, or [`Error::Io`].
 pub fn verify(disk: &dyn Disk, file: &SnapshotFile, max_entry_bytes: usize) -> Result<u64, Error> {
-    Ok(verify_and_visit(disk, file, max_entry_bytes, |_| {})?.offset())
+    let mut verifier = SnapshotVerifier::open(disk, file, max_entry_bytes)?;
+    while verifier.next_item()?.is_some() {}
+    Ok(verifier.reader().offset())
 }
 
-/// Like [`verify`], but passes each item to `visit`, and returns the reader at the end of the file.
-pub(crate) fn verify_and_visit(
-    disk: &dyn Disk,
-    file: &SnapshotFile,
-    max_entry_bytes: usize,
-    mut visit: impl FnMut(&SnapshotItem),
-) -> Result<SnapshotReader, Error> {
-    let mut reader = SnapshotReader::open(disk, file, max_entry_bytes)?;
-    let hash = |path: &str| FixedState::default().hash_one(path);
-    let mut path_hashes = HashSet::with_hasher(FixedState::default());
-    while let Some(item) = reader.next_item()? {
-        visit(&item);
-        let SnapshotItem::Node { path, .. } = item else { continue };
-        // The root has an empty path.
-        if !path.is_empty() && !path.rsplit_once('/').is_some_and(|(parent, _)| path_hashes.contains(&hash(parent))) {
-            return Err(Error::corrupt(&file.path, reader.offset(), TreeLoadError::NoParent { path }.to_string()));
+/// A snapshot reader that makes the checks of [`verify`] one item at a time.
+pub(crate) struct SnapshotVerifier<'a> {
+    file: &'a SnapshotFile,
+    reader: SnapshotReader,
+    path_hashes: HashSet<u64, FixedState>,
+}
+
+impl<'a> SnapshotVerifier<'a> {
+    pub(crate) fn open(disk: &dyn Disk, file: &'a SnapshotFile, max_entry_bytes: usize) -> Result<Self, Error> {
+        let reader = SnapshotReader::open(disk, file, max_entry_bytes)?;
+        Ok(SnapshotVerifier { file, reader, path_hashes: HashSet::default() })
+    }
+
+    /// Returns the next item, or `None` if the file has ended and has passed all checks.
+    pub(crate) fn next_item(&mut self) -> Result<Option<SnapshotItem>, Error> {
+        let item = self.reader.next_item()?;
+        let corrupt = |reason: String| Err(Error::corrupt(&self.file.path, self.reader.offset(), reason));
+        let hash = |path: &str| FixedState::default().hash_one(path);
+        match &item {
+            Some(SnapshotItem::Node { path, .. }) => {
+                let parent = path.rsplit_once('/').map(|(parent, _)| hash(parent));
+                // The root has an empty path.
+                if !path.is_empty() && !parent.is_some_and(|parent| self.path_hashes.contains(&parent)) {
+                    return corrupt(TreeLoadError::NoParent { path: path.clone() }.to_string());
+                }
+                self.path_hashes.insert(hash(path));
+            }
+            Some(_) => {}
+            None if self.path_hashes.is_empty() => return corrupt("it has no znodes".to_owned()),
+            None => check_name(self.file, self.reader.digest().map(|digest| digest.zxid))?,
         }
-        path_hashes.insert(hash(&path));
+        Ok(item)
     }
-    if path_hashes.is_empty() {
-        return Err(Error::corrupt(&file.path, reader.offset(), "it has no znodes"));
+
+    pub(crate) fn reader(&self) -> &SnapshotReader {
+        &self.reader
     }
-    check_name(file, reader.digest().map(|digest| digest.zxid))?;
-    Ok(reader)
 }
 
 /// Fails if the zxid of a snapshot's digest shows that the file was renamed, or overwritten with an older snapshot.
