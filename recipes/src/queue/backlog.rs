@@ -134,6 +134,8 @@ struct CachedQueueView {
     directory: Zxid,
     /// The [generation](SkippedQueueItems::generation) of the skips that `index` reflects.
     skip_generation: u64,
+    /// Whether the items have been listed since the last pick. `index` then still contains the skipped ones.
+    is_newly_listed: bool,
 }
 
 /// The result of searching the backlog for a free item.
@@ -316,6 +318,9 @@ impl QueueBacklogItemCache {
             return Ok(Err(state.start_refresh(view)));
         }
         state.skipped.clear_if_recreated(view.directory);
+        if std::mem::take(&mut view.is_newly_listed) {
+            state.skipped.retain(|name| view.index.contains(name));
+        }
         if view.index.has_delayed() && now_ms.is_none() {
             state.view = Some(view);
             return Ok(Err(QueueStateToFetch::Time));
@@ -422,7 +427,15 @@ impl CachedQueueView {
         let (items, locks) = (ChildChangeWatch::new(config.items()), ChildChangeWatch::new(config.locks()));
         let index = QueueItemIndex::new(config.layout);
         let hidden = UnwatchableQueueItemLocks::default();
-        CachedQueueView { items, locks, index, hidden, directory: Zxid::default(), skip_generation: 0 }
+        CachedQueueView {
+            items,
+            locks,
+            index,
+            hidden,
+            directory: Zxid::default(),
+            skip_generation: 0,
+            is_newly_listed: false,
+        }
     }
 
     /// Applies the pending watch events for items. Returns `false` if the directory must be listed again.
@@ -500,7 +513,7 @@ impl CachedQueueView {
                     // If the layout check fails, `names` is not added to the index. Force a new listing, or other
                     // `take` calls that share this view would treat the outdated index as current.
                     config.check_layout(&names).inspect_err(|_| self.items.invalidate())?;
-                    self.directory = stat.czxid;
+                    (self.directory, self.is_newly_listed) = (stat.czxid, true);
                     self.index.clear();
                     for name in &names {
                         self.index.add(name);
@@ -589,6 +602,22 @@ mod tests {
         backlog.invalidate();
         // On a very slow machine, the skip may have expired.
         assert!(matches!(pick().await, QueueItemSearchResult::Nothing(_)) || skipped_at.elapsed().as_secs() > 30);
+    }
+
+    /// Regression test: servers send no event for the deletion of an unreadable item, so its skip remained and kept
+    /// postponing the retry of the others.
+    #[tokio::test]
+    async fn listing_removes_the_skips_of_deleted_items() {
+        let server = Server::start().await.unwrap();
+        let client = Client::connect(server.connect_string()).await.unwrap();
+        crate::Queue::with_codec(crate::codec::TextCodec, "/q").on(&client).put(&String::new()).await.unwrap();
+        let config = QueueConfig { root: "/q".to_owned(), ..QueueConfig::default() };
+        let (backlog, tried) = (Arc::new(QueueBacklogItemCache::default()), BTreeSet::new());
+        backlog.pick(&config, &client, &tried, false).await.unwrap();
+        backlog.state().skipped.insert("queue-0000000009");
+        backlog.invalidate();
+        backlog.pick(&config, &client, &tried, false).await.unwrap();
+        assert!(!backlog.state().skipped.contains("queue-0000000009"));
     }
 
     /// With prefetching, a pick can apply the lock's event while the claim of that item is still in flight.

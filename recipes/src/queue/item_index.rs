@@ -39,6 +39,12 @@ impl QueueItemIndex {
         !self.delayed.is_empty()
     }
 
+    /// Returns `true` if the item is free, delayed or locked.
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.locked.contains_key(name)
+            || self.parse(name).is_some_and(|entry| self.free.contains(&entry.1) || self.delayed.contains(&entry))
+    }
+
     /// Returns `true` if the item is due and not locked.
     pub(super) fn is_free(&self, name: &str) -> bool {
         self.parse(name).is_some_and(|(_, key)| self.free.contains(&key))

@@ -42,7 +42,8 @@
 //! A consumer needs the read and write permissions on an item. It skips other items with a warning, and tries them
 //! again a minute or two later. After a long run of such items it waits longer, so that retries use at most a quarter
 //! of its time. A cancelled `take` may forget the items that it has skipped, so a short timeout around each `take` can
-//! keep it from getting past such a run. Use a stream or `consume` instead.
+//! keep it from getting past such a run. Use a stream or `consume` instead. A `try_take` that returns `None` forgets
+//! them too, so the next one reads them and warns again.
 //!
 //! An item keeps its ACL when it is delayed, handed back, moved to the dead letters or put back. Copying an ACL with
 //! `digest` entries needs admin permission on the item. Without it, the item gets the moving client's default ACL.

@@ -45,6 +45,12 @@ impl SkippedQueueItems {
         }
     }
 
+    /// Removes the items that no longer exist, as [`SkippedQueueItems::remove`] does.
+    pub(super) fn retain(&mut self, exists: impl Fn(&str) -> bool) {
+        let delay: Duration = self.names.extract_if(.., |name, _| !exists(name)).map(|(_, delay)| delay).sum();
+        self.retry_at = self.retry_at.map(|retry_at| retry_at - delay);
+    }
+
     pub(super) fn contains(&self, name: &str) -> bool {
         self.names.contains_key(name)
     }
