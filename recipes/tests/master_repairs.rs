@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::support::task_cluster::{MasterWorkerFixture, completed, start_cluster, start_with_tasks};
 use crate::support::{TestResult, TestService, capture_logs, skip_time, wait_for_log_line};
 use menagerie_core::client::Version;
-use menagerie_core::wire::CreateMode;
+use menagerie_core::wire::{CreateMode, OpCode};
 
 /// Regression test: the master got no event for the deletion of an unreadable assignment. It tried to delete that znode
 /// in every multi, so no task was assigned any more.
@@ -117,4 +117,28 @@ async fn undeletable_inboxes_do_not_hold_back_assignments() -> TestResult {
     assert!(writes < allowed, "{writes} writes, although the master is idle");
     cluster.set_permissions("assign", "cdrwa").await?;
     cluster.wait_for_children("assign", 1).await.map(drop)
+}
+
+/// Regression test: a busy master tried to delete up to 64 inboxes in one multi. After each denial, it read all of them
+/// again, one by one, before it assigned another task.
+#[tokio::test]
+async fn busy_master_retries_one_undeletable_inbox_at_a_time() -> TestResult {
+    let cluster = MasterWorkerFixture::on(TestService::server().await?);
+    let (operator, _worker) = (cluster.service.client().await?, cluster.worker("w1").await?);
+    cluster.wait_for_children("assign", 1).await?;
+    for number in 0..100 {
+        operator.create(&cluster.path(&format!("assign/gone-{number}")), "", CreateMode::Persistent).await?;
+    }
+    cluster.set_permissions("assign", "crwa").await?;
+    let (master, tasks) = (cluster.master("m1").await?, cluster.tasks().await?);
+    completed(&tasks.submit_raw("echo", "").await?).await?;
+    let (began, before) = (tokio::time::Instant::now(), master.proxy.request_count(OpCode::GetChildren2));
+    // The master retries every one or two seconds. A slow machine can only hide the reads.
+    while began.elapsed() < Duration::from_secs(3) {
+        completed(&tasks.submit_raw("echo", "").await?).await?;
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let listings = u64::try_from(master.proxy.request_count(OpCode::GetChildren2) - before)?;
+    assert!(listings < 10 + 2 * began.elapsed().as_secs(), "{listings} listings");
+    Ok(())
 }

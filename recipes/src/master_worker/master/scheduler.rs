@@ -442,7 +442,9 @@ impl<'a> MasterTaskScheduler<'a> {
             worker: Arc::clone(worker),
             ops: [MasterWorkerMultiOp::Delete(self.term.paths.inbox(worker))],
         });
-        removals.take(self.writer.max_items().div_ceil(4)).collect()
+        // Every worker of a rejected multi is read again, so after a denial, try only one.
+        let limit = if self.is_inbox_removal_denied { 1 } else { self.writer.max_items().div_ceil(4) };
+        removals.take(limit).collect()
     }
 
     async fn write(&mut self, changes: Vec<PlannedMasterWrite>) -> Result<Option<MasterDeposed>, Error> {
