@@ -366,6 +366,36 @@ async fn durable_waiter_does_not_rejoin_after_its_position_is_reclaimed() -> Tes
     Ok(())
 }
 
+/// Regression test: as above, but the old process had not received the reply to its create. It did not find its znode,
+/// and created a second one.
+#[tokio::test]
+async fn durable_create_is_not_repeated_after_its_znode_is_reclaimed() -> TestResult {
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let path = service.path("lock");
+    service.create_znode(&path).await?;
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));
+    let reclaim = async || Ok(Lock::at(&path).on(&other).reclaim("host-7").await?.ok_or("nothing to reclaim")?);
+    let enqueue = Lock::acquire(&path).on(&client).durable("host-7").enqueue();
+    let (ticket, guard) = during_partition(&proxy, &client, enqueue, reclaim).await?;
+    assert_loss(ticket, GuardLossReason::NodeDeleted);
+    guard.release().await?;
+    assert_eq!(service.children(&path).await?, Vec::<String>::new());
+    Ok(())
+}
+
+#[tokio::test]
+async fn lost_durable_create_is_repeated_behind_an_older_reclaimed_znode() -> TestResult {
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let path = service.path("lock");
+    let _old = Lock::acquire(&path).on(&other).durable("host-7").await?;
+    let _reclaimed = Lock::at(&path).on(&client).reclaim("host-7").await?.ok_or("nothing to reclaim")?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Create2));
+    let enqueue = Lock::acquire(&path).on(&client).durable("host-7").enqueue();
+    let (ticket, ()) = during_partition(&proxy, &client, enqueue, async || Ok(())).await?;
+    assert_eq!(ticket?.position().await?, 1);
+    Ok(())
+}
+
 /// Regression test: `reclaim` erased a revocation request that had been sent while the owner was down.
 #[tokio::test]
 async fn reclaim_keeps_a_pending_revocation_request() -> TestResult {

@@ -4,13 +4,14 @@
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, OutageWarningLabelGuard, SessionState};
-use menagerie_core::wire::{CreateMode, Zxid, path};
+use menagerie_core::wire::{CreateMode, ErrorCode, Zxid, path};
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, debug_span};
 
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
 use crate::common::paths::check_name;
+use crate::common::pipeline::PipelinedReads;
 use crate::common::request_size;
 use crate::common::retry::{
     await_or_retry, children_or_empty, has_cleanup_backlog, if_exists, until_answered, until_writable,
@@ -18,6 +19,7 @@ use crate::common::retry::{
 use crate::common::{metrics, random};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node_lazily};
+use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::{reentry, revocation_request};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, names_being_deleted};
 use crate::reliable_write::parents::{self, MissingParentPolicy};
@@ -141,7 +143,7 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
         mode: CreateMode,
         cleanup: &mut ZnodeCleanupGuard,
     ) -> Result<CreatedZnodeId, Error> {
-        let path_prefix = path::join(&self.directory, prefix);
+        let (path_prefix, zxid_before) = (path::join(&self.directory, prefix), self.client.last_zxid());
         loop {
             match cleanup.track_create(self.client.create(&path_prefix, self.payload.clone(), mode)).await {
                 Ok(created) => return Ok(CreatedZnodeId { path: created.path, czxid: created.stat.czxid }),
@@ -151,10 +153,37 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
                     if let Some((path, stat)) = find(&self.client, &self.directory, prefix).await? {
                         return Ok(CreatedZnodeId { path, czxid: stat.czxid });
                     }
+                    if !mode.is_ephemeral() && self.was_reclaimed(zxid_before).await? {
+                        return Err(Error::Lost { path: path_prefix, loss: GuardLossReason::NodeDeleted });
+                    }
                 }
                 Err(error) => parents::prepare_create_retry(&self.client, &self.directory, self.parents, error).await?,
             }
         }
+    }
+
+    /// Returns whether a reclaim has replaced a znode that this durable contender's owner created after `zxid`. The
+    /// replacement has another GUID, and the czxid of the original as its token.
+    async fn was_reclaimed(&self, zxid: Zxid) -> Result<bool, Error> {
+        let (Some(own), _) = DurableLockOwnerHeader::decode(&self.payload) else { return Ok(false) };
+        let names = children_or_empty(&self.client, &self.directory).await?;
+        let read = |path: &String| self.client.get_data(path);
+        let mut reads = PipelinedReads::send(names.iter().map(|name| path::join(&self.directory, name)), read);
+        while let Some((_, result)) = reads.next(read).await {
+            let (data, stat) = match result {
+                Err(error) if error.is_no_node() || error.code() == Some(ErrorCode::NoAuth) => continue,
+                result => result?,
+            };
+            if let (Some(DurableLockOwnerHeader { owner, token: Some(token) }), _) = DurableLockOwnerHeader::decode(&data)
+                && owner == own.owner
+                && zxid.0 < token.number()
+                // A revocation request writes the token to an original znode too.
+                && token.number() != stat.czxid.0
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 
