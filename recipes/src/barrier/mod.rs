@@ -16,7 +16,8 @@
 //!   ([`Barrier::raise`]) stays up until it is lifted explicitly. Waiters keep waiting across disconnects and session
 //!   expiry. After a lost reply, `raise` and `hold` retry. If another client has lifted the barrier in the meantime,
 //!   the retry raises it again. If a held barrier is lifted by another client and raised again just while its holder
-//!   releases it, the release can delete the new barrier.
+//!   releases it, the release can delete the new barrier. If another client overwrites the barrier's data while the
+//!   reply to `hold` is lost, `hold` does not recognize its own znode, and waits until that is deleted.
 //! * **Fencing.** The holder has a [fencing token](crate::HeldResource::token). Waiters have none: the barrier may be
 //!   raised again right after a wait returns.
 //! * **Cancel safety.** Dropping a future or guard at any point leaves no znode or watch behind. The exception is a
