@@ -533,7 +533,7 @@ mod tests {
         }
     }
 
-    /// Regression test: the purge verified only the checksums of a compressed snapshot, and not what recovery checks.
+    /// Regression test: the purge verified the checksums of a compressed snapshot, but not its structure.
     #[test]
     fn compressed_snapshots_that_recovery_rejects_do_not_count_as_retained() {
         let (home, format) = (tempfile::tempdir().unwrap(), SnapshotCompression::Gzip);
