@@ -141,3 +141,19 @@ async fn semaphore_without_its_locks_container_is_shown() {
     assert!(list.contains("semaphore · 1") && list.contains("1 holding"), "{list}");
     console.server.stop().await;
 }
+
+/// Regression test: a recipe was not listed if its directories were not among the first 16 children of its znode.
+#[tokio::test(flavor = "multi_thread")]
+async fn recipe_with_many_unrelated_children_is_listed() {
+    let (console, client) = ConsoleTestServer::with_client("").await;
+    let others = (0..20).flat_map(|number| ["", "/sem", "/jobs"].map(|parent| format!("{parent}/other-{number}")));
+    let lease = format!("/sem/leases/{CONTENDER_PREFIX}-lease-0000000000");
+    let own = ["/workers", "/tasks", "/assign", &lease, "/jobs/entries/entry-100-0000000000", "/jobs/taken"];
+    for path in others.chain(own.map(str::to_owned)) {
+        create_with_parents(&client, &path, "", CreateMode::Persistent).await;
+    }
+    let list = console.page("recipes");
+    let kinds = ["master-worker cluster · 1", "semaphore · 1", "locking queue · 1"];
+    assert_eq!(kinds.map(|kind| list.contains(kind)), [true; 3], "{list}");
+    console.server.stop().await;
+}

@@ -84,6 +84,11 @@ impl RecipeKind {
     }
 }
 
+/// The fixed child names that [`detect_by_names`] checks. A caller that passes only a sample of the children must add
+/// each of these that exists.
+pub const WELL_KNOWN_CHILD_NAMES: [&str; 8] =
+    ["workers", "tasks", "assign", "locks", "leases", "entries", "taken", "ready"];
+
 /// Detects a recipe from the names of a znode's children alone. Returns `None` if the names are inconclusive.
 pub fn detect_by_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<RecipeKind> {
     let names: BTreeSet<&str> = names.into_iter().collect();

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::params::MAX_PATH_BYTES;
 use crate::inspect::recipes::{
-    DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, RecipeDetectionChildZnode, RecipeKind, detect_by_contents,
-    detect_by_names, is_curator_lease, is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
+    DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, RecipeDetectionChildZnode, RecipeKind, WELL_KNOWN_CHILD_NAMES,
+    detect_by_contents, detect_by_names, is_curator_lease, is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
 };
 use crate::nonpoison::Mutex;
 use crate::server::ServerContext;
@@ -166,7 +166,7 @@ fn display_path(path: &str) -> String {
     if path.is_empty() { "/" } else { path }.to_owned()
 }
 
-/// Guesses the recipe at a znode from its first few children.
+/// Guesses the recipe at a znode from its first few children, and its children with well-known names.
 pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> Option<RecipeKind> {
     let first = node.children().next()?;
     if node.data().is_some_and(is_schedule_status) && tree.node(&path::join(path, "runners")).is_some() {
@@ -180,17 +180,19 @@ pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> O
     if has_only_leases(node) && tree.node(&format!("{path}{KAZOO_SEMAPHORE_SUFFIX}")).is_some() {
         return Some(RecipeKind::KazooSemaphore);
     }
+    let mut names: Vec<&str> = node.children().take(SAMPLE_CHILDREN).collect();
+    if node.child_count() > SAMPLE_CHILDREN {
+        names.extend(WELL_KNOWN_CHILD_NAMES.into_iter().filter(|name| tree.node(&path::join(path, name)).is_some()));
+    }
     // Recognise a Curator semaphore by its `leases` child alone. Its other child, `locks`, is a container znode, which
     // the server deletes when no client is waiting.
-    if node.children().take(SAMPLE_CHILDREN).any(|name| name == "leases")
+    if names.contains(&"leases")
         && let Some(leases) = tree.node(&path::join(path, "leases"))
         && leases.children().take(SAMPLE_CHILDREN).any(is_curator_lease)
     {
         return Some(RecipeKind::Semaphore);
     }
-    // In a large double barrier, `ready` is not among the first children.
-    let has_ready = node.child_count() > SAMPLE_CHILDREN && tree.node(&path::join(path, "ready")).is_some();
-    detect_by_names(node.children().take(SAMPLE_CHILDREN).chain(has_ready.then_some("ready"))).or_else(|| {
+    detect_by_names(names).or_else(|| {
         let ephemeral =
             |name| tree.node(&path::join(path, name)).filter(|child| matches!(child.kind(), NodeKind::Ephemeral(_)));
         // A service instance may be a persistent znode. Parse its data only if it starts as Curator's JSON does,
