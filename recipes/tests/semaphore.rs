@@ -10,8 +10,10 @@ use crate::support::{
     spawn, start_with_client, start_with_proxy, start_with_proxy_and_other, start_with_watch_limit, wait_for_children,
     wait_for_fault, wait_for_requests, with_fault,
 };
-use menagerie_core::client::{Client, Version};
-use menagerie_core::wire::{CreateMode, OpCode};
+use bytes::Bytes;
+use menagerie_core::client::{self, Client, Version};
+use menagerie_core::inspect::recipes::{RecipeScanZnodeSource, RecipeScanner};
+use menagerie_core::wire::{CreateMode, OpCode, Stat};
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
 use menagerie_recipes::{Error, GuardLossPolicy, GuardLossReason, Lock, MissingParentPolicy, with_client};
 
@@ -456,5 +458,38 @@ async fn many_permits_with_a_large_payload_are_rejected() -> TestResult {
     let (_service, _client, _, pool) = start_with_pool(SemaphoreLimit::Fixed(1_000)).await?;
     let refused = pool.acquire_many(1_000).payload(vec![b'x'; 500_000]).enqueue().await;
     assert_matches!(refused, Err(Error::Invalid(_)), "the request must be rejected before it is encoded");
+    Ok(())
+}
+
+/// Regression test: with a shared limit, the shell and the console showed a holder as waiting if the first waiter had
+/// the same session and had joined the queue before the permit was granted.
+#[tokio::test]
+async fn holder_is_not_shown_as_waiting_when_its_session_also_waits() -> TestResult {
+    struct Znodes(Client);
+    impl RecipeScanZnodeSource for Znodes {
+        type Error = client::Error;
+
+        async fn children(&self, path: &str) -> Result<Vec<String>, client::Error> {
+            self.0.get_children(path).await
+        }
+
+        async fn read(&self, paths: &[String]) -> Result<Vec<Option<(Bytes, Stat)>>, client::Error> {
+            let mut read = Vec::new();
+            for path in paths {
+                read.push(Some(self.0.get_data(path).await?));
+            }
+            Ok(read)
+        }
+    }
+
+    let (service, client) = start_with_client().await?;
+    let path = service.path("pool");
+    let pool = Semaphore::at(&path, SemaphoreLimit::Shared(service.path("count"))).on(&client);
+    pool.resize(1).await?;
+    let (first, _second) = (pool.acquire().enqueue().await?, pool.acquire().enqueue().await?);
+    let _permit = first.wait().await?;
+    let scanner = RecipeScanner { znodes: &Znodes(client), max_entries: 10, now_ms: 0 };
+    let entries = scanner.scan(&path).await?.ok_or("the semaphore should be detected")?.entries;
+    assert_eq!(entries.iter().map(|entry| entry.role.name()).collect::<Vec<_>>(), ["holds", "waits"]);
     Ok(())
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use menagerie_core::client::{self, Client, MultiOpOutcome, OneshotWatch, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::{Instrument, debug, debug_span};
-use uuid::Uuid;
+use uuid::{Builder, Uuid};
 
 use super::SemaphorePermit;
 use super::permits::{self, SemaphoreLimit};
@@ -233,6 +233,9 @@ pub(super) struct SemaphoreLeaseNamingScheme;
 
 impl ContenderNamingScheme for SemaphoreLeaseNamingScheme {
     fn prefix(&self, guid: Uuid) -> String {
+        // Curator creates a lease before the permit is granted, and always uses a version 4 UUID. Version 8 marks this
+        // lease as held, for the shell and the web console.
+        let guid = Builder::from_custom_bytes(guid.into_bytes()).into_uuid();
         format!("_c_{guid}-lease-")
     }
 

@@ -27,7 +27,8 @@
 //! * **Layout.** As in Apache Curator's `InterProcessSemaphoreV2`, waiters are `<path>/locks/_c_<uuid>-lock-<sequence>`
 //!   and held permits are `<path>/leases/_c_<uuid>-lease-<sequence>`, all ephemeral sequential. A fixed limit is stored
 //!   in the data of `<path>`, in decimal. A shared limit is stored as 4 big-endian bytes, as in Curator's
-//!   `SharedCount`.
+//!   `SharedCount`. A lease's UUID has version 8, which distinguishes it from a lease that a Curator contender creates
+//!   while it is still waiting.
 //! * **Testing.** Tested with lost replies, session expiry, and disconnects and cancellation at every await point. Also
 //!   tested alongside Curator processes that get killed.
 

@@ -138,6 +138,12 @@ pub fn is_curator_lease(name: &str) -> bool {
     ContenderName::parse(name).is_some_and(|contender| contender.kind == ContenderKind::Lease)
 }
 
+/// Returns whether the semaphore lease `name` was created by Menagerie, which uses a version 8 UUID for leases. Curator
+/// uses version 4.
+pub(super) fn is_menagerie_lease(name: &str) -> bool {
+    name.split('-').nth(2).is_some_and(|group| group.starts_with('8'))
+}
+
 /// Returns whether `name` has the form of a lease of a Kazoo semaphore.
 pub fn is_kazoo_lease(name: &str) -> bool {
     name.len() == 32 && is_guid(name)

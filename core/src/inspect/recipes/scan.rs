@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::names::{is_receipt, item_sort_key};
+use super::names::{is_menagerie_lease, is_receipt, item_sort_key};
 use super::schedule::StoredScheduleStatus;
 use super::tasks::{self, MasterWorkerZnodeFields};
 use super::{
@@ -338,17 +338,18 @@ fn permits(data: &[u8]) -> Option<usize> {
 
 /// Marks the semaphore leases whose owners are still waiting.
 ///
-/// A Curator contender creates its lease on reaching the head of the queue, and then waits until few enough leases
-/// exist. A Menagerie contender creates its lease only once it has the permit. So leases beyond `permits` are waiting.
-/// If `permits` is unknown, the newest lease is waiting if the contender at the head of the queue created it after
-/// joining the queue.
+/// A Menagerie contender creates its lease only once it has the permit, so that lease is always held. A Curator
+/// contender creates its lease on reaching the head of the queue, and then waits until few enough leases exist. So
+/// Curator's leases beyond `permits` are waiting. If `permits` is unknown, the newest lease is waiting if the contender
+/// at the head of the queue created it after joining the queue.
 fn mark_waiting_leases(entries: &mut [DetectedRecipeZnode], permits: Option<usize>) {
     let leases = entries.iter().take_while(|entry| entry.role == RecipeZnodeRole::Holds).count();
     let (leases, waiting) = entries.split_at_mut(leases);
+    let may_wait = |lease: &&mut DetectedRecipeZnode| !is_menagerie_lease(path::name(&lease.path));
     if let Some(permits) = permits {
-        leases.iter_mut().skip(permits).for_each(|lease| lease.role = RecipeZnodeRole::Waits);
+        leases.iter_mut().skip(permits).filter(may_wait).for_each(|lease| lease.role = RecipeZnodeRole::Waits);
     }
-    if let (Some(newest), Some(head)) = (leases.last_mut(), waiting.first())
+    if let (Some(newest), Some(head)) = (leases.last_mut().filter(may_wait), waiting.first())
         && (permits.is_none() || newest.role == RecipeZnodeRole::Waits)
         && newest.stat.ephemeral_owner == head.stat.ephemeral_owner
         && newest.stat.czxid > head.stat.czxid
