@@ -157,3 +157,61 @@ async fn recipe_with_many_unrelated_children_is_listed() {
     assert_eq!(kinds.map(|kind| list.contains(kind)), [true; 3], "{list}");
     console.server.stop().await;
 }
+
+const DEAD_LETTER: &str = "dead letter: 2 rejected 10\nno printer\nreport";
+const NATIVE_ITEM: &str = "item-100000000-000000000000||0000000000";
+
+/// Regression test: dead letters were shown as the waiting items of a separate queue. In the native layout they were
+/// not shown at all, and a drained queue was listed as not in use.
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_are_shown_with_their_queue() {
+    let (console, client) = ConsoleTestServer::with_client("").await;
+    let layouts = [
+        ("/curator", "/curator-dead", "queue-0000000000"),
+        ("/plain", "/plain-dead", "entry-100-0000000000"),
+        ("/kazoo", "/kazoo/dead", "entry-100-0000000000"),
+        ("/native", "/native/dead", NATIVE_ITEM),
+    ];
+    // `/plain` is missing, as after `deleteall /plain`.
+    create_with_parents(&client, "/curator", "", CreateMode::Persistent).await;
+    for (queue, directory, name) in layouts {
+        create_with_parents(&client, &format!("{directory}/{name}"), DEAD_LETTER, CreateMode::Persistent).await;
+        for page in [queue, directory].map(|path| console.page(&format!("recipe?path={path}"))) {
+            assert!(page.contains("1 in dead letters") && page.contains("2 attempts, rejected: no printer"), "{page}");
+            assert!(page.contains(">report<") && !page.contains("Longest wait"), "{page}");
+        }
+    }
+    // A live queue may have a name that ends in `-dead`.
+    for item in ["/mail/queue-0000000000", "/mail-dead/queue-0000000000"] {
+        create_with_parents(&client, item, "", CreateMode::Persistent).await;
+    }
+    let list = console.page("recipes");
+    let counts = ["1 in dead letters", "1 waiting", "not in use"].map(|state| list.matches(state).count());
+    assert_eq!(counts, [4, 2, 0], "{list}");
+    console.server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_queue_counts_its_items_and_dead_letters_separately() {
+    let (console, client) = ConsoleTestServer::with_client("").await;
+    for (directory, data, count) in [("/jobs", "", 300), ("/jobs-dead", DEAD_LETTER, 400)] {
+        create_with_parents(&client, directory, "", CreateMode::Persistent).await;
+        let (prefix, mode) = (format!("{directory}/queue-"), CreateMode::PersistentSequential);
+        (0..count).fold(client.multi(), |multi, _| multi.create(&prefix, data, mode)).commit().await.unwrap();
+    }
+    let list = console.page("recipes");
+    assert!(list.contains("300 waiting") && list.contains("400 in dead letters"), "{list}");
+    console.server.stop().await;
+}
+
+/// Regression test: the parent of a native queue's custom locks directory was listed as a queue.
+#[tokio::test(flavor = "multi_thread")]
+async fn parent_of_a_custom_locks_directory_is_not_a_queue() {
+    let (console, client) = ConsoleTestServer::with_client("").await;
+    create_with_parents(&client, &format!("/app/job-locks/{NATIVE_ITEM}"), "", CreateMode::Ephemeral).await;
+    for page in ["recipes", "tree?path=/app/job-locks"].map(|page| console.page(page)) {
+        assert!(page.starts_with("200") && !page.contains("queue · ") && !page.contains("View as"), "{page}");
+    }
+    assert!(console.page("recipe?path=/app/job-locks").starts_with("404"));
+    console.server.stop().await;
+}

@@ -2,6 +2,7 @@
 //! the names, owners and data of znodes.
 
 mod names;
+mod queue;
 mod scan;
 mod schedule;
 mod tasks;
@@ -13,6 +14,7 @@ use names::{ContenderKind, ContenderName, ContenderSortKey, is_guid, is_receipt,
 pub use names::{
     DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, LockMode, is_curator_lease, is_kazoo_lease, kazoo_semaphore_path,
 };
+pub use queue::{is_dead_letter, owning_queue};
 pub use scan::{DetectedRecipe, DetectedRecipeZnode, RecipeScanZnodeSource, RecipeScanner};
 pub use schedule::is_schedule_status;
 
@@ -194,7 +196,7 @@ pub enum RecipeZnodeRole {
     Done,
     Failed,
     Cancelled,
-    /// The copy of a failed task that can be requeued.
+    /// A failed task or queue item that can be requeued.
     DeadLetter,
     /// The next tick (scheduled start time) of a cron schedule.
     Next,

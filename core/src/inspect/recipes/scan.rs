@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::names::{is_menagerie_lease, is_receipt, item_sort_key};
+use super::queue::{is_dead_letter, owning_queue, parse_dead_letter};
 use super::schedule::StoredScheduleStatus;
 use super::tasks::{self, MasterWorkerZnodeFields};
 use super::{
@@ -16,6 +17,8 @@ use crate::wire::{Stat, path};
 
 /// A queue in Menagerie's own layout.
 const MENAGERIE_QUEUE: RecipeKind = RecipeKind::Queue(DetectedRecipeLibrary::Menagerie);
+/// Number of children that are read to decide whether a directory contains dead letters.
+const DEAD_LETTER_SAMPLE_SIZE: usize = 8;
 
 /// A source of znodes for recipe detection.
 #[expect(async_fn_in_trait, reason = "the trait is internal, and no caller needs a `Send` bound")]
@@ -49,6 +52,8 @@ pub struct DetectedRecipe {
     pub entries: Vec<DetectedRecipeZnode>,
     /// Number of entries omitted because of `max_entries`.
     pub more: usize,
+    /// The roles of the omitted entries, except for roles that are known only once the entry is read.
+    pub more_roles: Vec<RecipeZnodeRole>,
 }
 
 /// Detects recipes in a `RecipeScanZnodeSource`.
@@ -61,9 +66,11 @@ pub struct RecipeScanner<'a, Z> {
 }
 
 impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
-    /// Returns the recipe at `root`, or `None` if the znode does not exist or no recipe is recognised.
+    /// Returns the recipe at `root`, or `None` if no recipe is recognised.
     pub async fn scan(&self, root: &str) -> Result<Option<DetectedRecipe>, Z::Error> {
-        let Some((data, stat)) = self.znodes.read(&[root.to_owned()]).await?.pop().flatten() else { return Ok(None) };
+        let Some((data, stat)) = self.znodes.read(&[root.to_owned()]).await?.pop().flatten() else {
+            return self.drained_queue(root).await;
+        };
         let mut names = self.names(root).await?;
         names.retain(|name| !is_receipt(name));
         if let Some(status) = StoredScheduleStatus::parse(&data) {
@@ -73,9 +80,10 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
             return Ok(Some(semaphore));
         }
         match detect_by_names(names.iter().map(String::as_str)) {
-            // `root` is the `items` child of a Menagerie queue, so the queue is its parent.
-            Some(MENAGERIE_QUEUE) => {
-                return self.read_recipe(path::parent(root), MENAGERIE_QUEUE, &names, &data).await.map(Some);
+            Some(RecipeKind::Queue(library)) => {
+                let has_dead_letters = root.ends_with("dead") && self.has_dead_letters(root, &names).await?;
+                let Some((queue, recipe)) = owning_queue(root, library, has_dead_letters) else { return Ok(None) };
+                return self.queue(queue, recipe).await.map(Some);
             }
             Some(recipe) => return self.read_recipe(root, recipe, &names, &data).await.map(Some),
             None => {}
@@ -95,7 +103,7 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
             if names.iter().any(|name| name == directory) {
                 let found = self.names(&path::join(root, directory)).await?;
                 if detect_by_names(found.iter().map(String::as_str)) == Some(items) {
-                    return self.read_recipe(root, recipe, &names, &data).await.map(Some);
+                    return self.queue(root, recipe).await.map(Some);
                 }
             }
         }
@@ -106,7 +114,9 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         let children: Vec<RecipeDetectionChildZnode<'_>> = entries.iter().map(DetectedRecipeZnode::as_child).collect();
         // If all children were deleted during the scan, the childless znode could be mistaken for a counter.
         let recipe = if is_childless || !children.is_empty() { detect_by_contents(&data, &children) } else { None };
-        Ok(recipe.map(|recipe| DetectedRecipe { path: root.to_owned(), recipe, entries, more }))
+        let Some(recipe) = recipe else { return self.drained_queue(root).await };
+        let more_roles = vec![RecipeZnodeRole::Member; more];
+        Ok(Some(DetectedRecipe { path: root.to_owned(), recipe, entries, more, more_roles }))
     }
 
     async fn read_recipe(
@@ -119,10 +129,7 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         let below = |name: &str| path::join(root, name);
         let roles: Vec<(RecipeZnodeRole, String)> = match recipe {
             RecipeKind::Semaphore => self.semaphore(root).await?,
-            RecipeKind::LockingQueue => self.queue(&below("entries"), &below("taken")).await?,
-            MENAGERIE_QUEUE => self.queue(&below("items"), &below("locks")).await?,
-            // `<queue>-locks` is the default lock path of Menagerie's consumers.
-            RecipeKind::Queue(_) => self.queue(root, &format!("{root}-locks")).await?,
+            RecipeKind::LockingQueue | RecipeKind::Queue(_) => return self.queue(root, recipe).await,
             RecipeKind::MasterWorker => return self.master_worker(root, names).await,
             RecipeKind::DoubleBarrier => names
                 .iter()
@@ -131,12 +138,13 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
                 .collect(),
             _ => self.contenders(recipe, root, names).await?,
         };
-        let more = roles.len().saturating_sub(self.max_entries);
-        let mut entries = self.entries(roles).await?;
+        let mut found = self.read_entries(root, recipe, roles).await?;
         if recipe == RecipeKind::Semaphore {
-            mark_waiting_leases(&mut entries, permits(data));
+            mark_waiting_leases(&mut found.entries, permits(data));
+            // An omitted lease may be held or waiting.
+            found.more_roles.retain(|role| *role != RecipeZnodeRole::Holds);
         }
-        Ok(DetectedRecipe { path: root.to_owned(), recipe, entries, more })
+        Ok(found)
     }
 
     /// Reads a Kazoo semaphore, or returns `None` if there is none. `root` may be the semaphore itself or the lock in
@@ -158,11 +166,9 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         let recipe = RecipeKind::KazooSemaphore;
         // Kazoo's clients queue in `lock` to get a lease, so every contender counts as waiting, even the lock's holder.
         let waiting = self.contenders(recipe, &lock, &self.names(&lock).await?).await?;
-        let more = (leases.len() + waiting.len()).saturating_sub(self.max_entries);
         let held = leases.iter().map(|name| (RecipeZnodeRole::Holds, path::join(semaphore, name)));
-        let entries =
-            self.entries(held.chain(waiting.into_iter().map(|(_, path)| (RecipeZnodeRole::Waits, path)))).await?;
-        Ok(Some(DetectedRecipe { path: semaphore.to_owned(), recipe, entries, more }))
+        let roles = held.chain(waiting.into_iter().map(|(_, path)| (RecipeZnodeRole::Waits, path)));
+        self.read_entries(semaphore, recipe, roles.collect()).await.map(Some)
     }
 
     /// Reads a schedule: its runners, its next tick and its history. Ticks have no znodes, so they refer to `root`.
@@ -188,7 +194,13 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
             details: tick.details,
             count: tick.count,
         }));
-        Ok(DetectedRecipe { path: root.to_owned(), recipe: RecipeKind::Schedule, entries, more })
+        Ok(DetectedRecipe {
+            path: root.to_owned(),
+            recipe: RecipeKind::Schedule,
+            entries,
+            more,
+            more_roles: Vec::new(),
+        })
     }
 
     /// Lists a semaphore's leases, all provisionally marked as held, followed by its waiting contenders.
@@ -215,8 +227,62 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         Ok(ranked.map(|(role, name)| (role, path::join(directory, name))).collect())
     }
 
+    /// Reads a queue: its items, followed by its dead letters.
+    async fn queue(&self, root: &str, recipe: RecipeKind) -> Result<DetectedRecipe, Z::Error> {
+        let [items, locks, dead] = match recipe {
+            RecipeKind::LockingQueue => ["entries", "taken", "dead"].map(|name| path::join(root, name)),
+            MENAGERIE_QUEUE => ["items", "locks", "dead"].map(|name| path::join(root, name)),
+            // `<queue>-locks` is the default lock path of Menagerie's consumers.
+            _ => ["", "-locks", "-dead"].map(|suffix| format!("{root}{suffix}")),
+        };
+        let (mut roles, letters) = (self.items(&items, &locks).await?, self.dead_letters(&dead).await?);
+        // Leave room for some dead letters, however many items there are.
+        let room = self.max_entries - letters.len().min(self.max_entries / 4);
+        let omitted = roles.split_off(roles.len().min(room));
+        roles.extend(letters.iter().map(|name| (RecipeZnodeRole::DeadLetter, path::join(&dead, name))).chain(omitted));
+        let mut found = self.read_entries(root, recipe, roles).await?;
+        for entry in &mut found.entries {
+            if entry.role == RecipeZnodeRole::DeadLetter
+                && let Some(letter) = parse_dead_letter(&entry.data)
+            {
+                (entry.details, entry.data) = letter;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Reads a queue that has no items, or returns `None` if it has no dead letters either. `root` may be missing.
+    async fn drained_queue(&self, root: &str) -> Result<Option<DetectedRecipe>, Z::Error> {
+        for directory in [path::join(root, "dead"), format!("{root}-dead")] {
+            let letters = self.dead_letters(&directory).await?;
+            if let Some(RecipeKind::Queue(library)) = detect_by_names(letters.iter().map(String::as_str))
+                && let Some((_, recipe)) = owning_queue(&directory, library, true).filter(|(queue, _)| *queue == root)
+            {
+                return self.queue(root, recipe).await.map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the sorted names of the children of `directory` if they are dead letters, or else an empty list.
+    async fn dead_letters(&self, directory: &str) -> Result<Vec<String>, Z::Error> {
+        // Read first: in the console, listing an unreadable directory is an error, which would hide the items too.
+        if self.znodes.read(&[directory.to_owned()]).await?.pop().flatten().is_none() {
+            return Ok(Vec::new());
+        }
+        let names = self.names(directory).await?;
+        Ok(if self.has_dead_letters(directory, &names).await? { names } else { Vec::new() })
+    }
+
+    /// Returns whether the children `names` of `directory` are dead letters. A live queue can have the same path.
+    async fn has_dead_letters(&self, directory: &str, names: &[String]) -> Result<bool, Z::Error> {
+        let sample: Vec<_> =
+            names.iter().take(DEAD_LETTER_SAMPLE_SIZE).map(|name| path::join(directory, name)).collect();
+        Ok(self.znodes.read(&sample).await?.iter().flatten().any(|(data, _)| is_dead_letter(data)))
+    }
+
     /// Lists the items of a queue. A taken item is represented by its lock znode, whose owner identifies the consumer.
-    async fn queue(&self, items: &str, locks: &str) -> Result<Vec<(RecipeZnodeRole, String)>, Z::Error> {
+    async fn items(&self, items: &str, locks: &str) -> Result<Vec<(RecipeZnodeRole, String)>, Z::Error> {
         let (taken, mut names) = (self.names(locks).await?, self.names(items).await?);
         names.sort_by(|a, b| item_sort_key(a).cmp(&item_sort_key(b)));
         let waiting = names.iter().filter(|name| is_item(name) && taken.binary_search(name).is_err());
@@ -253,7 +319,13 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         let more = roles.len().saturating_sub(self.max_entries) + omitted;
         let mut entries = self.entries(roles).await?;
         self.describe_tasks(&tasks, &mut entries).await?;
-        Ok(DetectedRecipe { path: root.to_owned(), recipe: RecipeKind::MasterWorker, entries, more })
+        Ok(DetectedRecipe {
+            path: root.to_owned(),
+            recipe: RecipeKind::MasterWorker,
+            entries,
+            more,
+            more_roles: Vec::new(),
+        })
     }
 
     /// Sets the role and the details of each worker and task from its znode data, and strips the leading `name=value`
@@ -296,6 +368,18 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         let mut names = self.znodes.children(directory).await?;
         names.sort_unstable();
         Ok(names)
+    }
+
+    /// Returns the recipe whose entries are the first `max_entries` of `roles`.
+    async fn read_entries(
+        &self,
+        root: &str,
+        recipe: RecipeKind,
+        roles: Vec<(RecipeZnodeRole, String)>,
+    ) -> Result<DetectedRecipe, Z::Error> {
+        let more_roles: Vec<_> = roles.iter().skip(self.max_entries).map(|(role, _)| *role).collect();
+        let entries = self.entries(roles).await?;
+        Ok(DetectedRecipe { path: root.to_owned(), recipe, entries, more: more_roles.len(), more_roles })
     }
 
     /// Reads up to `max_entries` znodes in one batch, and skips any that were deleted meanwhile.

@@ -84,7 +84,7 @@ impl ShellCommandRunner<'_> {
         addresses: &BTreeMap<i64, String>,
         out: ShellOutputWriter<'_>,
     ) -> ShellExecutionResult {
-        let DetectedRecipe { path, recipe, entries, more } = finding;
+        let DetectedRecipe { path, recipe, entries, more, .. } = finding;
         if let (RecipeKind::Counter(value), true) = (recipe, self.format.json) {
             return Ok(write_json(out, &json!({ "recipe": recipe.name(), "path": path, "value": value }))?);
         }
@@ -177,7 +177,8 @@ async fn services(
     }
     let more = names.len().saturating_sub(MAX_ENTRIES);
     if more > 0 && !services.is_empty() {
-        services.push(DetectedRecipe { path: root.to_owned(), recipe: RecipeKind::Service, entries: Vec::new(), more });
+        let (path, recipe) = (root.to_owned(), RecipeKind::Service);
+        services.push(DetectedRecipe { path, recipe, entries: Vec::new(), more, more_roles: Vec::new() });
     }
     Ok(services)
 }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use super::params::MAX_PATH_BYTES;
 use crate::inspect::recipes::{
-    DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, RecipeDetectionChildZnode, RecipeKind, WELL_KNOWN_CHILD_NAMES,
-    detect_by_contents, detect_by_names, is_curator_lease, is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
+    KAZOO_SEMAPHORE_SUFFIX, RecipeDetectionChildZnode, RecipeKind, WELL_KNOWN_CHILD_NAMES, detect_by_contents,
+    detect_by_names, is_curator_lease, is_dead_letter, is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
+    owning_queue,
 };
 use crate::nonpoison::Mutex;
 use crate::server::ServerContext;
@@ -37,7 +38,7 @@ pub(super) struct TreeScanCache(Mutex<(Arc<TreeScanResult>, u64)>);
 pub(super) struct TreeScanResult {
     /// Start of the scan, in milliseconds since the Unix epoch.
     pub(super) at_ms: i64,
-    /// Detected recipes by path, each with the number of znodes in its subtree.
+    /// Detected recipes by path, each with the number of znodes in the largest subtree in which it was detected.
     pub(super) recipes: BTreeMap<String, (RecipeKind, u64)>,
     pub(super) quotas: BTreeSet<String>,
     pub(super) by_znodes: ZnodeRanking,
@@ -108,7 +109,11 @@ impl ConsoleTreeScanner {
         let mut recipe = None;
         if path.len() <= MAX_PATH_BYTES {
             self.scan.by_children.insert(node.child_count() as u64, path);
-            recipe = detect_recipe(tree, if path.is_empty() { "/" } else { path }, node);
+            let at = if path.is_empty() { "/" } else { path };
+            match detect_recipe(tree, at, node) {
+                Some((root, kind)) if root != at => self.scan.add_recipe(root, kind, 1 + node.child_count() as u64),
+                found => recipe = found.map(|(_, kind)| kind),
+            }
             if let Some((subject, QuotaNodeKind::Limits)) = quota::subject(path)
                 && self.scan.quotas.len() < MAX_RESULTS
             {
@@ -116,7 +121,7 @@ impl ConsoleTreeScanner {
             }
         }
         // A recipe's subdirectories are not reported as separate recipes.
-        if let (Some(found), Some(parent)) = (recipe, self.open.last_mut()) {
+        if let (Some(found), Some(parent)) = (recipe, self.open.last()) {
             match (parent.recipe, found, path::name(path)) {
                 (Some(RecipeKind::Semaphore), _, "locks" | "leases")
                 | (Some(RecipeKind::LockingQueue), _, "entries" | "taken")
@@ -124,7 +129,6 @@ impl ConsoleTreeScanner {
                 | (Some(RecipeKind::Schedule), _, "runners") => {
                     recipe = None;
                 }
-                (_, RecipeKind::Queue(DetectedRecipeLibrary::Menagerie), _) => parent.recipe = recipe.take(),
                 (_, RecipeKind::Queue(_), name) if name.ends_with("-locks") => recipe = None,
                 _ => {}
             }
@@ -137,8 +141,8 @@ impl ConsoleTreeScanner {
     fn leave(&mut self, path_length: usize) {
         while let Some(done) = self.open.pop_if(|subtree| subtree.path_length >= path_length) {
             let path = &self.path[..done.path_length];
-            if let Some(recipe) = done.recipe.filter(|_| self.scan.recipes.len() < MAX_RESULTS) {
-                self.scan.recipes.insert(display_path(path), (recipe, done.znodes));
+            if let Some(recipe) = done.recipe {
+                self.scan.add_recipe(path, recipe, done.znodes);
             }
             if let Some(parent) = self.open.last_mut() {
                 parent.znodes += done.znodes;
@@ -146,6 +150,16 @@ impl ConsoleTreeScanner {
                 self.scan.by_znodes.insert(done.znodes - 1, path);
                 self.scan.by_bytes.insert(done.bytes, path);
             }
+        }
+    }
+}
+
+impl TreeScanResult {
+    /// Records a recipe. A queue is detected twice if it has both items and dead letters.
+    fn add_recipe(&mut self, path: &str, recipe: RecipeKind, znodes: u64) {
+        if self.recipes.len() < MAX_RESULTS {
+            let known = self.recipes.entry(display_path(path)).or_insert((recipe, znodes));
+            *known = (recipe, znodes.max(known.1));
         }
     }
 }
@@ -166,8 +180,20 @@ fn display_path(path: &str) -> String {
     if path.is_empty() { "/" } else { path }.to_owned()
 }
 
+/// Returns the path and kind of the recipe that a znode belongs to. The path differs from `path` only if the znode is a
+/// queue's directory of items or dead letters.
+pub(super) fn detect_recipe<'a>(tree: &DataTree, path: &'a str, node: NodeRef<'_>) -> Option<(&'a str, RecipeKind)> {
+    match detect_by_children(tree, path, node)? {
+        RecipeKind::Queue(library) => {
+            let first = tree.node(&path::join(path, node.children().next()?))?;
+            owning_queue(path, library, first.data().is_some_and(is_dead_letter))
+        }
+        recipe => Some((path, recipe)),
+    }
+}
+
 /// Guesses the recipe at a znode from its first few children, and its children with well-known names.
-pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> Option<RecipeKind> {
+fn detect_by_children(tree: &DataTree, path: &str, node: NodeRef<'_>) -> Option<RecipeKind> {
     let first = node.children().next()?;
     if node.data().is_some_and(is_schedule_status) && tree.node(&path::join(path, "runners")).is_some() {
         return Some(RecipeKind::Schedule);

@@ -218,22 +218,16 @@ fn entry_label(entry: &DetectedRecipeZnode) -> Html {
 }
 
 fn counts(detected: &DetectedRecipe, is_partial: bool) -> Html {
-    // Entries beyond the scan limit are counted under the role of the last scanned entry if that is a waiter or a group
-    // member, because all later entries then have the same role. Master-worker tasks are the exception: their state is
-    // known only once they are read.
-    let last = detected.entries.last().map(|entry| entry.role);
-    let rest = last.filter(|role| {
-        matches!(role, RecipeZnodeRole::Waits | RecipeZnodeRole::Member) && detected.recipe != RecipeKind::MasterWorker
-    });
+    let unknown = detected.more - detected.more_roles.len();
     html! {
         @for role in ROLE_ORDER {
             @let entries = detected.entries.iter().filter(|entry| entry.role == role);
             @let read = entries.map(|entry| entry.count).fold(0, usize::saturating_add);
-            @let count = read + if rest == Some(role) { detected.more } else { 0 };
+            @let count = read + detected.more_roles.iter().filter(|omitted| **omitted == role).count();
             @let (tone, label) = style(role);
             @if count > 0 { (badge(tone, &format!("{} {label}", number(count)))) " " }
         }
-        @if rest.is_none() && detected.more > 0 { (badge("", &format!("{} more", number(detected.more)))) }
+        @if unknown > 0 { (badge("", &format!("{} more", number(unknown)))) }
         @if is_partial { " " (badge("warn", "partly unreadable")) }
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn page(request: &ConsoleRequest) -> Result<Html, ConsoleError> {
     })?;
     let recipe = {
         let tree = request.context.shared.tree();
-        tree.node(path).and_then(|node| detect_recipe(&tree, path, node))
+        tree.node(path).and_then(|node| detect_recipe(&tree, path, node)).map(|(_, recipe)| recipe)
     };
     let to = |page| link(page, &[("path", path)]);
     Ok(html! {
