@@ -215,3 +215,30 @@ async fn parent_of_a_custom_locks_directory_is_not_a_queue() {
     assert!(console.page("recipe?path=/app/job-locks").starts_with("404"));
     console.server.stop().await;
 }
+
+/// Regression test: items that were not due yet counted as waiting, and the due items of a native queue were numbered
+/// in the order of their due times, although consumers ignore that order.
+#[tokio::test(flavor = "multi_thread")]
+async fn delayed_items_are_listed_after_the_due_items() {
+    let (console, client) = ConsoleTestServer::with_client("").await;
+    let native = [
+        "items/item-100000000-019000000000||0000000001",
+        "items/item-100000000-000000000000||0000000002",
+        "items/item-0FFFFFFFF-0F0000000000||0000000000",
+    ];
+    let curator =
+        ["queue-|19000000000|0000000002", "queue-|F0000000000|0000000001", "queue-|7FFFFFFFFFFFFFFF|0000000000"];
+    for (queue, names, delayed) in [("/native", native, 1), ("/curator", curator, 2)] {
+        let view = || console.page(&format!("recipe?path={queue}"));
+        create_with_parents(&client, &format!("{queue}/{}", names[2]), "", CreateMode::Persistent).await;
+        let page = view();
+        assert!(page.contains("1 delayed") && page.contains("due in ") && !page.contains("Longest wait"), "{page}");
+        for name in &names[..2] {
+            create_with_parents(&client, &format!("{queue}/{name}"), "", CreateMode::Persistent).await;
+        }
+        let page = view();
+        assert!(names.map(|name| page.find(name).unwrap()).is_sorted(), "{page}");
+        assert!(page.contains(&format!("{} waiting", 3 - delayed)), "{page}");
+    }
+    console.server.stop().await;
+}

@@ -189,7 +189,7 @@ pub enum RecipeZnodeRole {
     Draining,
     /// A queue item or task that a consumer is processing.
     Taken,
-    /// A task whose start time has not come yet.
+    /// A task or queue item that is not due yet.
     Delayed,
     /// A task that waits for another attempt.
     Retrying,

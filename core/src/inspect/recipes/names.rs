@@ -117,15 +117,27 @@ pub(super) fn item_framework(name: &str) -> Option<DetectedRecipeLibrary> {
     (is_kazoo && position(number).is_some()).then_some(DetectedRecipeLibrary::Kazoo)
 }
 
-/// Returns the key by which a queue item is sorted: its name without its ID, which does not affect the delivery order.
+/// Returns the key that sorts due queue items into delivery order. An item's ID never affects that order, and its due
+/// time does so only in Curator's delay queue.
+pub(super) fn item_sort_key(name: &str) -> (&str, u64, &str) {
+    let Some((head, sequence)) = name.rsplit_once('|') else { return (name, 0, "") };
+    match head.split_once('|').map_or(head, |(stem, _)| stem) {
+        stem @ "queue-" => (stem, item_due_ms(name).unwrap_or(0), sequence),
+        stem => (stem.rsplit_once('-').map_or(stem, |(priority, _)| priority), 0, sequence),
+    }
+}
+
+/// Returns the due time in a queue item's name, in milliseconds since the Unix epoch, or `None` if it has none.
 ///
 /// Curator's ID queue and delay queue both use `queue-|<text>|<sequence>`. The text is taken as a due time if it has
-/// the form of one: 11 hexadecimal digits for a current time, or 8 for a time near zero.
-pub(super) fn item_sort_key(name: &str) -> (&str, &str) {
-    let Some((head, sequence)) = name.rsplit_once('|') else { return (name, "") };
-    let (stem, text) = head.split_once('|').unwrap_or((head, ""));
-    let is_time = matches!(text.len(), 8 | 11) && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'A'..=b'F'));
-    (if stem == "queue-" && is_time { head } else { stem }, sequence)
+/// the form of one: 11 hexadecimal digits for a current time, 8 for a time near zero, or the largest Java `long`.
+pub(super) fn item_due_ms(name: &str) -> Option<u64> {
+    let (stem, rest) = name.split_once('|')?;
+    let hex = match (stem, rest.split_once('|')?.0) {
+        ("queue-", text) if matches!(text.len(), 8 | 11) || text == "7FFFFFFFFFFFFFFF" => text,
+        _ => stem.strip_prefix("item-")?.split_once('-')?.1,
+    };
+    u64::from_str_radix(hex, 16).ok().filter(|_| hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'A'..=b'F')))
 }
 
 /// Returns the path of the Kazoo semaphore whose waiters would queue at `lock_path`.

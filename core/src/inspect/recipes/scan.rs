@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::names::{is_menagerie_lease, is_receipt, item_sort_key};
+use super::names::{is_menagerie_lease, is_receipt, item_due_ms, item_sort_key};
 use super::queue::{is_dead_letter, owning_queue, parse_dead_letter};
 use super::schedule::StoredScheduleStatus;
 use super::tasks::{self, MasterWorkerZnodeFields};
@@ -13,6 +13,7 @@ use super::{
     assign_roles, detect_by_contents, detect_by_names, is_curator_lease, is_item, is_kazoo_lease, kazoo_semaphore_path,
     lacks_position,
 };
+use crate::inspect::text::duration;
 use crate::wire::{Stat, path};
 
 /// A queue in Menagerie's own layout.
@@ -38,7 +39,7 @@ pub struct DetectedRecipeZnode {
     pub path: String,
     pub data: Bytes,
     pub stat: Stat,
-    /// A task's progress, priority, attempts and last error, or the state of a tick, as text. Empty for other entries.
+    /// Text such as a task's progress, an item's delay, a dead letter's reason or the state of a tick. May be empty.
     pub details: String,
     /// The amount that the entry adds to the total for its role. It is 1, except that a schedule's record of missed
     /// ticks counts each tick, and the lease of a contender that is still in a semaphore's queue counts 0.
@@ -61,7 +62,7 @@ pub struct RecipeScanner<'a, Z> {
     pub znodes: &'a Z,
     /// Maximum number of entries returned per recipe.
     pub max_entries: usize,
-    /// The current time in milliseconds since the Unix epoch. Used to tell when delayed tasks and schedules are due.
+    /// The current time in milliseconds since the Unix epoch. Determines which tasks, items and ticks are due.
     pub now_ms: i64,
 }
 
@@ -246,6 +247,10 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
                 && let Some(letter) = parse_dead_letter(&entry.data)
             {
                 (entry.details, entry.data) = letter;
+            } else if entry.role == RecipeZnodeRole::Delayed
+                && let Some(delay_ms) = self.remaining_delay_ms(path::name(&entry.path))
+            {
+                entry.details = format!("due in {}", duration(delay_ms.saturating_add(999)));
             }
         }
         Ok(found)
@@ -281,15 +286,29 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         Ok(self.znodes.read(&sample).await?.iter().flatten().any(|(data, _)| is_dead_letter(data)))
     }
 
-    /// Lists the items of a queue. A taken item is represented by its lock znode, whose owner identifies the consumer.
+    /// Lists the items of a queue: taken items, waiting items in delivery order, and delayed items by due time.
+    /// A taken item is represented by its lock znode, whose owner identifies the consumer.
     async fn items(&self, items: &str, locks: &str) -> Result<Vec<(RecipeZnodeRole, String)>, Z::Error> {
         let (taken, mut names) = (self.names(locks).await?, self.names(items).await?);
-        names.sort_by(|a, b| item_sort_key(a).cmp(&item_sort_key(b)));
-        let waiting = names.iter().filter(|name| is_item(name) && taken.binary_search(name).is_err());
-        let waiting = waiting.map(|name| (RecipeZnodeRole::Waits, path::join(items, name)));
+        names.retain(|name| is_item(name) && taken.binary_search(name).is_err());
+        let mut free: Vec<_> =
+            names.iter().map(|name| (self.remaining_delay_ms(name), item_sort_key(name), name)).collect();
+        free.sort_unstable();
+        let free = free.into_iter().map(|(delay_ms, _, name)| {
+            (
+                if delay_ms.is_some() { RecipeZnodeRole::Delayed } else { RecipeZnodeRole::Waits },
+                path::join(items, name),
+            )
+        });
         let taken =
             taken.iter().filter(|name| is_item(name)).map(|name| (RecipeZnodeRole::Taken, path::join(locks, name)));
-        Ok(taken.chain(waiting).collect())
+        Ok(taken.chain(free).collect())
+    }
+
+    /// Returns the time until the queue item `name` is due, or `None` if it is due already.
+    fn remaining_delay_ms(&self, name: &str) -> Option<i64> {
+        let due_ms = i64::try_from(item_due_ms(name)?).unwrap_or(i64::MAX);
+        Some(due_ms.saturating_sub(self.now_ms)).filter(|delay_ms| *delay_ms > 0)
     }
 
     /// Reads a master-worker cluster: the master, the workers, the assignments, the dead letters and the other tasks.
