@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use crate::support::{
     LONG_SESSION_TIMEOUT, LimitedPollOutcome, PausedClockGuard, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    assert_loss, cancel_at_each_poll, create_znodes, eventually, expire_and_wait, poll_at_most, skip_time, soon, spawn,
-    start_with_client, start_with_proxy, wait_for_children,
+    assert_client_error, assert_loss, cancel_at_each_poll, capture_logs, create_znodes, eventually, expire_and_wait,
+    poll_at_most, skip_time, soon, spawn, start_with_client, start_with_proxy, wait_for_children, wait_for_log_line,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::nonpoison::Mutex;
-use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::partition::{
     MemberPartitionAssignment, PartitionJoinBuilder, PartitionShareGuard, PartitionShareStream,
 };
@@ -469,24 +469,68 @@ async fn invalid_join_is_rejected_and_client_close_ends_the_stream() -> TestResu
     Ok(())
 }
 
+/// Regression test: a member failed if one item's znode was unusable. The item then moved to the next member, which
+/// failed too, until no member was left.
 #[tokio::test]
-async fn foreign_contender_on_an_item_stops_the_member_with_an_error() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let path = service.path("shards");
-    let kazoo = menagerie_recipes::Lock::acquire(format!("{path}/items/{}", items(2)[1])).on(&client);
-    let kazoo = kazoo.naming(menagerie_recipes::LockNaming::Kazoo).await?;
-    let mut shares = join_immediately(&client, &path, "a", 2).await?;
-    let error = loop {
-        match soon("the stream yields", shares.next()).await?.ok_or("ended without an error")? {
-            Ok(share) => assert_ne!(share.item(), items(2)[1]),
-            Err(error) => break error,
+async fn unusable_item_does_not_stop_the_member() -> TestResult {
+    for problem in ["foreign child", "no create permission", "ephemeral"] {
+        let (service, client) = start_with_client().await?;
+        let (lines, _guard) = capture_logs();
+        let [path, _] = create_znodes(&service, ["shards", "shards/items"]).await?;
+        let item = format!("{path}/items/shard-00");
+        let mode = if problem == "ephemeral" { CreateMode::Ephemeral } else { CreateMode::Persistent };
+        client.create(&item, "", mode).await?;
+        match problem {
+            "foreign child" => drop(client.create(&format!("{item}/x-"), "", CreateMode::PersistentSequential).await?),
+            "no create permission" => service.set_permissions(&item, "drwa").await?,
+            _ => {}
         }
-    };
-    assert_matches!(error, Error::ForeignNames { .. }, "{error}");
-    kazoo.release().await?;
-    service.assert_no_orphans(&path).await?;
-    assert_matches!(shares.leave().await, Err(Error::ForeignNames { .. }));
-    service.assert_no_watches().await
+        let mut shares = join_immediately(&client, &path, "a", 2).await?;
+        let healthy = next(&mut shares).await?;
+        tokio::select! {
+            share = next(&mut shares) => return Err(format!("{problem}: {share:?}").into()),
+            logged = wait_for_log_line(&lines, &["WARN", "cannot acquire partition item", "shard-00"]) => logged?,
+        }
+        client.delete_recursive(&item).await?;
+        assert_eq!(next(&mut shares).await?.item(), "shard-00", "{problem}");
+        assert_eq!((healthy.item(), healthy.is_valid()), ("shard-01", true), "{problem}");
+    }
+    Ok(())
+}
+
+/// The lock znode of a failed attempt cannot be deleted, so each further attempt would add another one.
+#[tokio::test]
+async fn retries_of_an_unusable_item_do_not_accumulate_znodes() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let names = ["shards", "shards/items", "shards/items/shard-00", "shards/items/shard-00/x-0000000000"];
+    let [path, _, item, _] = create_znodes(&service, names).await?;
+    service.set_permissions(&item, "crwa").await?;
+    let shares = join_immediately(&client, &path, "a", 1).await?;
+    wait_for_children(&service, &item, 2).await?;
+    for _ in 0..3 {
+        skip_time(Duration::from_secs(1)).await?;
+        assert_eq!(service.children(&item).await?.len(), 2);
+    }
+    Ok(soon("the member leaves", shares.leave()).await??)
+}
+
+#[tokio::test]
+async fn member_that_is_denied_on_the_items_directory_fails() -> TestResult {
+    for has_item_znode in [false, true] {
+        let (service, client) = start_with_client().await?;
+        let [path, directory] = create_znodes(&service, ["shards", "shards/items"]).await?;
+        if has_item_znode {
+            let [item] = create_znodes(&service, ["shards/items/shard-00"]).await?;
+            service.set_permissions(&item, "r").await?;
+        }
+        service.set_permissions(&directory, "r").await?;
+        let mut shares = join_immediately(&client, &path, "a", 1).await?;
+        assert_client_error(soon("the stream yields", shares.next()).await?.ok_or("ended")?, ErrorCode::NoAuth);
+        service.assert_no_orphans(&path).await?;
+        assert_client_error(shares.leave().await, ErrorCode::NoAuth);
+        service.assert_no_watches().await?;
+    }
+    Ok(())
 }
 
 /// Regression test: the assignment still listed a member's items after the member had left or was dropped.

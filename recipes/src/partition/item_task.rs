@@ -6,21 +6,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::Client;
-use menagerie_core::wire::path;
+use menagerie_core::client::{Client, Version};
+use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tokio::sync::{mpsc, oneshot};
-use tracing::info;
+use tracing::{info, warn};
 
 use super::share::{
     PartitionReleaseResultSender, PartitionShareGuard, PartitionShareRecallSignal, UndeliveredPartitionShare,
 };
 use crate::common::error::{Error, GuardLossReason};
-use crate::common::retry;
+use crate::common::retry::{self, Backoff, children_or_empty, until_answered};
 use crate::guard::held::HeldResource;
 use crate::guard::monitor::GuardLossPolicy;
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::AcquireOptions;
+use crate::wait_queue::queue::contenders;
 
 /// The options that apply to all items of one member.
 #[derive(Debug)]
@@ -61,8 +62,8 @@ impl PartitionItemLockTask {
     /// Dropping the future ends any outstanding share.
     ///
     /// # Errors
-    /// Fails if the item's lock cannot be acquired or regained, or if the server rejects the deletion of its znode.
-    /// Another attempt to acquire the item would wait behind that znode, possibly forever.
+    /// Fails if [`Self::acquire`] fails, if the lock cannot be regained, or if the server rejects the deletion of its
+    /// znode. Another attempt to acquire the item would wait behind that znode, possibly forever.
     pub(super) async fn run(&self) -> Result<(), Error> {
         let mut held = tokio::select! {
             biased;
@@ -106,6 +107,9 @@ impl PartitionItemLockTask {
         self.pause().await
     }
 
+    /// Acquires the item's lock, and retries for as long as the item's znode is unusable.
+    ///
+    /// Failing instead would move the item to the next member, which would fail too, until no member is left.
     async fn acquire(&self) -> Result<HeldResource, Error> {
         let PartitionMemberOptions { directory, id, parents, loss_policy, .. } = &*self.options;
         let mut options = AcquireOptions {
@@ -114,7 +118,44 @@ impl PartitionItemLockTask {
             ..AcquireOptions::new(Some(self.client.clone()), path::join(directory, &self.item), "partition")
         };
         options.hold_options.loss_policy = *loss_policy;
-        options.wait(LockNaming::Curator).await
+        let mut backoff = Backoff::new();
+        loop {
+            let attempt = async {
+                if !backoff.is_initial() {
+                    // Check with a read first. Otherwise each retry would create a znode that may not be deletable.
+                    let names = children_or_empty(&self.client, &options.path).await?;
+                    contenders(&LockNaming::Curator, &options.path, names)?;
+                }
+                options.wait(LockNaming::Curator).await
+            };
+            match attempt.await {
+                Err(error) if self.is_item_specific(&options.path, &error).await? => {
+                    if backoff.is_initial() {
+                        warn!(
+                            path = options.path,
+                            %error,
+                            "cannot acquire partition item; retrying until its znode is repaired or deleted"
+                        );
+                    }
+                    backoff.pause().await;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Returns `true` if the cause of `error` is the item's own znode at `path`, and not the parent of all items.
+    async fn is_item_specific(&self, path: &str, error: &Error) -> Result<bool, Error> {
+        let Error::Client(error) = error else { return Ok(matches!(error, Error::ForeignNames { .. })) };
+        if !matches!(error.code(), Some(ErrorCode::NoAuth | ErrorCode::NoChildrenForEphemerals)) {
+            return Ok(false);
+        }
+        // Test whether the parent accepts a create, without leaving a znode behind. The server checks the parent's ACL
+        // before it checks for an existing znode.
+        let probe = || self.client.multi().create(path, "", CreateMode::Persistent).delete(path, Version::Any).commit();
+        let Err(error) = until_answered(probe).await else { return Ok(true) };
+        let Some((index, code)) = error.multi_failure() else { return Err(error.into()) };
+        Ok(index > 0 || code == ErrorCode::NodeExists)
     }
 
     /// Sends the lock to the application in a `PartitionShareGuard`, and waits until the application gives it up.

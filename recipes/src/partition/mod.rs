@@ -36,6 +36,11 @@
 //! - A holder that is slow to release an item does not delay the handover of other items.
 //! - A member that may not read another member's znode fails with `NOAUTH`. It cannot know that member's weight, and a
 //!   guess could leave items without a holder. Give all members ACLs that let them read each other's znodes.
+//! - An item's znode is *unusable* if it has a foreign sequential child, is ephemeral, or has an ACL that keeps the
+//!   member from acquiring the lock. The member then logs one warning, keeps its other items, and retries at least once
+//!   a second. The item is not reassigned, even if its ACL would let another member acquire it.
+//! - A member that is denied an item fails if it may not create znodes in `<path>/items` either, so that the other
+//!   members get its items. Give all members that permission, or one item that denies them all makes each fail in turn.
 //!
 //! # Fencing
 //!

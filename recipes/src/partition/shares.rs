@@ -25,7 +25,7 @@ use crate::guard::monitor::GuardLossSignal;
 ///
 /// The stream ends with an error if the client is closed, or if the server rejects the member's znode or a request to
 /// create, watch or release an item's lock. Session expiry is not an error. If a quota refuses to recreate the member's
-/// znode, the member retries.
+/// znode, the member retries. It also retries an item whose own znode is [unusable](super#failure-handling).
 ///
 /// Dropping this value leaves the partition in the background and ends its shares with [`GuardLossReason::Released`].
 /// Use [`PartitionShareStream::leave`] to let the work on them finish first.
@@ -292,9 +292,9 @@ mod tests {
     use std::assert_matches;
     use std::time::Duration;
 
-    use menagerie_core::client::Client;
+    use menagerie_core::client::{Client, Version};
     use menagerie_core::embedded::Server;
-    use menagerie_core::wire::CreateMode;
+    use menagerie_core::wire::acl;
     use tokio::time::{sleep, timeout};
 
     use super::*;
@@ -351,8 +351,7 @@ mod tests {
         while shares.offers.is_empty() {
             sleep(Duration::from_millis(5)).await;
         }
-        // The server rejects a lock znode under an ephemeral parent.
-        client.create("/p/items/blue", "", CreateMode::Ephemeral).await?;
+        client.set_acl("/p/items", acl::parse("world:anyone:r").map_err(Error::Invalid)?, Version::Any).await?;
         shares.set_items(["red", "blue"])?;
         let mut assignment = shares.assignment();
         while assignment.changed().await.is_ok() {}
