@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
-    assert_client_error, client_builder, create_znode, create_znodes, eventually, lost_messages, poll_at_most, soon,
-    spawn, start_with_client, start_with_proxy, start_with_proxy_and_other, total_requests, wait_for_children,
-    wait_for_fault, world_acl,
+    assert_client_error, client_builder, create_znode, create_znodes, during_partition, eventually, lost_messages,
+    poll_at_most, soon, spawn, start_with_client, start_with_proxy, start_with_proxy_and_other, total_requests,
+    wait_for_children, wait_for_fault, world_acl,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
@@ -316,5 +316,30 @@ async fn timeout_during_the_release_keeps_the_result() -> TestResult {
     tokio::time::advance(timeout).await;
     tokio::time::resume();
     assert_eq!(soon("the migration returns", applying).await???, ["1-shelf", "2-till"]);
+    Ok(())
+}
+
+/// Regression test: if the records were deleted during a migration, it continued with the next step. Every later call
+/// then failed, because the records of the earlier steps were missing.
+#[tokio::test]
+async fn migration_starts_over_if_its_records_are_deleted() -> TestResult {
+    // A recursive delete that is not atomic removes the records before their directory.
+    for deleted in ["migrations/shop", "migrations/shop/1"] {
+        let (service, client, proxy, other) = setup_with_proxy().await?;
+        let (shelf, till) = (service.path("shelf"), service.path("till"));
+        let first =
+            Migration::at(service.path("migrations"), "shop").on(&client).step("1", |step| step.create(&shelf, ""));
+        first.apply().await?;
+        let both = first.step("2", |step| step.create(&till, ""));
+        proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+        let reset = async || {
+            other.delete_recursive(&service.path(deleted)).await?;
+            Ok(other.delete(&shelf, Version::Any).await?)
+        };
+        let (applied, ()) = during_partition(&proxy, &client, both.apply(), reset).await?;
+        assert_eq!(applied?, ["1", "2"], "{deleted}");
+        assert!(other.exists(&shelf).await?.is_some());
+        assert_eq!(both.apply().await?, NO_STEPS);
+    }
     Ok(())
 }

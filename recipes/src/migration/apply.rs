@@ -1,9 +1,8 @@
 //! Applies the pending steps of a migration, in order and under a lock.
 
-use bytes::Bytes;
 use menagerie_core::client::{Client, Error as ClientError, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::records::{AppliedZnodeMigrationSteps, encode_record};
 use super::step::ZnodeMigrationStep;
@@ -15,10 +14,12 @@ use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::AcquireOptions;
 
-/// Operation indexes in a step's multi: the lock check, the record creation, then the step's own operations.
+/// Operation indexes in a step's multi: the lock check, the check of the previous step's record, the record creation,
+/// then the step's own operations.
 const LOCK_OP: usize = 0;
-const RECORD_OP: usize = 1;
-const FIRST_STEP_OP: usize = 2;
+const PREVIOUS_RECORD_OP: usize = 1;
+const RECORD_OP: usize = 2;
+const FIRST_STEP_OP: usize = 3;
 
 /// Applies the steps of one migration set. `directory` holds the records of the applied steps.
 pub(super) struct ZnodeMigrationRunner<'a> {
@@ -67,31 +68,43 @@ impl ZnodeMigrationRunner<'_> {
     }
 
     async fn run_locked(&self, held: &HeldResource, own_mark: &str) -> Result<Vec<String>, Error> {
-        let (applied_count, mut applied) = self.read_progress(own_mark).await?;
-        for (index, step) in self.steps.iter().enumerate().skip(applied_count) {
-            self.apply(held, step, mark::append(&encode_record(index, step), own_mark)).await?;
-            debug!(set = self.set, step = step.name, "migration step applied");
-            applied.push(step.name.clone());
+        let (mut index, mut applied) = self.read_progress(own_mark).await?;
+        while let Some(step) = self.steps.get(index) {
+            if self.apply(held, index, own_mark).await? {
+                debug!(set = self.set, step = step.name, "migration step applied");
+                applied.push(step.name.clone());
+                index += 1;
+            } else {
+                warn!(set = self.set, step = step.name, "previous migration record was deleted; rereading the records");
+                (index, applied) = self.read_progress(own_mark).await?;
+            }
         }
         Ok(applied)
     }
 
-    async fn apply(&self, held: &HeldResource, step: &ZnodeMigrationStep, data: Bytes) -> Result<(), Error> {
+    /// Applies the step at `index`. Returns `false` if the previous step's record no longer exists.
+    async fn apply(&self, held: &HeldResource, index: usize, own_mark: &str) -> Result<bool, Error> {
+        let step = &self.steps[index];
+        let data = mark::append(&encode_record(index, step), own_mark);
         let record_path = path::join(self.directory, &step.name);
+        // The first step checks the lock twice, so that the operation indexes are the same for all steps.
+        let previous = self.steps[..index].last().map(|previous| path::join(self.directory, &previous.name));
+        let previous = previous.as_deref().unwrap_or(held.path());
         let mut may_have_applied = false;
         loop {
-            let multi = held.client().multi().check(held.path(), Version::Any);
+            let multi = held.client().multi().check(held.path(), Version::Any).check(previous, Version::Any);
             let multi = multi.create(&record_path, data.clone(), CreateMode::Persistent);
-            let Err(error) = step.append_to(multi).commit().await else { return Ok(()) };
+            let Err(error) = step.append_to(multi).commit().await else { return Ok(true) };
             match error.multi_failure() {
                 // The lock is gone. The caller rereads the records, which show whether an earlier attempt was applied.
                 Some((LOCK_OP, ErrorCode::NoNode)) => {
                     return Err(Error::lost(held.path(), GuardLossReason::NodeDeleted));
                 }
+                Some((PREVIOUS_RECORD_OP, ErrorCode::NoNode)) => return Ok(false),
                 // Only the lock holder creates records, so an earlier attempt with a lost reply created this one.
-                Some((RECORD_OP, ErrorCode::NodeExists)) if may_have_applied => return Ok(()),
-                Some((index, _)) if index >= FIRST_STEP_OP => {
-                    return Err(self.step_error(step, index - FIRST_STEP_OP, error));
+                Some((RECORD_OP, ErrorCode::NodeExists)) if may_have_applied => return Ok(true),
+                Some((operation, _)) if operation >= FIRST_STEP_OP => {
+                    return Err(self.step_error(step, operation - FIRST_STEP_OP, error));
                 }
                 _ => {
                     request_size::check_retry(held.client(), &error).await?;

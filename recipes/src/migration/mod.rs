@@ -26,6 +26,8 @@
 //!   pending step.
 //! - If a reply is lost, the step is retried. Its record prevents it from being applied twice.
 //! - If the lock is lost, it is acquired again.
+//! - Each step's transaction checks that the previous step's record exists. If all records are deleted during a
+//!   migration, it starts again with the first step, as a new call would.
 //!
 //! # Fencing
 //!

@@ -111,7 +111,8 @@ impl Migration {
     /// steps that the other process applied. If no step is pending, it writes nothing.
     ///
     /// # Errors
-    /// - [`Error::Migration`] if the steps do not match the records of the applied steps. Nothing is applied.
+    /// - [`Error::Migration`] if the steps do not match the records of the applied steps. No further step is
+    ///   applied.
     /// - [`Error::StepRefused`] if the server rejects a step. That step has no effect, and the earlier ones stay
     ///   applied.
     /// - [`Error::Invalid`] if a set or step name is not a valid znode name, if the set name ends with `-lock`, or if
