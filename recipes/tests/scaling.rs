@@ -391,8 +391,8 @@ async fn concurrent_publishers_share_the_deletes_of_expired_messages() -> TestRe
     topic.publish(&0).await?;
     let messages: Vec<usize> = (0..SIZE).collect();
     try_join_all(messages.iter().map(|message| topic.publish(message))).await?;
-    let deletes = proxy.request_count(OpCode::Delete);
-    assert!(deletes < 10 * SIZE, "{deletes} deletes");
+    let writes = proxy.request_count(OpCode::Multi) + proxy.request_count(OpCode::Delete);
+    assert!(writes < 11 * SIZE, "{writes} writes");
     assert_eq!(topic.len().await?, 1);
     Ok(())
 }

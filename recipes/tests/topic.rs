@@ -1,13 +1,14 @@
 //! Tests for the guarantees of `Topic`.
 
 use std::assert_matches;
+use std::pin::pin;
 use std::time::Duration;
 
 use crate::support::{
-    TestResult, create_znodes, eventually, expire_while_partitioned, lost_messages, soon, start_with_client,
-    start_with_proxy, start_with_proxy_and_other, wait_for_children, with_fault,
+    TestResult, client_builder, create_znodes, eventually, expire_while_partitioned, lost_messages, soon,
+    start_with_client, start_with_proxy, start_with_proxy_and_other, wait_for_children, with_fault, world_acl,
 };
-use futures_util::StreamExt;
+use futures_util::{StreamExt, poll};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -221,16 +222,54 @@ async fn denied_trim_costs_one_delete() -> TestResult {
     let topic = topic.retention(TopicRetentionPolicy::Last(1));
     // Only the first trim lists the messages.
     for listings in [1, 0] {
-        let counts = || [OpCode::Delete, OpCode::GetChildren].map(|op| proxy.request_count(op));
-        // Each publish also deletes its receipt, in the background.
+        let counts = || [OpCode::Multi, OpCode::Delete, OpCode::GetChildren].map(|op| proxy.request_count(op));
+        // The publish and the denied delete are multis. The receipt is deleted in the background.
         wait_for_children(&service, &service.path("topic/receipts"), 0).await?;
         let before = counts();
         topic.publish(&50).await?;
         wait_for_children(&service, &service.path("topic/receipts"), 0).await?;
-        assert_eq!(counts(), [before[0] + 2, before[1] + listings]);
+        assert_eq!(counts(), [before[0] + 2, before[1] + 1, before[2] + listings]);
     }
     service.set_permissions(&service.path("topic/messages"), "cdrwa").await?;
     topic.publish(&51).await?;
     assert_eq!(topic.len().await?, 1);
+    Ok(())
+}
+
+/// Regression test: a trim that was delayed until the topic had been deleted and recreated deleted retained messages of
+/// the new topic.
+#[tokio::test]
+async fn delayed_trim_keeps_the_messages_of_a_recreated_topic() -> TestResult {
+    // The trim after message 3 computes the expired names. The trim after message 4 lists them.
+    for (newest, round_trips) in [(3, 1), (4, 2)] {
+        let (service, client) = start_with_client().await?;
+        let path = service.path("topic");
+        let topic = Topic::<i32>::at(&path).on(&client).retention(TopicRetentionPolicy::Last(2));
+        publish_all(&topic, 0..newest).await?;
+        // Each poll sends one request, whose reply arrives before that of the `sync`. The next poll starts deleting.
+        let mut delayed = pin!(topic.publish(&newest));
+        for _ in 0..round_trips {
+            assert!(poll!(&mut delayed).is_pending());
+            client.sync("/").await?;
+        }
+        assert_eq!(topic.len().await?, 3, "the trim has not deleted anything yet");
+        client.delete_recursive(&path).await?;
+        publish_all(&topic, 10..13).await?;
+        soon("the delayed publish returns", delayed).await??;
+        assert_eq!(topic.len().await?, 2, "after message {newest}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn publisher_that_may_not_read_its_receipt_still_trims() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let [path, ..] = create_znodes(&service, ["topic", "topic/messages", "topic/receipts"]).await?;
+    let publisher = client_builder(service.hosts()).acl(world_acl("w")?).connect().await?;
+    let topic = Topic::<i32>::at(&path).retention(TopicRetentionPolicy::Last(2));
+    for number in 0..5 {
+        topic.clone().on(&publisher).publish(&number).await?;
+        assert!(topic.clone().on(&client).len().await? <= 2, "after message {number}");
+    }
     Ok(())
 }

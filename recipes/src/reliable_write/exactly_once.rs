@@ -30,6 +30,12 @@ pub(crate) struct ExactlyOnceWrite<'a> {
     cleanup: Option<ZnodeCleanupGuard>,
 }
 
+/// The receipt of an applied [`ExactlyOnceWrite`]. Dropping this value deletes the receipt in the background.
+pub(crate) struct WriteReceipt {
+    pub(crate) path: String,
+    _cleanup: Option<ZnodeCleanupGuard>,
+}
+
 impl<'a> ExactlyOnceWrite<'a> {
     /// Prepares a write whose receipt is a child of `directory`.
     pub(crate) fn new(client: &'a Client, directory: &str) -> Self {
@@ -109,6 +115,11 @@ impl<'a> ExactlyOnceWrite<'a> {
             }
             backoff.pause().await;
         }
+    }
+
+    /// Returns the receipt, for a caller that needs it to exist for longer than the write.
+    pub(crate) fn into_receipt(self) -> WriteReceipt {
+        WriteReceipt { path: self.receipt, _cleanup: self.cleanup }
     }
 
     async fn has_receipt(&self) -> Result<bool, client::Error> {

@@ -18,7 +18,7 @@ use crate::common::error::{Error, is_session_over};
 use crate::common::number::{SequenceNumber, is_from_counter};
 use crate::common::retry::{children_or_empty, has_child, until_answered};
 use crate::reliable_write::acl::AclForZnodeCopy;
-use crate::reliable_write::exactly_once::ExactlyOnceWrite;
+use crate::reliable_write::exactly_once::{ExactlyOnceWrite, ExactlyOnceWriteResults, WriteReceipt};
 use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::reliable_write::sequential::SequentialZnodeSeries;
 use crate::session::ambient::{self, on_client};
@@ -163,7 +163,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         let messages = &self.messages();
         let publish = async {
-            let created = &across_sessions(&client, |session| self.append(session, &payload)).await?;
+            let (created, receipt) = &across_sessions(&client, |session| self.append(session, &payload)).await?;
             // Subscribers skip a message with an overflowed number, so it must be renumbered even after an expiry.
             let renumber = |session: Client| async move {
                 self.series(&session, messages).renumber_all(created.clone()).await.map(|()| session)
@@ -179,15 +179,15 @@ impl<T: Send + Sync + 'static> Topic<T> {
             if let TopicRetentionPolicy::Last(count) = self.retention {
                 let sequence = created.iter().flatten().find_map(created_number);
                 let was_refused = self.is_trim_refused.load(Ordering::Relaxed);
-                self.report_trim(trim(&session, messages, count, sequence, was_refused).await);
+                self.report_trim(trim(&session, messages, &receipt.path, count, sequence, was_refused).await);
             }
             Ok(())
         };
         publish.instrument(span).await
     }
 
-    /// Creates the message's znode exactly once. Returns the results of the multi, or `None` if its reply was lost.
-    async fn append(&self, client: Client, payload: &Bytes) -> Result<Option<Vec<MultiOpOutcome>>, Error> {
+    /// Creates the message's znode exactly once. Returns the results of the multi and its receipt.
+    async fn append(&self, client: Client, payload: &Bytes) -> Result<(ExactlyOnceWriteResults, WriteReceipt), Error> {
         let (messages, receipts) = (self.messages(), path::join(&self.path, "receipts"));
         let (name, series) = (path::join(&messages, MESSAGE_PREFIX), self.series(&client, &messages));
         let description = format!("publishing to {}", self.path);
@@ -204,7 +204,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
                     parents::create_missing_parents(&client, &receipts, self.parents, error.clone()).await?;
                     parents::create_missing_parents(&client, &messages, self.messages_policy(), error).await?;
                 }
-                created => return created,
+                created => return Ok((created?, once.into_receipt())),
             }
         }
     }
@@ -294,6 +294,7 @@ fn created_number(outcome: &MultiOpOutcome) -> Option<SequenceNumber> {
 async fn trim(
     client: &Client,
     messages: &str,
+    receipt: &str,
     count: usize,
     newest: Option<SequenceNumber>,
     was_refused: bool,
@@ -303,10 +304,12 @@ async fn trim(
     if let Some(newest) = newest.filter(|newest| newest.checked_rem(kept).is_some_and(|rest| rest != 0)) {
         let Some(mut expired) = newest.checked_sub(kept) else { return Ok(()) };
         for _ in 0..MAX_TRIM_STEPS {
-            let removal = client.delete(&path_of(expired), Version::Any);
+            let removal = delete_message(client, receipt, path_of(expired));
             expired = expired.saturating_sub(1);
             let older = client.exists(&path_of(expired));
             match (removal.await, older.await?) {
+                // The receipt is gone, so all further deletes would fail too.
+                (Err(error), _) if error.multi_failure() == Some((0, ErrorCode::NoNode)) => return Ok(()),
                 (Err(error), _) if !error.is_no_node() => return Err(error),
                 (_, None) => return Ok(()),
                 _ => {}
@@ -314,14 +317,14 @@ async fn trim(
         }
     } else if was_refused
         && let Some(expired) = newest.and_then(|newest| newest.checked_sub(kept))
-        && let Err(error) = client.delete(&path_of(expired), Version::Any).await
+        && let Err(error) = delete_message(client, receipt, path_of(expired)).await
         && !error.is_no_node()
     {
         return Err(error);
     }
     let mut old = sorted_messages(until_answered(|| client.get_children(messages)).await?);
     old.truncate(old.len().saturating_sub(count));
-    delete_expired(client, old.iter().map(|(_, name)| path::join(messages, name))).await
+    delete_expired(client, receipt, old.iter().map(|(_, name)| path::join(messages, name))).await
 }
 
 /// Deletes the messages at `paths`, which are ordered oldest first, except for the ranges that other publishers are
@@ -331,17 +334,23 @@ async fn trim(
 /// the directory cannot find the oldest ones.
 async fn delete_expired(
     client: &Client,
+    receipt: &str,
     mut paths: impl DoubleEndedIterator<Item = String>,
 ) -> Result<(), client::Error> {
-    delete_until_missing(client, paths.by_ref().rev()).await?;
-    delete_until_missing(client, paths).await
+    delete_until_missing(client, receipt, paths.by_ref().rev()).await?;
+    delete_until_missing(client, receipt, paths).await
 }
 
-/// Deletes `paths` in pipelined batches of doubling size, until the last message of a batch is already gone.
-async fn delete_until_missing(client: &Client, mut paths: impl Iterator<Item = String>) -> Result<(), client::Error> {
+/// Deletes `paths` in pipelined batches of doubling size, until the last message of a batch or `receipt` is gone.
+async fn delete_until_missing(
+    client: &Client,
+    receipt: &str,
+    mut paths: impl Iterator<Item = String>,
+) -> Result<(), client::Error> {
     let (mut batch_len, mut outcome) = (1, Ok(()));
     loop {
-        let removals: Vec<_> = paths.by_ref().take(batch_len).map(|path| client.delete(&path, Version::Any)).collect();
+        let removals: Vec<_> =
+            paths.by_ref().take(batch_len).map(|path| delete_message(client, receipt, path)).collect();
         let mut is_done = true;
         for removal in removals {
             let removed = removal.await;
@@ -359,6 +368,22 @@ async fn delete_until_missing(client: &Client, mut paths: impl Iterator<Item = S
             return outcome;
         }
         batch_len *= 2;
+    }
+}
+
+/// Deletes the message at `path`, provided that the publish's `receipt` still exists. Sends the request immediately.
+///
+/// A recreated topic reuses the message names, but does not have the receipt, so a delayed delete fails there.
+fn delete_message(client: &Client, receipt: &str, path: String) -> impl Future<Output = Result<(), client::Error>> {
+    let removal = client.multi().check(receipt, Version::Any).delete(&path, Version::Any).commit();
+    async move {
+        match removal.await {
+            // The client's default ACL does not let it read the receipt. `NOAUTH` shows that the receipt exists.
+            Err(error) if error.multi_failure() == Some((0, ErrorCode::NoAuth)) => {
+                client.delete(&path, Version::Any).await
+            }
+            removed => removed.map(drop),
+        }
     }
 }
 
@@ -397,7 +422,7 @@ mod tests {
         for path in &paths[..19] {
             client.create(path, "", CreateMode::Persistent).await?;
         }
-        delete_expired(&client, paths.into_iter()).await?;
+        delete_expired(&client, "/", paths.into_iter()).await?;
         assert_eq!(client.get_children("/").await?, ["zookeeper"]);
         Ok(())
     }

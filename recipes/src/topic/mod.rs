@@ -32,6 +32,8 @@
 //! - A message that the subscriber may not read ends the stream with `NOAUTH`. Servers send no event for such a
 //!   message, so the subscriber may find it only at the next readable message, or after a reconnect.
 //! - A publisher that may not delete old messages logs a warning, and the topic exceeds its retention limit.
+//! - Each delete of an old message checks that the publish's receipt still exists, so a delayed delete cannot remove a
+//!   message of a recreated topic. It can if only `messages` was deleted, or if the publisher may not read its receipt.
 //!
 //! # Fencing
 //!
@@ -40,8 +42,9 @@
 //! # Znode layout
 //!
 //! Messages are persistent or TTL znodes `<topic>/messages/message-<sequence>` that hold the unframed payload. Each
-//! publish also creates a receipt, an ephemeral znode `<topic>/receipts/_r_<uuid>` that exists for one round trip and
-//! makes retries safe. The `messages` directory is persistent, because its sequence counter reveals missed messages.
+//! publish also creates a receipt, an ephemeral znode `<topic>/receipts/_r_<uuid>` that makes retries safe and is
+//! deleted when the publish ends. The `messages` directory is persistent, because its sequence counter reveals missed
+//! messages.
 //!
 //! # Test coverage
 //!
