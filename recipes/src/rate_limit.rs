@@ -30,8 +30,9 @@
 //! # Failure handling
 //!
 //! A permit is taken only once it is available, so a caller that stops waiting or dies consumes nothing, unless the
-//! write that takes its permit was already sent. A permit that was taken is never returned. A lost reply never consumes
-//! a second permit.
+//! write that takes its permit was already sent. A permit that was taken is never returned. A lost reply does not
+//! consume a second permit, unless another client deletes the write's receipt before the retry, as a recursive delete
+//! of `<path>` does.
 //!
 //! If the server's clock is set back, permits are withheld until it has caught up with the time in the znode. To resume
 //! earlier, wait a minute, so that no client uses an old clock sample, and then delete the znode. Waiting callers

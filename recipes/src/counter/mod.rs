@@ -24,7 +24,8 @@
 //! # Failure handling
 //!
 //! Each write also creates a *receipt* znode in the same transaction. If the reply is lost, the write is retried, and
-//! the receipt prevents it from being applied twice.
+//! the receipt prevents it from being applied twice. If another client deletes the receipt before the retry, as a
+//! recursive delete of the counter does, the first attempt counts as not applied.
 //!
 //! An update fails with [`Error::Indeterminate`](crate::Error::Indeterminate) if the session ends before the reply
 //! arrives and the znode's version and data do not rule out that the write was applied. Otherwise it continues in the

@@ -136,7 +136,8 @@ impl<'a> ExactlyOnceWrite<'a> {
 }
 
 /// Returns `true` if `error` proves that no earlier attempt was applied: the receipt could be created, or its parent is
-/// missing. This is sound because the session is alive and no other client deletes receipts.
+/// missing. The session is alive, so this is sound unless another client has deleted the receipt, as a recursive delete
+/// does. The recipes document that exception.
 fn proves_not_applied(error: &client::Error) -> bool {
     error.multi_failure().is_some_and(|(index, code)| index >= FIRST_OP_INDEX || code == ErrorCode::NoNode)
 }

@@ -17,8 +17,12 @@
 //! # Guarantees
 //!
 //! Each publish is applied exactly once. A subscriber receives the messages in publication order, and each retained
-//! message at least once. One subscription repeats messages only after a restore from a backup. A subscriber that
-//! resumes from an older [`TopicResumeToken`] after a crash receives the later messages again.
+//! message at least once. One subscription repeats messages only after a restore from a backup, or in the case below. A
+//! subscriber that resumes from an older [`TopicResumeToken`] after a crash receives the later messages again.
+//!
+//! If a publish's reply is lost and another client deletes its receipt before the retry, as a recursive delete of the
+//! topic does, the first attempt counts as not applied. The message is then published again, and a subscription can
+//! receive both copies.
 //!
 //! # Failure handling
 //!

@@ -45,6 +45,8 @@
 //!   it [acknowledges](TwoPhaseParticipant::done) the decision.
 //! - A write whose reply is lost is retried. Version checks prevent it from being applied twice, and the stored state
 //!   then gives the outcome.
+//! - `begin` makes its retry safe with a *receipt* znode under `<path>`. If another client deletes the receipt before
+//!   the retry, as a recursive delete of `<path>` does, the transaction can be created again with the same ID.
 //! - A malformed vote aborts an undecided transaction. Its participant cannot open the transaction to acknowledge, so a
 //!   coordinator must [`forget`](TwoPhaseCoordinator::forget) it.
 //!
