@@ -141,6 +141,7 @@ impl ScrubDirectories {
                 if entry.zxid != reached.next() && (!starts_epoch || skips_durable()) {
                     return Err(missing(reached, entry.zxid));
                 }
+                entry.decode()?;
                 reached = entry.zxid;
             }
             if !pacer.after_read(entry.bytes.len() as u64) {
@@ -302,6 +303,17 @@ mod tests {
         disk.insert_file(path, &bytes);
         let damage = scrub(&files).unwrap();
         assert!(damage.snapshot.is_some() && damage.error.to_string().contains("parent"), "{damage:?}");
+    }
+
+    /// Regression test: the scrub did not decode the transactions, although recovery does.
+    #[test]
+    fn transaction_with_a_valid_checksum_but_a_wrong_length_is_found() {
+        let ((disk, files), path) = (fixture(), Path::new("/d/log.100000004"));
+        let mut bytes = disk.contents(path).unwrap();
+        let length = bytes.windows(6).position(|field| field == b"\0\x04data").unwrap();
+        bytes[length..length + 3].copy_from_slice(b"\x01\x02e");
+        disk.insert_file(path, &bytes);
+        assert!(scrub(&files).unwrap().is_log_damaged);
     }
 
     #[test]
