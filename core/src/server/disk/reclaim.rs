@@ -21,7 +21,7 @@ use crate::server::config::directories::disk;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender};
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::storage::snapshot::{SnapshotCompression, appears_complete, sizes_with_compression};
-use crate::storage::{self, LogIterator, SnapshotFile};
+use crate::storage::{self, LogIterator, RealDisk, SnapshotFile};
 use crate::wire::Zxid;
 use crate::zab::ZabInput;
 
@@ -337,6 +337,8 @@ impl DiskSpaceReclaimJob {
 
     /// Verifies the checksums, structure and name of `file`, and records how well it is compressed.
     fn verify(&self, file: &SnapshotFile) -> Result<(), storage::Error> {
+        // The purge keeps no other snapshot, so the copy on the device must be intact.
+        RealDisk::evict_from_page_cache(&file.path);
         let uncompressed = storage::snapshot::verify(disk().as_ref(), file, self.max_entry_bytes)?;
         if file.compression.is_some()
             && file.compression == self.compression
@@ -524,6 +526,31 @@ mod tests {
             let exists = ["snapshot.0", "snapshot.1", "log.2", "log.5"].map(|name| server.dir.join(name).exists());
             assert_eq!(exists, [false, true, true, true], "{damage}");
         }
+    }
+
+    /// Regression test: the purge verified a new snapshot in the page cache. On a device that damaged new files, it
+    /// then deleted the last intact snapshot.
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn snapshot_is_verified_on_the_device() {
+        let bytes_from_device = |read: &dyn Fn()| {
+            let total = || {
+                let counters = std::fs::read_to_string("/proc/thread-self/io").ok()?;
+                counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse::<u64>().ok())
+            };
+            let before = total().unwrap_or(0);
+            read();
+            total().unwrap_or(0) - before
+        };
+        let LowSpaceServer { config, shared, dir, _home } = LowSpaceServer::new(TreeIntegrityStatus::Exact, None);
+        let file = storage::snapshot_files(disk().as_ref(), &dir).unwrap().pop().unwrap();
+        let (size, metrics) = (disk().len(&file.path).unwrap(), Arc::default());
+        RealDisk::evict_from_page_cache(&file.path);
+        // This read also fills the cache again. A file system such as tmpfs has no device to read from.
+        let has_device = bytes_from_device(&|| drop(std::fs::read(&file.path).unwrap())) >= size;
+        let space = DiskSpaceBudget::new(&config, Arc::clone(&metrics));
+        let job = DiskSpaceReclaimer::new(&config, &space, &shared, &metrics).job;
+        assert!(!has_device || bytes_from_device(&|| job.verify(&file).unwrap()) >= size / 2);
     }
 
     /// Regression test: files that no purge deletes counted as space to free. While space was low, even an idle server
