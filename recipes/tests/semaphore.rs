@@ -461,6 +461,20 @@ async fn many_permits_with_a_large_payload_are_rejected() -> TestResult {
     Ok(())
 }
 
+/// Regression test: `resize` repeated its write after a lost reply, and so undid another client's later `resize`.
+#[tokio::test]
+async fn resize_with_a_lost_reply_does_not_undo_a_later_resize() -> TestResult {
+    let (service, client, proxy, other) = start_with_proxy_and_other().await?;
+    let (path, limit) = (service.path("pool"), service.path("limit"));
+    let [slow, fast] = [&client, &other].map(|on| Semaphore::at(&path, SemaphoreLimit::Shared(limit.clone())).on(on));
+    slow.resize(2).await?;
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
+    during_partition(&proxy, &client, slow.resize(10), async || Ok(fast.resize(1).await?)).await?.0?;
+    other.sync(&limit).await?;
+    assert_eq!(other.get_data(&limit).await?.0[..], 1_i32.to_be_bytes());
+    Ok(())
+}
+
 /// Regression test: with a shared limit, the shell and the console showed a holder as waiting if the first waiter had
 /// the same session and had joined the queue before the permit was granted.
 #[tokio::test]

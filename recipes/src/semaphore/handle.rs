@@ -110,8 +110,12 @@ impl Semaphore {
     /// Sets the shared limit for all clients, creating its znode if necessary. Permits that are already held stay
     /// valid.
     ///
+    /// Writes like [`SharedValue::set`](crate::shared::SharedValue::set), so a retry after a lost reply does not undo a
+    /// later change. This needs the permissions to read and write the limit's znode, and to create and delete children.
+    ///
     /// # Errors
-    /// [`Error::Invalid`] if the limit is [fixed](SemaphoreLimit::Fixed), or if `permits` exceeds `i32::MAX`.
+    /// - [`Error::Invalid`] if the limit is [fixed](SemaphoreLimit::Fixed), or if `permits` exceeds `i32::MAX`.
+    /// - [`Error::Indeterminate`] if the session ends and it is unknown whether the limit was changed.
     ///
     /// # Cancel safety
     /// If the future is dropped, the limit may or may not have been changed.

@@ -2,12 +2,13 @@
 
 use std::task::{Context, Waker};
 
+use bytes::Bytes;
 use menagerie_core::client::{Client, OneshotWatch, Version};
-use menagerie_core::wire::{CreateMode, path};
 
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::{self, if_exists, until_answered};
-use crate::reliable_write::parents::{self, MissingParentPolicy};
+use crate::reliable_write::combined::{BatchingCasRegister, CasVersionCheckMode};
+use crate::reliable_write::parents::MissingParentPolicy;
 
 /// The total number of permits of a [`Semaphore`](super::Semaphore). All users of a semaphore must configure the same
 /// value.
@@ -120,25 +121,13 @@ pub(super) async fn ensure_fixed_limit(client: &Client, path: &str, permits: u32
 pub(super) async fn write(client: &Client, limit_path: &str, permits: u32) -> Result<(), Error> {
     let number = i32::try_from(permits)
         .map_err(|_| Error::Invalid(format!("{limit_path}: limit {permits} exceeds i32::MAX")))?;
-    let data = number.to_be_bytes().to_vec();
-    // Both requests are safe to retry. With concurrent writers, the last write wins.
-    loop {
-        match client.set_data(limit_path, data.clone(), Version::Any).await {
-            Ok(_) => return Ok(()),
-            Err(error) if error.is_no_node() => {}
-            Err(error) if error.is_retryable() => {
-                retry::pause_after(&error).await;
-                continue;
-            }
-            Err(error) => return Err(error.into()),
-        }
-        match client.create(limit_path, data.clone(), CreateMode::Persistent).await {
-            Ok(_) => return Ok(()),
-            Err(error) if error.is_node_exists() => {}
-            Err(error) => {
-                parents::prepare_create_retry(client, path::parent(limit_path), MissingParentPolicy::Container, error)
-                    .await?;
-            }
-        }
-    }
+    let data = Bytes::copy_from_slice(&number.to_be_bytes());
+    let register = BatchingCasRegister {
+        client: client.clone(),
+        path: limit_path.to_owned(),
+        without_receipts: false,
+        parents: MissingParentPolicy::Container,
+        mode: CasVersionCheckMode::Overwrite,
+    };
+    register.update(format!("setting {limit_path}"), data.clone(), move |_| Some(data.clone())).await.map(drop)
 }
