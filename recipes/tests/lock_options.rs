@@ -388,7 +388,7 @@ async fn lost_durable_create_is_repeated_behind_an_older_reclaimed_znode() -> Te
     let (service, client, proxy, other) = start_with_proxy_and_other().await?;
     let path = service.path("lock");
     let _old = Lock::acquire(&path).on(&other).durable("host-7").await?;
-    let _reclaimed = Lock::at(&path).on(&client).reclaim("host-7").await?.ok_or("nothing to reclaim")?;
+    let _reclaimed = Lock::at(&path).on(&other).reclaim("host-7").await?.ok_or("nothing to reclaim")?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Create2));
     let enqueue = Lock::acquire(&path).on(&client).durable("host-7").enqueue();
     let (ticket, ()) = during_partition(&proxy, &client, enqueue, async || Ok(())).await?;

@@ -90,6 +90,10 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
         if self.client.state() == SessionState::ConnectedReadOnly || has_cleanup_backlog(&self.client) {
             until_writable(&self.client).await;
         }
+        if !mode.is_ephemeral() {
+            // Advance the client's last zxid, so that `create` does not mistake an older reclaimed znode for its own.
+            until_answered(|| self.client.sync(&self.directory)).await?;
+        }
         // Use a new GUID per attempt, so that a leftover from an earlier attempt is never mistaken for this one's
         // znode.
         let guid = random::guid();
