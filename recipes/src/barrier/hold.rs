@@ -77,6 +77,9 @@ impl IntoFuture for BarrierHoldBuilder {
     /// Raises the barrier. If the barrier is already up, first waits until it is lifted, so that each guard owns its
     /// own znode.
     ///
+    /// The request is retried after a lost reply. If another client lifts the barrier before this call returns, the
+    /// retry may therefore raise it again.
+    ///
     /// # Errors
     /// - [`Error::Timeout`] if the timeout elapses.
     /// - [`Error::Client`] if the server rejects a request.

@@ -61,7 +61,9 @@ impl LockBuilder {
     /// alive, its guard reports a loss and its [fenced](LockGuard::fenced) writes fail. The
     /// [token](crate::HeldResource::token) does not change, because the waiters already have higher tokens. External
     /// resources therefore cannot distinguish the two processes. The new znode has this builder's
-    /// [payload](LockBuilder::payload), which is empty by default; the old payload is not kept.
+    /// [payload](LockBuilder::payload), which is empty by default; the old payload is not kept. If the previous
+    /// process is releasing the lock and loses its connection meanwhile, its `release` may return `Ok` although this
+    /// call has reclaimed the lock.
     ///
     /// The new guard receives a [revocation request](crate::HeldResource::revocation) that was sent to the old znode.
     /// With [`LockBuilder::revoke_after`], that request releases the new guard automatically.
