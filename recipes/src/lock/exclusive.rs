@@ -21,10 +21,10 @@ use crate::wait_queue::exclusive::EphemeralNodeClaimParams;
 /// * **Guarantee.** There is one holder at a time. The lock is not fair: a new contender can overtake all waiters.
 /// * **Cost.** Every release wakes all waiters, although only one can proceed (the herd effect). Prefer
 ///   [`Lock`](super::Lock), which wakes only one. This type exists for teaching, and to measure the herd effect.
-/// * **Failures and cancel safety.** As for [`Lock`](super::Lock), with two exceptions that follow from the shared path.
-///   If another client deletes the znode and acquires the lock just while the old holder releases it, the release can
-///   delete the new holder's znode; the new holder then reports a loss. If another client overwrites the znode's data
-///   while the reply to its create is lost, the contender waits behind its own znode until that is deleted.
+/// * **Failures and cancel safety.** As for [`Lock`](super::Lock), with two exceptions that follow from the shared
+///   path. If another client deletes the znode and acquires the lock just while the old holder releases it, the release
+///   can delete the new holder's znode; the new holder then reports a loss. If another client overwrites the znode's
+///   data while the reply to its create is lost, the contender waits behind its own znode until that is deleted.
 /// * **Fencing.** Only [`HeldResource::token`]. All holders use the same znode path, so checking that path in a multi
 ///   does not prove which process holds the lock.
 ///
